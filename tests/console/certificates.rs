@@ -13,6 +13,7 @@ use crate::{
     browser::{Answer, Browser},
     cluster::{Fleet, until},
     fixture::{Fixture, OTHER, POLL_INTERVAL, TIMEOUT},
+    languages::choose,
 };
 
 const IMPORT: &str = "/certificates/import";
@@ -123,12 +124,21 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
     let duplicated = format!("{}{}", good.certificate, good.chain);
     let locked = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     let old_locked = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n-----END EC PRIVATE KEY-----\n";
+    let one_line = good.key.replace('\n', " ");
     let long = "x".repeat(100 * 1024);
     for (chain, key, host, field, words) in [
         ("", good.key.as_str(), "", "chain", "holds no CERTIFICATE block"),
         ("nonsense", &good.key, "", "chain", "holds no CERTIFICATE block"),
         (good.key.as_str(), &good.key, "", "chain", "did you swap"),
-        (&good.chain[..300], &good.key, "", "chain", "damaged PEM"),
+        (&good.chain[..300], &good.key, "", "chain", "END line is missing"),
+        (&good.chain, &good.key[..100], "", "key", "END line is missing"),
+        (
+            &good.chain,
+            &one_line[..100],
+            "",
+            "key",
+            "five hyphens and a line break",
+        ),
         (&good.chain, &other.key, "", "key", "does not belong"),
         (&upside_down, &good.key, "", "key", "must come first"),
         (&good.chain, "nonsense", "", "key", "holds no PRIVATE KEY block"),
@@ -174,6 +184,44 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
     assert_eq!(send_parts(&mut owner, IMPORT, &[("chain", &too_long)]).status, 413);
     let headers = [("Content-Type", "multipart/form-data; boundary=x")];
     assert_eq!(owner.send("POST", IMPORT, &headers, "--y\r\nnonsense").status, 400);
+    Ok(())
+}
+
+#[test]
+fn errors_of_an_import_are_in_the_chosen_language() -> Result<()> {
+    let (fixture, good) = (Fixture::start()?, Authority::new()?.issue(&[DOMAIN])?);
+    let mut owner = fixture.logged_in("owner");
+    choose(&mut owner, "de", "/");
+    for (chain, key, words) in [
+        ("nonsense", &good.key[..], "Die Kette enthält keinen Block CERTIFICATE."),
+        (
+            &good.key,
+            &good.key,
+            "Die Kette enthält keinen Block CERTIFICATE, sondern einen",
+        ),
+        (
+            &good.chain[..300],
+            &good.key,
+            "Die Kette enthält einen beschädigten PEM-Block: Seine",
+        ),
+        (
+            &good.chain,
+            "nonsense",
+            "Der Schlüssel enthält keinen Block PRIVATE KEY.",
+        ),
+        (
+            &good.chain,
+            &good.chain,
+            "Der Schlüssel enthält keinen Block PRIVATE KEY, sondern ein",
+        ),
+        (
+            &good.chain,
+            &good.key[..100],
+            "Der Schlüssel enthält einen beschädigten PEM-Block: Seine",
+        ),
+    ] {
+        send_parts(&mut owner, IMPORT, &[("chain", chain), ("key", key)]).says(422, words);
+    }
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Sends the language form in the footer of every page.
-fn choose(browser: &mut Browser, language: &str, next: &str) -> Answer {
+pub(crate) fn choose(browser: &mut Browser, language: &str, next: &str) -> Answer {
     browser.post_raw("/language", &[("language", language), ("next", next)])
 }
 

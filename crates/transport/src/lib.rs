@@ -40,7 +40,7 @@ pub use settings::{ConnectionLimits, ListenerSettings, TlsSettings, TlsVersion};
 pub use tls::{
     CertificateAndKey, CertificateDetails, CertificateError, CertificateFiles, CertificateFolder, CertificateInfo,
     CertificateSubject, Certificates, ChainEnd, ChainError, ChannelBindings, ClientCertificate, InvalidCertificate,
-    KeyKind, RevocationListDetails, RevocationLists, SigningRequest, TlsClient, TlsClientStream, TlsConnected,
-    TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors, Verdict, certificates_in, check_chain,
-    end_of_chain, key_in, parse_pair, read_chain, tls_client_config, tls_server_config,
+    KeyKind, RevocationListDetails, RevocationLists, SUBMITTED_KEY, SigningRequest, TlsClient, TlsClientStream,
+    TlsConnected, TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors, Verdict, certificates_in,
+    check_chain, end_of_chain, key_in, parse_pair, read_chain, tls_client_config, tls_server_config,
 };

@@ -108,8 +108,8 @@ impl CertificateManager {
     /// Installs the certificate that all servers share for this host. The error is a clause.
     pub(crate) fn install_shared(&self, host: &str, chain: &str, key: &str, version: &str) -> Result<(), Text> {
         let _guard = self.change_lock.lock();
-        let pair = parse_pair(chain, key).map_err(|error| text!("certificate for {host}: {error}"))?;
-        if let Err(refusal) = check_dates(&pair) {
+        let pair = parse_pair(chain, key).map_err(refuse);
+        if let Err(refusal) = pair.and_then(|pair| check_dates(&pair)) {
             return Err(text!("certificate for {host}: {error}", error = refusal.why));
         }
         let folder = self.origins.load().folder();

@@ -1,10 +1,10 @@
 //! Messages for rejected certificates, each with the form field that it belongs to.
 
-use std::time::SystemTime;
+use std::{path::Path, time::SystemTime};
 
 use ops::CertificateRefusal;
 use text::{Translatable, text};
-use transport::{CertificateAndKey, CertificateDetails, CertificateError};
+use transport::{CertificateAndKey, CertificateDetails, CertificateError, SUBMITTED_KEY};
 
 /// Returns whether the name is valid in DNS (RFC 1035 §2.3.4) after conversion to ASCII.
 pub(super) fn is_domain(name: &str) -> bool {
@@ -18,33 +18,36 @@ pub(super) fn is_domain(name: &str) -> bool {
 }
 
 pub(super) fn is_key_error(error: &CertificateError) -> bool {
-    matches!(
-        error,
-        CertificateError::NoKey { .. } | CertificateError::Mismatch { .. } | CertificateError::UnusableKey(..)
-    )
+    match error {
+        CertificateError::NoKey { .. } | CertificateError::Mismatch { .. } | CertificateError::UnusableKey(..) => true,
+        CertificateError::Pem(name, _) => name == Path::new(SUBMITTED_KEY),
+        _ => false,
+    }
 }
 
+/// Explains an error in a submitted chain or key. The error's own message is about files, and cannot be translated here.
 pub(super) fn refuse(error: CertificateError) -> CertificateRefusal {
-    let field = if is_key_error(&error) { "key" } else { "chain" };
-    match error {
+    let is_key = is_key_error(&error);
+    let why = match error {
+        CertificateError::Pem(_, why) if is_key => text!("the key holds a damaged PEM block: {why}"),
+        CertificateError::Pem(_, why) => text!("the chain holds a damaged PEM block: {why}"),
+        CertificateError::NoCertificate { hint: None, .. } => text!("the chain holds no CERTIFICATE block"),
+        CertificateError::NoCertificate { hint: Some(hint), .. } => {
+            text!("the chain holds no CERTIFICATE block, but {hint}")
+        }
+        CertificateError::NoKey { hint: None, .. } => text!("the key holds no PRIVATE KEY block"),
+        CertificateError::NoKey { hint: Some(hint), .. } => text!("the key holds no PRIVATE KEY block, but {hint}"),
         CertificateError::UnusableKey(_, why) => {
-            let why = text!(
-                "the key cannot be used: {why}; make it ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519"
-            );
-            CertificateRefusal::of(field, why)
+            text!("the key cannot be used: {why}; make it ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519")
         }
-        CertificateError::Mismatch { .. } => CertificateRefusal::of(
-            field,
-            text!("the key does not belong to the first certificate of the chain: the server's own must come first"),
-        ),
-        CertificateError::Unreadable(_, why) => {
-            CertificateRefusal::of(field, text!("the first certificate of the chain cannot be read: {why}"))
+        CertificateError::Mismatch { .. } => {
+            text!("the key does not belong to the first certificate of the chain: the server's own must come first")
         }
-        CertificateError::Nameless(_) => {
-            CertificateRefusal::of(field, text!("the first certificate of the chain names no domain"))
-        }
-        error => CertificateRefusal::of(field, error.text()),
-    }
+        CertificateError::Unreadable(_, why) => text!("the first certificate of the chain cannot be read: {why}"),
+        CertificateError::Nameless(_) => text!("the first certificate of the chain names no domain"),
+        error => error.text(),
+    };
+    CertificateRefusal::of(if is_key { "key" } else { "chain" }, why)
 }
 
 pub(super) fn check_dates(pair: &CertificateAndKey) -> Result<(), CertificateRefusal> {

@@ -49,7 +49,7 @@ pub enum CertificateError {
     /// The file is too long for a chain or key.
     TooLong(PathBuf),
     /// A PEM block is damaged.
-    Pem(PathBuf, String),
+    Pem(PathBuf, StaticText),
     /// The file contains no certificate.
     NoCertificate {
         /// The file.
@@ -279,8 +279,16 @@ fn parse_key(file: &Path, text: &[u8]) -> Result<PrivateKeyDer<'static>, Certifi
     })
 }
 
-fn damaged(file: &Path, error: &pem::Error) -> CertificateError {
-    CertificateError::Pem(file.to_owned(), error.to_string())
+/// The library's own message is not used: it quotes the line, which may be a whole private key.
+pub(super) fn damaged(file: &Path, error: &pem::Error) -> CertificateError {
+    let why = match error {
+        pem::Error::MissingSectionEnd { .. } => StaticText("its END line is missing"),
+        pem::Error::IllegalSectionStart { .. } => {
+            StaticText("its BEGIN line must end with five hyphens and a line break")
+        }
+        _ => StaticText("its content is not valid Base64"),
+    };
+    CertificateError::Pem(file.to_owned(), why)
 }
 
 pub(super) fn read(file: &Path) -> Result<Vec<u8>, CertificateError> {

@@ -34,9 +34,10 @@ pub struct SigningRequest {
     pub made_at: SystemTime,
 }
 
-/// Names used instead of file names in errors about submitted PEM texts.
+/// Name of a submitted chain in errors, instead of the name of a file. It is not translated.
 const SUBMITTED_CHAIN: &str = "the chain";
-const SUBMITTED_KEY: &str = "the key";
+/// Name of a submitted key in errors, instead of the name of a file. It is not translated.
+pub const SUBMITTED_KEY: &str = "the key";
 
 impl CertificateFolder {
     /// Uses this folder. It is created with its first file.

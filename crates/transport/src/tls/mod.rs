@@ -34,7 +34,7 @@ pub use client_certificate::{ClientCertificate, Verdict};
 pub use client_stream::TlsClientStream;
 pub use config::{tls_client_config, tls_server_config};
 pub use details::CertificateDetails;
-pub use folder::{CertificateFolder, SigningRequest, certificates_in, key_in, parse_pair, read_chain};
+pub use folder::{CertificateFolder, SUBMITTED_KEY, SigningRequest, certificates_in, key_in, parse_pair, read_chain};
 pub use generate::{CertificateSubject, KeyKind};
 pub use revocation::RevocationLists;
 pub use revocation_details::RevocationListDetails;

@@ -16,7 +16,7 @@ use x509_parser::prelude::FromDer;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::time::ASN1Time;
 
-use super::certified_key::CertificateError;
+use super::certified_key::{CertificateError, damaged};
 use super::config::provider;
 
 /// Largest accepted file in bytes. Large authorities have lists of 10 MB.
@@ -109,7 +109,7 @@ pub(super) fn read_file(file: &Path) -> Result<Vec<CertificateRevocationListDer<
         return Ok(vec![bytes.into()]);
     }
     let lists = CertificateRevocationListDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>();
-    let lists = lists.map_err(|error| CertificateError::Pem(file.to_owned(), error.to_string()))?;
+    let lists = lists.map_err(|error| damaged(file, &error))?;
     if lists.is_empty() {
         return Err(CertificateError::NoRevocationList(file.to_owned()));
     }
