@@ -137,11 +137,11 @@ impl Answer {
         found.map_or_else(String::new, |(value, _)| value.to_owned())
     }
 
-    /// Asserts the status, and that the body contains this text.
+    /// Asserts the status, and that the body contains this text. A no-break space counts as a space.
     #[track_caller]
     pub(crate) fn says(&self, status: u16, words: &str) -> &Self {
         assert!(
-            self.status == status && self.body.contains(words),
+            self.status == status && self.body.replace('\u{a0}', " ").contains(words),
             "expected {status} with {words:?}, got {} {:?}:\n{}",
             self.status,
             self.header("location"),

@@ -235,8 +235,8 @@ mod tests {
     #[test]
     fn a_link_is_up_only_if_no_end_reports_it_cut() {
         let (up, back, cut) = (report(&[(2, true)]), report(&[(1, true)]), report(&[(1, false)]));
-        check(Some(&up), Some(&back), ("up", "0.8 ms", "1.0 KiB/s"));
-        check(Some(&up), None, ("up", "0.8 ms", "1.0 KiB/s"));
+        check(Some(&up), Some(&back), ("up", "0.8\u{a0}ms", "1.0\u{a0}KiB/s"));
+        check(Some(&up), None, ("up", "0.8\u{a0}ms", "1.0\u{a0}KiB/s"));
         check(Some(&up), Some(&cut), ("cut", "cut", "no traffic"));
         check(None, None, ("unknown", "unknown", "unknown"));
     }

@@ -1,4 +1,6 @@
-//! Times, sizes and counts as text.
+//! Times, sizes and counts as text. Between a number and its unit is a no-break space.
+
+use std::mem;
 
 use crate::language::{t, t1, t2};
 
@@ -70,7 +72,7 @@ pub(crate) fn database(kind: &str) -> &'static str {
 /// A duration in seconds, shown in its two largest units. The second one is left out if it is 0.
 pub(crate) fn span(secs: u64) -> String {
     let (days, hours, minutes) = (secs / 86_400, secs / 3_600 % 24, secs / 60 % 60);
-    match (days, hours, minutes, secs % 60) {
+    with_units(&match (days, hours, minutes, secs % 60) {
         (0, 0, 0, secs) => t1("{0} s", secs),
         (0, 0, minutes, 0) => t1("{0} min", minutes),
         (0, 0, minutes, secs) => t2("{0} min {1} s", minutes, secs),
@@ -78,7 +80,19 @@ pub(crate) fn span(secs: u64) -> String {
         (0, hours, minutes, _) => t2("{0} h {1} min", hours, minutes),
         (days, 0, ..) => t1("{0} d", days),
         (days, hours, ..) => t2("{0} d {1} h", days, hours),
-    }
+    })
+}
+
+/// Joins each number and its unit with a no-break space, so that a line never ends between them.
+fn with_units(text: &str) -> String {
+    let mut previous = ' ';
+    let joined = text
+        .chars()
+        .map(|next| match (mem::replace(&mut previous, next), next) {
+            ('0'..='9', ' ') => '\u{a0}',
+            _ => next,
+        });
+    joined.collect()
 }
 
 /// Seconds between two times, both in microseconds.
@@ -104,14 +118,14 @@ pub(crate) fn silence(secs: u64, now: i64) -> String {
 /// A short duration in microseconds, shown in milliseconds.
 pub(crate) fn micros(micros: u64) -> String {
     match micros {
-        0..100_000 => format!("{}.{} ms", micros / 1_000, micros / 100 % 10),
-        _ => format!("{} ms", micros / 1_000),
+        0..100_000 => format!("{}.{}\u{a0}ms", micros / 1_000, micros / 100 % 10),
+        _ => format!("{}\u{a0}ms", micros / 1_000),
     }
 }
 
 /// Thousandths as a percentage.
 pub(crate) fn cpu(permille: &u64) -> String {
-    format!("{}.{} %", permille / 10, permille % 10)
+    format!("{}.{}\u{a0}%", permille / 10, permille % 10)
 }
 
 /// Tenths per second as a rate.
@@ -123,7 +137,7 @@ pub(crate) fn per_sec(tenths: u64) -> String {
 pub(crate) fn bytes(count: &u64) -> String {
     const STEP: u64 = 1024;
     match *count {
-        count @ 0..STEP => format!("{count} B"),
+        count @ 0..STEP => format!("{count}\u{a0}B"),
         count if count < STEP * STEP => tenths(count, STEP, "KiB"),
         count if count < STEP * STEP * STEP => tenths(count, STEP * STEP, "MiB"),
         count => tenths(count, STEP * STEP * STEP, "GiB"),
@@ -132,7 +146,7 @@ pub(crate) fn bytes(count: &u64) -> String {
 
 fn tenths(count: u64, unit: u64, name: &str) -> String {
     let tenths = u128::from(count) * 10 / u128::from(unit);
-    format!("{}.{} {name}", tenths / 10, tenths % 10)
+    format!("{}.{}\u{a0}{name}", tenths / 10, tenths % 10)
 }
 
 /// Percentage of a part. `None` if the whole is 0.
@@ -161,39 +175,44 @@ mod tests {
     #[test]
     fn times_sizes_and_percentages_are_readable() {
         for (secs, expected) in [
-            (0, "0 s"),
-            (59, "59 s"),
-            (61, "1 min 1 s"),
-            (120, "2 min"),
-            (3_600, "1 h"),
-            (3_700, "1 h 1 min"),
-            (172_800, "2 d"),
-            (90_000, "1 d 1 h"),
+            (0, "0\u{a0}s"),
+            (59, "59\u{a0}s"),
+            (61, "1\u{a0}min 1\u{a0}s"),
+            (120, "2\u{a0}min"),
+            (3_600, "1\u{a0}h"),
+            (3_700, "1\u{a0}h 1\u{a0}min"),
+            (172_800, "2\u{a0}d"),
+            (90_000, "1\u{a0}d 1\u{a0}h"),
         ] {
             assert_eq!(span(secs), expected);
         }
         for (count, expected) in [
-            (0, "0 B"),
-            (1023, "1023 B"),
-            (1536, "1.5 KiB"),
-            (5 << 20, "5.0 MiB"),
-            (3 << 30, "3.0 GiB"),
+            (0, "0\u{a0}B"),
+            (1023, "1023\u{a0}B"),
+            (1536, "1.5\u{a0}KiB"),
+            (5 << 20, "5.0\u{a0}MiB"),
+            (3 << 30, "3.0\u{a0}GiB"),
         ] {
             assert_eq!(bytes(&count), expected);
         }
-        for (count, expected) in [(0, "0.0 ms"), (450, "0.4 ms"), (12_340, "12.3 ms"), (250_000, "250 ms")] {
+        for (count, expected) in [
+            (0, "0.0\u{a0}ms"),
+            (450, "0.4\u{a0}ms"),
+            (12_340, "12.3\u{a0}ms"),
+            (250_000, "250\u{a0}ms"),
+        ] {
             assert_eq!(micros(count), expected);
         }
         assert_eq!(
             [59, 179, 3_700].map(minutes),
-            ["less than a minute", "2 min", "1 h 1 min"].map(str::to_owned)
+            ["less than a minute", "2\u{a0}min", "1\u{a0}h 1\u{a0}min"].map(str::to_owned)
         );
         assert_eq!(minute(&59_000_000), "1970-01-01 00:00 UTC");
         assert_eq!(
             silence(10, 20_000_000),
-            "silent for 10 s, since 1970-01-01 00:00:10 UTC"
+            "silent for 10\u{a0}s, since 1970-01-01 00:00:10 UTC"
         );
-        assert_eq!(cpu(&1_234), "123.4 %");
+        assert_eq!(cpu(&1_234), "123.4\u{a0}%");
         assert_eq!((share(1, 3), share(0, 0), share(3, 3)), (Some(33), None, Some(100)));
         assert_eq!(time(&0), "1970-01-01 00:00:00 UTC");
         assert_eq!(exact_time(1_000_001), "1970-01-01T00:00:01.000001Z");

@@ -88,7 +88,7 @@ impl Measure {
             Self::Count => value.to_string(),
             Self::Days => n("{0} day|{0} days", count),
             Self::Seconds => format::span(count),
-            Self::Milliseconds => t1("{0} ms", value),
+            Self::Milliseconds => format!("{value}\u{a0}ms"),
             Self::Bytes => format::bytes(&count),
             Self::PerSecond => t1("{0} per second", value),
             Self::BytesPerSecond => t1("{0} per second", format::bytes(&count)),
@@ -103,14 +103,14 @@ mod tests {
     #[test]
     fn values_are_shown_in_the_largest_unit_that_fits() {
         for (name, value, expected, text) in [
-            ("fast.lifetime_secs", 1_814_400, (21, 86_400), "21 d"),
-            ("c2s.idle_timeout_secs", 90, (90, 1), "1 min 30 s"),
-            ("sm.resume_secs", 0, (0, 1), "0 s"),
-            ("files.max_bytes", 100 * MIB, (100, MIB), "100.0 MiB"),
-            ("files.bytes_per_day", KIB, (1, KIB), "1.0 KiB"),
-            ("c2s.bytes_per_second", 1_000, (1_000, 1), "1000 B per second"),
+            ("fast.lifetime_secs", 1_814_400, (21, 86_400), "21\u{a0}d"),
+            ("c2s.idle_timeout_secs", 90, (90, 1), "1\u{a0}min 30\u{a0}s"),
+            ("sm.resume_secs", 0, (0, 1), "0\u{a0}s"),
+            ("files.max_bytes", 100 * MIB, (100, MIB), "100.0\u{a0}MiB"),
+            ("files.bytes_per_day", KIB, (1, KIB), "1.0\u{a0}KiB"),
+            ("c2s.bytes_per_second", 1_000, (1_000, 1), "1000\u{a0}B per second"),
             ("connections.accepts_per_second", 60, (60, 1), "60 per second"),
-            ("database.slow_statement_ms", 2_000, (2, 1_000), "2000 ms"),
+            ("database.slow_statement_ms", 2_000, (2, 1_000), "2000\u{a0}ms"),
             ("audit.keep_days", 1, (1, 1), "1 day"),
             ("c2s.conflict_policy", -1, (-1, 1), "-1"),
         ] {

@@ -276,8 +276,8 @@ mod tests {
     fn certificates_are_warned_of_before_they_expire() {
         check(0, 200 * DAY, false, ("good", "valid"));
         check(0, 131 * DAY, false, ("good", "valid"));
-        check(0, 129 * DAY, false, ("warn", "expires in 29 d"));
-        check(0, 103 * DAY, false, ("bad", "expires in 3 d"));
+        check(0, 129 * DAY, false, ("warn", "expires in 29\u{a0}d"));
+        check(0, 103 * DAY, false, ("bad", "expires in 3\u{a0}d"));
         check(0, 99 * DAY, false, ("bad", "expired: clients refuse it"));
         check(101 * DAY, 200 * DAY, false, ("bad", "not valid yet"));
         check(

@@ -73,8 +73,8 @@ mod tests {
         let member = Some(true);
         for (info, is_clustered, severity, words) in [
             (info(NodeState::Member, member, 0), true, "good", "live"),
-            (info(NodeState::Silent, member, 4), true, "bad", "silent for 4 s"),
-            (info(NodeState::Silent, None, 18), true, "bad", "silent for 18 s"),
+            (info(NodeState::Silent, member, 4), true, "bad", "silent for 4\u{a0}s"),
+            (info(NodeState::Silent, None, 18), true, "bad", "silent for 18\u{a0}s"),
             (info(NodeState::Alone, None, 0), true, "warn", "not in the cluster"),
             (info(NodeState::Alone, None, 0), false, "calm", "standalone"),
         ] {
