@@ -7,10 +7,12 @@
 
 mod bind_and_acks;
 mod cycles;
+mod files;
 mod fixture;
 mod floods;
 mod memory;
 mod one_account;
+mod peak_memory;
 mod sasl;
 mod stanzas;
 mod streams;

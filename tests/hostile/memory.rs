@@ -3,14 +3,13 @@
 use std::{fs, future::pending, time::Duration};
 
 use futures_util::future::join_all;
-use protocol::Jid;
-use testkit::{
-    client::{Client, Connect},
-    wire::WireEvent,
-};
+use testkit::{client::Client, wire::WireEvent};
 use tests::support::process::{DOMAIN, Home, Server};
 
-use crate::cycles::resident_kib;
+use crate::{
+    cycles::resident_kib,
+    peak_memory::{PASSWORD, log_in},
+};
 
 /// Number of connections that ask at the same time.
 const CONNECTIONS: usize = 4;
@@ -26,7 +25,6 @@ const IDLE_TICKS: u64 = 2;
 const IDLE_LOOKS: u32 = 3;
 /// Timeout for the server to become idle.
 const TIMEOUT: Duration = Duration::from_secs(180);
-const PASSWORD: &str = "Schlafes Bruder";
 /// An account that does no harm.
 const WITNESS: &str = "romeo";
 
@@ -107,15 +105,6 @@ fn accounts() -> String {
         "<server-data xmlns='urn:xmpp:pie:0'><host jid='{DOMAIN}'>{attackers}\
          <user name='{WITNESS}' password='{PASSWORD}'/></host></server-data>"
     )
-}
-
-async fn log_in(server: &Server, account: &str, resource: &str) -> Client {
-    let account: Jid = format!("{account}@{DOMAIN}").parse().unwrap();
-    let unbound = Connect::DirectTls(server.addresses().c2s_tls)
-        .log_in(&account, PASSWORD)
-        .await
-        .expect("the password is right");
-    unbound.bind(resource).await.expect("the resource is free")
 }
 
 /// Sends all requests at once, and keeps the connection. Does not end.

@@ -1,28 +1,18 @@
 //! One account that does everything at once that takes memory: unfinished uploads, chat rooms as full as they may be, and
 //! sessions that read nothing.
 
-use std::{
-    fs,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
-
 use futures_util::future::join_all;
-use protocol::Jid;
-use testkit::client::{Client, Connect};
-use tests::support::process::{DOMAIN, Home, Server};
-use tokio::{io::AsyncWriteExt as _, net::TcpStream};
+use testkit::client::Client;
+use tests::support::process::{DOMAIN, Home};
+
+use crate::{
+    files::unfinished_uploads,
+    peak_memory::{PASSWORD, PeakMemory, log_in},
+};
 
 /// Memory that the server may use, without its program, which takes 41 MiB in a release build. Together 200 MiB.
 const MEMORY_KIB: u64 = 159 * 1024;
-/// Interval at which the memory is measured.
-const INTERVAL: Duration = Duration::from_millis(20);
 
-const PASSWORD: &str = "Schlafes Bruder";
-const UPLOADS: usize = 8;
 /// Number of chat rooms. By default nobody may create more.
 const ROOMS: usize = 100;
 /// Number of messages in each room. Together they are four times as long as what the server keeps in memory.
@@ -49,7 +39,7 @@ async fn one_account_stays_below_200_mb_whatever_it_does_at_once() {
     let home = home.with_database().unwrap();
     home.hearth(&["account", "import"], &accounts()).unwrap();
     let server = home.start().unwrap();
-    let peak = watch(server.id());
+    let peak = PeakMemory::watch(&server);
     let mut witness = log_in(&server, "romeo", "sofa").await;
     let mut owner = log_in(&server, "mallory", "owner").await;
 
@@ -75,7 +65,7 @@ async fn one_account_stays_below_200_mb_whatever_it_does_at_once() {
         owner.all().await;
     }
     witness.all().await;
-    let peak = peak.load(Ordering::Relaxed);
+    let peak = peak.kib();
     println!("{} of {} MiB", peak / 1024, MEMORY_KIB / 1024);
     assert!(peak < MEMORY_KIB);
     drop((witness, owner, sessions));
@@ -101,53 +91,6 @@ fn accounts() -> String {
 fn card(photo_bytes: usize) -> String {
     let photo = "A".repeat(photo_bytes);
     format!("<vCard xmlns='vcard-temp'><PHOTO><BINVAL>{photo}</BINVAL></PHOTO></vCard>")
-}
-
-async fn log_in(server: &Server, name: &str, resource: &str) -> Client {
-    let account: Jid = format!("{name}@{DOMAIN}").parse().unwrap();
-    let login = Connect::DirectTls(server.addresses().c2s_tls).log_in(&account, PASSWORD);
-    let unbound = login.await.expect("the password is right");
-    unbound.bind(resource).await.expect("the resource is free")
-}
-
-/// Measures the server's memory from now on. Returns the highest value, in KiB.
-fn watch(process: u32) -> Arc<AtomicU64> {
-    let peak = Arc::new(AtomicU64::new(0));
-    let highest = Arc::clone(&peak);
-    tokio::spawn(async move {
-        let mut look = tokio::time::interval(INTERVAL);
-        while let Some(kib) = memory_kib(process) {
-            highest.fetch_max(kib, Ordering::Relaxed);
-            look.tick().await;
-        }
-    });
-    peak
-}
-
-/// Memory of a process without its program; `None` if it has ended.
-fn memory_kib(process: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
-    line.trim().strip_suffix(" kB")?.parse().ok()
-}
-
-/// Uploads that stop before their end.
-async fn unfinished_uploads(server: &Server, owner: &mut Client) -> Vec<TcpStream> {
-    const UPLOAD: &str = "urn:xmpp:http:upload:0";
-    let request = format!("<request xmlns='{UPLOAD}' filename='a' size='100000000'/>");
-    let mut uploads = Vec::new();
-    for _ in 0..UPLOADS {
-        let slot = owner.ask("get", Some(&format!("upload.{DOMAIN}")), &request).await;
-        let put = slot.find("slot", UPLOAD).and_then(|slot| slot.find("put", UPLOAD));
-        let url = put.and_then(|put| put.get("url")).expect("a slot");
-        let (_, path) = url.split_once("/upload/").expect("the address of a file");
-        let mut upload = TcpStream::connect(server.addresses().http.unwrap()).await.unwrap();
-        let head = format!("PUT /upload/{path} HTTP/1.1\r\nHost: {DOMAIN}\r\nContent-Length: 100000000\r\n\r\n");
-        upload.write_all(head.as_bytes()).await.unwrap();
-        upload.write_all(&vec![0; 10_000_000]).await.unwrap();
-        uploads.push(upload);
-    }
-    uploads
 }
 
 fn room(number: usize) -> String {

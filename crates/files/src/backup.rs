@@ -1,7 +1,6 @@
 //! Contents in backups. Those in the database are part of its tables. Those on a server with the protocol of S3 stay
 //! there. So only contents in the directory are read and written here.
 
-use bytes::Bytes;
 use storage::{FilePlace, StoredFile};
 
 use crate::{Content, Files, StoreChoice, StoreError, store::Writer};
@@ -47,7 +46,7 @@ impl Files {
             files: self.clone(),
             id: id.to_owned(),
             place,
-            writer: self.inner.stores.write(place, id)?,
+            writer: self.inner.stores.write(place, id, None)?,
         })
     }
 }
@@ -65,7 +64,7 @@ impl RestoredContent {
     /// If the store fails.
     #[crate::boxed]
     pub async fn put(&mut self, bytes: Vec<u8>) -> Result<(), StoreError> {
-        self.writer.put(Bytes::from(bytes)).await
+        self.writer.put(&bytes).await
     }
 
     /// Makes the content readable.

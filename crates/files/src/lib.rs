@@ -50,8 +50,7 @@ use store::Stores;
 /// Path of all files, on every server that serves them.
 pub const PATH: &str = "/upload";
 
-/// Uploads that a server receives at the same time. Each keeps up to 10 MiB in memory if it goes to S3, otherwise
-/// 512 KiB.
+/// Uploads that a server receives at the same time. Each keeps up to 512 KiB in memory.
 const UPLOADS_MAX: usize = 32;
 /// Uploads of one account among them. Otherwise one with slow uploads could keep all others waiting.
 const UPLOADS_OF_ACCOUNT_MAX: usize = 8;
@@ -82,7 +81,7 @@ pub struct Parts {
     pub signing_key: Arc<dyn SigningKey>,
     /// Beginning of all addresses.
     pub public_url: Arc<PublicUrl>,
-    /// Directory for contents. It is created when it is needed.
+    /// Directory for contents, and for temporary files of uploads to S3. It is created when it is needed.
     pub directory: PathBuf,
     /// TLS for connections to a server with the protocol of S3.
     pub tls: TlsSource,

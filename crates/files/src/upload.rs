@@ -163,10 +163,9 @@ impl Files {
         C: Stream<Item = Result<Bytes, E>> + Send + Unpin,
         E: Send,
     {
-        let mut writer = self.inner.stores.write(file.place, &file.id)?;
+        let mut writer = self.inner.stores.write(file.place, &file.id, Some(file.account))?;
         let copied = timeout(UPLOAD_TIMEOUT, copy(content, file.bytes, &mut writer)).await;
         if let Err(error) = copied.unwrap_or(Err(UploadError::Interrupted)) {
-            // Otherwise a server with the protocol of S3 keeps what it has got, and nobody can see it.
             writer.abort().await;
             return Err(error);
         }
@@ -197,7 +196,7 @@ where
         if received > size {
             return Err(UploadError::Size(size));
         }
-        to.put(bytes).await?;
+        to.put(&bytes).await?;
     }
     Ok(())
 }

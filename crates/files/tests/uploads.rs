@@ -1,11 +1,11 @@
-//! Uploads to a directory and to the database: what is stored, what is refused, and what is deleted.
+//! Uploads to a directory, to the database and to S3: what is stored, what is refused, and what is deleted.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use std::{
     convert::Infallible,
     ops::Range,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicI64, Ordering},
     },
 };
@@ -13,16 +13,13 @@ use std::{
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use files::{
-    Files, KeyReply, Parts, S3Settings, Settings, SigningKey, Slot, SlotError, SlotRequest, StoreChoice, TlsSource,
-    UploadError, UploadRequest,
+    Files, KeyReply, Parts, Settings, SigningKey, Slot, SlotError, SlotRequest, StoreChoice, TlsSource, UploadError,
+    UploadRequest,
 };
-use futures_util::{StreamExt, TryStreamExt, stream};
-use storage::{AccountId, Clock, Credentials, Lock, Options, Storage};
+use futures_util::{StreamExt, TryStreamExt, future::try_join_all, stream};
+use storage::{AccountId, Clock, Credentials, Lock, Options, PIECE_BYTES, Storage};
 use tempfile::TempDir;
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::TcpListener,
-};
+use testkit::s3::{PART_BYTES_MIN, S3Server};
 use transport::PublicUrl;
 
 struct Key;
@@ -82,6 +79,16 @@ impl World {
             settings,
             juliet: juliet.unwrap().unwrap(),
         }
+    }
+
+    async fn with_s3() -> (Self, S3Server) {
+        let s3 = S3Server::start().await;
+        let settings = Settings {
+            store: StoreChoice::S3,
+            s3: s3.settings(),
+            ..Settings::default()
+        };
+        (Self::with(settings).await, s3)
     }
 
     async fn slot(&self, name: &str, bytes: u64, media_type: &str) -> Result<Slot, SlotError> {
@@ -377,60 +384,69 @@ async fn a_draft_that_a_killed_server_has_left_is_deleted() {
     assert_eq!(world.contents(), 0);
 }
 
-/// Starts a server with the protocol of S3 that refuses all parts of files. Returns its address, and the first lines of
-/// the requests that it gets, in lower case.
-async fn full_s3_server() -> (String, Arc<Mutex<Vec<String>>>) {
-    const BEGUN: &str = "<InitiateMultipartUploadResult><UploadId>u1</UploadId></InitiateMultipartUploadResult>";
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = format!("http://{}", listener.local_addr().unwrap());
-    let requests = Arc::new(Mutex::new(Vec::new()));
-    let received = Arc::clone(&requests);
-    tokio::spawn(async move {
-        while let Ok((socket, _)) = listener.accept().await {
-            let mut socket = BufReader::new(socket);
-            let (mut head, mut line) = (Vec::new(), String::new());
-            // An empty line ends the head.
-            while socket.read_line(&mut line).await.unwrap() > 2 {
-                head.push(std::mem::take(&mut line).to_ascii_lowercase());
-            }
-            let length = head.iter().find_map(|line| line.strip_prefix("content-length:"));
-            let length: usize = length.map_or(0, |length| length.trim().parse().unwrap());
-            socket.read_exact(&mut vec![0; length]).await.unwrap();
-            let (status, body) = match head[0].split(' ').next() {
-                Some("post") => ("200 OK", BEGUN),
-                Some("put") => ("400 Bad Request", ""),
-                _ => ("204 No Content", ""),
-            };
-            received.lock().unwrap().push(head.swap_remove(0));
-            let length = body.len();
-            let response = format!("HTTP/1.1 {status}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}");
-            socket.write_all(response.as_bytes()).await.unwrap();
+#[tokio::test]
+async fn a_file_of_any_number_of_parts_is_read_from_s3_as_it_was_uploaded() {
+    let (world, s3) = World::with_s3().await;
+    for bytes in [
+        1,
+        PART_BYTES_MIN,
+        PART_BYTES_MIN + 1,
+        2 * PART_BYTES_MIN,
+        2 * PART_BYTES_MIN + 70_000,
+    ] {
+        let content: Vec<u8> = (0..=250).cycle().take(bytes).collect();
+        let slot = world.slot("a", bytes as u64, "").await.unwrap();
+        let pieces: Vec<&[u8]> = content.chunks(700_001).collect();
+        world.upload(&slot, &pieces, bytes as u64, "").await.unwrap();
+        for start in [0, bytes / 2] {
+            let read = world.read(id(&slot), start as u64..bytes as u64).await;
+            assert!(read == content[start..], "{bytes} {start}");
         }
-    });
-    (address, requests)
+        assert!(!s3.is_empty() && world.contents() == 0, "{bytes}");
+        assert!(world.files.delete(id(&slot)).await.unwrap());
+        assert!(s3.is_empty(), "{bytes}");
+    }
 }
 
 #[tokio::test]
-async fn nothing_stays_on_an_s3_server_that_refuses_a_part() {
-    let (endpoint, requests) = full_s3_server().await;
+async fn nothing_stays_on_s3_if_a_part_is_refused_or_missing() {
+    let (world, s3) = World::with_s3().await;
+    let part = vec![0; PART_BYTES_MIN];
+    let bytes = 3 * part.len() as u64;
+    let slot = world.slot("a", bytes, "").await.unwrap();
+    let failed = world.upload(&slot, &[part.as_slice(); 2], bytes, "").await.unwrap_err();
+    assert!(matches!(failed, UploadError::Interrupted), "{failed}");
+    assert!(s3.is_empty());
+    for number in 1..=3 {
+        s3.refuse_part(number);
+        let failed = world.upload(&slot, &[part.as_slice(); 3], bytes, "").await.unwrap_err();
+        assert!(matches!(failed, UploadError::Store(_)), "{failed}");
+        assert!(s3.is_empty() && world.contents() == 0, "{number}");
+    }
+}
+
+/// Hundreds of clients may begin a download and not read it.
+#[tokio::test]
+async fn downloads_from_the_database_read_less_at_once_while_there_are_many() {
     let world = World::with(Settings {
-        store: StoreChoice::S3,
-        s3: S3Settings {
-            endpoint,
-            bucket: "bucket".to_owned(),
-            access_key: "juliet".to_owned(),
-            secret: "Calliope".to_owned(),
-            ..S3Settings::default()
-        },
+        store: StoreChoice::Database,
         ..Settings::default()
     })
     .await;
-    let part = vec![0; 5 * 1024 * 1024];
-    let bytes = 3 * part.len() as u64;
-    let slot = world.slot("a", bytes, "").await.unwrap();
-    let failed = world.upload(&slot, &[part.as_slice(); 3], bytes, "").await.unwrap_err();
-    assert!(matches!(failed, UploadError::Store(_)), "{failed}");
-    let requests = requests.lock().unwrap();
-    let is_abort = |line: &String| line.starts_with("delete ") && line.contains("uploadid=u1");
-    assert!(requests.iter().any(is_abort), "{requests:?}");
+    let content: Vec<u8> = (0..=250).cycle().take(BYTES).collect();
+    let slot = world.slot("a", BYTES as u64, "").await.unwrap();
+    world.upload(&slot, &[&content], BYTES as u64, "").await.unwrap();
+    let file = world.files.find(id(&slot)).await.unwrap().unwrap();
+    for (others, largest_part) in [(500, 16 << 10), (0, PIECE_BYTES)] {
+        let begun = (0..others).map(|_| world.files.read(&file, 0..1));
+        let _others = try_join_all(begun).await.unwrap();
+        let parts = world.files.read(&file, 7..BYTES as u64).await.unwrap();
+        let parts: Vec<Bytes> = parts.try_collect().await.unwrap();
+        let largest = parts.iter().map(Bytes::len).max().unwrap();
+        assert!(
+            (largest_part - 7..=largest_part).contains(&largest),
+            "{others} {largest}"
+        );
+        assert!(parts.concat() == content[7..], "{others}");
+    }
 }

@@ -10,6 +10,7 @@ pub mod interests;
 pub mod invitations;
 pub mod other_servers;
 pub mod refusals;
+pub mod s3;
 pub mod server;
 pub mod sm_client;
 pub mod test_cluster;

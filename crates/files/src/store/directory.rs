@@ -14,12 +14,8 @@ use futures_util::{StreamExt, stream};
 use rustix::io::{ReadWriteFlags, preadv2};
 use tokio::task::spawn_blocking;
 
-use super::{StoreError, file_writer::FileWriter};
+use super::{READ_BYTES, StoreError, file_writer::FileWriter};
 use crate::Content;
-
-/// Bytes of a file that are read at once: a full TLS record, because connections encrypt and send no more at once. More
-/// would only take memory while a client does not read.
-const READ_BYTES: u64 = 16 * 1024;
 
 /// A directory for contents. It is created when it is needed.
 pub(super) struct Directory(PathBuf);
@@ -36,8 +32,15 @@ impl Directory {
 
     /// Begins to write a content.
     pub(super) fn write(&self, id: &str) -> io::Result<FileWriter> {
-        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
+        self.create()?;
         FileWriter::create(self.draft(id)?, self.file(id)?)
+    }
+
+    /// Creates a file without a name. Nothing stays of it, even if the server is killed. The system's directory for
+    /// temporary files is not used, because it is often in memory.
+    pub(super) fn temporary_file(&self) -> io::Result<File> {
+        self.create()?;
+        tempfile::tempfile_in(&self.0)
     }
 
     /// Reads a part of a content.
@@ -54,6 +57,10 @@ impl Directory {
     pub(super) async fn delete(&self, id: &str) -> io::Result<()> {
         ignore_missing(tokio::fs::remove_file(self.file(id)?).await)?;
         ignore_missing(tokio::fs::remove_file(self.draft(id)?).await)
+    }
+
+    fn create(&self) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.0)
     }
 
     /// The file of a content. An id from a damaged backup could be a path to another directory.
@@ -83,7 +90,7 @@ fn read_parts(file: File, range: Range<u64>) -> Content {
         if range.is_empty() {
             return Ok::<_, StoreError>(None);
         }
-        let length = usize::try_from(READ_BYTES.min(range.end - range.start)).map_err(io::Error::other)?;
+        let length = usize::try_from(range.end - range.start).map_or(READ_BYTES, |rest| rest.min(READ_BYTES));
         let mut buffer = sent.try_into_mut().unwrap_or_default();
         buffer.resize(length, 0);
         let (file, buffer) = fill(file, buffer, range.start).await?;

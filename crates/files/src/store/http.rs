@@ -28,6 +28,7 @@ use tokio::{
 };
 use tokio_rustls::TlsConnector;
 
+use super::READ_BYTES;
 use crate::TlsSource;
 
 /// Time for a request, until the head of the response. A part of a file is sent in it.
@@ -85,7 +86,9 @@ where
     let path = request.uri().path_and_query().cloned();
     *request.uri_mut() = Uri::from(path.unwrap_or_else(|| PathAndQuery::from_static("/")));
     request.headers_mut().insert(HOST, host);
-    let (mut sender, connection) = http1::handshake::<_, HttpRequestBody>(TokioIo::new(stream))
+    let (mut sender, connection) = http1::Builder::new()
+        .max_buf_size(READ_BYTES)
+        .handshake::<_, HttpRequestBody>(TokioIo::new(stream))
         .await
         .map_err(failed)?;
     tokio::spawn(connection);

@@ -5,34 +5,34 @@
 //! |---|---|
 //! | a directory | `directory`, `file_writer` |
 //! | the database | `pieces` |
-//! | a server with the protocol of S3, by `object_store` | here; its HTTP client is in `http` |
+//! | a server with the protocol of S3, by `object_store` | here, `object_writer`; its HTTP client is in `http` |
 
 mod directory;
 mod file_writer;
 mod http;
+mod object_writer;
 mod pieces;
 
 use std::{fs::File, io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 use futures_util::StreamExt;
 use object_store::{
-    BackoffConfig, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig, aws::AmazonS3Builder, buffered::BufWriter,
-    path::Path,
+    BackoffConfig, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig, aws::AmazonS3Builder, path::Path,
 };
 use parking_lot::Mutex;
-use storage::{DatabaseKind, FilePlace, Storage, StorageError};
-use tokio::io::AsyncWriteExt;
+use storage::{AccountId, DatabaseKind, FilePlace, Storage, StorageError};
 
 use crate::{Content, S3Settings, Settings, StoreChoice, TlsSource};
 use directory::Directory;
 use file_writer::FileWriter;
 use http::Connector;
-use pieces::PieceWriter;
+use object_writer::{ObjectWriter, PartPermits};
+use pieces::{PieceReader, PieceWriter};
 
-/// Bytes that are sent to S3 at once. It takes no smaller parts, except the last one.
-const PART_BYTES: usize = 5 * 1024 * 1024;
+/// Bytes of a content that are read at once, if more would take much memory: a full TLS record. Connections encrypt and
+/// send no more at once, so the rest stays in memory while a client does not read.
+const READ_BYTES: usize = 16 * 1024;
 /// Time for repeated attempts of a request to S3.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -61,6 +61,8 @@ pub(crate) struct Stores {
     storage: Storage,
     settings: Arc<ArcSwap<Settings>>,
     directory: Directory,
+    piece_reader: PieceReader,
+    part_permits: PartPermits,
     tls: TlsSource,
     /// The client for S3, with the settings that it was made from.
     s3: Mutex<Option<(S3Settings, Arc<dyn ObjectStore>)>>,
@@ -69,13 +71,15 @@ pub(crate) struct Stores {
 /// Writes one content.
 pub(crate) enum Writer {
     File(FileWriter),
-    Object(Box<BufWriter>),
+    Object(Box<ObjectWriter>),
     Pieces(PieceWriter),
 }
 
 impl Stores {
     pub(crate) fn new(storage: Storage, settings: Arc<ArcSwap<Settings>>, directory: PathBuf, tls: TlsSource) -> Self {
         Self {
+            piece_reader: PieceReader::new(storage.files().clone()),
+            part_permits: PartPermits::default(),
             storage,
             settings,
             directory: Directory::new(directory),
@@ -99,13 +103,14 @@ impl Stores {
         self.directory.clear()
     }
 
-    /// Begins to write a content.
-    pub(crate) fn write(&self, place: FilePlace, id: &str) -> Result<Writer, StoreError> {
+    /// Begins to write a content. `account` uploads it; `None` if it comes from a backup.
+    pub(crate) fn write(&self, place: FilePlace, id: &str, account: Option<AccountId>) -> Result<Writer, StoreError> {
         Ok(match place {
             FilePlace::Directory => Writer::File(self.directory.write(id)?),
             FilePlace::Database => Writer::Pieces(PieceWriter::new(self.storage.files().clone(), id)),
             FilePlace::S3 => {
-                let writer = BufWriter::with_capacity(self.s3()?, Path::from(id), PART_BYTES).with_max_concurrency(1);
+                let (store, permits) = (self.s3()?, self.part_permits.clone());
+                let writer = ObjectWriter::new(store, id, permits, account, self.directory.temporary_file()?);
                 Writer::Object(Box::new(writer))
             }
         })
@@ -120,7 +125,7 @@ impl Stores {
     pub(crate) async fn read(&self, place: FilePlace, id: &str, range: Range<u64>) -> Result<Content, StoreError> {
         Ok(match place {
             FilePlace::Directory => self.directory.read(id, range).await?,
-            FilePlace::Database => pieces::read(self.storage.files().clone(), id.to_owned(), range),
+            FilePlace::Database => self.piece_reader.read(id, range),
             FilePlace::S3 => {
                 let options = GetOptions::new().with_range(Some(range));
                 let found = self.s3()?.get_opts(&Path::from(id), options).await?;
@@ -181,11 +186,11 @@ fn s3_client(settings: &S3Settings, tls: &TlsSource) -> object_store::Result<obj
 }
 
 impl Writer {
-    pub(crate) async fn put(&mut self, bytes: Bytes) -> Result<(), StoreError> {
+    pub(crate) async fn put(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         match self {
-            Self::File(writer) => Ok(writer.put(&bytes).await?),
-            Self::Object(writer) => Ok(writer.put(bytes).await?),
-            Self::Pieces(writer) => writer.put(&bytes).await,
+            Self::File(writer) => Ok(writer.put(bytes).await?),
+            Self::Object(writer) => writer.put(bytes).await,
+            Self::Pieces(writer) => writer.put(bytes).await,
         }
     }
 
@@ -193,17 +198,15 @@ impl Writer {
     pub(crate) async fn finish(self) -> Result<(), StoreError> {
         match self {
             Self::File(writer) => Ok(writer.finish().await?),
-            Self::Object(mut writer) => Ok(writer.shutdown().await?),
+            Self::Object(writer) => writer.finish().await,
             Self::Pieces(writer) => writer.finish().await,
         }
     }
 
     /// Ends a content that is not complete. What is left of it is deleted with its file.
     pub(crate) async fn abort(self) {
-        if let Self::Object(mut writer) = self
-            && let Err(error) = writer.abort().await
-        {
-            tracing::debug!(target: "files", %error, "could not abort an upload to the store");
+        if let Self::Object(writer) = self {
+            writer.abort().await;
         }
     }
 }

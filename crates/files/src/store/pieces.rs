@@ -1,13 +1,16 @@
 //! Contents in the database, in pieces of equal size.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use storage::{Files, PIECE_BYTES};
 
-use super::StoreError;
+use super::{READ_BYTES, StoreError};
 use crate::Content;
+
+/// Bytes that all downloads together read at once. Each reads at least [`READ_BYTES`], and at most one piece.
+const DOWNLOADS_BYTES: usize = 2 * 1024 * 1024;
 
 /// Writes a content piece by piece.
 pub(crate) struct PieceWriter {
@@ -56,21 +59,46 @@ impl PieceWriter {
     }
 }
 
-/// Reads a part of a content. The range is not empty.
-pub(super) fn read(files: Files, id: String, range: Range<u64>) -> Content {
-    let piece_bytes = PIECE_BYTES as u64;
-    let numbers = range.start / piece_bytes..range.end.div_ceil(piece_bytes);
-    let pieces = stream::iter(numbers).then(move |number| {
-        let (files, id, range) = (files.clone(), id.clone(), range.clone());
-        async move {
-            let piece = files.piece(&id, number).await?.map(Bytes::from);
-            let part = part_of_piece(number * piece_bytes, &range);
-            let is_complete = piece.as_ref().is_some_and(|piece| part.end <= piece.len());
-            let piece = piece.filter(|_| is_complete).ok_or(StoreError::Incomplete)?;
-            Ok::<_, StoreError>(piece.slice(part))
+/// Reads contents. A download keeps what it has read until its client takes it. So the more downloads there are, the less
+/// each one reads at once.
+#[derive(Clone)]
+pub(super) struct PieceReader {
+    files: Files,
+    /// Each download has a clone, so that they can be counted.
+    downloads: Arc<()>,
+}
+
+impl PieceReader {
+    pub(super) fn new(files: Files) -> Self {
+        Self {
+            files,
+            downloads: Arc::default(),
         }
-    });
-    pieces.boxed()
+    }
+
+    /// Reads a part of a content.
+    pub(super) fn read(&self, id: &str, range: Range<u64>) -> Content {
+        let parts = stream::try_unfold((self.clone(), id.to_owned(), range), |(reader, id, range)| async move {
+            if range.is_empty() {
+                return Ok::<_, StoreError>(None);
+            }
+            let part = reader.read_beginning(&id, &range).await?;
+            let rest = range.start + part.len() as u64..range.end;
+            Ok(Some((part, (reader, id, rest))))
+        });
+        parts.boxed()
+    }
+
+    /// Reads the beginning of a range, with one query.
+    async fn read_beginning(&self, id: &str, range: &Range<u64>) -> Result<Bytes, StoreError> {
+        let share = (DOWNLOADS_BYTES / Arc::strong_count(&self.downloads)).max(READ_BYTES);
+        let number = range.start / PIECE_BYTES as u64;
+        let mut part = part_of_piece(number * PIECE_BYTES as u64, range);
+        part.end = part.end.min(part.start + share);
+        let bytes = self.files.piece(id, number, part.clone()).await?;
+        let bytes = bytes.filter(|bytes| bytes.len() == part.len());
+        bytes.map(Bytes::from).ok_or(StoreError::Incomplete)
+    }
 }
 
 /// The part of a piece that begins at this position of the file.

@@ -1,5 +1,7 @@
 //! Contents of files in the database, in pieces: a row for each. So a file is never in memory as a whole.
 
+use std::ops::Range;
+
 use text::StaticText;
 
 use super::Files;
@@ -30,12 +32,18 @@ impl Files {
         Ok(())
     }
 
-    /// Reads a piece of a file's content; `None` if the file does not have it.
+    /// Reads bytes of a piece of a file's content; `None` if the file does not have this piece. `part` counts from the
+    /// beginning of the piece. The result is shorter if the piece ends earlier.
     #[crate::boxed]
-    pub async fn piece(&self, id: &str, number: u64) -> Result<Option<Vec<u8>>, StorageError> {
-        const GET: &str = "SELECT content FROM file_pieces WHERE file_id = ? AND number = ?";
+    pub async fn piece(&self, id: &str, number: u64, part: Range<usize>) -> Result<Option<Vec<u8>>, StorageError> {
+        const GET: Sql = Sql::differing(
+            "SELECT SUBSTR(content, CAST(? AS integer) + 1, CAST(? AS integer)) FROM file_pieces \
+             WHERE file_id = ? AND number = ?",
+            "SELECT SUBSTR(content, ? + 1, ?) FROM file_pieces WHERE file_id = ? AND number = ?",
+        );
+        let [start, length] = [part.start, part.len()].map(|bytes| bytes.min(PIECE_BYTES) as i64);
         let number = i64::try_from(number).unwrap_or(i64::MAX);
-        let row = self.db.row(GET, args![id, number]).await?;
+        let row = self.db.row(GET, args![start, length, id, number]).await?;
         row.map(|row| row.bytes(0)).transpose()
     }
 

@@ -138,7 +138,7 @@ async fn a_deleted_file_keeps_its_id_for_a_while(g: Fixture) {
     assert!(files.expire("a", START + SECOND).await.unwrap());
     assert!(!files.expire("nothing", START + SECOND).await.unwrap());
     files.remove_pieces("a").await.unwrap();
-    assert_eq!(files.piece("a", 0).await.unwrap(), None);
+    assert_eq!(files.piece("a", 0, 0..1).await.unwrap(), None);
     assert_eq!(files.get("a").await.unwrap(), None);
     assert_eq!(upload(&g, "a", juliet, 1).await, FileBegun::Exists);
     assert!(expired(&g).await.is_empty());
@@ -172,14 +172,22 @@ async fn contents_are_stored_in_pieces(g: Fixture) {
     files.put_piece("a", 1, b"the end").await.unwrap();
     // A repetition, after a broken connection, does no harm.
     files.put_piece("a", 1, b"the end").await.unwrap();
-    assert_eq!(files.piece("a", 0).await.unwrap(), Some(piece.clone()));
-    assert_eq!(files.piece("a", 1).await.unwrap().as_deref(), Some(&b"the end"[..]));
-    assert_eq!(files.piece("a", 2).await.unwrap(), None);
+    for (number, part, expected) in [
+        (0, 0..PIECE_BYTES, Some(&piece[..])),
+        (0, 200..70_000, Some(&piece[200..70_000])),
+        (1, 0..PIECE_BYTES, Some(b"the end")),
+        (1, 4..5, Some(b"e")),
+        (1, 9..10, Some(b"")),
+        (2, 0..PIECE_BYTES, None),
+    ] {
+        let read = files.piece("a", number, part.clone()).await.unwrap();
+        assert!(read.as_deref() == expected, "{number} {part:?}");
+    }
     let too_large = files.put_piece("a", 2, &[piece, vec![0]].concat()).await;
     assert!(matches!(too_large, Err(StorageError::TooLarge { .. })));
     files.remove("a").await.unwrap();
     assert_eq!(
-        files.piece("a", 0).await.unwrap(),
+        files.piece("a", 0, 0..1).await.unwrap(),
         None,
         "pieces are deleted with their file"
     );

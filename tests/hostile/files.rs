@@ -1,0 +1,109 @@
+//! Uploads that do not end and downloads that nobody reads take little memory, wherever the files are stored.
+
+use std::sync::Arc;
+
+use testkit::{client::Client, insecure_tls::client_config, s3::S3Server};
+use tests::support::process::{DOMAIN, Home, Server};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _},
+    net::{TcpSocket, TcpStream},
+};
+use tokio_rustls::{TlsConnector, client::TlsStream};
+
+use crate::peak_memory::{PASSWORD, PeakMemory, log_in};
+
+/// Number of uploads that one account may have at the same time.
+const UPLOADS: usize = 8;
+/// Bytes that the client of such an upload sends. That is nearly two parts for S3.
+const UPLOADED_BYTES: usize = 10_000_000;
+/// Size of the file that is downloaded. It is more than the buffers of the operating system take.
+const FILE_BYTES: usize = 10_000_000;
+/// Number of downloads in the test of each store.
+const DOWNLOADS: usize = 200;
+/// Allowed growth of the server's memory in that test.
+const GROWTH_KIB: u64 = 50 * 1024;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transfers_that_stand_still_take_little_memory_in_each_store() {
+    let s3 = S3Server::start().await;
+    for store in ["directory", "database", "s3"] {
+        let server = with_store(Home::new().unwrap(), store, &s3).start().unwrap();
+        server.home().add_account("mallory", PASSWORD).unwrap();
+        let mut owner = log_in(&server, "mallory", "owner").await;
+        let peak = PeakMemory::watch(&server);
+        let before = peak.kib();
+        let downloads = unread_downloads(&server, &mut owner, DOWNLOADS).await;
+        let uploads = unfinished_uploads(&server, &mut owner).await;
+        owner.all().await;
+        let grown = peak.kib() - before;
+        println!("{store}: {} of {} MiB", grown / 1024, GROWTH_KIB / 1024);
+        assert!(grown < GROWTH_KIB, "{store}");
+        drop((owner, downloads, uploads));
+        let (_, status) = server.stop().unwrap();
+        assert!(status.success(), "{status}");
+    }
+}
+
+/// Sets the property `files.store`, and the properties for S3.
+pub(crate) fn with_store(home: Home, store: &str, s3: &S3Server) -> Home {
+    let s3 = s3.settings();
+    home.with("HEARTH_PROPERTIES__FILES__STORE", store)
+        .with("HEARTH_PROPERTIES__FILES__S3_ENDPOINT", &s3.endpoint)
+        .with("HEARTH_PROPERTIES__FILES__S3_BUCKET", &s3.bucket)
+        .with("HEARTH_PROPERTIES__FILES__S3_ACCESS_KEY", &s3.access_key)
+        .with("HEARTH_PROPERTIES__FILES__S3_SECRET", &s3.secret)
+}
+
+/// Begins as many uploads as an account may have. They stop before their end.
+pub(crate) async fn unfinished_uploads(server: &Server, owner: &mut Client) -> Vec<TcpStream> {
+    let mut uploads = Vec::new();
+    for _ in 0..UPLOADS {
+        let (upload, _) = upload(server, owner, 100_000_000, UPLOADED_BYTES).await;
+        uploads.push(upload);
+    }
+    uploads
+}
+
+/// Uploads a file, and begins so many downloads of it over TLS. Each reads only the first bytes.
+pub(crate) async fn unread_downloads(server: &Server, owner: &mut Client, count: usize) -> Vec<TlsStream<TcpStream>> {
+    let (mut upload, path) = upload(server, owner, FILE_BYTES, FILE_BYTES).await;
+    expect_status(&mut upload, 201).await;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {DOMAIN}\r\n\r\n");
+    let tls = TlsConnector::from(Arc::new(client_config()));
+    let mut downloads = Vec::new();
+    for _ in 0..count {
+        // With a small buffer and small packets, the operating system takes less, and the test is faster.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(4096).unwrap();
+        let socket = socket.connect(server.addresses().http_tls.unwrap()).await.unwrap();
+        let mut download = tls.connect(DOMAIN.try_into().unwrap(), socket).await.unwrap();
+        download.write_all(request.as_bytes()).await.unwrap();
+        expect_status(&mut download, 200).await;
+        downloads.push(download);
+    }
+    downloads
+}
+
+/// Asks for a slot of this size, and sends so many bytes to it. Returns the connection, and the path for downloads.
+async fn upload(server: &Server, owner: &mut Client, size: usize, sent: usize) -> (TcpStream, String) {
+    const UPLOAD: &str = "urn:xmpp:http:upload:0";
+    let request = format!("<request xmlns='{UPLOAD}' filename='a' size='{size}'/>");
+    let answer = owner.ask("get", Some(&format!("upload.{DOMAIN}")), &request).await;
+    let [put, get] = ["put", "get"].map(|name| {
+        let address = answer.find("slot", UPLOAD).and_then(|slot| slot.find(name, UPLOAD));
+        let url = address.and_then(|address| address.get("url")).expect("a slot");
+        url[url.find("/upload/").expect("the address of a file")..].to_owned()
+    });
+    let mut upload = TcpStream::connect(server.addresses().http.unwrap()).await.unwrap();
+    let head = format!("PUT {put} HTTP/1.1\r\nHost: {DOMAIN}\r\nContent-Length: {size}\r\n\r\n");
+    upload.write_all(head.as_bytes()).await.unwrap();
+    upload.write_all(&vec![0; sent]).await.unwrap();
+    (upload, get)
+}
+
+async fn expect_status(connection: &mut (impl AsyncRead + Unpin), status: u16) {
+    let expected = format!("HTTP/1.1 {status}");
+    let mut beginning = vec![0; expected.len()];
+    connection.read_exact(&mut beginning).await.unwrap();
+    assert_eq!(String::from_utf8_lossy(&beginning), expected);
+}
