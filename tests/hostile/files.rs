@@ -1,6 +1,6 @@
 //! Uploads that do not end and downloads that nobody reads take little memory, wherever the files are stored.
 
-use std::sync::Arc;
+use std::{fs, sync::Arc};
 
 use testkit::{client::Client, insecure_tls::client_config, s3::S3Server};
 use tests::support::process::{DOMAIN, Home, Server};
@@ -22,6 +22,8 @@ const FILE_BYTES: usize = 10_000_000;
 const DOWNLOADS: usize = 200;
 /// Allowed growth of the server's memory in that test.
 const GROWTH_KIB: u64 = 50 * 1024;
+/// Bytes that the kernel may keep for each download. By default it takes up to 4 MiB.
+const UNSENT_BYTES: usize = 256 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transfers_that_stand_still_take_little_memory_in_each_store() {
@@ -38,14 +40,29 @@ async fn transfers_that_stand_still_take_little_memory_in_each_store() {
         let grown = peak.kib() - before;
         println!("{store}: {} of {} MiB", grown / 1024, GROWTH_KIB / 1024);
         assert!(grown < GROWTH_KIB, "{store}");
+        let unsent = unsent_bytes(server.addresses().http_tls.unwrap().port());
+        assert!((1..DOWNLOADS * UNSENT_BYTES).contains(&unsent), "{store}: {unsent}");
         drop((owner, downloads, uploads));
         let (_, status) = server.stop().unwrap();
         assert!(status.success(), "{status}");
     }
 }
 
+/// Bytes that the kernel keeps for the clients of a port.
+fn unsent_bytes(port: u16) -> usize {
+    let sockets = fs::read_to_string("/proc/net/tcp").unwrap();
+    let of_socket = |line: &str| {
+        // Number, local address, remote address, state, sending queue:receiving queue.
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let (sending, _) = fields[4].split_once(':')?;
+        let is_ours = fields[1].ends_with(&format!(":{port:04X}"));
+        usize::from_str_radix(sending, 16).ok().filter(|_| is_ours)
+    };
+    sockets.lines().filter_map(of_socket).sum()
+}
+
 /// Sets the property `files.store`, and the properties for S3.
-pub(crate) fn with_store(home: Home, store: &str, s3: &S3Server) -> Home {
+fn with_store(home: Home, store: &str, s3: &S3Server) -> Home {
     let s3 = s3.settings();
     home.with("HEARTH_PROPERTIES__FILES__STORE", store)
         .with("HEARTH_PROPERTIES__FILES__S3_ENDPOINT", &s3.endpoint)
@@ -64,7 +81,7 @@ pub(crate) async fn unfinished_uploads(server: &Server, owner: &mut Client) -> V
     uploads
 }
 
-/// Uploads a file, and begins so many downloads of it over TLS. Each reads only the first bytes.
+/// Uploads a file, and begins `count` downloads of it over TLS. Each reads only the first bytes.
 pub(crate) async fn unread_downloads(server: &Server, owner: &mut Client, count: usize) -> Vec<TlsStream<TcpStream>> {
     let (mut upload, path) = upload(server, owner, FILE_BYTES, FILE_BYTES).await;
     expect_status(&mut upload, 201).await;
@@ -72,7 +89,7 @@ pub(crate) async fn unread_downloads(server: &Server, owner: &mut Client, count:
     let tls = TlsConnector::from(Arc::new(client_config()));
     let mut downloads = Vec::new();
     for _ in 0..count {
-        // With a small buffer and small packets, the operating system takes less, and the test is faster.
+        // Otherwise the client's own buffer would take much of the file.
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_recv_buffer_size(4096).unwrap();
         let socket = socket.connect(server.addresses().http_tls.unwrap()).await.unwrap();
@@ -84,7 +101,7 @@ pub(crate) async fn unread_downloads(server: &Server, owner: &mut Client, count:
     downloads
 }
 
-/// Asks for a slot of this size, and sends so many bytes to it. Returns the connection, and the path for downloads.
+/// Asks for a slot of `size` bytes, and sends `sent` bytes to it. Returns the connection, and the path for downloads.
 async fn upload(server: &Server, owner: &mut Client, size: usize, sent: usize) -> (TcpStream, String) {
     const UPLOAD: &str = "urn:xmpp:http:upload:0";
     let request = format!("<request xmlns='{UPLOAD}' filename='a' size='{size}'/>");

@@ -10,7 +10,7 @@ use tokio::{
     net::tcp::{OwnedReadHalf, OwnedWriteHalf},
     time::{sleep, timeout},
 };
-use transport::{Rate, RateLimit};
+use transport::{Rate, RateLimit, limit_unsent_bytes};
 
 use crate::waiting::Client;
 
@@ -22,6 +22,8 @@ const TRANSFER_MAX: Duration = Duration::from_secs(12 * 3600);
 /// Passes on everything in both directions, until one client closes its connection.
 pub(crate) async fn run([one, other]: [Client; 2], rate: Rate) {
     let _permits = (one.permit, other.permit);
+    limit_unsent_bytes(&one.socket);
+    limit_unsent_bytes(&other.socket);
     let (from_one, to_one) = one.socket.into_split();
     let (from_other, to_other) = other.socket.into_split();
     let both = async { tokio::try_join!(copy(from_one, to_other, rate), copy(from_other, to_one, rate)) };

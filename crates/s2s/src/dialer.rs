@@ -74,6 +74,8 @@ impl Dialer {
 pub(crate) async fn connect(address: Address) -> io::Result<TcpStream> {
     let socket = TcpStream::connect(address.socket).await?;
     socket.set_nodelay(true)?;
+    // One user can cause connections to many servers that do not read.
+    transport::limit_unsent_bytes(&socket);
     detect_dead_peer(&socket)?;
     Ok(socket)
 }

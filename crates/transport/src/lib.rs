@@ -26,6 +26,7 @@ mod rate;
 mod settings;
 mod thread_buffers;
 mod tls;
+mod unsent_bytes;
 mod write_buffer;
 
 pub use connection_limiter::{ConnectionLimiter, ConnectionPermit, Refusal};
@@ -44,3 +45,4 @@ pub use tls::{
     TlsConnected, TlsError, TlsInfo, TlsServer, TlsStream, TlsTarget, TrustAnchors, Verdict, certificates_in,
     check_chain, end_of_chain, key_in, parse_pair, read_chain, tls_client_config, tls_server_config,
 };
+pub use unsent_bytes::limit_unsent_bytes;

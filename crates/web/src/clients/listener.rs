@@ -25,7 +25,7 @@ use hyper_util::{
 };
 use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use transport::{Accepted, ConnectionPermit, Io, Listener, Network, TlsInfo, TlsServer};
+use transport::{Accepted, ConnectionPermit, Io, Listener, Network, TlsInfo, TlsServer, limit_unsent_bytes};
 
 use super::{
     ClientPages,
@@ -124,6 +124,8 @@ impl Server {
         let Accepted {
             socket, peer, permit, ..
         } = accepted;
+        // Anybody can ask for large files on many connections. Stanzas for a slow WebSocket wait in its inbox.
+        limit_unsent_bytes(&socket);
         let (io, tls) = match &self.tls {
             None => (Io::from(socket), None),
             Some(tls) => match tls.accept(socket).await {

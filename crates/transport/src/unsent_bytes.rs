@@ -1,0 +1,17 @@
+//! Limit for the bytes that the kernel keeps for a peer that does not read.
+
+use socket2::SockRef;
+use tokio::net::TcpStream;
+
+/// Bytes that the kernel keeps for a connection without having sent them.
+const UNSENT_BYTES_MAX: u32 = 64 * 1024;
+
+/// Lets the kernel take only 64 KiB more than the peer is ready to receive (`TCP_NOTSENT_LOWAT`). Sent bytes that are
+/// not acknowledged yet do not count, so a fast peer stays fast.
+///
+/// By default Linux takes 4 MiB for each connection. A few hundred such connections use all of its memory for TCP, and
+/// then all connections of the machine stall. Use this where one user can have that many.
+pub fn limit_unsent_bytes(socket: &TcpStream) {
+    // Fails only on a dead connection, or with an old kernel. Without the option, the connection only uses more memory.
+    let _ = SockRef::from(socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+}
