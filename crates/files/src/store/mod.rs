@@ -30,8 +30,8 @@ use http::Connector;
 use object_writer::{ObjectWriter, PartPermits};
 use pieces::{PieceReader, PieceWriter};
 
-/// Bytes of a content that are read at once, if more would take much memory: a full TLS record. Connections encrypt and
-/// send no more at once, so the rest stays in memory while a client does not read.
+/// Size of one read for a download, in bytes: one TLS record. Connections send no more at once, so a larger read stays in
+/// memory while a client does not read.
 const READ_BYTES: usize = 16 * 1024;
 /// Time for repeated attempts of a request to S3.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -54,6 +54,9 @@ pub enum StoreError {
     /// A content is not complete.
     #[error("a part of the file is missing")]
     Incomplete,
+    /// Timeout while a part waited for its turn to be sent to S3.
+    #[error("the S3 server is too slow to take all uploads")]
+    TooSlow,
 }
 
 /// All stores. New contents go to one of them; old ones are read where they are.

@@ -3,15 +3,16 @@
 //! S3 takes no parts below 5 MiB, and a client decides how long it takes to send so much. So a part grows in a temporary
 //! file. It is in memory only while it is sent to S3.
 
-use std::{io, mem, sync::Arc};
+use std::{io, mem, sync::Arc, time::Duration};
 
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload, path::Path};
 use storage::AccountId;
 use tokio::{
     fs::File,
     io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt},
+    time::timeout,
 };
-use transport::FairSemaphore;
+use transport::{FairPermit, FairSemaphore};
 
 use super::StoreError;
 
@@ -23,6 +24,8 @@ const BUFFER_BYTES: usize = 64 * 1024;
 const PARTS_MAX: usize = 8;
 /// Parts of one account among them.
 const PARTS_OF_ACCOUNT_MAX: usize = 1;
+/// Time that a part may wait until others are sent.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Permits to have a part in memory, by account.
 #[derive(Clone)]
@@ -34,6 +37,13 @@ impl Default for PartPermits {
     }
 }
 
+impl PartPermits {
+    async fn acquire(&self, account: Option<AccountId>) -> Result<FairPermit<'_>, StoreError> {
+        let permit = timeout(PERMIT_TIMEOUT, self.0.acquire(account)).await;
+        permit.map_err(|_| StoreError::TooSlow)
+    }
+}
+
 /// Writes an object part by part.
 pub(crate) struct ObjectWriter {
     store: Arc<dyn ObjectStore>,
@@ -41,7 +51,7 @@ pub(crate) struct ObjectWriter {
     permits: PartPermits,
     account: Option<AccountId>,
     part: Part,
-    /// Begins with the second part. An object with only one part needs only one request.
+    /// The multipart upload. `None` until the content is larger than one part.
     upload: Option<Box<dyn MultipartUpload>>,
 }
 
@@ -98,7 +108,7 @@ impl ObjectWriter {
         if self.upload.is_some() {
             self.send_part().await?.complete().await?;
         } else {
-            let _permit = self.permits.0.acquire(self.account).await;
+            let _permit = self.permits.acquire(self.account).await?;
             self.store.put(&self.path, self.part.take().await?).await?;
         }
         Ok(())
@@ -111,7 +121,7 @@ impl ObjectWriter {
             None => self.store.put_multipart(&self.path).await?,
         };
         let upload = self.upload.insert(upload);
-        let _permit = self.permits.0.acquire(self.account).await;
+        let _permit = self.permits.acquire(self.account).await?;
         upload.put_part(self.part.take().await?).await?;
         Ok(upload)
     }

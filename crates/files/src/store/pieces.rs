@@ -9,7 +9,8 @@ use storage::{Files, PIECE_BYTES};
 use super::{READ_BYTES, StoreError};
 use crate::Content;
 
-/// Bytes that all downloads together read at once. Each reads at least [`READ_BYTES`], and at most one piece.
+/// Divided by the number of downloads, this gives the size of one read, in bytes. A read has at least [`READ_BYTES`], and
+/// at most one piece.
 const DOWNLOADS_BYTES: usize = 2 * 1024 * 1024;
 
 /// Writes a content piece by piece.
