@@ -35,7 +35,7 @@ mod response;
 mod routes;
 mod types;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use axum::Router;
 use ops::Services;
@@ -122,10 +122,10 @@ impl ListenerScope {
     }
 }
 
-/// State shared by all handlers.
+/// State shared by all handlers. Keep it small: each route has several copies.
 #[derive(Clone)]
 pub(crate) struct Api {
-    services: Services,
+    services: Arc<Services>,
     scope: ListenerScope,
     /// Changes in progress.
     changes: TaskTracker,
@@ -138,7 +138,7 @@ pub const PREFIX: &str = "/api";
 /// client disconnects. Wait for these tasks before the database closes.
 pub fn router(services: Services, scope: ListenerScope, changes: &TaskTracker) -> Router {
     let api = Api {
-        services,
+        services: Arc::new(services),
         scope,
         changes: changes.clone(),
     };

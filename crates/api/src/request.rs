@@ -1,5 +1,7 @@
 //! Extractors: the caller, and the fields of path, query and body. Errors name the wrong field.
 
+use std::sync::Arc;
+
 use axum::{
     body::{Bytes, to_bytes},
     extract::{FromRequest, FromRequestParts, RawPathParams, Request},
@@ -13,7 +15,7 @@ use crate::{Api, Services, problem::Problem};
 
 /// The authenticated caller, and the services.
 pub(crate) struct Caller {
-    pub(crate) services: Services,
+    pub(crate) services: Arc<Services>,
     pub(crate) actor: Actor,
 }
 
@@ -103,7 +105,7 @@ impl FromRequestParts<Api> for Caller {
     async fn from_request_parts(parts: &mut Parts, api: &Api) -> Result<Self, Problem> {
         let actor = parts.extensions.get::<Actor>().cloned();
         Ok(Self {
-            services: api.services.clone(),
+            services: Arc::clone(&api.services),
             actor: actor.ok_or_else(|| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR))?,
         })
     }

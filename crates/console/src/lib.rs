@@ -76,12 +76,12 @@ pub enum Channel {
     Tls,
 }
 
-/// State shared by all handlers.
+/// State shared by all handlers. Keep it small: each route has several copies.
 #[derive(Clone)]
 pub(crate) struct Console {
-    services: Services,
+    services: Arc<Services>,
     /// Initial setup, which creates the first administrator.
-    setup: Setup,
+    setup: Arc<Setup>,
     channel: Channel,
     stop: CancellationToken,
     /// Changes in progress.
@@ -114,8 +114,8 @@ pub fn pages(
     changes: &TaskTracker,
 ) -> Router {
     let console = Console {
-        services,
-        setup,
+        services: Arc::new(services),
+        setup: Arc::new(setup),
         channel,
         stop: stop.clone(),
         changes: changes.clone(),
