@@ -1,6 +1,6 @@
 //! Times, sizes and counts as text. Between a number and its unit is a no-break space.
 
-use std::mem;
+use std::{fmt::Display, mem};
 
 use crate::language::{t, t1, t2};
 
@@ -119,8 +119,18 @@ pub(crate) fn silence(secs: u64, now: i64) -> String {
 pub(crate) fn micros(micros: u64) -> String {
     match micros {
         0..100_000 => format!("{}.{}\u{a0}ms", micros / 1_000, micros / 100 % 10),
-        _ => format!("{}\u{a0}ms", micros / 1_000),
+        _ => millis(micros / 1_000),
     }
+}
+
+/// A duration in milliseconds.
+pub(crate) fn millis(millis: impl Display) -> String {
+    format!("{millis}\u{a0}ms")
+}
+
+/// A percentage.
+pub(crate) fn percent(percent: impl Display) -> String {
+    format!("{percent}\u{a0}%")
 }
 
 /// Thousandths as a percentage.

@@ -88,7 +88,7 @@ impl Measure {
             Self::Count => value.to_string(),
             Self::Days => n("{0} day|{0} days", count),
             Self::Seconds => format::span(count),
-            Self::Milliseconds => format!("{value}\u{a0}ms"),
+            Self::Milliseconds => format::millis(value),
             Self::Bytes => format::bytes(&count),
             Self::PerSecond => t1("{0} per second", value),
             Self::BytesPerSecond => t1("{0} per second", format::bytes(&count)),

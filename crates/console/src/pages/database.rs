@@ -143,16 +143,25 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
     let clock = shared.clock_ahead_millis.clone().map(|ahead| {
         let apart = ahead.unsigned_abs();
         if apart <= CLOCKS_APART_MILLIS {
-            ("good", t1("within {0} ms of this server’s", CLOCKS_APART_MILLIS))
+            (
+                "good",
+                t1("within {0} of this server’s", format::millis(CLOCKS_APART_MILLIS)),
+            )
         } else if ahead < 0 {
             (
                 "warn",
-                t1("{0} ms behind this server’s: synchronise both with NTP", apart),
+                t1(
+                    "{0} behind this server’s: synchronise both with NTP",
+                    format::millis(apart),
+                ),
             )
         } else {
             (
                 "warn",
-                t1("{0} ms ahead of this server’s: synchronise both with NTP", apart),
+                t1(
+                    "{0} ahead of this server’s: synchronise both with NTP",
+                    format::millis(apart),
+                ),
             )
         }
     });
@@ -190,7 +199,7 @@ mod tests {
         };
         check(
             &fine,
-            [("good", "yes"), ("good", "room for 6"), ("good", "within 1000 ms")],
+            [("good", "yes"), ("good", "room for 6"), ("good", "within 1000\u{a0}ms")],
         );
         let bad = ops::Shared {
             connections_max: Ok(20),
@@ -200,7 +209,11 @@ mod tests {
         };
         check(
             &bad,
-            [("bad", "standby"), ("bad", "room for 1"), ("warn", "5000 ms behind")],
+            [
+                ("bad", "standby"),
+                ("bad", "room for 1"),
+                ("warn", "5000\u{a0}ms behind"),
+            ],
         );
         let unknown = ops::Shared {
             connections: Err("no answer".to_owned()),

@@ -323,7 +323,9 @@ impl Charts {
 impl CacheRow {
     pub(super) fn of(info: CacheInfo, node: &NodeInfo) -> Self {
         let entries = info.max_entries.map(|max| t1("{0} entries", max));
-        let used = |max| format::share(info.bytes, max).map_or_else(String::new, |used| t1(", {0} % used", used));
+        let used = |max| {
+            format::share(info.bytes, max).map_or_else(String::new, |used| t1(", {0} used", format::percent(used)))
+        };
         let bytes = info
             .max_bytes
             .map(|max| format!("{}{}", format::bytes(&max), used(max)));
