@@ -1,7 +1,11 @@
-//! One account that does everything at once that takes memory: unfinished uploads, chat rooms as full as they may be, and
-//! sessions that read nothing.
+//! One account that does everything at once that takes memory: invented features, unfinished uploads, chat rooms as full as
+//! they may be, and sessions that read nothing.
 
 use futures_util::future::join_all;
+use protocol::{
+    ns,
+    xep::disco::{Caps, Identity, Info},
+};
 use testkit::client::Client;
 use tests::support::process::{DOMAIN, Home};
 
@@ -13,6 +17,8 @@ use crate::{
 /// Memory that the server may use, without its program, which takes 41 MiB in a release build. Together 200 MiB.
 const MEMORY_KIB: u64 = 159 * 1024;
 
+/// Number of hashes of features. Together they are larger than what the server keeps in memory.
+const HASHES: usize = 1_000;
 /// Number of chat rooms. By default nobody may create more.
 const ROOMS: usize = 100;
 /// Number of messages in each room. Together they are four times as long as what the server keeps in memory.
@@ -43,6 +49,7 @@ async fn one_account_stays_below_200_mb_whatever_it_does_at_once() {
     let mut witness = log_in(&server, "romeo", "sofa").await;
     let mut owner = log_in(&server, "mallory", "owner").await;
 
+    invent_features(&mut owner).await;
     let _uploads = unfinished_uploads(&server, &mut owner).await;
     fill_rooms(&mut owner).await;
     let mut sessions = Vec::new();
@@ -91,6 +98,34 @@ fn accounts() -> String {
 fn card(photo_bytes: usize) -> String {
     let photo = "A".repeat(photo_bytes);
     format!("<vCard xmlns='vcard-temp'><PHOTO><BINVAL>{photo}</BINVAL></PHOTO></vCard>")
+}
+
+/// Announces other features again and again, and tells the server what each hash means.
+async fn invent_features(client: &mut Client) {
+    for number in 0..HASHES {
+        let features = (0..100).map(|node| format!("{number:020}{node:020}+notify"));
+        let info = Info {
+            identities: vec![Identity::new("client", "pc", "Mallory")],
+            features: features.collect(),
+            ..Info::default()
+        };
+        let caps = Caps {
+            hash: Some("sha-1".to_owned()),
+            node: "n".repeat(400),
+            ver: info.verification().unwrap(),
+        };
+        client
+            .send(format!("<presence>{}</presence>", caps.to_element().to_xml()))
+            .await;
+        let request = client
+            .receive(|stanza| stanza.find("query", ns::DISCO_INFO).is_some())
+            .await;
+        let (id, info) = (request.get("id").unwrap(), info.to_element().to_xml());
+        client
+            .send(format!("<iq type='result' id='{id}' to='{DOMAIN}'>{info}</iq>"))
+            .await;
+        client.all().await;
+    }
 }
 
 fn room(number: usize) -> String {

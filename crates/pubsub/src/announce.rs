@@ -115,8 +115,10 @@ impl Engine {
         recipients.retain(|jid| !subscribers.contains(jid) && may_follow(notice, roster, jid, SubscriptionState::None));
         for (client, capabilities) in self.remote_clients.of(&account.jid) {
             if recipients.contains(client.bare_str()) {
-                let message = message.clone().to(client.clone());
-                self.send_if_interested(cx, &account.jid, client, capabilities, notice.node.name(), message);
+                let node = notice.node.name();
+                if let Some(message) = self.for_client(cx, &account.jid, client, capabilities, node, message) {
+                    cx.send(message).await;
+                }
             }
         }
         for recipient in &recipients {
@@ -147,30 +149,34 @@ impl Engine {
             let Some(capabilities) = presence.as_deref().and_then(Capabilities::of) else {
                 continue;
             };
-            let message = message.clone().to(session.jid.clone());
-            match self.clients.interests(&session.jid, &capabilities) {
-                Some(interests) if interests.contains(node) => due.push(message),
-                Some(_) => {}
-                None => {
-                    let host = account.to_domain();
-                    self.send_if_interested(cx, &host, session.jid.clone(), capabilities, node, message);
-                }
-            }
+            due.extend(self.for_client(
+                cx,
+                &account.to_domain(),
+                session.jid.clone(),
+                capabilities,
+                node,
+                message,
+            ));
         }
         due
     }
 
-    /// Sends a message if the client turns out to be interested. `from` is the address that asks the client.
-    fn send_if_interested(
+    /// The message for a client that is interested in the node. If its interests are unknown, `from` asks the client, and
+    /// the message is sent later.
+    fn for_client(
         self: &Arc<Self>,
         cx: &Context,
         from: &Jid,
         client: Jid,
         capabilities: Capabilities,
         node: &str,
-        message: Stanza,
-    ) {
-        let Some(place) = self.waiting_place() else { return };
+        message: &Stanza,
+    ) -> Option<Stanza> {
+        if let Some(interests) = self.clients.interests(&client, &capabilities) {
+            return interests.contains(node).then(|| message.clone().to(client));
+        }
+        let message = message.clone().to(client.clone());
+        let place = self.reserve_notice(&message)?;
         let node = node.to_owned();
         self.when_known(
             cx,
@@ -184,6 +190,7 @@ impl Engine {
                 }
             },
         );
+        None
     }
 }
 

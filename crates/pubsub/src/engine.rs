@@ -2,7 +2,7 @@
 
 use std::{collections::hash_map::RandomState, hash::BuildHasher, sync::Arc};
 
-use protocol::{Condition, Jid, StanzaError};
+use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{Account, Context};
 use tokio::{
     sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore},
@@ -14,6 +14,7 @@ use crate::{
     call::{Actor, Call, storage_error},
     clients::{Capabilities, Clients, Interests, RemoteClients},
     copies::Avatars,
+    interest_changes::InterestChanges,
     owner::{Owner, RosterOwner},
     settings::ReadSettings,
     waiting_items::WaitingItems,
@@ -21,8 +22,15 @@ use crate::{
 
 /// Number of locks for all owners. Two owners may share one.
 const LOCKS: usize = 256;
-/// Maximum number of notices that wait until it is known whether their client wants them.
-const LEARNING_MAX: usize = 10_000;
+/// Number of budgets for notices that wait until it is known whether their client wants them. A sender uses only one, so
+/// it cannot take all memory for them. Several senders share each budget.
+const NOTICE_BUDGETS: usize = 16;
+/// Size of each budget, in bytes.
+const NOTICE_BUDGET_BYTES: usize = 2 << 20;
+/// Memory for the task of one waiting notice, in bytes. So a budget also limits their number.
+const TASK_BYTES: usize = 2048;
+/// Maximum number of clients on other servers that wait for last items.
+const WAITING_REMOTE_CLIENTS_MAX: usize = 10_000;
 
 /// Lock of an owner. Whoever changes its nodes holds it until everybody is informed. So all clients on this server get
 /// the notices in the order of the changes.
@@ -35,7 +43,9 @@ pub(crate) struct Engine {
     hasher: RandomState,
     pub(crate) clients: Clients,
     pub(crate) remote_clients: RemoteClients,
-    learning: Arc<Semaphore>,
+    notice_budgets: [Arc<Semaphore>; NOTICE_BUDGETS],
+    waiting_remote_clients: Arc<Semaphore>,
+    pub(crate) interest_changes: InterestChanges,
     pub(crate) avatars: Avatars,
     pub(crate) waiting_items: WaitingItems,
 }
@@ -48,7 +58,9 @@ impl Engine {
             hasher: RandomState::new(),
             clients: Clients::default(),
             remote_clients: RemoteClients::default(),
-            learning: Arc::new(Semaphore::new(LEARNING_MAX)),
+            notice_budgets: std::array::from_fn(|_| Arc::new(Semaphore::new(NOTICE_BUDGET_BYTES))),
+            waiting_remote_clients: Arc::new(Semaphore::new(WAITING_REMOTE_CLIENTS_MAX)),
+            interest_changes: InterestChanges::default(),
             avatars: Avatars::default(),
             waiting_items: WaitingItems::default(),
         })
@@ -66,9 +78,13 @@ impl Engine {
 
     /// Waits for the owner's lock. A holder must not wait for another owner.
     pub(crate) async fn lock(&self, owner: &Owner) -> OwnerLock {
-        let hash = self.hasher.hash_one(owner.jid.as_str());
-        let index = usize::try_from(hash % LOCKS as u64).expect("below LOCKS");
-        self.locks[index].clone().lock_owned().await
+        self.choose(&self.locks, owner.jid.as_str()).clone().lock_owned().await
+    }
+
+    /// The element of a list that belongs to an address.
+    fn choose<'a, T>(&self, list: &'a [T], address: &str) -> &'a T {
+        let index = self.hasher.hash_one(address) % list.len() as u64;
+        &list[usize::try_from(index).expect("below the length")]
     }
 
     /// Waits for the owner's lock until `deadline`; none: without a limit.
@@ -89,13 +105,15 @@ impl Engine {
         })
     }
 
-    /// Place for one more notice that waits until it is known whether its client wants it; `None` if there is none.
-    pub(crate) fn waiting_place(&self) -> Option<OwnedSemaphorePermit> {
-        let place = self.learning.clone().try_acquire_owned().ok();
-        if place.is_none() {
-            metrics::counter!("pubsub_notices_dropped").increment(1);
-        }
-        place
+    /// Reserves memory for a notice that waits until it is known whether its client wants it; `None` if there is none.
+    pub(crate) fn reserve_notice(&self, notice: &Stanza) -> Option<OwnedSemaphorePermit> {
+        let sender = notice.from.as_ref().map_or("", Jid::as_str);
+        reserve(self.choose(&self.notice_budgets, sender), notice.size() + TASK_BYTES)
+    }
+
+    /// Reserves a place for a client on another server that waits for last items; `None` if there is none.
+    pub(crate) fn reserve_remote_client(&self) -> Option<OwnedSemaphorePermit> {
+        reserve(&self.waiting_remote_clients, 1)
     }
 
     /// Asks a client for its interests if they are unknown, and then runs `then`. `from` is the address that asks.
@@ -134,6 +152,16 @@ impl Engine {
     }
 }
 
+/// Takes permits without waiting. If there are too few, counts a dropped notice.
+fn reserve(semaphore: &Arc<Semaphore>, permits: usize) -> Option<OwnedSemaphorePermit> {
+    let permits = u32::try_from(permits).unwrap_or(u32::MAX);
+    let reserved = Arc::clone(semaphore).try_acquire_many_owned(permits).ok();
+    if reserved.is_none() {
+        metrics::counter!("pubsub_notices_dropped").increment(1);
+    }
+    reserved
+}
+
 /// Error for a node of an account that does not exist. It is the same if the node is missing or hidden.
 pub(crate) fn no_node() -> StanzaError {
     Condition::ItemNotFound.into()
@@ -141,9 +169,29 @@ pub(crate) fn no_node() -> StanzaError {
 
 #[cfg(test)]
 mod tests {
+    use protocol::{Element, MessageType};
     use storage::HostId;
 
     use super::*;
+
+    /// A client may never say what its interests are.
+    #[test]
+    fn waiting_notices_are_limited_in_number_and_size() {
+        let engine = Engine::new(Box::new(Settings::default));
+        for (bytes, expected) in [(0, 800..1_024), (200_000, 10..11)] {
+            let payload = Element::new("p", "urn:p").text("x".repeat(bytes));
+            let notice = Stanza::message(MessageType::Headline).child(&payload);
+            let waiting: Vec<_> = std::iter::from_fn(|| engine.reserve_notice(&notice)).collect();
+            assert!(expected.contains(&waiting.len()), "{bytes}: {}", waiting.len());
+            let of_other = |number| {
+                notice
+                    .clone()
+                    .from(format!("u{number}@localhost").parse().expect("an address"))
+            };
+            let is_free = |number| engine.reserve_notice(&of_other(number)).is_some();
+            assert!((0..100).any(is_free), "other senders have budgets, too");
+        }
+    }
 
     #[tokio::test]
     async fn a_change_does_not_begin_after_its_deadline() {

@@ -19,15 +19,16 @@ use crate::{
     clients::Capabilities,
     copies,
     engine::Engine,
+    interest_changes::{self, Change},
     node::Node,
     requests::published,
     rights::{Act, Roster},
     waiting_items::{self, WaitingNode},
 };
 
-/// Cost of a request for a client's interests against the client's rate limit, in bytes. A client that announces other
-/// features again and again, and never answers, would otherwise cause very many tasks.
-const REQUEST_COST: usize = 2048;
+/// Cost of a change of capabilities against the client's rate limit, in bytes. A change causes a request to the client, or
+/// queries to the database.
+const CHANGE_COST: usize = 2048;
 
 /// The last item of a node as a message without a recipient.
 pub(crate) fn message(owner: &Jid, node: &Node, item: PubsubItem) -> Stanza {
@@ -57,13 +58,14 @@ pub(crate) async fn send_to_session(engine: &Arc<Engine>, cx: &Context, session:
     if let Some(interests) = engine.clients.interests(&session.jid, &capabilities) {
         return send_seen(engine, cx, session, interests.names(), true).await;
     }
-    session.add_cost(REQUEST_COST);
+    session.add_cost(CHANGE_COST);
     // The client is asked meanwhile. Its answer comes after this presence.
-    let (host, client, session) = (session.jid.to_domain(), session.jid.clone(), session.clone());
-    let this = engine.clone();
-    engine.when_known(cx, host, client, capabilities, move |cx, interests| async move {
-        send_seen(&this, &cx, &session, interests.names(), true).await;
-    });
+    let change = Change {
+        capabilities,
+        before: Arc::default(),
+        has_come_online: true,
+    };
+    interest_changes::send_later(engine, cx, session, change);
 }
 
 /// Sends a session the last items of nodes that it is interested in only since its last presence.
@@ -76,18 +78,14 @@ pub(crate) fn send_after_change(engine: &Arc<Engine>, cx: &Context, session: &Ar
     if session.account.is_anonymous {
         return;
     }
-    if engine.clients.interests(&session.jid, &capabilities).is_none() {
-        session.add_cost(REQUEST_COST);
-    }
-    let known = before.and_then(|before| engine.clients.interests(&session.jid, &before));
-    let (host, client, session) = (session.jid.to_domain(), session.jid.clone(), session.clone());
-    let this = engine.clone();
-    engine.when_known(cx, host, client, capabilities, move |cx, interests| async move {
-        let names = interests.without(&known.unwrap_or_default());
-        if !names.is_empty() {
-            send_seen(&this, &cx, &session, &names, false).await;
-        }
-    });
+    session.add_cost(CHANGE_COST);
+    let before = before.and_then(|before| engine.clients.interests(&session.jid, &before));
+    let change = Change {
+        capabilities,
+        before: before.unwrap_or_default(),
+        has_come_online: false,
+    };
+    interest_changes::send_later(engine, cx, session, change);
 }
 
 /// Sends a contact's clients the last items of an account whose presence it sees from now on.
@@ -141,7 +139,9 @@ pub(crate) fn send_to_remote(
     client: &Jid,
     capabilities: Capabilities,
 ) {
-    let Some(place) = engine.waiting_place() else { return };
+    let Some(place) = engine.reserve_remote_client() else {
+        return;
+    };
     let (account, asked) = (account.clone(), client.clone());
     let (recipient, this) = (client.clone(), engine.clone());
     engine.when_known(
@@ -150,7 +150,7 @@ pub(crate) fn send_to_remote(
         asked,
         capabilities,
         move |cx, interests| async move {
-            drop(place);
+            let _place = place;
             if !interests.names().is_empty() {
                 let client = Client {
                     jid: &recipient,
@@ -164,7 +164,13 @@ pub(crate) fn send_to_remote(
 }
 
 /// Sends the last items of the session's own account and of those whose presence it sees.
-async fn send_seen(engine: &Arc<Engine>, cx: &Context, session: &Session, names: &[String], has_come_online: bool) {
+pub(crate) async fn send_seen(
+    engine: &Arc<Engine>,
+    cx: &Context,
+    session: &Session,
+    names: &[String],
+    has_come_online: bool,
+) {
     let account = &session.account;
     let groups = cx.sharing().visible_groups(&account.jid);
     let client = Client {

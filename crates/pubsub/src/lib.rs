@@ -10,7 +10,7 @@
 //! | who may do what | `rights`, `call`, `owner` |
 //! | notices, and who gets them | `announce`, `notice` |
 //! | what clients want to be told | `clients` |
-//! | last items for clients that come online | `last_items`, `waiting_items` |
+//! | last items for clients that come online | `last_items`, `interest_changes`, `waiting_items` |
 //! | vCards, pictures and bookmarks in older protocols | `copies` |
 //! | service discovery | `disco` |
 //! | locks and caches | `engine` |
@@ -24,6 +24,7 @@ mod clients;
 mod copies;
 mod disco;
 mod engine;
+mod interest_changes;
 mod last_items;
 mod node;
 mod notice;

@@ -3,7 +3,7 @@
 use protocol::{Stanza, ns};
 use testkit::{
     interests::{appears, works},
-    test_router::Harness,
+    test_router::{Client, Harness},
 };
 
 use crate::{JULIET, ROMEO, SERVICE, create, does, form, interested, notice, publish, set, subscribe};
@@ -157,28 +157,10 @@ async fn a_notice_waits_until_the_client_has_answered() {
     let options = form("publish-options", &[("send_last_published_item", "never")]);
     let item = "<item id='1'><p xmlns='urn:p'/></item>";
     let request = format!("<publish node='{MOOD}'>{item}</publish><publish-options>{options}</publish-options>");
-    let caps = "<c xmlns='http://jabber.org/protocol/caps' hash='md5' node='urn:odd' ver='x'/>";
-    phone.sends(&format!("<presence>{caps}</presence>")).await;
+    phone.sends(&presence_with(0)).await;
     juliet.skips();
     does(&mut juliet, &set("juliet@localhost", &request)).await;
-    let mut received = Vec::new();
-    for _ in 0..20 {
-        while let Some(stanza) = phone.next_stanza() {
-            match (stanza.has("query", ns::DISCO_INFO), &stanza.id) {
-                (true, Some(id)) => {
-                    let answer = format!(
-                        "<query xmlns='{}'><feature var='{MOOD}+notify'/></query>",
-                        ns::DISCO_INFO
-                    );
-                    phone
-                        .sends(&format!("<iq type='result' id='{id}' to='localhost'>{answer}</iq>"))
-                        .await;
-                }
-                _ => received.push(stanza),
-            }
-        }
-        works(&harness).await;
-    }
+    let (_, received) = answers(&harness, &mut phone).await;
     assert_eq!(
         received
             .iter()
@@ -258,4 +240,58 @@ async fn last_items_that_wait_for_a_slow_client_wait_once() {
     assert_eq!(phone.close_error(), None);
     let count = notices(&received).len();
     assert!((names.len()..2 * names.len()).contains(&count), "{count}");
+}
+
+/// Presence with a hash that the server cannot check. It asks each client for it.
+fn presence_with(version: usize) -> String {
+    format!(
+        "<presence><c xmlns='{}' hash='md5' node='urn:odd' ver='{version}'/></presence>",
+        ns::CAPS
+    )
+}
+
+/// Answers all requests for features with an interest in moods. Returns their number, and what else has arrived.
+async fn answers(harness: &Harness, client: &mut Client) -> (usize, Vec<Stanza>) {
+    let (mut requests, mut received) = (0, Vec::new());
+    let features = format!(
+        "<query xmlns='{}'><feature var='{MOOD}+notify'/></query>",
+        ns::DISCO_INFO
+    );
+    for _ in 0..20 {
+        while let Some(stanza) = client.next_stanza() {
+            match (stanza.has("query", ns::DISCO_INFO), &stanza.id) {
+                (true, Some(id)) => {
+                    requests += 1;
+                    client
+                        .sends(&format!("<iq type='result' id='{id}' to='localhost'>{features}</iq>"))
+                        .await;
+                }
+                _ => received.push(stanza),
+            }
+        }
+        works(harness).await;
+    }
+    (requests, received)
+}
+
+/// Otherwise each presence of a client could leave a task in memory.
+#[tokio::test]
+async fn a_client_that_changes_its_features_again_and_again_gets_last_items_once() {
+    let harness = Harness::open().await;
+    let mut juliet = interested(&harness, JULIET, &[]).await;
+    does(&mut juliet, &publish("juliet@localhost", MOOD, "1")).await;
+    let mut phone = harness.client("juliet@localhost/phone").await;
+    for version in 0..50 {
+        phone.sends(&presence_with(version)).await;
+        works(&harness).await;
+    }
+    let (requests, received) = answers(&harness, &mut phone).await;
+    assert_eq!(requests, 50, "an open request does not delay the next one");
+    assert_eq!(notices(&received), ["juliet@localhost"]);
+    phone.sends(&presence_with(50)).await;
+    let (requests, received) = answers(&harness, &mut phone).await;
+    assert!(
+        requests == 1 && notices(&received).is_empty(),
+        "the interests are the same"
+    );
 }

@@ -329,6 +329,40 @@ impl OtherServer {
     }
 }
 
+/// Only notices for clients whose interests are unknown have to wait, and their memory is limited.
+#[tokio::test]
+async fn a_large_notice_reaches_many_clients_on_other_servers() {
+    const CLIENTS: usize = 50;
+    let harness = Harness::open().await;
+    let other = OtherServer::default();
+    harness.router.services().set_remote(Arc::new(other.clone()));
+    let mut juliet = interested(&harness, JULIET, &[MOOD]).await;
+    let presence = juliet.session.presence().unwrap();
+    let caps = presence.find("c", ns::CAPS).unwrap().to_element().to_xml();
+    let romeo = "romeo@montague.example";
+    harness
+        .arrives(&format!("<presence type='subscribe' from='{romeo}' to='{HERS}'/>"))
+        .await;
+    juliet
+        .sends(&format!("<presence type='subscribed' to='{romeo}'/>"))
+        .await;
+    for number in 0..CLIENTS {
+        harness
+            .arrives(&format!(
+                "<presence from='{romeo}/{number}' to='{HERS}'>{caps}</presence>"
+            ))
+            .await;
+    }
+    other.received(&harness).await;
+    let item = format!("<item id='1'><p xmlns='urn:p'>{}</p></item>", "x".repeat(200_000));
+    juliet
+        .sends(&set(HERS, &format!("<publish node='{MOOD}'>{item}</publish>")))
+        .await;
+    let received = other.received(&harness).await;
+    let notices = received.iter().filter(|stanza| stanza.has("event", ns::PUBSUB_EVENT));
+    assert_eq!(notices.count(), CLIENTS);
+}
+
 /// Everybody can send presence. Only those who see the account's presence may notice that it has a session.
 #[tokio::test]
 async fn strangers_on_other_servers_are_not_asked_for_their_interests() {
