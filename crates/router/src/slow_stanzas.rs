@@ -14,7 +14,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use protocol::{Child, Jid, Kind, Stanza};
+use protocol::{Child, Jid, Kind, Stanza, stream::tree};
 use tokio::{sync::Notify, time::timeout};
 
 use crate::{AckGuard, BoxFuture, Router, Session, pending_acks::StanzaNumber};
@@ -69,13 +69,19 @@ impl QueuedStanza {
         Self {
             recipient: hasher.finish(),
             is_presence: matches!(stanza.kind, Kind::Presence(_)),
-            bytes: stanza.size(),
+            bytes: memory_of(stanza),
         }
     }
 
     fn must_follow(&self, earlier: &Self) -> bool {
         self.recipient == earlier.recipient || (self.is_presence && earlier.is_presence)
     }
+}
+
+/// Memory that a stanza needs while it is handled, in bytes. A request is parsed into a tree.
+fn memory_of(stanza: &Stanza) -> usize {
+    let payload = stanza.children.first().filter(|_| matches!(stanza.kind, Kind::Iq(_)));
+    stanza.size() + payload.map_or(0, |payload| tree::overhead(payload.bytes()))
 }
 
 impl State {

@@ -15,6 +15,9 @@ use super::{
 };
 use crate::{Condition, StanzaError, StreamCondition, StreamError, ns, stanza::Name};
 
+/// Bytes of an inherited namespace that do not count for the size limit. Usual namespaces are shorter.
+const FREE_NAMESPACE_BYTES: usize = 64;
+
 /// Builder for the element that is being read.
 pub(super) struct Builder {
     limits: Limits,
@@ -25,6 +28,8 @@ pub(super) struct Builder {
     nodes: usize,
     /// Bytes of namespaces in the output.
     namespace_bytes: usize,
+    /// Bytes of long namespaces that the output omits. A tree of the stanza would have them in each element.
+    inherited_bytes: usize,
     /// Default namespace outside of the element.
     parent_default: Ns,
     target: Target,
@@ -78,6 +83,7 @@ impl Builder {
             open: SmallVec::new(),
             nodes: 0,
             namespace_bytes: 0,
+            inherited_bytes: 0,
             parent_default: Ns::None,
             target,
             canonical: Canonical::default(),
@@ -267,7 +273,9 @@ impl Builder {
         // Elements in a stanza omit a namespace equal to the parent's. In a tree every element stores its own.
         let is_inherited =
             self.target != Target::Tree && self.open.last().is_some_and(|parent| self.scope.is_same(parent.ns, ns));
-        if !is_inherited {
+        if is_inherited {
+            self.inherited_bytes += self.scope.uri(ns).len().saturating_sub(FREE_NAMESPACE_BYTES);
+        } else {
             self.namespace_bytes += self.scope.uri(ns).len();
         }
         for attribute in attributes.iter().filter(|attribute| attribute.ns != Ns::None) {
@@ -284,10 +292,17 @@ impl Builder {
     /// Returns the complete element.
     pub(super) fn finish(&mut self) -> Frame {
         if self.target == Target::Tree {
-            Frame::Element(self.tree.finish())
-        } else {
-            self.canonical.finish()
+            return Frame::Element(self.tree.finish());
         }
+        // Escaping makes a text up to six times as long. Usual stanzas grow only a little.
+        let bytes_max = self.limits.stanza_bytes + self.limits.stanza_bytes / 4;
+        if self.canonical.len() + self.inherited_bytes > bytes_max {
+            let text = "a stanza is too large with its special characters escaped and its namespaces written out";
+            return self
+                .canonical
+                .refuse(StanzaError::with_text(Condition::PolicyViolation, text));
+        }
+        self.canonical.finish()
     }
 }
 

@@ -174,6 +174,11 @@ impl Canonical {
         }
     }
 
+    /// Size of the children so far, in bytes.
+    pub(super) fn len(&self) -> usize {
+        self.out.len()
+    }
+
     /// Returns the stanza without its children, and the error to answer it with.
     pub(super) fn refuse(&mut self, error: StanzaError) -> Frame {
         let stanza = self.head.finish(Children::new());

@@ -33,6 +33,14 @@ pub fn parse_within(xml: &[u8], parent_ns: &str, limits: Limits) -> Result<Eleme
     }
 }
 
+/// Estimates how many more bytes this XML needs as a tree. Many short tags need 30 times their size.
+#[must_use]
+pub fn overhead(xml: &[u8]) -> usize {
+    // Each `<` and `=` counts as two nodes, because lists reserve room for four entries.
+    const BYTES_PER_MARK: usize = 2 * size_of::<Node>();
+    memchr::memchr2_iter(b'<', b'=', xml).count() * BYTES_PER_MARK
+}
+
 /// Builder for a tree.
 #[derive(Default)]
 pub(super) struct TreeBuilder {

@@ -201,3 +201,21 @@ fn the_announced_limit_is_exact() {
         assert_eq!(outcome.frames[1].starts_with("policy-violation"), excess > 0);
     }
 }
+
+/// A stanza within the limit can need far more memory than its bytes.
+#[test]
+fn a_stanza_that_grows_too_much_is_refused_and_the_next_one_is_read() {
+    let children = |namespace: usize| format!("<x xmlns='{}'>{}</x>", "n".repeat(namespace), "<a/>".repeat(8000));
+    for (inside, is_too_large) in [
+        (format!("<body><![CDATA[{}]]></body>", "&".repeat(100_000)), true),
+        (format!("<x a=\"{}\"/>", "'".repeat(100_000)), true),
+        (children(1000), true),
+        (children(80), false),
+        (format!("<body>{}</body>", "Good night >".repeat(20_000)), false),
+    ] {
+        let stream = format!("{OPEN}<message id='1'>{inside}</message><message id='2'/>");
+        let (frames, error) = read_stanzas(stream.as_bytes(), 4096, Limits::client());
+        let refused: Vec<bool> = frames[1..].iter().map(is_refused).collect();
+        assert_eq!((refused, error), (vec![is_too_large, false], None), "{}", &inside[..20]);
+    }
+}

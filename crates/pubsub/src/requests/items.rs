@@ -16,6 +16,8 @@ use crate::{call::Call, node::Node, notice::Done, rights::Act};
 const ITEMS_MAX: u32 = 1_000;
 /// Size of the payloads after which an answer ends, in bytes.
 const BYTES_MAX: usize = 1024 * 1024;
+/// Factor by which the trees of these payloads may be larger.
+const TREE_FACTOR: usize = 6;
 /// Number of items that are read at a time if all would be too many bytes.
 const STEP: u32 = 16;
 /// Number of ids that are looked up at a time.
@@ -147,7 +149,7 @@ async fn by_position(
 fn cut(mut items: Vec<PubsubItem>, start: ItemStart) -> Vec<PubsubItem> {
     let mut bytes = 0;
     let mut fits = |item: &&PubsubItem| {
-        bytes += item.payload.len();
+        bytes += size_of_item(item);
         bytes <= BYTES_MAX
     };
     match start {
@@ -164,7 +166,12 @@ fn cut(mut items: Vec<PubsubItem>, start: ItemStart) -> Vec<PubsubItem> {
 }
 
 fn size(items: &[PubsubItem]) -> usize {
-    items.iter().map(|item| item.payload.len()).sum()
+    items.iter().map(size_of_item).sum()
+}
+
+/// Size of an item for the limits of an answer. One with very many tags counts more, because it is parsed into a tree.
+fn size_of_item(item: &PubsubItem) -> usize {
+    item.payload.len().max(tree::overhead(&item.payload) / TREE_FACTOR)
 }
 
 /// XEP-0059: where the page is in the list.
