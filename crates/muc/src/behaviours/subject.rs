@@ -5,6 +5,9 @@ use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns};
 use super::messages;
 use crate::{act::Act, rights::Right};
 
+/// Maximum size of the message that sets a subject, in bytes. The room keeps it in memory.
+const MESSAGE_BYTES_MAX: usize = 16 * 1024;
+
 /// Changes the subject. Everybody gets the message that does it.
 pub(super) fn change(act: &mut Act<'_>) -> Result<(), StanzaError> {
     let occupant = act.occupant()?;
@@ -13,6 +16,10 @@ pub(super) fn change(act: &mut Act<'_>) -> Result<(), StanzaError> {
             Condition::Forbidden,
             "you may not change the subject of this room",
         ));
+    }
+    if act.stanza.size() > MESSAGE_BYTES_MAX {
+        let text = format!("a subject may have at most {} KiB", MESSAGE_BYTES_MAX / 1024);
+        return Err(StanzaError::with_text(Condition::NotAcceptable, text));
     }
     messages::send_to_all(act, &occupant);
     Ok(())

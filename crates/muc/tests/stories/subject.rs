@@ -86,3 +86,18 @@ async fn the_last_change_of_the_subject_holds_after_a_crash() {
         "{received}"
     );
 }
+
+/// The room keeps the whole message in memory.
+#[tokio::test]
+async fn a_very_large_subject_is_refused() {
+    let (_server, mut crone, mut wicca, _hag) = coven().await;
+    let long = "x".repeat(20_000);
+    for inside in [
+        format!("<subject>{long}</subject>"),
+        format!("<subject/><x xmlns='urn:x'>{long}</x>"),
+    ] {
+        says(&mut crone, &inside).await;
+        assert_eq!(refusal(&mut crone), Condition::NotAcceptable);
+        wicca.receives_nothing();
+    }
+}

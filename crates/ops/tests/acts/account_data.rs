@@ -165,7 +165,7 @@ async fn portable_export_and_import_keep_all_account_data() {
     let subscriptions = to
         .storage
         .pubsub()
-        .subscriptions_of("juliet@one.example", "nurse@capulet.example");
+        .subscriptions_of("juliet@one.example", "nurse@capulet.example", None);
     assert_eq!(subscriptions.await.unwrap().len(), 1);
     for part in [
         "<value>open</value>",

@@ -24,6 +24,10 @@ use crate::{
 
 /// Maximum number of rooms that the old forms can have. Old clients send all of them with each change.
 const ROOMS_MAX: u32 = 5_000;
+/// Maximum size of these rooms, in bytes: as items, and in the old form.
+const BYTES_MAX: usize = 1 << 20;
+/// Maximum memory for parsing the items, in bytes.
+const TREE_BYTES_MAX: usize = 8 << 20;
 /// Id of the item in the old node (XEP-0048 §3.1).
 const CURRENT: &str = "current";
 
@@ -41,8 +45,16 @@ pub(super) async fn stored(call: &Call<'_>) -> Result<Option<Element>, StanzaErr
 async fn store(call: &Call<'_>, storage: &Element) -> Result<(), StanzaError> {
     let account = call.account()?;
     let (private, xml) = (call.cx.storage().private(), storage.to_xml());
+    if xml.len() > BYTES_MAX {
+        return Err(too_many());
+    }
     let stored = private.set(account.id, "storage", ns::OLD_BOOKMARKS, xml.as_bytes(), usize::MAX);
     call.stored(stored.await)
+}
+
+fn too_many() -> StanzaError {
+    let text = "the bookmarks are too many or too large; use a newer client to change them";
+    StanzaError::with_text(Condition::ResourceConstraint, text)
 }
 
 /// The node with one item for each room, and its rooms.
@@ -50,11 +62,14 @@ async fn current(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<StoredBookma
     let pubsub = call.cx.storage().pubsub();
     let found = call.stored(pubsub.node(&call.owner.stored.jid, ns::BOOKMARKS, call.bare()).await)?;
     let Some((node, _)) = found else { return Ok(None) };
-    if node.items > u64::from(ROOMS_MAX) {
-        let text = format!("there are more than {ROOMS_MAX} bookmarks; use a newer client to change them");
-        return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
+    if node.items > u64::from(ROOMS_MAX) || node.bytes > BYTES_MAX as u64 {
+        return Err(too_many());
     }
     let items = call.stored(pubsub.items(&node, ItemStart::After(0), ROOMS_MAX).await)?;
+    let memory = items.iter().map(|item| item.id.len() + tree::overhead(&item.payload));
+    if memory.sum::<usize>() > TREE_BYTES_MAX {
+        return Err(too_many());
+    }
     let rooms = items.into_iter().filter_map(|item| {
         let payload = tree::parse(&item.payload, "").ok()?;
         let room = Bookmark::of_item(&item.id, &payload)?;

@@ -8,7 +8,7 @@ use protocol::{
 };
 use storage::{PubsubAffiliation, PubsubChange, PubsubSubscription};
 
-use super::{check_entries, subscribe::about};
+use super::{check_address, check_entries, subscribe::about};
 use crate::{call::Call, node::Node, notice::Done, rights::Act};
 
 /// Maximum number of affiliations of one node.
@@ -94,6 +94,9 @@ pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliat
     let mut done = Done::default();
     for (jid, affiliation) in changes {
         let stored = Some(affiliation.as_str()).filter(|_| affiliation != Affiliation::None);
+        if stored.is_some() {
+            check_address(jid.bare_str())?;
+        }
         call.stored(change.affiliate(&node.stored, jid.bare_str(), stored).await)?;
         let own = subscriptions.get(jid.bare_str()).map(Vec::as_slice);
         done.messages

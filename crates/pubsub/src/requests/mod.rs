@@ -24,6 +24,8 @@ pub(crate) use {items::published, subscribe::about};
 pub(crate) const CHANGES_MAX: usize = 100;
 /// Maximum number of affiliations or subscriptions that one request changes. Other changes of the node wait meanwhile.
 const ENTRIES_MAX: usize = 1_000;
+/// Maximum length of an address with an affiliation or a subscription, in bytes. The lists of a node are read as a whole.
+const ADDRESS_BYTES_MAX: usize = 256;
 
 /// Checks the number of items or nodes that a request changes.
 fn check_changes(count: usize) -> Result<(), StanzaError> {
@@ -74,4 +76,13 @@ pub(crate) async fn handle(call: &Call<'_>, request: NodeRequest) -> Result<Done
         NodeRequest::GetAffiliations { node } => affiliations::get(call, &node).await,
         NodeRequest::SetAffiliations { node, changes } => affiliations::set(call, &node, changes).await,
     }
+}
+
+/// Refuses an address that is too long for the lists of a node.
+fn check_address(address: &str) -> Result<(), StanzaError> {
+    if address.len() > ADDRESS_BYTES_MAX {
+        let text = format!("an address in the lists of a node may have at most {ADDRESS_BYTES_MAX} bytes");
+        return Err(StanzaError::with_text(Condition::PolicyViolation, text));
+    }
+    Ok(())
 }

@@ -18,11 +18,9 @@ pub(super) async fn get(call: &Call<'_>, name: &str, jid: &Jid) -> Result<Done, 
         .cx
         .storage()
         .pubsub()
-        .subscriptions_of(&call.owner.stored.jid, call.bare());
+        .subscriptions_of(&call.owner.stored.jid, call.bare(), Some(name));
     let subscriptions = call.stored(subscriptions.await)?;
-    let row = subscriptions
-        .into_iter()
-        .find(|row| row.node == name && row.jid == jid.as_str());
+    let row = subscriptions.into_iter().find(|row| row.jid == jid.as_str());
     let options = SubscriptionOptions::of_stored(&row.ok_or(Problem::NoSubscription)?.options);
     let element = Element::new("options", ns::PUBSUB)
         .attr("node", name)

@@ -33,6 +33,7 @@ pub(super) async fn subscribe(
     let mut change = call.change().await?;
     let node = call.node(&mut change, name, Act::Subscribe).await?;
     call.check_own(&node, jid, Problem::InvalidJid)?;
+    super::check_address(jid.as_str())?;
     if call.actor.is_guest {
         let text = "the address of a guest does not last";
         return Err(StanzaError::with_text(Condition::Forbidden, text));

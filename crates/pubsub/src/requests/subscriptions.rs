@@ -7,7 +7,7 @@ use protocol::{
 use storage::PubsubSubscription;
 
 use super::{
-    check_entries,
+    check_address, check_entries,
     subscribe::{about, element, last_item},
 };
 use crate::{call::Call, notice::Done, rights::Act};
@@ -15,13 +15,12 @@ use crate::{call::Call, notice::Done, rights::Act};
 /// §5.6: the sender's subscriptions, to all nodes or to one.
 pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
-    let rows = call.stored(pubsub.subscriptions_of(&call.owner.stored.jid, call.bare()).await)?;
+    let rows = call.stored(pubsub.subscriptions_of(&call.owner.stored.jid, call.bare(), node).await)?;
     if rows.is_empty() && call.is_stranger() {
         return Err(Condition::ItemNotFound.into());
     }
-    let rows = rows.iter().filter(|row| node.is_none_or(|node| row.node == node));
     let list = Element::new("subscriptions", ns::PUBSUB).maybe_attr("node", node);
-    let list = list.children_from(rows.map(|row| element(ns::PUBSUB, row)));
+    let list = list.children_from(rows.iter().map(|row| element(ns::PUBSUB, row)));
     Ok(Element::new("pubsub", ns::PUBSUB).child(list).into())
 }
 
@@ -73,6 +72,7 @@ pub(super) async fn set(
                 approved.push(jid.clone());
             }
             if existing.is_none() {
+                check_address(jid.as_str())?;
                 if count >= call.settings.max_subscriptions as u64 {
                     return Err(Problem::TooManySubscriptions.into());
                 }

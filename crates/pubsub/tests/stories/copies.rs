@@ -396,3 +396,28 @@ async fn old_data_is_in_nodes_after_the_first_login() {
         assert!(items.contains(&part), "{node}: {items}");
     }
 }
+
+/// The copy for old clients is made of all items, after each change.
+#[tokio::test]
+async fn very_large_bookmarks_are_not_copied_for_old_clients() {
+    let many_tags = format!("<extensions><x xmlns='urn:x'>{}</x></extensions>", "<a/>".repeat(8000));
+    for inside in [format!("<password>{}</password>", "p".repeat(200_000)), many_tags] {
+        let harness = Harness::open().await;
+        let mut juliet = harness.online(JULIET).await;
+        for number in 0..8 {
+            let item = room(&format!("r{number}@rooms.example"), "Room", &inside);
+            does(
+                &mut juliet,
+                &set(HERS, &format!("<publish node='urn:xmpp:bookmarks:1'>{item}</publish>")),
+            )
+            .await;
+        }
+        let stored = ask(&mut juliet, &private("get", &old(""))).await;
+        assert_eq!(stored.matches("<conference ").count(), 5);
+        // Otherwise an old client would delete the rooms that it has not seen.
+        assert_eq!(
+            ask(&mut juliet, &private("set", &old(""))).await,
+            "resource-constraint text"
+        );
+    }
+}

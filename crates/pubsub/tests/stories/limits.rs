@@ -143,3 +143,23 @@ async fn large_items_for_subscribers_slow_their_publisher_down() {
     .await;
     assert!(juliet.session.take_cost() > 10_000);
 }
+
+/// The lists of a node are read as a whole.
+#[tokio::test]
+async fn very_long_addresses_get_no_affiliation_and_no_subscription() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    create(&mut juliet, "news", &[]).await;
+    for (length, expected) in [(200, ""), (300, "policy-violation text")] {
+        let jid = format!("{}@localhost", "u".repeat(length));
+        for (list, entry) in [
+            ("affiliations", "affiliation affiliation='member'"),
+            ("subscriptions", "subscription subscription='subscribed'"),
+        ] {
+            let change = owner_set(SERVICE, &format!("<{list} node='news'><{entry} jid='{jid}'/></{list}>"));
+            assert_eq!(ask(&mut juliet, &change).await, expected, "{list} {length}");
+        }
+    }
+    let own = format!("<subscribe node='news' jid='juliet@localhost/{}'/>", "r".repeat(300));
+    assert_eq!(ask(&mut juliet, &set(SERVICE, &own)).await, "policy-violation text");
+}

@@ -6,6 +6,8 @@ use crate::db::{Row, args};
 
 /// Maximum number of subscriptions, or affiliations, of one entity in an answer.
 const ROWS_MAX: i64 = 10_000;
+/// Maximum number of subscriptions in the list of one entity. Each has the name of a node and a full JID.
+const SUBSCRIPTIONS_OF_MAX: i64 = 2_000;
 
 /// An affiliation with a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,13 +105,22 @@ impl Pubsub {
         rows.iter().map(PubsubAffiliation::read).collect()
     }
 
-    /// Reads the subscriptions of an entity to the nodes of an owner, by node.
+    /// Reads the subscriptions of an entity to one node of an owner, or to all (`None`), by node. At most 2,000.
     #[crate::boxed]
-    pub async fn subscriptions_of(&self, owner: &str, entity: &str) -> Result<Vec<PubsubSubscription>, StorageError> {
+    pub async fn subscriptions_of(
+        &self,
+        owner: &str,
+        entity: &str,
+        node: Option<&str>,
+    ) -> Result<Vec<PubsubSubscription>, StorageError> {
         const OF: &str = "SELECT n.name, s.jid, s.state, s.options FROM pubsub_subscriptions s \
                           JOIN pubsub_nodes n ON n.id = s.node_id WHERE s.subscriber = ? AND n.owner = ? \
-                          ORDER BY n.name, s.jid LIMIT ?";
-        let rows = self.db.rows(OF, args![entity, owner, ROWS_MAX]).await?;
+                          AND (? = '' OR n.name = ?) ORDER BY n.name, s.jid LIMIT ?";
+        let node = node.unwrap_or_default();
+        let rows = self
+            .db
+            .rows(OF, args![entity, owner, node, node, SUBSCRIPTIONS_OF_MAX])
+            .await?;
         rows.iter().map(PubsubSubscription::read).collect()
     }
 

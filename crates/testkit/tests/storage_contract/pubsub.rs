@@ -290,8 +290,15 @@ async fn affiliations_and_subscriptions_belong_to_a_node(g: Fixture) {
         .map(|row| (row.jid.as_str(), row.state.as_str()))
         .collect();
     assert_eq!(subscribers, [(romeo, "subscribed"), (full, "pending")]);
-    assert_eq!(pubsub.subscriptions_of(&service.jid, romeo).await.unwrap().len(), 2);
-    assert_eq!(pubsub.subscriptions_of("other.example", romeo).await.unwrap().len(), 0);
+    for (owner, node, count) in [
+        (service.jid.as_str(), None, 2),
+        (&service.jid, Some(one.name.as_str()), 2),
+        (&service.jid, Some("other"), 0),
+        ("other.example", None, 0),
+    ] {
+        let found = pubsub.subscriptions_of(owner, romeo, node).await.unwrap();
+        assert_eq!(found.len(), count, "{owner} {node:?}");
+    }
     assert_eq!(pubsub.affiliations_of(&service.jid, romeo).await.unwrap().len(), 1);
 
     let (_, relation) = pubsub.node(&service.jid, "one", romeo).await.unwrap().unwrap();
