@@ -10,6 +10,7 @@ mod cycles;
 mod files;
 mod fixture;
 mod floods;
+mod large_data;
 mod memory;
 mod one_account;
 mod peak_memory;

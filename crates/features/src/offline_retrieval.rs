@@ -21,16 +21,12 @@ use router::{
     Account, Answer, ClaimError, Context, Feature, IqPayload, LogCursor, Request, Session, To, Xep, async_trait,
     read_stored,
 };
-use storage::{LogId, LogRow};
+use storage::{LOG_PAGE_BYTES, LogId, LogRow};
 
 use crate::{contact::audience::send_to_session, errors, host_info::identity, offline::Quota};
 
 /// Maximum number of messages that a session lists. Later ones are sent as usual.
 const LISTED_MAX: usize = 1000;
-/// Maximum size of the messages that one request returns, in bytes.
-const VIEWED_BYTES_MAX: usize = 1024 * 1024;
-/// Rows that are read at once.
-const CHUNK_ROWS: usize = 64;
 
 /// Answers requests for offline messages.
 pub(crate) struct OfflineRetrieval {
@@ -221,18 +217,16 @@ async fn view(cx: &Context, session: &Session, messages: &[LogId]) -> Result<(),
     if messages.len() > (session.inbox.capacity() / 2).max(1) {
         return Err(too_many());
     }
-    let (mut found, mut bytes) = (Vec::new(), 0);
-    for ids in messages.chunks(CHUNK_ROWS) {
-        let rows = cx.storage().log().get_all(session.account.id.into(), ids).await;
-        for row in rows.map_err(|error| cx.unavailable("reading offline messages", &error))? {
-            bytes += row.stanza.len();
-            if bytes > VIEWED_BYTES_MAX && !found.is_empty() {
-                return Err(too_many());
-            }
-            found.extend(message(&session.account, &row));
-        }
+    let mut messages = messages.to_vec();
+    messages.sort_unstable();
+    messages.dedup();
+    let page = cx.storage().log().get_page(session.account.id.into(), &messages).await;
+    let (rows, rest) = page.map_err(|error| cx.unavailable("reading offline messages", &error))?;
+    let bytes: usize = rows.iter().map(|row| row.stanza.len()).sum();
+    if !rest.is_empty() || (bytes > LOG_PAGE_BYTES && rows.len() > 1) {
+        return Err(too_many());
     }
-    for message in found {
+    for message in rows.iter().filter_map(|row| message(&session.account, row)) {
         send_to_session(session, message);
     }
     Ok(())

@@ -20,7 +20,7 @@ pub(crate) const DAY_MICROS: i64 = 86_400_000_000;
 /// Days for which the messages of a room without an archive stay, so that the history survives a restart.
 const HISTORY_DAYS: u32 = 1;
 /// Messages that are read at once. Each may be large.
-const PAGE_SIZE: usize = 50;
+const PAGE_SIZE: u32 = 50;
 
 /// A room from the database.
 pub(crate) struct Loaded {
@@ -54,18 +54,19 @@ pub(crate) async fn load(storage: &Storage, host: HostId, address: &Jid) -> Resu
 
 /// Reads the messages that a room keeps in memory, oldest first, and perhaps some more.
 pub(crate) async fn last_messages(storage: &Storage, room: RoomNumber) -> Result<VecDeque<Arc<Logged>>, StorageError> {
-    let limit = u32::try_from(PAGE_SIZE).unwrap_or(u32::MAX);
     let (mut messages, mut bytes) = (VecDeque::new(), 0);
     let mut filter = ArchiveFilter::default();
     loop {
         let log = storage.log();
-        let page = log.archived(room.into(), &filter, PageEnd::Newest, limit).await?;
-        for message in page.iter().rev().filter_map(Logged::from_row) {
+        let page = log
+            .archived_page(room.into(), &filter, PageEnd::Newest, PAGE_SIZE)
+            .await?;
+        for message in page.rows.iter().rev().filter_map(Logged::from_row) {
             bytes += message.stanza.size();
             messages.push_front(Arc::new(message));
         }
-        filter.before = page.first().map(|oldest| oldest.id);
-        if page.len() < PAGE_SIZE || messages.len() >= MESSAGES_MAX || bytes >= MESSAGES_MAX_BYTES {
+        filter.before = page.next;
+        if page.next.is_none() || messages.len() >= MESSAGES_MAX || bytes >= MESSAGES_MAX_BYTES {
             return Ok(messages);
         }
     }

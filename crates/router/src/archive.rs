@@ -14,7 +14,7 @@ use protocol::{
         rsm::{PageInfo, PageStart},
     },
 };
-use storage::{ArchiveFilter, Log, LogId, LogOwner, LogRow, PageEnd, StorageError, TextOf};
+use storage::{ArchiveFilter, Log, LogId, LogOwner, LogPage, LogRow, PageEnd, StorageError, TextOf};
 use tokio::sync::Semaphore;
 
 use crate::{Context, INBOX_BYTES_OWN};
@@ -75,13 +75,13 @@ struct Chunk {
 }
 
 impl Chunk {
-    /// Takes the rows of a query for this number of messages.
-    fn new(mut rows: Vec<LogRow>, end: PageEnd, wanted: usize) -> Self {
+    /// Takes a page from this end.
+    fn new(page: LogPage, end: PageEnd) -> Self {
+        let LogPage { mut rows, next } = page;
         if end == PageEnd::Newest {
             rows.reverse();
         }
-        let last = rows.last().map(|row| row.id).filter(|_| rows.len() >= wanted);
-        Self { rows, last }
+        Self { rows, last: next }
     }
 }
 
@@ -240,8 +240,8 @@ impl Archive<'_> {
         wanted: usize,
     ) -> Result<Chunk, StorageError> {
         let limit = u32::try_from(wanted).unwrap_or(u32::MAX);
-        let rows = log.archived(self.owner, filter, end, limit).await?;
-        Ok(Chunk::new(rows, end, wanted))
+        let page = log.archived_page(self.owner, filter, end, limit).await?;
+        Ok(Chunk::new(page, end))
     }
 
     /// Reads messages by their IDs.
@@ -259,18 +259,22 @@ impl Archive<'_> {
         }
         let ids = query.ids.iter().map(|id| id.parse::<LogId>().map_err(|_| not_found()));
         let ids = ids.collect::<Result<BTreeSet<_>, _>>()?;
-        let ids: Vec<LogId> = ids.into_iter().collect();
-        let found = cx.storage().log().get_all(self.owner, &ids).await;
-        let mut found = found.map_err(|error| cx.unavailable("reading an archive", &error))?;
-        if found.len() < ids.len() || found.iter().any(|row| !row.is_archived) {
-            return Err(not_found());
-        }
-        found.retain(|row| matches(&selection.filter, row));
+        let mut ids: Vec<LogId> = ids.into_iter().collect();
         if selection.end == PageEnd::Newest {
-            found.reverse();
+            ids.reverse();
         }
-        let mut page = Rows::default();
-        let is_complete = found.into_iter().all(|row| page.add(row, selection.max));
+        let (mut page, mut is_complete) = (Rows::default(), true);
+        // All are read, even if the page is full, because each one must exist.
+        while !ids.is_empty() {
+            let found = cx.storage().log().get_page(self.owner, &ids).await;
+            let (found, rest) = found.map_err(|error| cx.unavailable("reading an archive", &error))?;
+            if found.len() + rest.len() < ids.len() || found.iter().any(|row| !row.is_archived) {
+                return Err(not_found());
+            }
+            let mut matching = found.into_iter().filter(|row| matches(&selection.filter, row));
+            is_complete = is_complete && matching.all(|row| page.add(row, selection.max));
+            ids = rest;
+        }
         Ok((page.rows, is_complete))
     }
 

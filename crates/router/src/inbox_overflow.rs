@@ -8,14 +8,12 @@ use std::{
     time::Duration,
 };
 
-use storage::{ArchiveFilter, LogId, LogRow, PageEnd, StorageError};
+use storage::{LogId, LogRow, StorageError};
 
 use crate::{Account, Router, Session, carbons, message_store, peers::FlushStatus};
 
-/// Overflowed stanzas whose rows are read together. Each may have 256 KB, and many clients may be slow at once.
+/// Overflowed stanzas whose rows are read together. Fewer are read if they are large.
 const OVERFLOW_BATCH: usize = 100;
-/// Rows of one database query.
-const PAGE_ROWS: u32 = 100;
 /// Delay before rows are read again, after the database or another node did not answer.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -28,21 +26,22 @@ impl Router {
             if session.inbox.needs_next_page() {
                 return router.replay_next(&session).await;
             }
-            let wanted: HashSet<LogId> = session.inbox.next_rows(OVERFLOW_BATCH).into_iter().collect();
-            metrics::counter!("inbox_rows_read").increment(wanted.len() as u64);
+            let (mut wanted, mut seen) = (session.inbox.next_rows(OVERFLOW_BATCH), HashSet::new());
+            wanted.retain(|row| seen.insert(*row));
             let rows = router.read_rows(&session.account, &wanted).await;
-            let Some(rows) = rows.unwrap_or_else(|error| {
+            let Some((rows, has_gap)) = rows.unwrap_or_else(|error| {
                 tracing::warn!(target: "router", %error, "could not read messages for a slow client; retrying in 1 s");
                 None
             }) else {
                 return retry_later(session);
             };
+            metrics::counter!("inbox_rows_read").increment(rows.len() as u64);
             let read = rows.iter().filter_map(|row| {
                 let message = message_store::read_stored(&session.account, row)?;
                 Some((row.id, carbons::for_session(&session, message)))
             });
             let read: HashMap<_, _> = read.collect();
-            let has_gap = read.len() < wanted.len();
+            let has_gap = has_gap || read.len() < rows.len();
             session.inbox.refill(read);
             if has_gap {
                 session.inbox.close_after_gap();
@@ -50,57 +49,26 @@ impl Router {
         });
     }
 
-    /// Reads these rows of the account's log, without those that are deleted. Returns `None` if rows are missing and
-    /// another node may still write them.
-    async fn read_rows(&self, account: &Account, wanted: &HashSet<LogId>) -> Result<Option<Vec<LogRow>>, StorageError> {
-        let mut rows = HashMap::new();
-        self.find_rows(account, wanted, &mut rows).await?;
-        if rows.len() < wanted.len() {
-            // All nodes are asked: the one that appended the row may have another ID by now.
-            let flush_status = self.flush_status(self.cluster_state().peers().nodes()).await;
-            self.find_rows(account, wanted, &mut rows).await?;
-            if rows.len() < wanted.len() && flush_status != FlushStatus::All {
-                return Ok(None);
-            }
-        }
-        Ok(Some(rows.into_values().collect()))
-    }
-
-    /// Adds the missing ones of these rows to `found`. Another client may have acknowledged some. These are still in
-    /// the archive.
-    async fn find_rows(
+    /// Reads these rows of the account's log in order, until a page is full. Another client may have acknowledged some;
+    /// these are still in the archive. Also returns whether one of the rows is deleted. Returns
+    /// `None` if rows are missing and another node may still write them.
+    async fn read_rows(
         &self,
         account: &Account,
-        wanted: &HashSet<LogId>,
-        found: &mut HashMap<LogId, LogRow>,
-    ) -> Result<(), StorageError> {
-        let (log, owner) = (self.storage().log(), account.id.into());
-        for is_delivered in [false, true] {
-            let missing: Vec<LogId> = wanted.iter().filter(|row| !found.contains_key(row)).copied().collect();
-            let (Some(first), Some(last)) = (missing.iter().min(), missing.iter().max()) else {
-                return Ok(());
-            };
-            let mut after = LogId::from_raw(first.raw() - 1);
-            while after < *last {
-                let page = if is_delivered {
-                    let filter = ArchiveFilter {
-                        after: Some(after),
-                        before: Some(LogId::from_raw(last.raw() + 1)),
-                        ..ArchiveFilter::default()
-                    };
-                    log.archived(owner, &filter, PageEnd::Oldest, PAGE_ROWS).await?
-                } else {
-                    log.undelivered(owner, Some(after), PAGE_ROWS).await?
-                };
-                let Some(end) = page.last().map(|row| row.id) else {
-                    break;
-                };
-                after = end;
-                let matching = page.into_iter().filter(|row| wanted.contains(&row.id));
-                found.extend(matching.map(|row| (row.id, row)));
-            }
+        wanted: &[LogId],
+    ) -> Result<Option<(Vec<LogRow>, bool)>, StorageError> {
+        let read = async || {
+            let (rows, rest) = self.storage().log().get_page(account.id.into(), wanted).await?;
+            let has_gap = rows.len() + rest.len() < wanted.len();
+            Ok::<_, StorageError>((rows, has_gap))
+        };
+        if let complete @ (_, false) = read().await? {
+            return Ok(Some(complete));
         }
-        Ok(())
+        // All nodes are asked: the one that appended the row may have another ID by now.
+        let flush_status = self.flush_status(self.cluster_state().peers().nodes()).await;
+        let (rows, has_gap) = read().await?;
+        Ok((!has_gap || flush_status == FlushStatus::All).then_some((rows, has_gap)))
     }
 }
 

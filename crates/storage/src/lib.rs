@@ -119,7 +119,8 @@ pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitation
 pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{
-    Appended, ArchiveFilter, Log, LogDirection, LogOwner, LogRow, LogUsage, PageEnd, QueueUsage, SearchedWords, TextOf,
+    Appended, ArchiveFilter, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogRow, LogUsage, PageEnd,
+    QueueUsage, SearchedWords, TextOf,
 };
 pub use log_id::{BadLogId, LogClock, LogId};
 pub use login_cache::Login;

@@ -2,7 +2,7 @@
 //!
 //! The sender's archive and the recipient's are separate. So each account looks for the message in its own.
 
-use protocol::{Stanza, ns, xep::retraction};
+use protocol::{Children, Stanza, ns, stream::ID_BYTES, xep::retraction};
 use router::{Account, Context};
 use storage::{ArchiveFilter, LogDirection, LogId, LogOwner, LogRow, PageEnd, StorageError};
 use tokio::sync::Semaphore;
@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 const WAITING_MAX: usize = 200;
 /// Messages of the conversation that are searched.
 const SEARCHED_MAX: usize = 5000;
-/// Rows of one database query.
+/// Rows of one database query. There are fewer if they are large; then fewer messages are searched.
 const PAGE_ROWS: u32 = 100;
 
 static WAITING: Semaphore = Semaphore::const_new(WAITING_MAX);
@@ -25,12 +25,16 @@ struct Retraction {
     direction: LogDirection,
     /// ID of the retracted message, as its author has set it.
     target: String,
+    /// The retraction without its children, which may be large.
     message: Stanza,
+    /// Whether it is a private message in a chat room.
+    is_in_room: bool,
 }
 
 /// Replaces the message that this one retracts, in a task of its own. `row` is the row of the retraction.
 pub(super) fn apply(cx: &Context, account: &Account, message: &Stanza, row: LogId, direction: LogDirection) {
-    let Some(target) = retraction::retracted_id(message) else {
+    // No message has a longer ID.
+    let Some(target) = retraction::retracted_id(message).filter(|id| id.len() <= ID_BYTES) else {
         return;
     };
     let Ok(waiting) = WAITING.try_acquire() else {
@@ -42,7 +46,11 @@ pub(super) fn apply(cx: &Context, account: &Account, message: &Stanza, row: LogI
         row,
         direction,
         target,
-        message: message.clone(),
+        message: Stanza {
+            children: Children::new(),
+            ..message.clone()
+        },
+        is_in_room: message.has("x", ns::MUC_USER),
     };
     let context = cx.clone();
     cx.spawn(async move {
@@ -68,24 +76,21 @@ impl Retraction {
             before: Some(self.row),
             peer: Some(other.bare_str().to_owned()),
             // People in a room have one address with different resources.
-            peer_resource: self
-                .message
-                .has("x", ns::MUC_USER)
-                .then(|| other.resource().unwrap_or_default().to_owned()),
+            peer_resource: self.is_in_room.then(|| other.resource().unwrap_or_default().to_owned()),
             ..ArchiveFilter::default()
         };
         for _ in 0..SEARCHED_MAX / PAGE_ROWS as usize {
-            let page = log.archived(self.owner, &filter, PageEnd::Newest, PAGE_ROWS).await?;
-            let Some(oldest) = page.first().map(|row| row.id) else {
-                break;
-            };
-            if let Some((id, original)) = page.iter().rev().find_map(|row| self.find_in(row)) {
+            let page = log
+                .archived_page(self.owner, &filter, PageEnd::Newest, PAGE_ROWS)
+                .await?;
+            if let Some((id, original)) = page.rows.iter().rev().find_map(|row| self.find_in(row)) {
                 let tombstone = retraction::tombstone(&original, &self.message, self.row.timestamp());
                 let mut bytes = Vec::new();
                 tombstone.write_standalone(&mut bytes);
                 log.replace_archived(self.owner, id, &bytes).await?;
                 break;
             }
+            let Some(oldest) = page.next else { break };
             filter.before = Some(oldest);
         }
         Ok(())

@@ -120,7 +120,7 @@ impl Accounts {
             let last = log.next_id();
             let (mut deleted, mut after) = (0, None);
             loop {
-                let rows = log.undelivered(id.into(), after, DELETED_AT_A_TIME).await?;
+                let rows = log.undelivered_page(id.into(), after, DELETED_AT_A_TIME).await?.rows;
                 let ids: Vec<LogId> = rows.iter().map(|row| row.id).filter(|id| *id < last).collect();
                 let Some(end) = ids.last() else { break };
                 after = Some(*end);

@@ -79,8 +79,8 @@ impl Archive<'_> {
     ) -> Result<Chunk, StorageError> {
         if search.unscanned_bytes == 0 {
             let limit = u32::try_from(wanted).unwrap_or(u32::MAX);
-            let rows = log.search(self.owner, filter, &search.words, end, limit).await?;
-            let mut chunk = Chunk::new(rows, end, wanted);
+            let page = log.search(self.owner, filter, &search.words, end, limit).await?;
+            let mut chunk = Chunk::new(page, end);
             // The index has only the beginnings of long words.
             search.retain_found(&mut chunk.rows);
             return Ok(chunk);
@@ -108,7 +108,10 @@ mod tests {
                     "x".repeat(bytes),
                 )
             };
-            let mut chunk = Chunk::new((1..=expected + 1).map(row).collect(), PageEnd::Oldest, CHUNK_ROWS);
+            let mut chunk = Chunk {
+                rows: (1..=expected + 1).map(row).collect(),
+                last: None,
+            };
             let mut search = Search {
                 words: SearchedWords::of("xxx"),
                 text_of: |stanza| String::from_utf8(stanza.to_vec()).ok(),

@@ -152,8 +152,8 @@ impl Router {
         cursor: &mut LogCursor,
     ) -> Result<Vec<(LogId, Option<LogRow>)>, ClaimError> {
         let (account, log) = (&session.account, self.storage().log());
-        let mut rows = log.undelivered(account.id.into(), cursor.after, PAGE_ROWS).await?;
-        let is_last = rows.len() < PAGE_ROWS as usize;
+        let page = log.undelivered_page(account.id.into(), cursor.after, PAGE_ROWS).await?;
+        let (mut rows, is_last) = (page.rows, page.next.is_none());
         let mut claims = Claims::new(account, &rows);
         let returning = self.drop_remote_claims(&mut claims, &rows, cursor).await?;
         let is_early =

@@ -2,9 +2,9 @@
 //!
 //! Each query reads one range of an index: by owner, or by owner and other party. Nothing counts a whole archive.
 
-use super::row::columns;
-use super::{Log, LogOwner, LogRow};
-use crate::db::{Row, Sql, Value, args};
+use super::page::{PageSize, page_columns};
+use super::{Log, LogOwner, LogPage, LogRow};
+use crate::db::{Sql, Value, args};
 use crate::{LogId, StorageError};
 
 /// Messages to find in an archive.
@@ -47,7 +47,7 @@ macro_rules! page {
     ($hint:literal, $peer:literal, $order:literal) => {
         concat!(
             "SELECT ",
-            columns!(),
+            page_columns!(),
             matching!($hint, $peer),
             " ORDER BY id",
             $order,
@@ -108,7 +108,7 @@ impl ArchiveFilter {
 
 impl Log {
     /// Messages of an owner's archive that match, oldest first: at most `limit`, from this end. Includes everything
-    /// that was queued on this node before.
+    /// that was queued on this node before. For requests of clients, use [`Log::archived_page`].
     ///
     /// # Errors
     /// If the database does not answer.
@@ -120,13 +120,40 @@ impl Log {
         end: PageEnd,
         limit: u32,
     ) -> Result<Vec<LogRow>, StorageError> {
+        let page = self.read_archived(owner, filter, end, PageSize::of_rows(limit)).await?;
+        Ok(page.rows)
+    }
+
+    /// Like [`Log::archived`], but ends after [`LOG_PAGE_BYTES`](super::LOG_PAGE_BYTES).
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    #[crate::boxed]
+    pub async fn archived_page(
+        &self,
+        owner: LogOwner,
+        filter: &ArchiveFilter,
+        end: PageEnd,
+        limit: u32,
+    ) -> Result<LogPage, StorageError> {
+        self.read_archived(owner, filter, end, PageSize::limited(limit)).await
+    }
+
+    async fn read_archived(
+        &self,
+        owner: LogOwner,
+        filter: &ArchiveFilter,
+        end: PageEnd,
+        size: PageSize,
+    ) -> Result<LogPage, StorageError> {
         self.flush().await?;
         let (mut values, has_peer) = filter.values(owner, self.clock.now_micros());
-        values.push(i64::from(limit).into());
+        values.insert(0, size.stanza_bytes.into());
+        values.push(i64::from(size.rows).into());
         let statements = if has_peer { WITH_PEER } else { ALL };
         let sql = statements[usize::from(end == PageEnd::Newest)];
         let rows = self.db.rows(sql, &values).await?;
-        self.read_page(owner, &rows, end)
+        self.read_page(owner, rows, end, size).await
     }
 
     /// IDs of the oldest and the newest message of an owner's archive; `None` if it is empty.
@@ -204,20 +231,6 @@ impl Log {
         }
         Ok(replaced > 0)
     }
-
-    /// Reads the rows of a page, which the database returned from this end.
-    pub(super) fn read_page(&self, owner: LogOwner, rows: &[Row], end: PageEnd) -> Result<Vec<LogRow>, StorageError> {
-        let rows = rows.iter().map(|row| LogRow::read(owner, row));
-        let mut rows: Vec<LogRow> = rows.collect::<Result<_, _>>()?;
-        if end == PageEnd::Newest {
-            rows.reverse();
-        }
-        if let Some(last) = rows.last() {
-            // So a later message sorts after those that somebody has read.
-            self.ids.observe(last.id);
-        }
-        Ok(rows)
-    }
 }
 
 #[cfg(test)]
@@ -226,7 +239,7 @@ mod tests {
     use sqlx::AssertSqlSafe;
 
     use super::*;
-    use crate::db::{Db, Pools};
+    use crate::db::{Db, Pools, Row};
     use crate::{Options, migrate};
 
     /// The other databases are checked by the tests of `testkit`.

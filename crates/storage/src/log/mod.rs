@@ -15,12 +15,14 @@
 //! | SQL of a commit | `statements`; SQLite and MySQL: `sized`; PostgreSQL: `arrays` |
 //! | queries for messages that wait | `read` |
 //! | queries of archives | `archive`; by words: `words` |
+//! | pages that are limited in bytes | `page` |
 //! | deletion of expired messages | `expiry`; of archived ones: `retention` |
 
 mod archive;
 mod arrays;
 mod batch;
 mod expiry;
+mod page;
 mod queue;
 mod read;
 mod retention;
@@ -45,6 +47,7 @@ use batch::Seen;
 use queue::Queue;
 
 pub use archive::{ArchiveFilter, PageEnd};
+pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use queue::QueueUsage;
 pub(crate) use read::observe_last;
 pub use row::{LogDirection, LogOwner, LogRow};

@@ -1,10 +1,12 @@
 //! Queries of the log.
 
+use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
+use super::page::{PageSize, SMALL_STANZA_BYTES, page_columns};
 use super::row::columns;
-use super::{Log, LogOwner, LogRow, LogUsage};
-use crate::db::{Db, Row, Sql, Value, args};
+use super::{LOG_PAGE_BYTES, Log, LogOwner, LogPage, LogRow, LogUsage, PageEnd};
+use crate::db::{Db, Row, Sql, Value, args, many};
 use crate::{AccountId, LogClock, LogId, StorageError};
 
 /// Distance from which an ID in the future counts as the mistake of a clock, in microseconds. New IDs do not follow it,
@@ -13,29 +15,52 @@ const WRONG_CLOCK_MICROS: i64 = 86_400_000_000;
 
 impl Log {
     /// Undelivered messages of an owner (offline messages), in order: at most `limit` rows after the row `after`.
-    /// Includes everything that was queued on this node before.
+    /// Includes everything that was queued on this node before. For requests of clients, use [`Log::undelivered_page`].
     pub async fn undelivered(
         &self,
         owner: LogOwner,
         after: Option<LogId>,
         limit: u32,
     ) -> Result<Vec<LogRow>, StorageError> {
+        let page = self.read_undelivered(owner, after, PageSize::of_rows(limit)).await?;
+        Ok(page.rows)
+    }
+
+    /// Like [`Log::undelivered`], but ends after [`LOG_PAGE_BYTES`].
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn undelivered_page(
+        &self,
+        owner: LogOwner,
+        after: Option<LogId>,
+        limit: u32,
+    ) -> Result<LogPage, StorageError> {
+        self.read_undelivered(owner, after, PageSize::limited(limit)).await
+    }
+
+    #[crate::boxed]
+    async fn read_undelivered(
+        &self,
+        owner: LogOwner,
+        after: Option<LogId>,
+        size: PageSize,
+    ) -> Result<LogPage, StorageError> {
         // `? + 0`: SQLite would plan the statement again for each limit, which takes as long as the query itself.
         const PAGE: Sql = Sql::differing(concat!(page!(), " + 0"), page!());
         self.flush().await?;
         let (kind, number) = owner.columns();
         let after = after.map_or(-1, LogId::raw);
-        let values = args![kind, number, after, self.clock.now_micros(), i64::from(limit)];
+        let values = args![
+            size.stanza_bytes,
+            kind,
+            number,
+            after,
+            self.clock.now_micros(),
+            i64::from(size.rows)
+        ];
         let rows = self.db.rows(PAGE, values).await?;
-        let rows: Vec<LogRow> = rows
-            .iter()
-            .map(|row| LogRow::read(owner, row))
-            .collect::<Result<_, _>>()?;
-        if let Some(last) = rows.last() {
-            // So the ID of an answer is greater than that of its question.
-            self.ids.observe(last.id);
-        }
-        Ok(rows)
+        self.read_page(owner, rows, PageEnd::Oldest, size).await
     }
 
     /// IDs of an owner's undelivered messages in this range. Cheaper than [`Log::undelivered`].
@@ -107,32 +132,49 @@ impl Log {
         row.map(|row| LogRow::read(owner, &row)).transpose()
     }
 
-    /// Those rows of an owner that have these IDs, delivered or not, in the order of the log.
+    /// Those rows of an owner that have these IDs, delivered or not, in the order of `ids`. Ends after
+    /// [`LOG_PAGE_BYTES`]. Also returns the remaining IDs, for the next call.
     ///
     /// # Errors
     /// If the database does not answer.
     #[crate::boxed]
-    pub async fn get_all(&self, owner: LogOwner, ids: &[LogId]) -> Result<Vec<LogRow>, StorageError> {
-        const AT_ONCE: usize = 16;
-        const GET_ALL: &str = concat!(
+    pub async fn get_page(&self, owner: LogOwner, ids: &[LogId]) -> Result<(Vec<LogRow>, Vec<LogId>), StorageError> {
+        const AT_ONCE: usize = 25;
+        const GET_MANY: &str = concat!(
             "SELECT ",
-            columns!(),
-            " FROM message_log WHERE owner_kind = ? AND owner_id = ? AND id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
+            page_columns!(),
+            " FROM message_log WHERE owner_kind = ? AND owner_id = ? AND id IN (",
+            many!("?"),
+            ")"
         );
+        if ids.is_empty() {
+            // This must work while the database hangs.
+            return Ok((Vec::new(), Vec::new()));
+        }
         self.flush().await?;
         let (kind, number) = owner.columns();
-        let mut found = Vec::with_capacity(ids.len());
+        let (mut rows, mut bytes, mut tried) = (Vec::new(), 0, 0);
         for chunk in ids.chunks(AT_ONCE) {
-            let mut values = vec![Value::from(kind), Value::from(number)];
+            let mut values = Vec::from([SMALL_STANZA_BYTES as i64, kind, number].map(Value::from));
             // A short chunk repeats its last ID, so that one prepared statement is enough.
             values.extend((0..AT_ONCE).map(|index| Value::from(chunk[index.min(chunk.len() - 1)])));
-            for row in self.db.rows(GET_ALL, &values).await? {
-                found.push(LogRow::read(owner, &row)?);
+            let found = self.db.rows(GET_MANY, &values).await?;
+            let found = found.into_iter().map(|row| Ok((row.log_id(0)?, row)));
+            let mut found: HashMap<LogId, Row> = found.collect::<Result<_, StorageError>>()?;
+            for id in chunk {
+                if bytes >= LOG_PAGE_BYTES {
+                    return Ok((rows, ids[tried..].to_vec()));
+                }
+                tried += 1;
+                let Some(row) = found.remove(id) else { continue };
+                if let Some(row) = self.read_row(owner, &row).await? {
+                    self.ids.observe(row.id);
+                    bytes += row.stanza.len();
+                    rows.push(row);
+                }
             }
         }
-        found.sort_unstable_by_key(|row| row.id);
-        found.dedup_by_key(|row| row.id);
-        Ok(found)
+        Ok((rows, Vec::new()))
     }
 }
 
@@ -169,7 +211,7 @@ macro_rules! page {
     () => {
         concat!(
             "SELECT ",
-            $crate::log::row::columns!(),
+            page_columns!(),
             " FROM message_log WHERE owner_kind = ? AND owner_id = ? AND delivered = 0 AND id > ? \
              AND (expires_at IS NULL OR expires_at > ?) ORDER BY id LIMIT ?"
         )

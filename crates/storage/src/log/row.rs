@@ -122,13 +122,18 @@ impl LogRow {
     }
 
     pub(super) fn read(owner: LogOwner, row: &Row) -> Result<Self, StorageError> {
+        Self::read_with(owner, row, row.bytes(4)?)
+    }
+
+    /// Reads all columns but the stanza.
+    pub(super) fn read_with(owner: LogOwner, row: &Row, stanza: Vec<u8>) -> Result<Self, StorageError> {
         Ok(Self {
             owner,
             id: row.log_id(0)?,
             peer: row.text(1)?,
             peer_resource: row.text(2)?,
             direction: LogDirection::from_column(row.int(3)?)?,
-            stanza: row.bytes(4)?.into(),
+            stanza: stanza.into(),
             is_archived: row.flag(5)?,
             is_delivered: row.flag(6)?,
             expires_at: row.maybe_int(7)?,

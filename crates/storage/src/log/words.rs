@@ -10,8 +10,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::archive::{ArchiveFilter, PageEnd};
-use super::{Log, LogOwner, LogRow};
-use crate::db::{Pools, Sql, Transaction, args};
+use super::page::{PageSize, page_columns};
+use super::{Log, LogOwner, LogPage};
+use crate::db::{Pools, Sql, Transaction, Value, args};
 use crate::{LogId, StorageError};
 
 /// Messages that are indexed in one transaction. Other writers wait for it.
@@ -127,7 +128,7 @@ impl Log {
         Ok((rows.len() as u64, last))
     }
 
-    /// Like [`Log::archived`], for messages that have all these words. Only indexed messages are found. The database
+    /// Like [`Log::archived_page`], for messages that have all these words. Only indexed messages are found. The database
     /// reads the entries of each word in the owner's archive, however few messages are wanted.
     ///
     /// # Errors
@@ -140,7 +141,7 @@ impl Log {
         words: &SearchedWords,
         end: PageEnd,
         limit: u32,
-    ) -> Result<Vec<LogRow>, StorageError> {
+    ) -> Result<LogPage, StorageError> {
         const OLDEST: Sql = Sql::of_each(search_sqlite!(""), search_postgres!(""), search_mysql!(""));
         const NEWEST: Sql = Sql::of_each(
             search_sqlite!(" DESC"),
@@ -149,13 +150,18 @@ impl Log {
         );
         let (kind, number) = owner.columns();
         if words.0.is_empty() {
-            return Ok(Vec::new());
+            return Ok(LogPage::default());
         }
         let condition = self.condition(&owner_prefix(kind, number), words);
         let peer = filter.peer.as_deref().unwrap_or_default();
         let resource = filter.peer_resource.as_deref().unwrap_or_default();
-        let values = args![
-            condition.as_str(),
+        let size = PageSize::limited(limit);
+        let mut first = [Value::from(size.stanza_bytes), Value::from(condition.as_str())];
+        if matches!(self.db.pools, Pools::Postgres(_)) {
+            // Its statement has the search before the columns.
+            first.reverse();
+        }
+        let rest = args![
             kind,
             number,
             peer,
@@ -168,8 +174,8 @@ impl Log {
             i64::from(limit)
         ];
         let sql = if end == PageEnd::Newest { NEWEST } else { OLDEST };
-        let rows = self.db.rows(sql, values).await?;
-        self.read_page(owner, &rows, end)
+        let rows = self.db.rows(sql, &[&first, &rest[..]].concat()).await?;
+        self.read_page(owner, rows, end, size).await
     }
 
     /// Condition for messages with all these words, in the language of the database's index.
@@ -334,7 +340,10 @@ macro_rules! search {
     ($with:literal, $from:literal, $id:literal, $condition:literal, $order:literal) => {
         concat!(
             $with,
-            "SELECT m.id, m.peer, m.peer_resource, m.direction, m.stanza, m.archived, m.delivered, m.expires_at FROM ",
+            // Only `id` is in both tables, so only `id` needs `m.`.
+            "SELECT m.",
+            page_columns!(),
+            " FROM ",
             $from,
             " WHERE ",
             $condition,

@@ -248,7 +248,8 @@ async fn found(g: &Fixture, owner: AccountId, rows: &[LogRow], text: &str) -> Ve
             100,
         )
         .await
-        .unwrap();
+        .unwrap()
+        .rows;
     let index = |found: &LogRow| rows.iter().position(|row| row == found).unwrap();
     found.iter().map(index).collect()
 }
@@ -307,7 +308,7 @@ async fn messages_are_found_by_their_words(g: Fixture) {
         let log = g.storage.log();
         let the = SearchedWords::of("the");
         let found = log.search(juliet.into(), &filter, &the, PageEnd::Oldest, 100).await;
-        assert_eq!(found.unwrap(), expected, "{filter:?}");
+        assert_eq!(found.unwrap().rows, expected, "{filter:?}");
     }
 }
 

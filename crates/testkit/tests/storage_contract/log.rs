@@ -3,7 +3,10 @@
 use std::sync::mpsc;
 
 use sqlx::{AssertSqlSafe, Connection, Executor, MySqlConnection, PgConnection, Row, SqliteConnection};
-use storage::{LogDirection, LogId, LogOwner, LogRow, LogUsage, Storage, StorageError};
+use storage::{
+    ArchiveFilter, LOG_PAGE_BYTES, LogDirection, LogId, LogOwner, LogPage, LogRow, LogUsage, PageEnd, Storage,
+    StorageError,
+};
 use testkit::databases::Kind;
 
 use crate::Fixture;
@@ -18,6 +21,7 @@ on_every_database!(
     an_immediate_acknowledgement_leaves_no_message,
     messages_are_read_in_pages,
     messages_are_read_by_their_ids,
+    a_page_is_limited_in_bytes,
     accounts_with_messages_are_found_among_many,
     a_message_is_stored_byte_for_byte,
     a_message_expires,
@@ -251,12 +255,36 @@ async fn messages_are_read_by_their_ids(g: Fixture) {
     let of_rosaline = g.message(g.account("rosaline").await, "secret");
     append(&g, &[&rows[..], std::slice::from_ref(&of_rosaline)].concat()).await;
     let log = g.storage.log();
-    // Some are asked for twice, one belongs to another account, and one does not exist.
+    // One belongs to another account, and one does not exist.
     let mut ids: Vec<LogId> = rows.iter().rev().map(|row| row.id).collect();
-    ids.extend([rows[0].id, rows[20].id, of_rosaline.id, LogId::from_raw(77)]);
-    assert_eq!(log.get_all(juliet.into(), &ids).await.unwrap(), rows);
-    assert_eq!(log.get_all(juliet.into(), &ids[..1]).await.unwrap(), rows[34..]);
-    assert_eq!(log.get_all(juliet.into(), &[]).await.unwrap(), []);
+    ids.splice(3..3, [of_rosaline.id, LogId::from_raw(77)]);
+    let reversed: Vec<LogRow> = rows.into_iter().rev().collect();
+    for (ids, expected) in [(&ids[..], &reversed[..]), (&ids[..1], &reversed[..1]), (&[], &[])] {
+        let (found, rest) = log.get_page(juliet.into(), ids).await.unwrap();
+        assert_eq!((&found[..], rest.len()), (expected, 0));
+    }
+}
+
+async fn a_page_is_limited_in_bytes(g: Fixture) {
+    let juliet = g.account("juliet").await;
+    let large = "x".repeat(LOG_PAGE_BYTES / 3);
+    let texts = ["a", &large, &large, "b", &large, "c", &large];
+    let rows = texts.map(|text| archived(g.message(juliet, text)));
+    append(&g, &rows).await;
+    let (log, owner, all) = (g.storage.log(), juliet.into(), ArchiveFilter::default());
+    let page = |range: std::ops::Range<usize>, next: Option<usize>| LogPage {
+        rows: rows[range].to_vec(),
+        next: next.map(|index| rows[index].id),
+    };
+    let first = log.undelivered_page(owner, None, 100).await.unwrap();
+    assert!(first == page(0..5, Some(4)));
+    assert!(log.undelivered_page(owner, first.next, 100).await.unwrap() == page(5..7, None));
+    assert!(log.undelivered_page(owner, None, 2).await.unwrap() == page(0..2, Some(1)));
+    assert!(log.archived_page(owner, &all, PageEnd::Oldest, 100).await.unwrap() == first);
+    assert!(log.archived_page(owner, &all, PageEnd::Newest, 100).await.unwrap() == page(2..7, Some(2)));
+    let ids = rows.each_ref().map(|row| row.id);
+    assert!(log.get_page(owner, &ids).await.unwrap() == (first.rows, ids[5..].to_vec()));
+    assert!(log.undelivered(owner, None, 100).await.unwrap() == rows);
 }
 
 async fn a_message_is_stored_byte_for_byte(g: Fixture) {

@@ -1,0 +1,120 @@
+//! Data that an account may store, or send within the limits, must not need far more memory when the server reads it.
+
+use futures_util::future::join_all;
+use testkit::client::Client;
+use tests::support::process::{Home, Server};
+
+use crate::peak_memory::{PASSWORD, PeakMemory, log_in};
+
+/// Allowed growth of the server's memory.
+const GROWTH_KIB: u64 = 100 * 1024;
+/// Number of sessions beside the first one. By default an account has ten.
+const SESSIONS: usize = 9;
+const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
+
+/// A server, and all sessions of one account.
+struct Attack {
+    server: Server,
+    peak: PeakMemory,
+    kib_before: u64,
+    owner: Client,
+    sessions: Vec<Client>,
+}
+
+impl Attack {
+    async fn begin() -> Self {
+        // With the usual rates this would take minutes.
+        let home = Home::new().unwrap();
+        let home = home.with("HEARTH_PROPERTIES__C2S__BYTES_PER_SECOND", "1000000000");
+        let server = home.start().unwrap();
+        server.home().add_account("mallory", PASSWORD).unwrap();
+        let owner = log_in(&server, "mallory", "owner").await;
+        let mut sessions = Vec::new();
+        for number in 0..SESSIONS {
+            sessions.push(log_in(&server, "mallory", &format!("s{number}")).await);
+        }
+        let peak = PeakMemory::watch(&server);
+        Self {
+            server,
+            kib_before: peak.kib(),
+            peak,
+            owner,
+            sessions,
+        }
+    }
+
+    /// All sessions but the first send this request at the same time. Each must get a result.
+    async fn all_ask(&mut self, kind: &str, payload: &str) {
+        let answers = self.sessions.iter_mut().map(|session| session.ask(kind, None, payload));
+        for answer in join_all(answers).await {
+            assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+        }
+    }
+
+    fn end(self) {
+        let grown = self.peak.kib() - self.kib_before;
+        println!("{} of {} MiB", grown / 1024, GROWTH_KIB / 1024);
+        assert!(grown < GROWTH_KIB);
+        drop((self.owner, self.sessions));
+        let (_, status) = self.server.stop().unwrap();
+        assert!(status.success(), "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_messages_are_read_from_the_database_bit_by_bit() {
+    const MESSAGES: usize = 100;
+    let mut attack = Attack::begin().await;
+    for session in attack.sessions.iter_mut().chain([&mut attack.owner]) {
+        session.available().await;
+    }
+    // Only the first session reads. The messages for the others wait in the database.
+    let (to, text) = (attack.owner.jid.to_bare(), "M".repeat(250_000));
+    for number in 0..MESSAGES {
+        let message = format!("<message to='{to}' type='chat' id='m{number}'><body>{text}</body></message>");
+        attack.owner.send(message).await;
+        attack.owner.message().await;
+    }
+    let reading = attack.sessions.iter_mut().map(async |session| {
+        for number in 0..MESSAGES {
+            assert_eq!(session.message().await.get("id"), Some(&*format!("m{number}")));
+        }
+    });
+    join_all(reading).await;
+    attack.all_ask("set", "<query xmlns='urn:xmpp:mam:2'/>").await;
+    attack.end();
+}
+
+/// As a tree, such an item needs 16 times its size.
+#[tokio::test(flavor = "multi_thread")]
+async fn items_of_many_short_tags_are_parsed_bit_by_bit() {
+    let mut attack = Attack::begin().await;
+    let publish = |id: usize| {
+        let item = format!(
+            "<item id='{id}'><x xmlns='urn:x'>{}</x></item>",
+            "<a b='' c='' d='' e='' f=''/>".repeat(1300)
+        );
+        let options =
+            "<x xmlns='jabber:x:data' type='submit'><field var='pubsub#max_items'><value>max</value></field></x>";
+        format!(
+            "<pubsub xmlns='{PUBSUB}'><publish node='n'>{item}</publish><publish-options>{options}</publish-options></pubsub>"
+        )
+    };
+    // These requests wait for each other, because they change the same node.
+    let publishing = attack.sessions.iter_mut().map(async |session| {
+        for id in 0..30 {
+            session
+                .send(format!("<iq type='set' id='p{id}'>{}</iq>", publish(id)))
+                .await;
+        }
+        for _ in 0..30 {
+            session.receive(|stanza| stanza.name == "iq").await;
+        }
+    });
+    join_all(publishing).await;
+    let items = format!("<pubsub xmlns='{PUBSUB}'><items node='n'/></pubsub>");
+    let answer = attack.owner.ask("get", None, &items).await.to_xml();
+    assert!((2..6).contains(&answer.matches("<item ").count()));
+    attack.all_ask("get", &items).await;
+    attack.end();
+}
