@@ -22,8 +22,11 @@ use crate::{
     stanza_memory::{LinkMemory, StanzaMemory},
 };
 
-/// Maximum number of pairs in memory. Users could name any number of domains.
-const LINKS_MAX: usize = 10_000;
+/// Maximum number of pairs in memory. Users could name any number of domains, and each open stream takes 16 KB.
+const LINKS_MAX: usize = 5_000;
+/// Number of running links from which each new one closes the stream that was not used for the longest time. So streams
+/// to thousands of invented domains do not keep others from being reached.
+const RUNNING_LINKS_BEFORE_CLOSING: usize = 4_000;
 
 /// A domain of this server, and one of another.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -58,8 +61,10 @@ struct State {
     /// Whether a task serves the link.
     is_running: bool,
     stream: Option<OpenLink>,
+    /// Time of the last stanza, or at which the stream was opened. `None` if it was told to close since.
+    used_at: Option<Instant>,
     failure: Option<(Failure, Instant)>,
-    /// Ends the task when an operator closes the connection.
+    /// Ends the stream when an operator closes it, or when there are too many.
     closing: CancellationToken,
 }
 
@@ -109,8 +114,11 @@ impl Links {
         let link = links
             .entry(pair)
             .or_insert_with_key(|pair| Arc::new(Link::new(pair.clone(), self.memory.add_link())));
-        let must_start = link.push(stanza, settings)?;
-        Ok(must_start.then(|| link.clone()))
+        let started = link.push(stanza, settings)?.then(|| link.clone());
+        if started.is_some() && links.len() > RUNNING_LINKS_BEFORE_CLOSING {
+            close_least_used(&links);
+        }
+        Ok(started)
     }
 
     /// The link of a pair, if there was any.
@@ -121,6 +129,22 @@ impl Links {
     /// All links, in no order.
     pub(crate) fn all(&self) -> Vec<Arc<Link>> {
         self.links.lock().values().cloned().collect()
+    }
+}
+
+/// If too many links are running, closes the open stream that was not used for the longest time. The next stanza for its
+/// domain opens a new one.
+fn close_least_used(links: &HashMap<Pair, Arc<Link>>) {
+    let mut running = 0;
+    let open = links.values().filter_map(|link| {
+        let state = link.state.lock();
+        running += usize::from(state.is_running);
+        state.stream.and(state.used_at).map(|used_at| (used_at, link))
+    });
+    if let Some((_, link)) = open.min_by_key(|(used_at, _)| *used_at)
+        && running > RUNNING_LINKS_BEFORE_CLOSING
+    {
+        link.close();
     }
 }
 
@@ -156,6 +180,7 @@ impl Link {
             let text = "too many stanzas wait for the server of this domain";
             StanzaError::with_text(Condition::ResourceConstraint, text)
         })?;
+        state.used_at = Some(Instant::now());
         Ok(!mem::replace(&mut state.is_running, true))
     }
 
@@ -177,6 +202,7 @@ impl Link {
     pub(crate) fn set_open(&self, stream: OpenLink) {
         let mut state = self.state.lock();
         state.stream = Some(stream);
+        state.used_at = Some(Instant::now());
         state.failure = None;
     }
 
@@ -197,7 +223,7 @@ impl Link {
         self.queue.take_all()
     }
 
-    /// Cancelled when an operator closes the connection.
+    /// Cancelled by [`Link::close`].
     pub(crate) fn closing(&self) -> CancellationToken {
         self.state.lock().closing.clone()
     }
@@ -206,6 +232,7 @@ impl Link {
     pub(crate) fn close(&self) -> bool {
         let mut state = self.state.lock();
         state.failure = None;
+        state.used_at = None;
         mem::take(&mut state.closing).cancel();
         state.is_running
     }
@@ -292,6 +319,30 @@ mod tests {
         let first = links.all().into_iter().next().unwrap();
         first.fail(Failure::unreachable("silent"));
         assert!(push(LINKS_MAX).unwrap().is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn with_very_many_streams_a_new_one_closes_the_one_that_was_not_used_for_longest() {
+        let (links, settings) = (Links::default(), Settings::default());
+        let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), &settings);
+        let mut closing = Vec::new();
+        for number in 0..RUNNING_LINKS_BEFORE_CLOSING {
+            let link = push(number).unwrap().unwrap();
+            link.set_open(OpenLink {
+                address: "192.0.2.1:5269".parse().unwrap(),
+                proof: Proof::Dialback,
+                is_encrypted: true,
+                since: 0,
+            });
+            closing.push(link.closing());
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
+        let closed = || -> Vec<usize> { (0..closing.len()).filter(|at| closing[*at].is_cancelled()).collect() };
+        push(0).unwrap();
+        assert!(closed().is_empty());
+        push(RUNNING_LINKS_BEFORE_CLOSING).unwrap();
+        push(RUNNING_LINKS_BEFORE_CLOSING + 1).unwrap();
+        assert_eq!(closed(), [1, 2]);
     }
 
     #[tokio::test(start_paused = true)]
