@@ -124,6 +124,7 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
     let duplicated = format!("{}{}", good.certificate, good.chain);
     let locked = "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n";
     let old_locked = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\nAAAA\n-----END EC PRIVATE KEY-----\n";
+    let no_key = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n";
     let one_line = good.key.replace('\n', " ");
     let long = "x".repeat(100 * 1024);
     for (chain, key, host, field, words) in [
@@ -139,6 +140,7 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
             "key",
             "five hyphens and a line break",
         ),
+        (&good.chain, no_key, "", "key", "is damaged, or it is not ECDSA"),
         (&good.chain, &other.key, "", "key", "does not belong"),
         (&upside_down, &good.key, "", "key", "must come first"),
         (&good.chain, "nonsense", "", "key", "holds no PRIVATE KEY block"),
@@ -169,6 +171,7 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
         let fields = [("chain", chain), ("key", key), ("host", host)];
         let answer = send_parts(&mut owner, IMPORT, &fields);
         answer.says(422, words);
+        answer.says(422, "aria-invalid=\"true\" autofocus");
         let error_id = format!("id=\"{field}-error\">");
         assert!(
             answer.body.contains(&error_id),

@@ -67,7 +67,7 @@ const SEARCH_WORDS: &[Page] = &[
     ),
     (
         "/invitations",
-        Label("invite add a colleague new user registration link##search"),
+        Label("invite add let a colleague in new user registration link##search"),
     ),
     (
         "/sessions",
@@ -76,8 +76,8 @@ const SEARCH_WORDS: &[Page] = &[
     (
         "/rooms",
         Label(
-            "add new create conferences channels muc private hidden secret who was in a room search messages history \
-             ban##search",
+            "add new create conferences channels muc private hidden secret who was in a room yesterday search messages \
+             history ban##search",
         ),
     ),
     ("/files", Label("uploads pictures attachments##search")),
@@ -87,7 +87,10 @@ const SEARCH_WORDS: &[Page] = &[
         "/cluster",
         Label("slow server load memory nodes caches restart stop shut down a server monitoring##search"),
     ),
-    ("/database", Label("backup restore export yesterday slow##search")),
+    (
+        "/database",
+        Label("backup restore export go back to yesterday state slow##search"),
+    ),
     ("/logs", Label("errors journal debug##search")),
     ("/hosts", Label("add a domain ldap active directory##search")),
     ("/certificates", Label("tls https encryption expires renew##search")),
@@ -110,7 +113,7 @@ const SEARCH_WORDS: &[Page] = &[
 ];
 
 /// Words that make a search a sentence, and do not name its subject.
-const FILLERS: Label = Label("how do i long to from the a an is are##search");
+const FILLERS: Label = Label("how do i long to from the a an is are which##search");
 
 /// A group of the menu.
 pub(crate) struct MenuGroup {
@@ -147,7 +150,10 @@ pub(crate) fn menu(role: &Role, path: &str) -> Vec<MenuGroup> {
 /// Words of a search, which is in lower case. Fillers are left out if there are other words.
 pub(crate) fn search_words(text: &str) -> Vec<&str> {
     let fillers: Vec<&str> = FILLERS.translate().split(' ').collect();
-    let (ignored, words): (Vec<&str>, Vec<&str>) = text.split_whitespace().partition(|word| fillers.contains(word));
+    let words = text
+        .split_whitespace()
+        .map(|word| word.trim_end_matches("'s").trim_end_matches("’s"));
+    let (ignored, words): (Vec<&str>, Vec<&str>) = words.partition(|word| fillers.contains(word));
     if words.is_empty() { ignored } else { words }
 }
 
@@ -194,6 +200,10 @@ mod tests {
             ("slow server", "/cluster"),
             ("invite colleague", "/invitations"),
             ("backup", "/database"),
+            ("who was in a room yesterday", "/rooms"),
+            ("which server is slow", "/cluster"),
+            ("let a colleague in", "/invitations"),
+            ("go back to yesterday's state", "/database"),
             ("import openfire", "/accounts"),
             ("export", "/database"),
             ("migrate", "/accounts"),

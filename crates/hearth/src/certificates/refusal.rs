@@ -37,8 +37,8 @@ pub(super) fn refuse(error: CertificateError) -> CertificateRefusal {
         }
         CertificateError::NoKey { hint: None, .. } => text!("the key holds no PRIVATE KEY block"),
         CertificateError::NoKey { hint: Some(hint), .. } => text!("the key holds no PRIVATE KEY block, but {hint}"),
-        CertificateError::UnusableKey(_, why) => {
-            text!("the key cannot be used: {why}; make it ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519")
+        CertificateError::UnusableKey(..) => {
+            text!("the key is damaged, or it is not ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519")
         }
         CertificateError::Mismatch { .. } => {
             text!("the key does not belong to the first certificate of the chain: the server's own must come first")
