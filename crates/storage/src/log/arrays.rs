@@ -16,6 +16,9 @@ macro_rules! insert {
 
 /// Marks the archived ones of the acknowledged rows as delivered. The statement behind it can use `gone`, which has the
 /// keys of all acknowledged rows.
+///
+/// Rows must be found by their IDs. PostgreSQL usually expects no undelivered rows. In a join, it would read all of them
+/// and compare each with every key. `IS TRUE` keeps it from making a join, so only the primary key is left.
 macro_rules! mark {
     ($ids:literal, $kinds:literal, $owners:literal) => {
         concat!(
@@ -25,26 +28,30 @@ macro_rules! mark {
             $kinds,
             "::bigint[], ",
             $owners,
-            "::bigint[]) AS keys (id, owner_kind, owner_id)), \
-             marked AS (UPDATE message_log m SET delivered = 1 FROM gone WHERE m.id = gone.id \
-             AND m.owner_kind = gone.owner_kind AND m.owner_id = gone.owner_id AND m.archived = 1 AND m.delivered = 0)"
+            "::bigint[])), marked AS (UPDATE message_log SET delivered = 1 WHERE id = ANY(",
+            $ids,
+            ") AND ((id, owner_kind, owner_id, archived, delivered) IN (SELECT *, 1::bigint, 0::bigint FROM gone)) \
+             IS TRUE)"
         )
     };
 }
 
-/// Deletes the acknowledged rows that are not archived.
+/// Deletes the acknowledged rows that are not archived. It finds them like [`mark`].
 macro_rules! delete {
-    () => {
-        "DELETE FROM message_log m USING gone WHERE m.id = gone.id AND m.owner_kind = gone.owner_kind \
-         AND m.owner_id = gone.owner_id AND m.archived = 0"
+    ($ids:literal) => {
+        concat!(
+            "DELETE FROM message_log WHERE id = ANY(",
+            $ids,
+            ") AND ((id, owner_kind, owner_id, archived) IN (SELECT *, 0::bigint FROM gone)) IS TRUE"
+        )
     };
 }
 
 const INSERT: &str = insert!();
-const ACKNOWLEDGE: &str = concat!(mark!("$1", "$2", "$3"), " ", delete!());
+const ACKNOWLEDGE: &str = concat!(mark!("$1", "$2", "$3"), " ", delete!("$1"));
 /// Acknowledges and inserts. No row is in both parts, because a row that was acknowledged before it was written is
 /// handled by `Batch::take_unneeded`.
-const BOTH: &str = concat!(mark!("$11", "$12", "$13"), ", deleted AS (", delete!(), ") ", insert!());
+const BOTH: &str = concat!(mark!("$11", "$12", "$13"), ", deleted AS (", delete!("$11"), ") ", insert!());
 
 type Query = sqlx::query::Query<'static, Postgres, sqlx::postgres::PgArguments>;
 

@@ -1,6 +1,6 @@
 //! The message log.
 
-use std::sync::mpsc;
+use std::{sync::mpsc, time::Duration};
 
 use sqlx::{AssertSqlSafe, Connection, Executor, MySqlConnection, PgConnection, Row, SqliteConnection};
 use storage::{
@@ -171,6 +171,44 @@ async fn undelivered_messages_are_found_without_reading_the_archive(g: Fixture) 
     );
     let plan = plan(&g, &select).await;
     assert!(plan.contains("message_log_undelivered"), "{plan}");
+}
+
+/// PostgreSQL keeps the plan of a statement, which it makes while no message waits.
+#[tokio::test]
+async fn postgres_reads_only_the_acknowledged_messages_among_many_that_wait() {
+    const WAITING: usize = 3_000;
+    let g = Fixture::new(Kind::Postgres).await;
+    let (juliet, log) = (g.account("juliet").await, g.storage.log());
+    let acknowledge = async |row: &LogRow| {
+        log.acknowledge(juliet, [row.id]);
+        log.flush().await.unwrap();
+    };
+    for _ in 0..10 {
+        let row = [archived(g.message(juliet, "early"))];
+        append(&g, &row).await;
+        acknowledge(&row[0]).await;
+    }
+    let rows: Vec<_> = (0..WAITING).map(|_| archived(g.message(juliet, "waits"))).collect();
+    append(&g, &rows).await;
+    acknowledge(&rows[0]).await;
+    assert_eq!(log.undelivered(juliet.into(), None, 1).await.unwrap(), rows[1..2]);
+
+    g.storage.close().await.unwrap();
+    let read = rows_read_by_postgres(g.database.url()).await;
+    assert!((11..WAITING).contains(&read), "{read} rows were read");
+}
+
+/// Number of rows of the log that PostgreSQL has read. Waits for the end of all other connections, which report it then.
+async fn rows_read_by_postgres(url: &str) -> usize {
+    const OTHERS: &str =
+        "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
+    const READ: &str = "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'message_log'";
+    let mut connection = PgConnection::connect(url).await.unwrap();
+    while connection.fetch_optional(OTHERS).await.unwrap().is_some() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    let read: i64 = connection.fetch_one(READ).await.unwrap().get(0);
+    read.try_into().unwrap()
 }
 
 /// Query plan of a statement, after the statistics of the table are updated.
