@@ -17,4 +17,5 @@ mod peak_memory;
 mod sasl;
 mod stanzas;
 mod streams;
+mod web_clients;
 mod xml;

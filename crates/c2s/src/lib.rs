@@ -117,7 +117,12 @@ impl Server {
                 socket, peer, permit, ..
             } = accepted;
             let connection = SocketConnection::new(Io::from(socket), ns::CLIENT, Limits::before_authentication());
-            server.spawn_stream(Box::new(connection), Peer::unencrypted(peer), begin, Some(permit));
+            server.spawn_stream(
+                Box::new(connection),
+                Peer::unencrypted(peer),
+                begin,
+                Some(Arc::new(permit)),
+            );
         };
         listener.serve(self.stopping.clone(), accept).await;
     }
@@ -132,7 +137,7 @@ impl Server {
         self: &Arc<Self>,
         connection: Box<dyn Connection>,
         peer: Peer,
-        permit: Option<ConnectionPermit>,
+        permit: Option<Arc<ConnectionPermit>>,
     ) -> PendingLogin {
         self.spawn_stream(connection, peer, Begin::StartTls, permit)
     }
@@ -142,7 +147,7 @@ impl Server {
         connection: Box<dyn Connection>,
         peer: Peer,
         begin: Begin,
-        permit: Option<ConnectionPermit>,
+        permit: Option<Arc<ConnectionPermit>>,
     ) -> PendingLogin {
         let limit = self.settings.load().pending_logins;
         let login = self.pending_logins.add(peer.address.ip(), limit);
@@ -157,7 +162,7 @@ impl Server {
         peer: Peer,
         begin: Begin,
         login: PendingLogin,
-        permit: Option<ConnectionPermit>,
+        permit: Option<Arc<ConnectionPermit>>,
     ) {
         // Negotiation needs much memory that a session does not. On the heap, it is freed afterwards.
         let negotiated = Box::pin(Negotiation::new(self.clone(), connection, peer, login).run(begin)).await;

@@ -5,7 +5,10 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
     net::IpAddr,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -47,6 +50,7 @@ struct Place {
     client: IpAddr,
     number: u64,
     evicted: CancellationToken,
+    is_bound: AtomicBool,
 }
 
 impl PendingLogins {
@@ -60,6 +64,7 @@ impl PendingLogins {
             client,
             number,
             evicted,
+            is_bound: AtomicBool::new(false),
         }))
     }
 }
@@ -120,6 +125,17 @@ impl PendingLogin {
         let streams = self.0.logins.0.lock();
         let own = streams.by_client.get(&self.0.client);
         own.is_some_and(|streams| streams.contains_key(&self.0.number))
+    }
+
+    /// Whether the client has bound a resource, or resumed a stream. The number of these streams is limited for each
+    /// account.
+    #[must_use]
+    pub fn is_bound(&self) -> bool {
+        self.0.is_bound.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_bound(&self) {
+        self.0.is_bound.store(true, Ordering::Release);
     }
 
     /// Frees the place, because the client has logged in.

@@ -137,6 +137,16 @@ impl MemoryTransport {
         self.waits_for_receiver = true;
         self
     }
+
+    /// Waits until the other end is dropped, or this one is closed. Messages may still wait to be received.
+    pub fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut state = self.outgoing.state.lock();
+        if state.is_closed {
+            return Poll::Ready(());
+        }
+        state.writer = Some(cx.waker().clone());
+        Poll::Pending
+    }
 }
 
 impl MessageTransport for MemoryTransport {

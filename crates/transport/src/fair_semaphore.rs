@@ -5,12 +5,12 @@ use std::hash::Hash;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A semaphore with a share for each client. A client that has used its share waits, and delays no other one.
 #[derive(Debug)]
 pub struct FairSemaphore<K> {
-    permits: Semaphore,
+    permits: Arc<Semaphore>,
     /// Most permits of one client.
     share: usize,
     /// Shares of the clients that have a permit or wait for one.
@@ -19,8 +19,8 @@ pub struct FairSemaphore<K> {
 
 /// A permit of a [`FairSemaphore`]. Dropping it releases it.
 #[derive(Debug)]
-pub struct FairPermit<'a> {
-    _permit: SemaphorePermit<'a>,
+pub struct FairPermit {
+    _permit: OwnedSemaphorePermit,
     _own: OwnedSemaphorePermit,
 }
 
@@ -29,16 +29,16 @@ impl<K: Eq + Hash> FairSemaphore<K> {
     #[must_use]
     pub fn new(permits: usize, share: usize) -> Self {
         Self {
-            permits: Semaphore::new(permits),
+            permits: Arc::new(Semaphore::new(permits)),
             share,
             shares: Mutex::default(),
         }
     }
 
     /// Waits for a permit.
-    pub async fn acquire(&self, client: K) -> FairPermit<'_> {
+    pub async fn acquire(&self, client: K) -> FairPermit {
         let own = self.share_of(client).acquire_owned().await;
-        let permit = self.permits.acquire().await;
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
         FairPermit {
             _permit: permit.expect("the semaphore is never closed"),
             _own: own.expect("the semaphore is never closed"),

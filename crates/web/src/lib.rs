@@ -11,6 +11,7 @@
 //! | answers to ACME challenges | `challenge` |
 //! | listener and connection limits of everything else | `serve`, `connection_slots` |
 //! | addresses of clients behind a proxy | `forwarded` |
+//! | bodies of requests that arrive in small pieces | `joined_body` |
 
 mod bosh;
 mod challenge;
@@ -19,6 +20,7 @@ mod connection_slots;
 mod file_pages;
 mod forwarded;
 mod health;
+mod joined_body;
 mod metrics;
 mod process;
 mod serve;

@@ -31,6 +31,7 @@ use crate::{
     HttpSettings,
     connection_slots::{BusyBody, ConnectionSlots, Slot},
     forwarded,
+    joined_body::JoinedBody,
 };
 
 /// Limits of an HTTP listener.
@@ -189,7 +190,7 @@ impl Server {
             if let Some(client) = client {
                 request.extensions_mut().insert(ConnectInfo(client));
             }
-            let response = pages.call(request);
+            let response = pages.call(request.map(JoinedBody::new));
             async move {
                 let Ok(response) = response.await;
                 Ok::<_, Infallible>(response.map(|body| BusyBody::new(body, busy)))

@@ -115,6 +115,7 @@ impl Negotiation {
     pub(super) fn bound(&mut self, bound: BoundStream) -> Step {
         let limits = self.settings.limits;
         self.connection().set_limits(limits);
+        self.login.set_bound();
         Step::Bound(Box::new(bound))
     }
 }

@@ -36,6 +36,10 @@ use invitation::Invited;
 use time_limit::TimeLimit;
 use user_agent::UserAgent;
 
+/// Maximum size of all answers before a resource is bound, in bytes. A login needs a few thousand. Anybody can open
+/// streams, and answers that are not read stay in memory.
+const ANSWER_BYTES_MAX: usize = 16 * 1024;
+
 /// A stream without a bound resource.
 pub(crate) struct Negotiation {
     server: Arc<Server>,
@@ -59,6 +63,8 @@ pub(crate) struct Negotiation {
     invitation: Option<Invited>,
     /// Number of refused registrations.
     refused_registrations: u32,
+    /// Size of the answers so far.
+    answer_bytes: usize,
     time_limit: TimeLimit,
 }
 
@@ -92,6 +98,7 @@ impl Negotiation {
             has_registered: false,
             invitation: None,
             refused_registrations: 0,
+            answer_bytes: 0,
         }
     }
 
@@ -170,11 +177,21 @@ impl Negotiation {
         loop {
             let frame = self.next_frame().await?;
             match self.step(frame).await? {
-                Step::Continue => {}
+                Step::Continue => self.count_answers()?,
                 Step::Restart => return Ok(None),
                 Step::Bound(bound) => return Ok(Some(*bound)),
             }
         }
+    }
+
+    /// Ends a stream whose client sends many requests without finishing its login.
+    fn count_answers(&mut self) -> Result<(), ConnectionError> {
+        self.answer_bytes += self.connection().take_bytes_written();
+        if self.answer_bytes > ANSWER_BYTES_MAX {
+            let text = "too many requests before a resource is bound";
+            return Err(ConnectionError::policy_violation(text));
+        }
+        Ok(())
     }
 
     /// Reads the next frame. If the client has authenticated, and its account is locked, deleted or gets another

@@ -38,7 +38,7 @@ impl Default for PartPermits {
 }
 
 impl PartPermits {
-    async fn acquire(&self, account: Option<AccountId>) -> Result<FairPermit<'_>, StoreError> {
+    async fn acquire(&self, account: Option<AccountId>) -> Result<FairPermit, StoreError> {
         let permit = timeout(PERMIT_TIMEOUT, self.0.acquire(account)).await;
         permit.map_err(|_| StoreError::TooSlow)
     }

@@ -98,6 +98,14 @@ impl Request {
         })
     }
 
+    /// Size of the payloads in memory, in bytes. It can be hundreds of times that of the body, because each payload has
+    /// its own copy of a namespace.
+    #[must_use]
+    pub fn payload_bytes(&self) -> usize {
+        let bytes = self.payloads.iter().map(|payload| size_of_val(payload) + payload.len());
+        bytes.sum()
+    }
+
     /// Whether the request only asks for payloads.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -141,7 +149,9 @@ fn payloads(body: Element) -> Result<Vec<Vec<u8>>, StreamError> {
         match node {
             Node::Element(mut payload) => {
                 move_to_client_namespace(&mut payload);
-                payloads.push(payload.to_xml().into_bytes());
+                let mut xml = payload.to_xml().into_bytes();
+                xml.shrink_to_fit();
+                payloads.push(xml);
             }
             Node::Text(text) if text.trim().is_empty() => {}
             Node::Text(_) => return Err(invalid("there is text between the elements")),

@@ -43,8 +43,10 @@ pub use response::{BoshCondition, BoshResponse};
 
 /// Largest body of a request in bytes. It fits into one message between two nodes.
 pub const BOSH_REQUEST_BYTES: usize = 768 * 1024;
-/// Largest body of a request before the login. Bodies can wait for earlier ones, and anybody can send them.
-const BYTES_BEFORE_LOGIN: usize = Limits::before_authentication().stanza_bytes;
+/// Largest size of a request in memory, in bytes. Usual payloads grow only a little when they are parsed.
+const PARSED_BYTES_MAX: usize = 1024 * 1024;
+/// Largest request before a resource is bound, in bytes. Anybody can send these, and they can wait for earlier ones.
+const BYTES_BEFORE_BINDING: usize = Limits::before_authentication().stanza_bytes;
 /// Most requests on their way to the task of a session. Clients may have fewer.
 const REQUESTS_QUEUED: usize = 8;
 /// Bytes on their way between a session and its stream, in each direction. More wait in the stream.
@@ -140,47 +142,48 @@ impl Bosh {
         client: &BoshClient,
         settings: &BoshSettings,
     ) -> BoshResponse {
-        let request = match parse(&body) {
-            Ok(request) => request,
+        let (request, bytes) = match parse(&body) {
+            Ok(parsed) => parsed,
             Err(condition) => return BoshResponse::terminated(condition),
         };
-        let Some(sid) = request.sid.clone() else {
-            if body.len() > BYTES_BEFORE_LOGIN {
-                return BoshResponse::terminated(BoshCondition::PolicyViolation);
-            }
-            return match self.open(&request, client, settings) {
-                Ok(sid) => self.ask_session(&sid, request, body.len()).await,
-                Err(condition) => BoshResponse::terminated(condition),
-            };
+        if let Some((nodes, node)) = request.sid.as_ref().and_then(|sid| self.other_node(sid)) {
+            drop(request);
+            let forwarded = nodes.forward(node, body).await;
+            return forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound));
+        }
+        // The response may take a minute.
+        drop(body);
+        let sid = match request.sid.clone() {
+            Some(sid) => Ok(sid),
+            None if bytes > BYTES_BEFORE_BINDING => Err(BoshCondition::PolicyViolation),
+            None => self.open(&request, client, settings),
         };
-        match self.other_node(&sid) {
-            Some((nodes, node)) => {
-                let forwarded = nodes.forward(node, body).await;
-                forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound))
-            }
-            None => self.ask_session(&sid, request, body.len()).await,
+        match sid {
+            Ok(sid) => self.ask_session(&sid, request, bytes).await,
+            Err(condition) => BoshResponse::terminated(condition),
         }
     }
 
     /// Answers the body of a request that another node has forwarded.
     pub async fn answer_here(&self, body: Bytes) -> BoshResponse {
         match parse(&body) {
-            Ok(request) => {
+            Ok((request, bytes)) => {
+                drop(body);
                 let sid = request.sid.clone().unwrap_or_default();
-                self.ask_session(&sid, request, body.len()).await
+                self.ask_session(&sid, request, bytes).await
             }
             Err(condition) => BoshResponse::terminated(condition),
         }
     }
 
-    /// Passes a request to the task of its session, and waits for the response. `bytes` is the size of its body.
+    /// Passes a request to the task of its session, and waits for the response. `bytes` is its size.
     async fn ask_session(&self, sid: &str, request: Request, bytes: usize) -> BoshResponse {
         let not_found = || BoshResponse::terminated(BoshCondition::ItemNotFound);
         let session = self.lock().get(sid).cloned();
         let Some(OpenSession { requests, login }) = session else {
             return not_found();
         };
-        if bytes > BYTES_BEFORE_LOGIN && login.is_pending() {
+        if bytes > BYTES_BEFORE_BINDING && !login.is_bound() {
             return BoshResponse::terminated(BoshCondition::PolicyViolation);
         }
         let (reply, response) = oneshot::channel();
@@ -217,7 +220,7 @@ impl Bosh {
             return Err(BoshCondition::HostUnknown);
         }
         let permit = self.limiter.admit_stream(client.address.ip());
-        let permit = permit.map_err(|_| BoshCondition::PolicyViolation)?;
+        let permit = Arc::new(permit.map_err(|_| BoshCondition::PolicyViolation)?);
 
         let write_timeout = Duration::from_secs(self.clients.settings().write_timeout_secs);
         let agreement = Agreement::new(first, settings, write_timeout.saturating_sub(SILENCE_MARGIN));
@@ -226,7 +229,7 @@ impl Bosh {
         let connection = MessageConnection::new(server_end.waiting_for_receiver(), Limits::before_authentication());
         let login = self
             .clients
-            .serve_connection(Box::new(connection), client.peer(), Some(permit));
+            .serve_connection(Box::new(connection), client.peer(), Some(Arc::clone(&permit)));
         if !login.is_pending() {
             return Err(BoshCondition::PolicyViolation);
         }
@@ -246,7 +249,7 @@ impl Bosh {
         };
         tokio::spawn(async move {
             session.run(login).await;
-            drop(listed);
+            drop((listed, permit));
         });
         Ok(sid)
     }
@@ -263,12 +266,17 @@ impl Drop for Listed {
     }
 }
 
-fn parse(body: &[u8]) -> Result<Request, BoshCondition> {
-    Request::parse(body, BODY_LIMITS).map_err(|error| {
+/// Parses a body. Also returns its size in bytes: that of the body or of its payloads, whichever is greater.
+fn parse(body: &[u8]) -> Result<(Request, usize), BoshCondition> {
+    let request = Request::parse(body, BODY_LIMITS).map_err(|error| {
         tracing::debug!(target: "bosh", text = error.text.as_deref(), "invalid request");
         match error.condition {
             StreamCondition::PolicyViolation => BoshCondition::PolicyViolation,
             _ => BoshCondition::BadRequest,
         }
-    })
+    })?;
+    match request.payload_bytes().max(body.len()) {
+        bytes @ ..=PARSED_BYTES_MAX => Ok((request, bytes)),
+        _ => Err(BoshCondition::PolicyViolation),
+    }
 }

@@ -3,6 +3,7 @@
 
 use std::{
     future::poll_fn,
+    iter,
     pin::Pin,
     task::{Context, Poll},
 };
@@ -16,8 +17,11 @@ use protocol::{
 };
 use stream::{MemoryTransport, MessageTransport};
 use tokio::{
-    sync::{mpsc, oneshot},
-    time::{Instant, Sleep, sleep_until},
+    sync::{
+        mpsc,
+        oneshot::{self, error::TryRecvError},
+    },
+    time::{Instant, Sleep, sleep_until, timeout_at},
 };
 
 use super::{
@@ -100,16 +104,35 @@ impl Session {
     /// Serves the client until the session ends. Its stream then loses its connection, and can be resumed (XEP-0198). If
     /// the session is evicted before the login, it ends at once.
     pub(super) async fn run(mut self, login: PendingLogin) {
-        tokio::select! {
-            () = poll_fn(|cx| self.poll(cx)) => {}
+        let last_response = tokio::select! {
+            last_response = poll_fn(|cx| self.poll(cx)) => last_response,
             () = login.evicted() => {
                 self.end(Some(BoshCondition::PolicyViolation), &[]);
                 self.send_due();
+                None
             }
+        };
+        let Some(response) = last_response else { return };
+        // The limits of an account do not include a stream that has ended. So its session keeps only this response.
+        let (deadline, mut requests) = (self.window.inactive_at(), self.into_requests());
+        tokio::select! {
+            queued = timeout_at(deadline, requests.recv()) => {
+                let Ok(Some(queued)) = queued else { return };
+                let (_, reply) = *queued;
+                // If the client has closed the connection, its next request finds no session.
+                let _ = reply.send((response, oneshot::channel().0));
+            }
+            () = login.evicted() => {}
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    /// Drops everything else.
+    fn into_requests(self) -> mpsc::Receiver<QueuedRequest> {
+        self.requests
+    }
+
+    /// Ready when the session ends. Returns the last response, if no client waits for it.
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<BoshResponse>> {
         loop {
             let now = Instant::now();
             self.receive(cx, now);
@@ -124,7 +147,10 @@ impl Session {
             }
             let has_sent = self.send_due();
             if (self.is_ended && !self.has_input) || self.window.is_inactive(now) {
-                return Poll::Ready(());
+                return Poll::Ready(None);
+            }
+            if !self.is_ended && self.stream.poll_closed(cx).is_ready() {
+                return Poll::Ready(self.end_without_stream(cx));
             }
             if has_sent {
                 // More payloads may wait for these responses.
@@ -200,6 +226,9 @@ impl Session {
     fn send_due(&mut self) -> bool {
         let due = self.window.take_due();
         let has_sent = !due.is_empty();
+        // A client can repeat a request any number of times.
+        self.on_way
+            .retain_mut(|taken| taken.try_recv() == Err(TryRecvError::Empty));
         for (reply, response) in due {
             let (taken, is_taken) = oneshot::channel();
             // If the client has closed the connection, it asks again.
@@ -286,6 +315,21 @@ impl Session {
         attributes.extend(self.server_header.from.as_deref().map(|host| ("from", host)));
         attributes.extend(self.server_header.id.as_deref().map(|id| ("authid", id)));
         self.window.answer_with(&attributes, payloads, now);
+    }
+
+    /// Ends the session because its stream is gone. Returns the last response, if no client waits for it. The client gets
+    /// only the reason. Earlier payloads are dropped, because the stream has counted them as undelivered.
+    fn end_without_stream(&mut self, cx: &mut Context<'_>) -> Option<BoshResponse> {
+        let mut outputs = iter::repeat_with(|| self.read_output(cx));
+        let last = outputs.find_map(|output| Some((output.end?, output.payloads)));
+        let (StreamEnd(condition), mut payloads) = last?;
+        payloads.retain(|payload| payload.starts_with(ERROR));
+        if !self.window.has_waiting_client() {
+            return Some(BoshResponse::last(&self.window.agreement, condition, &payloads));
+        }
+        self.end(condition, &payloads);
+        self.send_due();
+        None
     }
 
     fn end(&mut self, condition: Option<BoshCondition>, payloads: &[Bytes]) {
@@ -388,5 +432,36 @@ mod tests {
         poll(&mut session);
         let (response, _) = fast.try_recv().unwrap();
         assert!(response.body.ends_with(b"<b/></body>"), "{response:?}");
+    }
+
+    #[tokio::test]
+    async fn responses_to_repeated_requests_are_forgotten_when_they_are_taken() {
+        let (mut session, requests, _server) = open();
+        for _ in 0..100 {
+            let mut repeated = send(&requests, request(1, "sid='1-x'"));
+            poll(&mut session);
+            repeated.try_recv().unwrap();
+        }
+        assert!(session.on_way.len() <= 1);
+    }
+
+    #[tokio::test]
+    async fn a_session_ends_with_its_stream_and_keeps_only_the_reason() {
+        const REASON: &str = "<stream:error xmlns:stream='s'><conflict/></stream:error>";
+        for has_early_request in [false, true] {
+            let (mut session, requests, mut server) = open();
+            let early = has_early_request.then(|| send(&requests, request(3, "sid='1-x'")));
+            poll(&mut session);
+            say(&mut server, "<undelivered/>");
+            say(&mut server, REASON);
+            drop(server);
+            let Poll::Ready(kept) = session.poll(&mut Context::from_waker(Waker::noop())) else {
+                panic!("the session goes on");
+            };
+            assert_eq!(kept.is_none(), has_early_request);
+            let response = kept.or_else(|| Some(early?.try_recv().ok()?.0)).unwrap();
+            let expected = format!("condition='remote-stream-error'>{REASON}</body>");
+            assert!(response.body.ends_with(expected.as_bytes()), "{response:?}");
+        }
     }
 }

@@ -330,6 +330,11 @@ impl<R> Window<R> {
         }
     }
 
+    /// Whether any client waits for a response, also to a request that came too early.
+    pub(super) fn has_waiting_client(&self) -> bool {
+        self.has_connection() || !self.early.is_empty()
+    }
+
     /// Whether there are responses to send now.
     pub(super) fn has_due(&self) -> bool {
         !self.due.is_empty()
@@ -342,7 +347,7 @@ impl<R> Window<R> {
 
     /// Time at which [`Window::is_answer_due`] or [`Window::is_inactive`] becomes true, if nothing happens before.
     pub(super) fn deadline(&self) -> Instant {
-        let silence = self.last_contact + self.silence;
+        let silence = self.inactive_at();
         match self.held.front() {
             Some(held) if self.has_connection() => held.until,
             Some(held) => held.until.min(silence),
@@ -352,7 +357,12 @@ impl<R> Window<R> {
 
     /// Whether the client was silent for too long.
     pub(super) fn is_inactive(&self, now: Instant) -> bool {
-        !self.has_connection() && now >= self.last_contact + self.silence
+        !self.has_connection() && now >= self.inactive_at()
+    }
+
+    /// Time by which the next request must come, if none waits.
+    pub(super) fn inactive_at(&self) -> Instant {
+        self.last_contact + self.silence
     }
 
     fn has_connection(&self) -> bool {

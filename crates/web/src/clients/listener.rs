@@ -32,7 +32,7 @@ use super::{
     metered_io::{MeteredIo, ReadMeter},
     sendfile::FileQueue,
 };
-use crate::forwarded;
+use crate::{forwarded, joined_body::JoinedBody};
 
 /// Timeout for the head of a request. Also closes connections on which no next request comes.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -75,6 +75,8 @@ impl HttpClient {
 /// The connection of a request. A WebSocket takes it over.
 pub(super) struct Socket {
     pub(super) meter: Arc<ReadMeter>,
+    /// Closes the connection at once, unless it has become a WebSocket.
+    pub(super) closing: CancellationToken,
     owned: Mutex<Option<Owned>>,
 }
 
@@ -146,8 +148,10 @@ impl Server {
         let (is_tls, meter) = (owned.tls.is_some(), Arc::new(ReadMeter::default()));
         let files = Arc::<FileQueue>::default();
         let io = MeteredIo::new(io, Arc::clone(&meter), Arc::clone(&files));
+        let closing = CancellationToken::new();
         let socket = Arc::new(Socket {
             meter,
+            closing: closing.clone(),
             owned: Mutex::new(Some(owned)),
         });
         let (router, settings) = (TowerToHyperService::new(router), Arc::clone(&pages.settings));
@@ -161,7 +165,7 @@ impl Server {
                 }
                 request.extensions_mut().insert(ConnectInfo(peer));
                 request.extensions_mut().insert(ConnectInfo(client.address.ip()));
-                router.call(request)
+                router.call(request.map(JoinedBody::new))
             });
             async move {
                 match response {
@@ -176,22 +180,23 @@ impl Server {
             .max_buf_size(HEAD_BYTES_MAX);
         let connection = http.serve_connection(TokioIo::new(io), service).with_upgrades();
         let mut connection = std::pin::pin!(connection);
-        let ended = tokio::select! {
-            ended = connection.as_mut() => ended,
-            _ = timeout(CONNECTION_AGE_MAX, stop.cancelled()) => {
-                connection.as_mut().graceful_shutdown();
-                let stopped = async {
-                    stop.cancelled().await;
-                    let wait = Duration::from_secs(pages.settings.load().bosh.max_wait_secs);
-                    sleep(wait + LAST_RESPONSE_TIMEOUT).await;
-                };
-                tokio::select! {
-                    ended = timeout(LAST_TRANSFER_TIMEOUT, connection) => ended.unwrap_or(Ok(())),
-                    () = stopped => Ok(()),
-                }
+        let serving = async {
+            tokio::select! {
+                ended = connection.as_mut() => return ended,
+                _ = timeout(CONNECTION_AGE_MAX, stop.cancelled()) => {}
+            }
+            connection.as_mut().graceful_shutdown();
+            let stopped = async {
+                stop.cancelled().await;
+                let wait = Duration::from_secs(pages.settings.load().bosh.max_wait_secs);
+                sleep(wait + LAST_RESPONSE_TIMEOUT).await;
+            };
+            tokio::select! {
+                ended = timeout(LAST_TRANSFER_TIMEOUT, connection) => ended.unwrap_or(Ok(())),
+                () = stopped => Ok(()),
             }
         };
-        if let Err(error) = ended {
+        if let Some(Err(error)) = closing.run_until_cancelled(serving).await {
             tracing::debug!(target: "http", %peer, %error, "HTTP connection of a chat client failed");
         }
     }

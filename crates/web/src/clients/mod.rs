@@ -7,9 +7,10 @@
 //! | web pages that may connect | `origins` |
 //! | WebSocket | `websocket`, `websocket_transport`, `metered_io` |
 //! | files that a connection sends without reading them | `sendfile` |
-//! | BOSH requests; their sessions are in `crate::bosh` | `bosh_requests` |
+//! | BOSH requests; their sessions are in `crate::bosh` | `bosh_requests`, `bosh_memory` |
 //! | `/.well-known/host-meta` | `host_meta` |
 
+mod bosh_memory;
 mod bosh_requests;
 mod host_meta;
 mod listener;
@@ -35,7 +36,7 @@ use axum::{
 };
 
 use crate::{Bosh, HttpSettings};
-use bosh_requests::BodyMemory;
+use bosh_memory::BodyMemory;
 use host_meta::HostMeta;
 use listener::HttpClient;
 

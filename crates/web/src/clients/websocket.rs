@@ -74,7 +74,8 @@ pub(super) async fn connect(
     let serve = move |websocket: WebSocket| async move {
         let transport = WebSocketTransport::new(websocket, Arc::clone(&socket.meter));
         let connection = MessageConnection::new(transport, Limits::before_authentication());
-        pages.clients.serve_connection(Box::new(connection), peer, Some(permit));
+        let permit = Some(Arc::new(permit));
+        pages.clients.serve_connection(Box::new(connection), peer, permit);
     };
     upgrade
         .max_message_size(message_bytes)

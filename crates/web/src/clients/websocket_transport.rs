@@ -28,6 +28,8 @@ pub(super) struct WebSocketTransport {
     output: VecDeque<Vec<u8>>,
     /// Bytes in `output`, and those that the socket has not accepted yet.
     pending: usize,
+    /// Whether the socket may not have accepted the answer to a ping yet.
+    has_pong: bool,
     has_sent_close: bool,
 }
 
@@ -38,6 +40,7 @@ impl WebSocketTransport {
             meter,
             output: VecDeque::new(),
             pending: 0,
+            has_pong: false,
             has_sent_close: false,
         }
     }
@@ -98,6 +101,11 @@ impl MessageTransport for WebSocketTransport {
             let Some(socket) = &mut self.socket else {
                 return Poll::Ready(Ok(None));
             };
+            // Otherwise the answers to a client that does not read would fill the memory.
+            if self.has_pong {
+                ready!(socket.poll_flush_unpin(cx)).map_err(io::Error::other)?;
+                self.has_pong = false;
+            }
             match ready!(socket.poll_next_unpin(cx)) {
                 Some(Ok(Message::Text(text))) => {
                     self.meter.end_message();
@@ -108,7 +116,10 @@ impl MessageTransport for WebSocketTransport {
                     return Poll::Ready(Err(self.fail(close_code::UNSUPPORTED, "only text messages are allowed")));
                 }
                 // The WebSocket itself answers pings.
-                Some(Ok(Message::Ping(_) | Message::Pong(_))) => self.meter.end_frame(),
+                Some(Ok(frame @ (Message::Ping(_) | Message::Pong(_)))) => {
+                    self.has_pong = matches!(frame, Message::Ping(_));
+                    self.meter.end_frame();
+                }
                 Some(Ok(Message::Close(_))) => {
                     // Sends the answer, if the socket accepts it at once.
                     let _ = socket.poll_flush_unpin(cx);

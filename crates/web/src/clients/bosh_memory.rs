@@ -1,0 +1,174 @@
+//! Memory for the bodies of BOSH requests and responses. Each may be on a connection of its own, and one address may have
+//! a thousand connections. So large bodies are limited for each address.
+
+use std::{
+    collections::BTreeMap,
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use axum::body::{Body, Bytes, HttpBody, to_bytes};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+use transport::{FairSemaphore, client_network};
+
+use crate::BOSH_REQUEST_BYTES;
+
+/// Time for a client to send the body of a request.
+const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Bodies up to this size are not limited. Requests before a login are smaller.
+const SMALL_BODY_BYTES: usize = 16 * 1024;
+/// Maximum number of large requests in memory. Anybody can send them.
+const LARGE_REQUESTS_MAX: usize = 64;
+/// Maximum number of large requests from one address. Otherwise one that sends slowly could keep all others waiting.
+const LARGE_REQUESTS_OF_ADDRESS_MAX: usize = 8;
+/// Maximum size of the large responses that wait for one address, in bytes. A single response may exceed it.
+const UNREAD_BYTES_MAX: usize = 8 << 20;
+
+/// Memory of one listener. Clones share it.
+#[derive(Clone)]
+pub(super) struct BodyMemory {
+    requests: Arc<FairSemaphore<IpAddr>>,
+    unread: Arc<Mutex<UnreadResponses>>,
+}
+
+/// Large responses that their connections have not sent yet.
+#[derive(Default)]
+struct UnreadResponses {
+    /// Size of each response, and the token that closes its connection.
+    responses: BTreeMap<ResponseId, (usize, CancellationToken)>,
+    last_number: u64,
+}
+
+/// Address of the client, and a number that grows with each response.
+type ResponseId = (IpAddr, u64);
+
+/// A body with its permit, which is released when the body is dropped.
+struct WithPermit<P> {
+    body: Bytes,
+    _permit: P,
+}
+
+/// Removes a response from the unread ones when it is dropped.
+struct Unread(BodyMemory, ResponseId);
+
+impl Default for BodyMemory {
+    fn default() -> Self {
+        Self {
+            requests: Arc::new(FairSemaphore::new(LARGE_REQUESTS_MAX, LARGE_REQUESTS_OF_ADDRESS_MAX)),
+            unread: Arc::default(),
+        }
+    }
+}
+
+impl BodyMemory {
+    /// Reads the body of a request from this address. `None` if it is too large, comes too slowly, or ends early. Drop
+    /// the result soon: other large requests may wait for that.
+    pub(super) async fn read(&self, body: Body, from: IpAddr) -> Option<Bytes> {
+        let size = body.size_hint().upper();
+        let is_small = size.is_some_and(|bytes| bytes <= SMALL_BODY_BYTES as u64);
+        let reading = async {
+            let permit = match is_small {
+                true => None,
+                false => Some(self.requests.acquire(client_network(from)).await),
+            };
+            let body = to_bytes(body, BOSH_REQUEST_BYTES).await.ok()?;
+            Some(Bytes::from_owner(WithPermit { body, _permit: permit }))
+        };
+        timeout(BODY_TIMEOUT, reading).await.ok().flatten()
+    }
+
+    /// Counts the body of a response for this address until the result is dropped. If too many bytes wait for the
+    /// address, cancels `closing` of the oldest responses. Their clients can ask for them again (XEP-0124 §14.3).
+    pub(super) fn count_response(&self, body: Bytes, to: IpAddr, closing: &CancellationToken) -> Bytes {
+        if body.len() <= SMALL_BODY_BYTES {
+            return body;
+        }
+        let (client, mut unread) = (client_network(to), self.lock());
+        unread.last_number += 1;
+        let (id, mut total) = ((client, unread.last_number), body.len());
+        for (_, (bytes, closing)) in unread.responses.range((client, 0)..id).rev() {
+            total += bytes;
+            if total > UNREAD_BYTES_MAX {
+                closing.cancel();
+            }
+        }
+        unread.responses.insert(id, (body.len(), closing.clone()));
+        let permit = Unread(self.clone(), id);
+        Bytes::from_owner(WithPermit { body, _permit: permit })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, UnreadResponses> {
+        self.unread.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<P> AsRef<[u8]> for WithPermit<P> {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
+impl Drop for Unread {
+    fn drop(&mut self) {
+        self.0.lock().responses.remove(&self.1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{convert::Infallible, iter, net::Ipv4Addr};
+
+    use futures_util::{FutureExt, stream};
+
+    use super::*;
+
+    const ONE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+    const OTHER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
+
+    #[tokio::test]
+    async fn slow_bodies_from_one_address_do_not_delay_those_from_others() {
+        let memory = BodyMemory::default();
+        let endless = || Body::from_stream(stream::pending::<Result<Bytes, Infallible>>());
+        let mut reading: Vec<_> = (0..LARGE_REQUESTS_MAX)
+            .map(|_| Box::pin(memory.read(endless(), ONE)))
+            .collect();
+        for read in &mut reading {
+            assert!(read.now_or_never().is_none());
+        }
+        let body = memory.read(Body::from(vec![b'x'; 100_000]), OTHER).await;
+        assert_eq!(body.map(|body| body.len()), Some(100_000));
+    }
+
+    #[tokio::test]
+    async fn a_large_request_counts_until_it_is_dropped() {
+        let memory = BodyMemory::default();
+        let read = |bytes| memory.read(Body::from(vec![b'x'; bytes]), ONE).now_or_never().flatten();
+        let mut bodies: Vec<_> = iter::from_fn(|| read(100_000)).take(100).collect();
+        assert_eq!(bodies.len(), LARGE_REQUESTS_OF_ADDRESS_MAX);
+        assert!(read(SMALL_BODY_BYTES).is_some());
+        bodies.pop();
+        assert!(read(100_000).is_some());
+    }
+
+    #[test]
+    fn too_many_unread_responses_close_the_oldest_connections_of_their_address() {
+        const QUARTER: usize = UNREAD_BYTES_MAX / 4;
+        let memory = BodyMemory::default();
+        let respond = |bytes, to| {
+            let closing = CancellationToken::new();
+            (memory.count_response(vec![b'x'; bytes].into(), to, &closing), closing)
+        };
+        let other = respond(2 * UNREAD_BYTES_MAX, OTHER);
+        let mut unread: Vec<_> = (0..4).map(|_| respond(QUARTER, ONE)).collect();
+        // A client reads its response.
+        unread.remove(1);
+        unread.extend([SMALL_BODY_BYTES, QUARTER, QUARTER].map(|bytes| respond(bytes, ONE)));
+        let closed: Vec<_> = unread.iter().map(|(_, closing)| closing.is_cancelled()).collect();
+        assert_eq!(closed, [true, false, false, false, false, false]);
+        assert!(!other.1.is_cancelled());
+        drop((unread, other));
+        assert!(memory.lock().responses.is_empty());
+    }
+}

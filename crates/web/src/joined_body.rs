@@ -1,0 +1,109 @@
+//! Bodies of requests whose small pieces are joined.
+//!
+//! Each piece that hyper returns keeps a read buffer of 8 KiB or more alive. So a body that arrives byte by byte would need
+//! thousands of times its size, until its handler has all of it.
+
+use std::{
+    mem,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use hyper::body::{Body, Frame, SizeHint};
+
+/// Size from which a piece is passed on, in bytes.
+const PIECE_BYTES: usize = 8 * 1024;
+
+/// A body of which only the last piece is small. It has no trailers, because no handler reads them.
+pub(crate) struct JoinedBody<B> {
+    body: B,
+    /// Copy of the small pieces that were not passed on yet.
+    joined: Vec<u8>,
+    has_ended: bool,
+}
+
+impl<B> JoinedBody<B> {
+    pub(crate) fn new(body: B) -> Self {
+        Self {
+            body,
+            joined: Vec::new(),
+            has_ended: false,
+        }
+    }
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for JoinedBody<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        while !self.has_ended && self.joined.len() < PIECE_BYTES {
+            match ready!(Pin::new(&mut self.body).poll_frame(cx)?).map(Frame::into_data) {
+                Some(Ok(piece)) if self.joined.is_empty() && piece.len() >= PIECE_BYTES => {
+                    return Poll::Ready(Some(Ok(Frame::data(piece))));
+                }
+                Some(Ok(piece)) => self.joined.extend_from_slice(&piece),
+                Some(Err(_trailers)) => {}
+                None => self.has_ended = true,
+            }
+        }
+        let joined = mem::take(&mut self.joined);
+        Poll::Ready((!joined.is_empty()).then(|| Ok(Frame::data(joined.into()))))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.joined.is_empty() && (self.has_ended || self.body.is_end_stream())
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let (rest, joined) = (self.body.size_hint(), self.joined.len() as u64);
+        let mut hint = SizeHint::new();
+        hint.set_lower(rest.lower().saturating_add(joined));
+        if let Some(upper) = rest.upper() {
+            hint.set_upper(upper.saturating_add(joined));
+        }
+        hint
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use axum::body::Body as AnyBody;
+    use futures_util::{StreamExt, stream};
+
+    use super::*;
+
+    /// Sizes of the pieces that a handler gets. `None` stands for an error.
+    async fn joined(sizes: Vec<Option<usize>>) -> Vec<Option<usize>> {
+        let pieces = sizes.into_iter().map(|size| match size {
+            Some(size) => Ok(vec![b'x'; size]),
+            None => Err(io::Error::from(io::ErrorKind::ConnectionReset)),
+        });
+        let body = JoinedBody::new(AnyBody::from_stream(stream::iter(pieces)));
+        let mut pieces = AnyBody::new(body).into_data_stream();
+        let mut sizes = Vec::new();
+        while sizes.last() != Some(&None)
+            && let Some(piece) = pieces.next().await
+        {
+            sizes.push(piece.ok().map(|piece| piece.len()));
+        }
+        sizes
+    }
+
+    #[tokio::test]
+    async fn only_the_last_piece_is_small() {
+        const LARGE: Option<usize> = Some(PIECE_BYTES);
+        for (sent, expected) in [
+            (vec![], vec![]),
+            (vec![Some(1); 2 * PIECE_BYTES + 3], vec![LARGE, LARGE, Some(3)]),
+            (vec![LARGE, Some(0), Some(20_000)], vec![LARGE, Some(20_000)]),
+            (vec![Some(1), LARGE, Some(1)], vec![Some(PIECE_BYTES + 1), Some(1)]),
+            (vec![Some(1), None], vec![None]),
+        ] {
+            assert_eq!(joined(sent).await, expected);
+        }
+    }
+}
