@@ -105,6 +105,7 @@ impl ClusterHost {
         ClusterPeers {
             membership: Arc::clone(membership),
             next_seq: Arc::clone(&self.next_seq),
+            updates: Arc::default(),
             runtime: self.runtime.clone(),
         }
     }

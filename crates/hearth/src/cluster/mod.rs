@@ -2,7 +2,7 @@
 //!
 //! | to find | look in |
 //! |---|---|
-//! | requests from the router to other nodes | `peers` |
+//! | requests from the router to other nodes | `peers`, `session_updates` |
 //! | events from the cluster to the router | `host` |
 //! | requests for BOSH sessions of other nodes | `bosh` |
 //! | format of a session in the cluster's session table | `entry` |
@@ -18,6 +18,7 @@ mod host;
 mod operations;
 mod options;
 mod peers;
+mod session_updates;
 mod tasks;
 
 pub(crate) use bosh::BoshForwarding;

@@ -17,7 +17,7 @@ use protocol::Jid;
 use router::{ActivityGate, AskError, BoxFuture, Peers, PublishError, SessionEntry};
 use tokio::runtime::Handle;
 
-use super::{SESSIONS, entry};
+use super::{SESSIONS, entry, session_updates::SessionUpdates};
 
 /// The cluster's fence as the router's [`ActivityGate`], for a server that is in no cluster or has not joined yet.
 pub(super) struct FenceGate(pub(super) Arc<Fence>);
@@ -28,6 +28,7 @@ pub(super) struct ClusterPeers {
     pub(super) membership: Arc<Membership>,
     /// Sequence number for the next entry of an own session; the highest wins.
     pub(super) next_seq: Arc<AtomicU64>,
+    pub(super) updates: Arc<SessionUpdates<Command>>,
     pub(super) runtime: Handle,
 }
 
@@ -57,6 +58,17 @@ impl ClusterPeers {
                 return;
             }
             tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Proposes a change of an own session, and then those that wait.
+    async fn propose_updates(self, generation: u64, first: Command) {
+        let mut next = Some(first);
+        while let Some(put) = next {
+            if let Err(error) = self.membership.propose(put).await {
+                tracing::debug!(target: "cluster", %error, "could not update a session entry for other nodes");
+            }
+            next = self.updates.next(generation);
         }
     }
 
@@ -125,13 +137,10 @@ impl Peers for ClusterPeers {
     }
 
     fn update(&self, entry: SessionEntry) {
-        let put = self.put(&entry, Expect::Earlier);
-        let membership = Arc::clone(&self.membership);
-        self.runtime.spawn(async move {
-            if let Err(error) = membership.propose(put).await {
-                tracing::debug!(target: "cluster", %error, "could not update a session entry for other nodes");
-            }
-        });
+        let create = || self.put(&entry, Expect::Earlier);
+        if let Some(put) = self.updates.begin(entry.generation, create) {
+            self.runtime.spawn(self.clone().propose_updates(entry.generation, put));
+        }
     }
 
     fn withdraw(&self, full: Jid, generation: u64) -> BoxFuture<()> {
