@@ -29,8 +29,15 @@ pub(crate) struct Push {
     notifications: Arc<Jobs<PushServiceId>>,
 }
 
-/// An account, and the resource of the client that the message waits for; `None`: any client.
-type Target = (AccountId, Option<String>);
+/// Resource of the client that a message waits for; `None`: any client.
+type Target = Option<String>;
+
+/// Account that a message waits for.
+#[derive(Clone)]
+struct Recipient {
+    account: AccountId,
+    host: Jid,
+}
 
 impl Push {
     pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
@@ -78,10 +85,14 @@ impl Feature for Push {
         let Some(summary) = summary::summary(stanza, &self.settings.load().push) else {
             return;
         };
-        let target = (account.id, session.map(|session| session.resource().to_owned()));
-        if let Some(summary) = self.lookups.begin(target.clone(), summary) {
-            let (push, cx, host) = (self.clone(), cx.clone(), account.jid.to_domain());
-            tokio::spawn(async move { push.find_services(&cx, &host, target, summary).await });
+        let target = session.map(|session| session.resource().to_owned());
+        if let Some(summary) = self.lookups.begin(account.id, target.clone(), summary) {
+            let (push, cx) = (self.clone(), cx.clone());
+            let recipient = Recipient {
+                account: account.id,
+                host: account.jid.to_domain(),
+            };
+            tokio::spawn(async move { push.find_services(&cx, &recipient, target, summary).await });
         }
     }
 }
@@ -103,27 +114,26 @@ async fn change(request: &Request, account: AccountId, parsed: &PushRequest) -> 
 
 impl Push {
     /// Notifies the services of the target, until nothing new waits.
-    async fn find_services(&self, cx: &Context, host: &Jid, target: Target, mut summary: Summary) {
-        let (account, resource) = &target;
+    async fn find_services(&self, cx: &Context, recipient: &Recipient, target: Target, mut summary: Summary) {
         loop {
             let mut services = cx
                 .storage()
                 .push_services()
-                .list(*account)
+                .list(recipient.account)
                 .await
                 .unwrap_or_else(|error| {
                     tracing::warn!(target: "push", %error, "could not read push services");
                     metrics::counter!("storage_errors").increment(1);
                     Vec::new()
                 });
-            services.retain(|service| resource.as_ref().is_none_or(|resource| service.resource == *resource));
+            services.retain(|service| target.as_ref().is_none_or(|resource| service.resource == *resource));
             if services.is_empty() {
                 tokio::time::sleep(NO_SERVICE_PAUSE).await;
             }
             for service in services {
-                self.notify(cx, host, service, summary.clone());
+                self.notify(cx, recipient, service, summary.clone());
             }
-            match self.lookups.next(&target) {
+            match self.lookups.next(recipient.account, &target) {
                 Some(next) => summary = next,
                 None => return,
             }
@@ -131,24 +141,24 @@ impl Push {
     }
 
     /// Notifies a service. If it has not answered the notification before, this one waits.
-    fn notify(&self, cx: &Context, host: &Jid, service: PushService, summary: Summary) {
-        if let Some(summary) = self.notifications.begin(service.id, summary) {
-            let (push, cx, host) = (self.clone(), cx.clone(), host.clone());
-            tokio::spawn(async move { push.send(&cx, &host, service, summary).await });
+    fn notify(&self, cx: &Context, recipient: &Recipient, service: PushService, summary: Summary) {
+        if let Some(summary) = self.notifications.begin(recipient.account, service.id, summary) {
+            let (push, cx, recipient) = (self.clone(), cx.clone(), recipient.clone());
+            tokio::spawn(async move { push.send(&cx, &recipient, service, summary).await });
         }
     }
 
-    async fn send(&self, cx: &Context, host: &Jid, mut service: PushService, summary: Summary) {
+    async fn send(&self, cx: &Context, recipient: &Recipient, mut service: PushService, summary: Summary) {
         let mut next = Some(summary);
         while let Some(summary) = next {
-            let result = match notification(host, &service, &summary) {
+            let result = match notification(&recipient.host, &service, &summary) {
                 Some(notification) => cx.request(notification, ANSWER_TIMEOUT).await.map(|_| ()),
                 None => Err(RequestError::Refused(Condition::JidMalformed.into())),
             };
             if !record(cx, &mut service, result).await {
-                return self.notifications.stop(&service.id);
+                return self.notifications.stop(recipient.account, &service.id);
             }
-            next = self.notifications.next(&service.id);
+            next = self.notifications.next(recipient.account, &service.id);
         }
     }
 }
