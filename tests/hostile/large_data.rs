@@ -13,16 +13,16 @@ const SESSIONS: usize = 9;
 const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
 
 /// A server, and all sessions of one account.
-struct Attack {
+pub(crate) struct Attack {
     server: Server,
     peak: PeakMemory,
     kib_before: u64,
-    owner: Client,
-    sessions: Vec<Client>,
+    pub(crate) owner: Client,
+    pub(crate) sessions: Vec<Client>,
 }
 
 impl Attack {
-    async fn begin() -> Self {
+    pub(crate) async fn begin() -> Self {
         // With the usual rates this would take minutes.
         let home = Home::new().unwrap();
         let home = home.with("HEARTH_PROPERTIES__C2S__BYTES_PER_SECOND", "1000000000");
@@ -51,10 +51,15 @@ impl Attack {
         }
     }
 
-    fn end(self) {
+    pub(crate) fn end(self) {
+        self.end_within(GROWTH_KIB);
+    }
+
+    /// Like [`Self::end`], with another allowed growth.
+    pub(crate) fn end_within(self, growth_kib: u64) {
         let grown = self.peak.kib() - self.kib_before;
-        println!("{} of {} MiB", grown / 1024, GROWTH_KIB / 1024);
-        assert!(grown < GROWTH_KIB);
+        println!("{} of {} MiB", grown / 1024, growth_kib / 1024);
+        assert!(grown < growth_kib);
         drop((self.owner, self.sessions));
         let (_, status) = self.server.stop().unwrap();
         assert!(status.success(), "{status}");
@@ -116,5 +121,23 @@ async fn items_of_many_short_tags_are_parsed_bit_by_bit() {
     let answer = attack.owner.ask("get", None, &items).await.to_xml();
     assert!((2..6).contains(&answer.matches("<item ").count()));
     attack.all_ask("get", &items).await;
+    attack.end();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn long_lists_of_a_node_are_read_one_after_another() {
+    let mut attack = Attack::begin().await;
+    let create = format!("<pubsub xmlns='{PUBSUB}'><create node='n'/></pubsub>");
+    attack.owner.ask("set", None, &create).await;
+    let list = |entries: &str| {
+        format!("<pubsub xmlns='{PUBSUB}#owner'><affiliations node='n'>{entries}</affiliations></pubsub>")
+    };
+    for first in (0..8_000).step_by(1000) {
+        let member = |number| format!("<affiliation jid='{number}@example.org' affiliation='member'/>");
+        let entries: String = (first..first + 1000).map(member).collect();
+        let answer = attack.owner.ask("set", None, &list(&entries)).await;
+        assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+    }
+    attack.all_ask("get", &list("")).await;
     attack.end();
 }

@@ -14,6 +14,7 @@ mod large_data;
 mod memory;
 mod one_account;
 mod peak_memory;
+mod rooms;
 mod sasl;
 mod stanzas;
 mod streams;

@@ -140,14 +140,17 @@ async fn fill_rooms(owner: &mut Client) {
             .send(format!("<presence to='{room}/owner'><x xmlns='{MUC}'/></presence>"))
             .await;
         let form = "<x xmlns='jabber:x:data' type='submit'/>";
-        for (content, is_accepted) in [
-            (format!("<query xmlns='{MUC}#owner'>{form}</query>"), true),
-            (card(90_000), true),
-            (bans(0..150), true),
-            (bans(150..300), false),
-        ] {
+        for content in [format!("<query xmlns='{MUC}#owner'>{form}</query>"), card(90_000)] {
             let answer = owner.ask("set", Some(&room), &content).await;
-            assert_eq!(answer.get("type") == Some("result"), is_accepted, "{}", answer.to_xml());
+            assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+        }
+        // Short entries need the most memory for their size.
+        for first in (0..9_000).step_by(1000) {
+            let answer = owner.ask("set", Some(&room), &bans(first..first + 1000)).await;
+            if answer.get("type") != Some("result") {
+                assert!(number > 3, "{}", answer.to_xml());
+                break;
+            }
         }
     }
     let text = "M".repeat(MESSAGE_BYTES);
@@ -167,22 +170,17 @@ async fn fill_rooms(owner: &mut Client) {
     }
 }
 
-/// Bans people with long addresses, for long reasons.
 fn bans(people: std::ops::Range<usize>) -> String {
-    let (name, reason) = ("u".repeat(900), "x".repeat(490));
     let items: String = people
-        .map(|number| {
-            format!("<item affiliation='outcast' jid='{name}{number}@example.org'><reason>{reason}</reason></item>")
-        })
+        .map(|number| format!("<item affiliation='outcast' jid='{number}@a'/>"))
         .collect();
     format!("<query xmlns='{MUC}#admin'>{items}</query>")
 }
 
-/// All sessions enter all rooms, each with a long status.
+/// All sessions enter all rooms, each with as long a status as it may have.
 async fn enter_rooms(sessions: &mut [Client], owner: &mut Client) {
-    let status = "S".repeat(15_000);
     for number in 0..ROOMS {
-        let room = room(number);
+        let (room, status) = (room(number), "S".repeat(if number < 35 { 15_000 } else { 500 }));
         for (nick, session) in sessions.iter_mut().enumerate() {
             let join = format!("<x xmlns='{MUC}'><history maxchars='0'/></x><status>{status}</status>");
             session

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use protocol::{
-    Condition, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
+    Condition, Kind, MessageType, PresenceType, StanzaError, ns,
     xep::multicast::{Addresses, BadAddresses},
 };
-use router::{Context, Feature, Flow, Xep};
+use router::{Context, Copies, Feature, Flow, Xep};
 
 use crate::LiveSettings;
 
@@ -44,13 +44,15 @@ impl Feature for Multicast {
         &[ns::ADDRESSES]
     }
 
-    fn copies(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<Vec<Stanza>, StanzaError>> {
+    fn copies(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<Copies, StanzaError>> {
         let max = self.max_recipients();
         if max == 0 || !can_be_copied(flow.stanza.kind) {
             return None;
         }
         let copies = match Addresses::parse(&flow.stanza, max)? {
-            Ok(addresses) => check(cx, flow, &addresses).map(|()| addresses.copies(&flow.stanza)),
+            Ok(addresses) => {
+                check(cx, flow, &addresses).map(|()| Box::new(addresses.into_copies(&flow.stanza)) as Copies)
+            }
             Err(bad) => Err(refusal(bad, max)),
         };
         Some(copies)
@@ -90,6 +92,7 @@ fn check(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), Sta
 fn refusal(bad: BadAddresses, max: usize) -> StanzaError {
     match bad {
         BadAddresses::Malformed => StanzaError::with_text(Condition::JidMalformed, bad.to_string()),
+        BadAddresses::TooLarge => StanzaError::with_text(Condition::NotAcceptable, bad.to_string()),
         BadAddresses::TooMany => StanzaError::with_text(
             Condition::NotAcceptable,
             format!("one stanza may have {max} recipients at most"),

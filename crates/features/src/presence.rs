@@ -144,11 +144,11 @@ fn priority(stanza: &Stanza) -> Result<i8, StanzaError> {
 async fn send_directed(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
     if let Some(to) = &stanza.to
         && to.bare_str() != session.account.jid.as_str()
-        && !session.add_directed(to.clone())
+        && !session.add_directed(to.clone(), stanza.size())
     {
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
-            "the session has sent directed presence to the maximum number of addresses",
+            "this client has sent too many or too large presences to rooms or individual users",
         ));
     }
     cx.send(stanza).await;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use protocol::{Jid, xep::muc::Affiliation};
-use storage::RoomAffiliation;
+use storage::{RoomAffiliation, RoomListUsage};
 
 use crate::nickname::Nickname;
 
@@ -96,6 +96,14 @@ impl Affiliations {
         let (old, new) = (before.map_or(0, |old| size(address, old)), size(address, entry));
         let is_full = before.is_none() && self.entries.len() >= ENTRIES_MAX;
         new <= old || !is_full && self.bytes - old + new <= BYTES_MAX
+    }
+
+    /// Size of the entries, without the members of groups.
+    pub(crate) fn usage(&self) -> RoomListUsage {
+        RoomListUsage {
+            entries: self.entries.len() as u64,
+            bytes: self.bytes as u64,
+        }
     }
 
     /// Addresses with this affiliation, members of groups last.

@@ -120,7 +120,7 @@ async fn add(
 }
 
 /// Whether a user administers the whole server, or the host.
-async fn is_administrator(cx: &Context, host: HostId, user: &Jid) -> Result<bool, StanzaError> {
+pub(crate) async fn is_administrator(cx: &Context, host: HostId, user: &Jid) -> Result<bool, StanzaError> {
     let account = cx.find_account(&user.to_bare()).await;
     let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
     let Some(account) = account.filter(|account| !account.is_anonymous) else {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use protocol::{Element, Jid, ns};
-use storage::RoomHat;
+use storage::{RoomHat, RoomListUsage};
 
 /// Maximum number of hats that one user has. Everybody in the room gets them with each presence.
 const PER_USER_MAX: usize = 10;
@@ -54,6 +54,14 @@ impl Hats {
     pub(crate) fn title(&self, uri: &str) -> Option<&str> {
         let hat = self.0.iter().rev().find(|hat| hat.uri == uri);
         hat.map(|hat| hat.title.as_str())
+    }
+
+    /// Size of all hats.
+    pub(crate) fn usage(&self) -> RoomListUsage {
+        RoomListUsage {
+            entries: self.0.len() as u64,
+            bytes: self.0.iter().map(|hat| hat.size() as u64).sum(),
+        }
     }
 
     /// Whether nobody has a hat.

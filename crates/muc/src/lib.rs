@@ -23,8 +23,8 @@
 //! | people, their affiliations and titles | `occupants`, `shared_map`, `nickname`; `affiliations`; `hats` |
 //! | stanzas that the room writes | `notice` |
 //! | messages in the log | `logged` |
-//! | limits of the traffic; time for clients to read | `rate_limiter`; `reading_time` |
-//! | memory for the last messages of all rooms | `message_memory` |
+//! | limits of the traffic; time for clients to read | `rate_limiter`, `sender_budgets`; `reading_time` |
+//! | memory for the last messages of all rooms; for their lists | `message_memory`; `list_quota` |
 //! | the task of a room, and taking rooms over | `room` |
 //! | what a node knows, and putting a room together from it | `record`, `merge` |
 //! | which node owns a room; people who change their node | `ownership`; `arrival` |
@@ -46,6 +46,7 @@ mod creation;
 mod directory;
 mod fan_out;
 mod hats;
+mod list_quota;
 mod logged;
 mod lookups;
 mod merge;
@@ -65,6 +66,7 @@ mod request;
 mod rights;
 mod room;
 mod room_limit;
+mod sender_budgets;
 mod service;
 mod settings;
 mod shared_map;

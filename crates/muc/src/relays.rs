@@ -9,13 +9,14 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use protocol::{Condition, Jid, Stanza, StanzaError};
+use protocol::{Children, Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
 use router::{AckGuard, Context, Flow, WorkGuard};
 use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{
     relay::Relay,
+    sender_budgets::Reserved,
     service::Shared,
     wire::{Content, STANZA_MAX_BYTES},
 };
@@ -80,6 +81,7 @@ struct Load {
 pub(crate) struct StanzaPermit {
     load: Arc<Load>,
     bytes: usize,
+    _of_sender: Reserved,
 }
 
 impl Relays {
@@ -101,9 +103,9 @@ impl Relays {
         shared: &Arc<Shared>,
         room: &Jid,
         flow: &mut Flow<'_>,
+        of_sender: Reserved,
     ) -> Result<(), StanzaError> {
-        let bytes = flow.stanza.size();
-        if bytes > STANZA_MAX_BYTES {
+        if flow.stanza.size() > STANZA_MAX_BYTES {
             return Err(StanzaError::with_text(
                 Condition::PolicyViolation,
                 "the stanza is too large for a room",
@@ -111,12 +113,15 @@ impl Relays {
         }
         let mut relays = self.0.lock();
         let entry = get_or_start(&mut relays, cx, shared, room);
-        let Some(permit) = StanzaPermit::acquire(&entry.load, bytes) else {
-            return Err(StanzaError::with_text(
-                Condition::ResourceConstraint,
-                "the room is busy; try again later",
-            ));
-        };
+        if entry.load.is_full() {
+            if flow.stanza.kind != Kind::Presence(PresenceType::Unavailable) {
+                let text = "the room is busy; try again later";
+                return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
+            }
+            // A client that leaves does not try again, and would stay in the room. Only its last words are lost.
+            flow.stanza.children = Children::new();
+        }
+        let permit = StanzaPermit::new(&entry.load, flow.stanza.size(), of_sender);
         let stanza = ClientStanza {
             ack_guard: flow.ack_guard(),
             stanza: flow.take_stanza(),
@@ -196,15 +201,21 @@ impl Entry {
     }
 }
 
+impl Load {
+    fn is_full(&self) -> bool {
+        self.stanzas.load(Ordering::Relaxed) >= STANZAS_MAX || self.bytes.load(Ordering::Relaxed) >= BYTES_MAX
+    }
+}
+
 impl StanzaPermit {
-    fn acquire(load: &Arc<Load>, bytes: usize) -> Option<Self> {
-        let permit = Self {
+    fn new(load: &Arc<Load>, bytes: usize, of_sender: Reserved) -> Self {
+        load.stanzas.fetch_add(1, Ordering::Relaxed);
+        load.bytes.fetch_add(bytes, Ordering::Relaxed);
+        Self {
             load: Arc::clone(load),
             bytes,
-        };
-        let stanzas = load.stanzas.fetch_add(1, Ordering::Relaxed);
-        let all_bytes = load.bytes.fetch_add(bytes, Ordering::Relaxed);
-        (stanzas < STANZAS_MAX && all_bytes < BYTES_MAX).then_some(permit)
+            _of_sender: of_sender,
+        }
     }
 }
 

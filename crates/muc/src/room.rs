@@ -220,6 +220,7 @@ impl Room {
         let Some(host) = self.shared.host_of(&self.cx, &self.state.address) else {
             return Ok(());
         };
+        let _permit = self.shared.loading.acquire().await;
         let loaded = persist::load(self.cx.storage(), host, &self.state.address).await?;
         if let Some(room) = loaded.filter(|room| room.destroyed.is_none()) {
             self.number = Some(room.number);

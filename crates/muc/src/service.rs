@@ -10,9 +10,10 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use protocol::{Jid, StanzaError, xep::disco::Item};
+use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
 use router::{Context, Flow, Registration, Router, Service, async_trait};
 use storage::{HostId, RoomList, Storage, StorageError};
+use tokio::sync::Semaphore;
 
 use crate::{
     directory,
@@ -22,6 +23,7 @@ use crate::{
     ownership::Ownership,
     persist::DAY_MICROS,
     relays::{RelayEvent, Relays},
+    sender_budgets::{Sender, SenderBudgets},
     settings::LiveSettings,
     unloaded,
     visits::VisitLog,
@@ -34,6 +36,8 @@ pub(crate) const NAME: &str = "rooms";
 const SECRET: &str = "muc-occupant-ids";
 /// Rooms that are read at once.
 const PAGE_SIZE: u32 = 500;
+/// Maximum number of rooms that are loaded at the same time. Each can need megabytes for a moment.
+const LOADING_MAX: usize = 8;
 
 /// The rooms of all hosts. Clones share them.
 #[derive(Clone)]
@@ -55,10 +59,15 @@ pub(crate) struct Shared {
     pub(crate) process: u64,
     pub(crate) archive: OnceLock<Arc<dyn RoomArchive>>,
     pub(crate) relays: Relays,
+    pub(crate) budgets: SenderBudgets,
+    /// Has a permit for each room that may be read from the database now.
+    pub(crate) loading: Semaphore,
     /// Number of people in the rooms that this node runs.
     pub(crate) counts: CountTable,
     /// Memory for the last messages of these rooms.
     pub(crate) messages: MessageMemory,
+    /// Locked while the lists of a room are compared with their quota and stored.
+    pub(crate) list_growth: tokio::sync::Mutex<()>,
     /// People who enter and leave them.
     pub(crate) visits: VisitLog,
     is_stopping: AtomicBool,
@@ -88,8 +97,11 @@ impl Rooms {
             process: u64::from_be_bytes(secure_random::bytes()),
             archive: OnceLock::new(),
             relays: Relays::default(),
+            budgets: SenderBudgets::default(),
+            loading: Semaphore::new(LOADING_MAX),
             counts: CountTable::default(),
             messages: MessageMemory::default(),
+            list_growth: tokio::sync::Mutex::default(),
             visits: VisitLog::default(),
             is_stopping: AtomicBool::new(false),
         });
@@ -200,6 +212,17 @@ impl Rooms {
         self.0.domains.lock().contains_key(domain)
     }
 
+    /// The sender whose budget counts for a stanza from this address.
+    fn sender_of<'a>(&self, cx: &Context, from: &'a Jid) -> Sender<'a> {
+        if cx.hosts().contains(from.domain()) {
+            Sender::Outside(from.bare_str())
+        } else if from.local().is_some() && self.has_domain(from.domain()) {
+            Sender::Room(from.domain())
+        } else {
+            Sender::Outside(from.domain())
+        }
+    }
+
     /// Removes a deleted account from all rooms that are in memory, on all nodes.
     pub(crate) fn forget(&self, cx: &Context, account: &Jid) {
         let message = Message::Forget(account.clone()).encode();
@@ -292,7 +315,8 @@ impl Service for Rooms {
             return directory::receive(cx, shared, flow).await;
         }
         let room = to.to_bare();
-        let is_running = shared.relays.contains(&room) || shared.ownership.owner(room.as_str()).is_some();
+        let has_relay = shared.relays.contains(&room);
+        let is_running = has_relay || shared.ownership.owner(room.as_str()).is_some();
         let is_join = unloaded::is_join(&flow.stanza);
         if is_join {
             self.check_room_limit(cx, &flow.stanza)?;
@@ -300,7 +324,9 @@ impl Service for Rooms {
         if !is_running && !is_join && unloaded::answer(cx, shared, &room, &flow.stanza).await {
             return Ok(());
         }
-        shared.relays.send_stanza(cx, shared, &room, flow)
+        let sender = self.sender_of(cx, flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?);
+        let reserved = shared.budgets.reserve(sender, &flow.stanza, !has_relay).await?;
+        shared.relays.send_stanza(cx, shared, &room, flow, reserved)
     }
 
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {

@@ -50,6 +50,7 @@ async fn try_answer(
         (_, Some(sender)) => sender,
     };
     let host = shared.host_of(cx, room).ok_or_else(no_such_room)?;
+    let permit = shared.loading.acquire().await;
     let loaded = persist::load_without_messages(cx.storage(), host, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
     // A temporary room without people is left over from a crash, and so is one that is not open yet.
@@ -65,7 +66,9 @@ async fn try_answer(
     match (&request, number) {
         (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
             // The next stanza of the client waits, so that it cannot start any number of queries.
-            lookups::query_archive(cx, shared, &state, number, stanza)?.await;
+            let answering = lookups::query_archive(cx, shared, &state, number, stanza)?;
+            drop((state, permit));
+            answering.await;
             return Ok(Some(Vec::new()));
         }
         // Only a room that runs knows who has hats.

@@ -1,8 +1,11 @@
 //! One request about the nodes of an owner: who sent it, and what it may use.
 
+use std::sync::Arc;
+
 use protocol::{Condition, Jid, StanzaError};
 use router::{Account, Context};
 use storage::{PubsubChange, StorageError};
+use tokio::sync::Mutex;
 
 use crate::{
     Settings,
@@ -31,6 +34,8 @@ pub(crate) struct Call<'a> {
     pub(crate) actor: Actor,
     pub(crate) settings: Settings,
     pub(crate) roster: RosterOwner,
+    /// Locked while all subscriptions or affiliations of a node are read for an answer. That can take ten megabytes.
+    pub(crate) list_lock: Arc<Mutex<()>>,
 }
 
 /// Nodes.

@@ -40,6 +40,7 @@ pub(crate) type OwnerLock = OwnedMutexGuard<()>;
 pub(crate) struct Engine {
     settings: ReadSettings,
     locks: Vec<Arc<Mutex<()>>>,
+    list_lock: Arc<Mutex<()>>,
     hasher: RandomState,
     pub(crate) clients: Clients,
     pub(crate) remote_clients: RemoteClients,
@@ -55,6 +56,7 @@ impl Engine {
         Arc::new(Self {
             settings,
             locks: (0..LOCKS).map(|_| Arc::default()).collect(),
+            list_lock: Arc::default(),
             hasher: RandomState::new(),
             clients: Clients::default(),
             remote_clients: RemoteClients::default(),
@@ -148,6 +150,7 @@ impl Engine {
             actor,
             settings: self.settings(),
             roster: roster.map_err(|error| storage_error(cx, &error))?,
+            list_lock: Arc::clone(&self.list_lock),
         })
     }
 }

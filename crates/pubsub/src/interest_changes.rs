@@ -83,13 +83,23 @@ pub(crate) fn send_later(engine: &Arc<Engine>, cx: &Context, session: &Arc<Sessi
 }
 
 async fn serve(engine: Arc<Engine>, cx: Context, session: Arc<Session>) {
+    tokio::select! {
+        () = serve_changes(&engine, &cx, &session) => {}
+        // The task would keep the session in memory while it waits for an answer.
+        () = session.ended() => {
+            engine.interest_changes.0.lock().remove(&session.generation);
+        }
+    }
+}
+
+async fn serve_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session>) {
     let host = session.jid.to_domain();
     let mut skipped = None;
     while let Some((change, replaced)) = engine.interest_changes.next(session.generation) {
         let change = change.after(skipped.take());
         let interests = tokio::select! {
             biased;
-            interests = engine.clients.learn(&cx, &host, &session.jid, &change.capabilities) => interests,
+            interests = engine.clients.learn(cx, &host, &session.jid, &change.capabilities) => interests,
             _ = replaced => {
                 skipped = Some(change);
                 continue;

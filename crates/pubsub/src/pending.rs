@@ -65,6 +65,7 @@ async fn node_form(call: &Call<'_>) -> Result<Form, StanzaError> {
 
 async fn approval_requests(call: &Call<'_>, name: &str) -> Result<Vec<Stanza>, StanzaError> {
     let node = call.read(name, Act::Manage).await?;
+    let _lock = call.list_lock.lock().await;
     let rows = call.stored(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
     let pending = rows
         .iter()

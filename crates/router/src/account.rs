@@ -59,6 +59,8 @@ pub struct Account {
     pushed: Arc<tokio::sync::Mutex<Option<i64>>>,
     /// Number of [shared bytes](crate::INBOX_BYTES_SHARED) that the sessions' inboxes use.
     pub(crate) inbox_bytes: Arc<AtomicUsize>,
+    /// Locked while a request of a session needs much memory.
+    pub(crate) large_request: tokio::sync::Mutex<()>,
     /// Notifies authenticated streams without a resource, which are in no directory.
     unbound_closed: Notify,
 }
@@ -87,6 +89,7 @@ impl Account {
             delivery_lock: tokio::sync::Mutex::default(),
             pushed: Arc::default(),
             inbox_bytes: Arc::default(),
+            large_request: tokio::sync::Mutex::default(),
             unbound_closed: Notify::default(),
         }
     }
@@ -111,6 +114,11 @@ impl Account {
             profile: OnceCell::new_with(Some(profile)),
             ..Self::new(AccountId::new(0), jid)
         }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_profile(&self, profile: Profile) {
+        self.profile.set(profile).expect("it is not loaded yet");
     }
 
     /// Roster and block list, loaded by the first call, and again after another node changed them.

@@ -1,15 +1,24 @@
 //! Cache of local accounts: those with a session, and some used recently.
 
-use std::{cmp::Ordering, collections::HashMap, sync::Arc};
+use std::{
+    cmp::{Ordering, Reverse},
+    collections::HashMap,
+    sync::Arc,
+};
 
 use parking_lot::Mutex;
 use protocol::Jid;
 use storage::{AccountId, Storage, StorageError};
 
-use crate::{Account, Hosts, database_timeout::within_timeout, peers::ClusterState, sharing::Sharing};
+use crate::{Account, Hosts, Profile, database_timeout::within_timeout, peers::ClusterState, sharing::Sharing};
 
 /// Accounts that are added at least between two removals of unused ones. A removal reads all accounts.
-const ADDED_MIN: usize = 1000;
+const ADDED_MIN: usize = 100;
+/// With many accounts in memory, this part of their number is added between two removals: a twentieth.
+const ADDED_DIVISOR: usize = 20;
+/// Number of contacts and blocked addresses that count like one account for the capacity. Each takes about 350 bytes, and
+/// anybody can make the server load accounts by writing to them.
+const ENTRIES_PER_ACCOUNT: usize = 4;
 
 /// Creates all [`Account`] values, so that each account has one.
 pub struct Accounts {
@@ -23,11 +32,19 @@ pub struct Accounts {
 /// Accounts in memory.
 struct Cache {
     /// By bare JID.
-    accounts: HashMap<Jid, Arc<Account>>,
-    /// Maximum number of accounts that are not in use.
+    accounts: HashMap<Jid, Cached>,
+    /// Maximum number of accounts that are not in use, after a removal.
     capacity: usize,
     /// Number of accounts at which unused ones are removed.
     full_at: usize,
+    /// Number of all uses so far.
+    uses: u64,
+}
+
+struct Cached {
+    account: Arc<Account>,
+    /// Value of [`Cache::uses`] at the last use.
+    last_use: u64,
 }
 
 impl Cache {
@@ -35,27 +52,58 @@ impl Cache {
         Self {
             accounts: HashMap::new(),
             capacity,
-            full_at: capacity,
+            full_at: ADDED_MIN,
+            uses: 0,
         }
+    }
+
+    fn get(&mut self, bare: &str) -> Option<Arc<Account>> {
+        let cached = self.accounts.get_mut(bare)?;
+        self.uses += 1;
+        cached.last_use = self.uses;
+        Some(cached.account.clone())
     }
 
     fn insert(&mut self, account: &Arc<Account>) {
         if self.accounts.len() >= self.full_at {
             self.remove_unused();
         }
-        self.accounts.insert(account.jid.clone(), account.clone());
+        self.uses += 1;
+        let cached = Cached {
+            account: account.clone(),
+            last_use: self.uses,
+        };
+        self.accounts.insert(account.jid.clone(), cached);
     }
 
-    /// Removes accounts that are not in use, until half of the capacity is free. Those with rows in flight stay, too:
-    /// other nodes report the acknowledgements of these rows here.
+    /// Removes accounts that are not in use, if there are too many or they are too large. Those that were used last stay.
     fn remove_unused(&mut self) {
-        let (mut unused, max) = (0, self.capacity / 2);
-        self.accounts.retain(|_, account| {
-            let is_unused = Arc::strong_count(account) == 1 && account.in_flight().is_idle();
-            unused += usize::from(is_unused);
-            !is_unused || unused <= max
+        let unused = self.accounts.values().filter(|cached| cached.is_unused());
+        let mut unused: Vec<_> = unused
+            .map(|cached| (Reverse(cached.last_use), cached.entries()))
+            .collect();
+        unused.sort_unstable();
+        let mut entries = 0;
+        let newest_removed = unused.iter().enumerate().find(|(newer, (_, own))| {
+            entries += own;
+            *newer >= self.capacity || entries > self.capacity * ENTRIES_PER_ACCOUNT
         });
-        self.full_at = self.accounts.len() + max.max(ADDED_MIN);
+        if let Some((_, (Reverse(last_use), _))) = newest_removed {
+            self.accounts
+                .retain(|_, cached| cached.last_use > *last_use || !cached.is_unused());
+        }
+        self.full_at = self.accounts.len() + ADDED_MIN.max(self.accounts.len() / ADDED_DIVISOR);
+    }
+}
+
+impl Cached {
+    /// An account with rows in flight is in use, too: other nodes report the acknowledgements of these rows here.
+    fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.account) == 1 && self.account.in_flight().is_idle()
+    }
+
+    fn entries(&self) -> usize {
+        self.account.loaded().map_or(0, Profile::entries)
     }
 }
 
@@ -107,11 +155,11 @@ impl Accounts {
     #[must_use]
     pub fn get_or_insert(&self, id: AccountId, jid: &Jid) -> Arc<Account> {
         let mut cached = self.cached.lock();
-        if let Some(account) = cached.accounts.get(jid.bare_str()) {
+        if let Some(account) = cached.get(jid.bare_str()) {
             // An account that was deleted and created again has a higher id. A login to the old one must not replace
             // it.
             match account.id.cmp(&id) {
-                Ordering::Equal => return account.clone(),
+                Ordering::Equal => return account,
                 Ordering::Greater => return Arc::new(self.create(id, jid)),
                 Ordering::Less => {}
             }
@@ -132,12 +180,13 @@ impl Accounts {
 
     /// The account with this bare JID, if it is in memory.
     pub(crate) fn cached(&self, bare: &str) -> Option<Arc<Account>> {
-        self.cached.lock().accounts.get(bare).cloned()
+        self.cached.lock().get(bare)
     }
 
     /// All accounts in memory.
     pub(crate) fn all(&self) -> Vec<Arc<Account>> {
-        self.cached.lock().accounts.values().cloned().collect()
+        let cache = self.cached.lock();
+        cache.accounts.values().map(|cached| cached.account.clone()).collect()
     }
 
     /// Removes an account that was deleted, or changed in the database by other means.
@@ -190,6 +239,21 @@ mod tests {
             removals += usize::from(cache.full_at != before);
         }
         assert_eq!(cache.accounts.len(), online.len());
-        assert_eq!(removals, 5);
+        assert!(removals < online.len() / ADDED_MIN, "{removals}");
+    }
+
+    #[test]
+    fn fewer_unused_accounts_stay_if_their_lists_are_long() {
+        let mut cache = Cache::new(10_000);
+        let blocked: Vec<_> = (0..1_000).map(|number| format!("{number}.example")).collect();
+        for number in 0..=3 * ADDED_MIN {
+            let account = account(number.try_into().unwrap());
+            account.set_profile(Profile::of(Vec::new(), 0, &blocked, None));
+            cache.insert(&account);
+            assert!(cache.get("user0@localhost").is_some(), "it is used all the time");
+        }
+        assert!(cache.accounts.len() <= 40 + ADDED_MIN);
+        assert!(cache.get("user1@localhost").is_none());
+        assert!(cache.get(&format!("user{}@localhost", 3 * ADDED_MIN - 1)).is_some());
     }
 }

@@ -104,7 +104,7 @@ pub trait Feature: Send + Sync + 'static {
     }
 
     /// Makes a copy of a message or presence to the server for each recipient that it names. `None` if it names none.
-    fn copies(&self, _cx: &Context, _flow: &Flow<'_>) -> Option<Result<Vec<Stanza>, StanzaError>> {
+    fn copies(&self, _cx: &Context, _flow: &Flow<'_>) -> Option<Result<Copies, StanzaError>> {
         None
     }
 
@@ -245,6 +245,9 @@ pub type IqPayload = (To, &'static str, &'static str);
 
 /// Answer to an IQ request: the payload of the result, or an error.
 pub type Answer = Result<Option<Element>, StanzaError>;
+
+/// Copies of a stanza for its recipients: see [`Feature::copies`].
+pub type Copies = Box<dyn Iterator<Item = Stanza> + Send>;
 
 /// Recipient of an IQ request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

@@ -96,7 +96,7 @@ pub use available::ReplayEnd;
 pub use bind::ConflictPolicy;
 pub use context::Context;
 pub use directory::{Directory, Sessions};
-pub use feature::{Answer, Feature, IqPayload, To};
+pub use feature::{Answer, Copies, Feature, IqPayload, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
 pub use flow::{Flow, Request, UndeliveredMessage};

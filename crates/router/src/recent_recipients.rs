@@ -6,11 +6,15 @@ use protocol::Jid;
 
 /// Recipients in one of the two sets. So a session remembers at least this many, and at most twice as many.
 const SET_MAX: usize = 500;
+/// Maximum size of their addresses in bytes. Only unusually long ones reach it.
+const SET_BYTES_MAX: usize = 64 * 1024;
 
 /// Bare JIDs that a client has written to. When `recent` is full, it becomes `older`.
 #[derive(Debug, Default)]
 pub(crate) struct RecentRecipients {
     recent: HashSet<Jid>,
+    /// Size of the addresses in `recent`.
+    recent_bytes: usize,
     older: HashSet<Jid>,
 }
 
@@ -20,15 +24,19 @@ impl RecentRecipients {
         if self.recent.contains(to.bare_str()) {
             return;
         }
-        if self.recent.len() >= SET_MAX {
+        if self.recent.len() >= SET_MAX || self.recent_bytes >= SET_BYTES_MAX {
             self.older = std::mem::take(&mut self.recent);
+            self.recent_bytes = 0;
         }
+        self.recent_bytes += to.bare_str().len();
         self.recent.insert(to.to_bare());
     }
 
     /// Removes a recipient.
     pub(crate) fn remove(&mut self, to: &Jid) {
-        self.recent.remove(to.bare_str());
+        if self.recent.remove(to.bare_str()) {
+            self.recent_bytes -= to.bare_str().len();
+        }
         self.older.remove(to.bare_str());
     }
 
@@ -69,5 +77,14 @@ mod tests {
         let last = jid(10 * SET_MAX - 1);
         recipients.remove(&last);
         assert!(!recipients.contains(&last));
+    }
+
+    #[test]
+    fn fewer_long_addresses_are_remembered() {
+        let mut recipients = RecentRecipients::default();
+        for number in 0..2 * SET_MAX {
+            recipients.add(&format!("{number:01000}@localhost").parse().unwrap());
+        }
+        assert!((64..=130).contains(&recipients.iter().count()));
     }
 }

@@ -5,7 +5,7 @@ mod presence;
 
 use std::{
     borrow::Cow,
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap},
     net::SocketAddr,
     sync::{
         Arc,
@@ -56,7 +56,8 @@ pub struct Session {
     credentials_version: AtomicI64,
     priority: AtomicI16,
     presence: Mutex<Option<Arc<Stanza>>>,
-    directed: Mutex<HashSet<Jid>>,
+    /// Recipients of directed presence, each with the bytes by which its presence exceeds the usual size.
+    directed: Mutex<HashMap<Jid, usize>>,
     recipients: Mutex<RecentRecipients>,
     /// Messages from the client of which the account's other clients have copies.
     pub(crate) copied: Mutex<CopiedMessages>,
@@ -250,7 +251,12 @@ impl Session {
     pub(crate) fn snapshot(&self) -> SessionSnapshot {
         SessionSnapshot {
             presence: self.presence().map(|presence| frame::bytes(&presence)),
-            directed: self.directed().iter().map(Jid::to_string).collect(),
+            directed: self
+                .directed
+                .lock()
+                .iter()
+                .map(|(to, excess)| (to.to_string(), *excess))
+                .collect(),
             recipients: self.recipients.lock().iter().map(Jid::to_string).collect(),
             flags: self.flags.lock().iter().map(|flag| flag.clone().into_owned()).collect(),
         }
@@ -267,7 +273,8 @@ impl Session {
             *self.presence.lock() = Some(Arc::new(presence));
             self.priority.store(i16::from(priority), Ordering::Release);
         }
-        let directed = snapshot.directed.iter().filter_map(|to| to.parse().ok());
+        let directed = snapshot.directed.iter();
+        let directed = directed.filter_map(|(to, excess)| Some((to.parse().ok()?, *excess)));
         self.directed.lock().extend(directed);
         let recipients: Vec<Jid> = snapshot.recipients.iter().filter_map(|to| to.parse().ok()).collect();
         let mut known = self.recipients.lock();
@@ -350,7 +357,8 @@ impl Session {
     }
 
     /// Whether the session has ended and everybody is informed.
-    pub(crate) fn has_ended(&self) -> bool {
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
         self.end.has_ended.load(Ordering::Acquire)
     }
 

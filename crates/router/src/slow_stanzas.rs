@@ -26,6 +26,9 @@ const GRACE: Duration = Duration::from_millis(500);
 const STANZAS_MAX: usize = 100;
 /// Maximum size of these stanzas in bytes.
 const BYTES_MAX: usize = 1024 * 1024;
+/// A request is large if it needs this many bytes. One with thousands of tags can need megabytes. The large
+/// requests of an account are handled one after another.
+const LARGE_REQUEST_BYTES: usize = 512 * 1024;
 
 /// Waiting stanzas of one client, oldest first.
 #[derive(Debug, Default)]
@@ -178,6 +181,13 @@ impl Router {
         let number = number.map(|number| sender.pending_acks.number(number));
         // On the heap, because few sessions handle a stanza at any moment: the others need no memory for it.
         let mut work: BoxFuture<()> = Box::pin(self.clone().handle(sender.clone(), stanza, number));
+        if queued.bytes >= LARGE_REQUEST_BYTES {
+            let account = sender.account.clone();
+            work = Box::pin(async move {
+                let _lock = account.large_request.lock().await;
+                work.await;
+            });
+        }
         let (router, sender) = (self.clone(), sender.clone());
         async move {
             if sender.slow_stanzas.is_empty() && is_finished(&mut work).await {

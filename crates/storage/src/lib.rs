@@ -142,8 +142,8 @@ pub use reported_warnings::ReportedWarnings;
 pub use reports::{Report, Reports, SentReport};
 pub use rooms::{
     DestroyedRoom, FoundRoom, GroupAffiliations, ListedRoom, RoomAffiliation, RoomConfig, RoomFilter, RoomGroup,
-    RoomHat, RoomList, RoomNumber, RoomOrder, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter,
-    VisitorsChange,
+    RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOrder, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom,
+    VisitFilter, VisitorsChange,
 };
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};

@@ -320,7 +320,8 @@ macro_rules! size {
     ($integer:literal) => {
         concat!(
             "SELECT COUNT(*), CAST(COALESCE(SUM(listed * (OCTET_LENGTH(jid) + OCTET_LENGTH(name) \
-             + OCTET_LENGTH(groups_text))), 0) AS ",
+             + OCTET_LENGTH(groups_text) \
+             + 64 * (OCTET_LENGTH(groups_text) - OCTET_LENGTH(REPLACE(groups_text, '\u{1f}', ''))))), 0) AS ",
             $integer,
             ") FROM roster_items WHERE account_id = ? AND removed = 0"
         )

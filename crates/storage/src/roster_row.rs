@@ -6,6 +6,9 @@ use crate::{AccountId, StorageError};
 
 /// Separator between group names. XML does not allow this character, so no group name contains it.
 const GROUP_SEPARATOR: char = '\u{1f}';
+/// Bytes that each group of a contact after the first adds to its size. A short name needs far more memory than its text.
+/// The SQL for the size of a roster has this number, too.
+const FURTHER_GROUP_BYTES: usize = 64;
 
 /// The columns for [`RosterItem::read`], in order.
 macro_rules! columns {
@@ -69,7 +72,8 @@ impl RosterItem {
     /// Size that counts for the roster's quota, in bytes. Requests from strangers have limits of their own.
     pub(crate) fn size(&self) -> usize {
         if self.listed {
-            self.jid.len() + self.name.len() + self.groups_text().len()
+            let further_groups = self.groups.len().saturating_sub(1);
+            self.jid.len() + self.name.len() + self.groups_text().len() + further_groups * FURTHER_GROUP_BYTES
         } else {
             0
         }

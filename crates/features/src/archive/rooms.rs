@@ -26,6 +26,8 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// Size of the queries from other nodes and servers that are being answered or wait for their client, in KiB. Each counts
 /// as one at least. Further ones are refused. A session on this node has a limit of its own.
 static REMOTE_QUERIES: Semaphore = Semaphore::const_new(10_000);
+/// Has a permit for each of these queries that may read its page now. A page can have a megabyte.
+static REMOTE_READS: Semaphore = Semaphore::const_new(16);
 
 /// Answers queries for the messages of rooms.
 pub struct RoomArchives {
@@ -74,26 +76,35 @@ async fn answer(
     let payload = query.children.first().ok_or(Condition::BadRequest)?;
     let message_of = |row: &LogRow| message(room, row);
     let mut archive = archive_of(settings, room.number.into(), &message_of);
+    let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
+    let sessions = cx.sessions(client);
+    let session = sessions.iter().find(|session| session.jid == *client);
+    // Each query has a task of its own, so the permits also limit their number. Kept until the results are on their way.
+    let (_inbox_permit, _query_permit, _answer_permit, _reading_permit);
+    archive.page_max = match session {
+        Some(session) => {
+            _inbox_permit = wait_for_client(session, query).await?;
+            // Otherwise a client could log in again and again, and leave many queries each time.
+            let has_moved = || cx.node_of(client).is_some_and(|node| node != cx.node());
+            if session.has_ended() && !has_moved() {
+                return Err(Condition::RecipientUnavailable.into());
+            }
+            page_max(settings, session)
+        }
+        None if cx.hosts().contains(client.domain()) && client.resource().is_some() && cx.node_of(client).is_none() => {
+            return Err(Condition::RecipientUnavailable.into());
+        }
+        None => {
+            let kib = u32::try_from(query.size() / 1024 + 1).unwrap_or(u32::MAX);
+            _query_permit = REMOTE_QUERIES.try_acquire_many(kib).map_err(|_| too_many_queries())?;
+            let permit = timeout(CLIENT_TIMEOUT, cx.reserve_answer(&room.address, client)).await;
+            _answer_permit = permit.map_err(|_| too_slow())?;
+            _reading_permit = REMOTE_READS.acquire().await;
+            settings.page_messages.min(REMOTE_PAGE_MAX)
+        }
+    };
     match (payload.name(), query.kind == Kind::Iq(IqType::Set)) {
         ("query", true) => {
-            let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
-            let sessions = cx.sessions(client);
-            let session = sessions.iter().find(|session| session.jid == *client);
-            // Kept until the results are on their way.
-            let (_inbox_permit, _query_permit, _answer_permit);
-            archive.page_max = match session {
-                Some(session) => {
-                    _inbox_permit = wait_for_client(session, query).await?;
-                    page_max(settings, session)
-                }
-                None => {
-                    let kib = u32::try_from(query.size() / 1024 + 1).unwrap_or(u32::MAX);
-                    _query_permit = REMOTE_QUERIES.try_acquire_many(kib).map_err(|_| too_many_queries())?;
-                    let permit = timeout(CLIENT_TIMEOUT, cx.reserve_answer(&room.address, client)).await;
-                    _answer_permit = permit.map_err(|_| too_slow())?;
-                    settings.page_messages.min(REMOTE_PAGE_MAX)
-                }
-            };
             // Parsed only now: many queries may wait, and an element takes far more memory than its XML.
             let payload = payload.to_element();
             check_addresses(room, &payload)?;

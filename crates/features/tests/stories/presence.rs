@@ -395,3 +395,25 @@ async fn directed_presence_to_many_long_addresses_is_refused() {
     }
     assert!(accepted > 200 && accepted < 300, "{accepted}");
 }
+
+/// Chat rooms keep these presences.
+#[tokio::test]
+async fn many_large_directed_presences_are_refused() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut is_accepted = async |number: usize, kind: &str, bytes: usize| {
+        let status = "x".repeat(bytes);
+        let presence = format!("<presence to='nobody{number}@localhost' {kind}><status>{status}</status></presence>");
+        romeo.sends(&presence).await;
+        romeo.next_stanza().is_none()
+    };
+    let mut accepted = 0;
+    while accepted < 100 && is_accepted(accepted, "", 15_000).await {
+        accepted += 1;
+    }
+    assert!((30..40).contains(&accepted), "{accepted}");
+    assert!(is_accepted(100, "", 500).await, "a usual presence");
+    assert!(is_accepted(0, "", 15_000).await, "it replaces the one before");
+    assert!(is_accepted(0, "", 0).await && !is_accepted(100, "", 15_000).await);
+    assert!(is_accepted(0, "type='unavailable'", 0).await && is_accepted(100, "", 15_000).await);
+}

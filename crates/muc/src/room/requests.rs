@@ -1,5 +1,7 @@
 //! One request, from a stanza to its effects.
 
+use std::sync::Arc;
+
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::catch_panic;
 use tokio::time::Instant;
@@ -11,6 +13,7 @@ use crate::{
     arrival::is_arrival,
     behaviours::needs_older,
     creation::{self, Created},
+    list_quota,
     logged::Origin,
     lookups,
     notice::Notice,
@@ -114,11 +117,16 @@ impl Room {
             output: Output::default(),
         };
         let output = act_of_sender.run(request)?;
-        if self.number.is_none() {
+        let Some(number) = self.number else {
             // The room does not exist any more, but the sender does not know that yet.
             self.answer(output.notices, (node, origin.number));
             return Ok(());
-        }
+        };
+        let shared = Arc::clone(&self.shared);
+        let _quota = match is_service(sender, &self.state.address) {
+            true => None,
+            false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
+        };
         self.commit(after, act, output, Some((node, origin.number))).await
     }
 

@@ -398,7 +398,7 @@ async fn an_account_enters_a_limited_number_of_rooms() {
     let phone = server.online("guest@localhost/phone").await;
     let occupant = |number: usize| jid(&format!("room{number}@conference.localhost/guest"));
     for number in 0..1000 {
-        assert!(phone.session.add_directed(occupant(number)));
+        assert!(phone.session.add_directed(occupant(number), 100));
     }
     let mut desktop = server.online("guest@localhost/desktop").await;
     desktop.skips();

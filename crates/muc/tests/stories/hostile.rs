@@ -1,9 +1,13 @@
 //! Requests of people without the right to them, and with invalid content.
 
-use protocol::Condition;
+use std::{iter, ops::Range, sync::Arc};
+
+use muc::Settings;
+use protocol::{Condition, Kind, PresenceType};
+use storage::{Role, RoomAffiliation};
 use testkit::refusals::response_error;
 
-use crate::support::{ROOM, change_lists, configure, coven, read_list};
+use crate::support::{ROOM, SECOND, THIRD, change_lists, configure, coven, read_list};
 
 /// Item 163: the lists have real addresses, and the configuration has the password.
 #[tokio::test]
@@ -80,4 +84,69 @@ async fn invalid_requests_are_refused_with_their_condition() {
     }
     // A field that the server does not know does no harm (XEP-0004 §3.2).
     assert_eq!(response_error(&mut crone, &configure(&[("colour", "red")])).await, None);
+}
+
+#[tokio::test]
+async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
+    const OTHER: &str = "heath@conference.localhost";
+    let (server, mut crone, _wicca, _hag) = coven().await;
+    // The limit for the bytes of one user in a room is not under test.
+    server.settings.store(Arc::new(Settings {
+        user_bytes: 1 << 20,
+        ..Settings::default()
+    }));
+    let storage = server.harness.router.storage();
+    let host = storage.hosts().seed(&["localhost"]).await.expect("a host")[0].id;
+    // Another room of this creator takes nearly all of the quota.
+    let rooms = storage.rooms();
+    let coven = rooms.find(host, "coven").await.expect("an answer").expect("the room");
+    let full = rooms.create(host, "full", "crone1@localhost", &coven.config).await;
+    let bans = (0..212).map(|number| RoomAffiliation {
+        reason: Some("x".repeat(60_000)),
+        ..RoomAffiliation::new(&format!("{number}@example.org"), "outcast")
+    });
+    let (full, bans) = (full.expect("an answer").expect("a new room"), Vec::from_iter(bans));
+    rooms.set_affiliations(full, &bans, &[]).await.expect("it is stored");
+
+    let items = |numbers: Range<usize>, affiliation: &str| -> String {
+        let item = |number| format!("<item affiliation='{affiliation}' jid='{number}@a'/>");
+        numbers.map(item).collect()
+    };
+    let ban = |numbers| change_lists(&items(numbers, "outcast"));
+    let is_full = Some(Condition::ResourceConstraint);
+    assert_eq!(response_error(&mut crone, &ban(0..1000)).await, None);
+    assert_eq!(response_error(&mut crone, &ban(1000..2000)).await, is_full);
+    assert_eq!(rooms.affiliations(coven.number).await.expect("an answer").len(), 1001);
+    let pardon = change_lists(&items(0..1, "none"));
+    assert_eq!(response_error(&mut crone, &pardon).await, None);
+
+    let mut other = server.owner("other@localhost/a", &format!("{OTHER}/other")).await;
+    let elsewhere = ban(0..1000).replace(ROOM, OTHER);
+    assert_eq!(response_error(&mut other, &elsewhere).await, None);
+
+    let creator = storage.accounts().find(host, "crone1").await;
+    let creator = creator.expect("an answer").expect("the account").id;
+    let granted = storage.administrators().grant(creator, Role::Owner, "test").await;
+    granted.expect("it is stored");
+    let response = response_error(&mut crone, &ban(1000..2000)).await;
+    assert_eq!(response, None, "an administrator has no quota");
+}
+
+#[tokio::test]
+async fn somebody_can_leave_a_room_that_is_busy() {
+    let (server, mut crone, mut wicca, mut hag) = coven().await;
+    // On this one thread, the room gets no turn until all of these are sent.
+    let flood = async {
+        for _ in 0..=1000 {
+            hag.sends_at_once(&format!("<presence to='{THIRD}'/>")).await;
+        }
+        let leave = format!("<presence to='{SECOND}' type='unavailable'><status>Bye</status></presence>");
+        wicca.sends_at_once(&leave).await;
+    };
+    tokio::task::unconstrained(flood).await;
+    server.harness.router.settled().await;
+    let mut seen = iter::from_fn(|| crone.next_stanza());
+    let left = seen.find(|stanza| stanza.kind == Kind::Presence(PresenceType::Unavailable));
+    let left = left.expect("the second witch has left").to_xml();
+    assert!(left.contains(SECOND) && !left.contains("Bye"), "{left}");
 }

@@ -2,6 +2,11 @@
 
 use crate::{Child, Element, Jid, Stanza, ns};
 
+/// Maximum size of the addresses of a stanza in bytes, with one allowed recipient.
+const BYTES_MIN: usize = 16 * 1024;
+/// Bytes that each further allowed recipient adds to that.
+const RECIPIENT_BYTES: usize = 256;
+
 /// `<addresses/>` in a stanza to a multicast service.
 #[derive(Debug)]
 pub struct Addresses {
@@ -26,14 +31,20 @@ pub enum BadAddresses {
     /// There are more recipients than allowed.
     #[error("there are too many recipients")]
     TooMany,
+    /// The list is far larger than its recipients need.
+    #[error("the list of addresses is too large")]
+    TooLarge,
 }
 
 impl Addresses {
     /// Parses the addresses of a stanza; `None` if it has none.
     #[must_use]
     pub fn parse(stanza: &Stanza, recipients_max: usize) -> Option<Result<Self, BadAddresses>> {
-        let addresses = stanza.find("addresses", ns::ADDRESSES)?.to_element();
-        Some(Self::read(&addresses, recipients_max))
+        let addresses = stanza.find("addresses", ns::ADDRESSES)?;
+        if addresses.bytes().len() > BYTES_MIN + recipients_max.saturating_sub(1) * RECIPIENT_BYTES {
+            return Some(Err(BadAddresses::TooLarge));
+        }
+        Some(Self::read(&addresses.to_element(), recipients_max))
     }
 
     fn read(addresses: &Element, recipients_max: usize) -> Result<Self, BadAddresses> {
@@ -63,21 +74,20 @@ impl Addresses {
         self.recipients.iter().map(|recipient| &recipient.jid)
     }
 
-    /// A copy of the stanza for each recipient (§6).
-    #[must_use]
-    pub fn copies(&self, stanza: &Stanza) -> Vec<Stanza> {
+    /// A copy of the stanza for each recipient (§6). Each is made when it is needed, because all together can be large.
+    pub fn into_copies(self, stanza: &Stanza) -> impl Iterator<Item = Stanza> + use<> {
         let mut template = stanza.clone();
         template.children.retain(|child| !child.is("addresses", ns::ADDRESSES));
         let visible = Child::from_element(&self.visible);
-        let copy = |recipient: &Recipient| {
-            let mut copy = template.clone().to(recipient.jid.clone());
-            copy.children.push(match &recipient.blind {
-                Some(blind) => Child::from_element(&self.visible.clone().child(blind.clone())),
+        let copy = move |recipient: Recipient| {
+            let mut copy = template.clone().to(recipient.jid);
+            copy.children.push(match recipient.blind {
+                Some(blind) => Child::from_element(&self.visible.clone().child(blind)),
                 None => visible.clone(),
             });
             copy
         };
-        self.recipients.iter().map(copy).collect()
+        self.recipients.into_iter().map(copy)
     }
 }
 
@@ -113,7 +123,7 @@ mod tests {
     /// Each copy: its recipient and its addresses.
     fn copies(message: &Stanza) -> Result<Vec<(String, String)>, BadAddresses> {
         let addresses = Addresses::parse(message, 3).expect("the message has addresses")?;
-        let copies = addresses.copies(message).into_iter();
+        let copies = addresses.into_copies(message);
         Ok(copies
             .map(|copy| {
                 let shown = copy.children.last().expect("a child").to_element().to_xml();
@@ -147,11 +157,13 @@ mod tests {
         let four: String = (0..4)
             .map(|number| format!("<address type='to' jid='n{number}@x'/>"))
             .collect();
+        let large = format!("<address type='replyto' desc='{}'/>", "x".repeat(2 * BYTES_MIN));
         for (addresses, expected) in [
             ("<address type='to' uri='sip:b@x'/>", BadAddresses::Malformed),
             ("<address type='to'/>", BadAddresses::Malformed),
             ("<address type='cc' jid='@'/>", BadAddresses::Malformed),
             (four.as_str(), BadAddresses::TooMany),
+            (large.as_str(), BadAddresses::TooLarge),
         ] {
             assert_eq!(copies(&message(addresses)), Err(expected), "{addresses}");
         }

@@ -63,6 +63,7 @@ fn owner(node: &str, jid: &str) -> PubsubAffiliation {
 /// §8.9.1: all affiliations with a node. The account that has the node is an owner without an entry in the database.
 pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
     let node = call.read(name, Act::Manage).await?;
+    let _lock = call.list_lock.lock().await;
     let mut rows = call.stored(call.cx.storage().pubsub().affiliations(&node.stored).await)?;
     if !call.owner.is_service() {
         rows.retain(|row| row.jid != call.owner.jid.as_str());

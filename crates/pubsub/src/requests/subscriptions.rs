@@ -27,6 +27,7 @@ pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, Sta
 /// §8.8.1: all subscriptions to a node. Those that wait for approval are shown by other means.
 pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
     let node = call.read(name, Act::Manage).await?;
+    let _lock = call.list_lock.lock().await;
     let rows = call.stored(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
     let approved = rows
         .iter()

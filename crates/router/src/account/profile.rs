@@ -61,6 +61,11 @@ impl Profile {
         }
     }
 
+    /// Number of contacts and blocked addresses.
+    pub(crate) fn entries(&self) -> usize {
+        self.contacts().items.len() + self.blocked().jids.len()
+    }
+
     /// The current roster.
     #[must_use]
     pub fn contacts(&self) -> Guard<Arc<Contacts>> {

@@ -98,7 +98,8 @@ pub(crate) struct TransferredSession {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SessionSnapshot {
     pub(crate) presence: Option<Vec<u8>>,
-    pub(crate) directed: Vec<String>,
+    /// As in [`Session`](crate::Session): recipients, with the excess bytes of their presences.
+    pub(crate) directed: Vec<(String, usize)>,
     pub(crate) recipients: Vec<String>,
     pub(crate) flags: Vec<String>,
 }

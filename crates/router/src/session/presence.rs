@@ -1,9 +1,6 @@
 //! Presence of a session, and the addresses that know its full JID.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, atomic::Ordering},
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use protocol::{Jid, Stanza};
 
@@ -13,6 +10,10 @@ use super::Session;
 const DIRECTED_MAX: usize = 1000;
 /// Maximum size of their addresses in bytes. An address may have 3 KB.
 const DIRECTED_BYTES_MAX: usize = 256 * 1024;
+/// Size of a usual presence in bytes. Chat rooms keep the presence of each client.
+const USUAL_PRESENCE_BYTES: usize = 1024;
+/// Maximum number of bytes by which the directed presences of one session together exceed the usual size.
+const EXCESS_BYTES_MAX: usize = 512 * 1024;
 
 /// Value of `priority` while the session is not available. Real priorities are −128 to 127.
 pub(super) const UNAVAILABLE: i16 = i16::MIN;
@@ -80,15 +81,21 @@ impl Session {
     }
 
     /// Remembers a recipient of directed presence (RFC 6121 §4.6), who is informed when the session ends. Returns false
-    /// if the list is full.
-    pub fn add_directed(&self, to: Jid) -> bool {
+    /// if the list is full, or if too many large presences were sent. `presence_bytes` is the size of this one.
+    pub fn add_directed(&self, to: Jid, presence_bytes: usize) -> bool {
         let mut directed = self.directed.lock();
-        let bytes: usize = directed.iter().map(|to| to.as_str().len()).sum();
+        let bytes: usize = directed.keys().map(|to| to.as_str().len()).sum();
         let is_full = directed.len() >= DIRECTED_MAX || bytes >= DIRECTED_BYTES_MAX;
-        if is_full && !directed.contains(&to) {
+        if is_full && !directed.contains_key(&to) {
             return false;
         }
-        directed.insert(to);
+        // The largest presence counts: a room keeps it if it refuses a later one.
+        let before = directed.get(&to).copied().unwrap_or(0);
+        let excess = presence_bytes.saturating_sub(USUAL_PRESENCE_BYTES).max(before);
+        if directed.values().sum::<usize>() - before + excess > EXCESS_BYTES_MAX {
+            return false;
+        }
+        directed.insert(to, excess);
         true
     }
 
@@ -100,19 +107,19 @@ impl Session {
     /// Whether the session sent directed presence to `to`.
     #[must_use]
     pub fn has_directed(&self, to: &Jid) -> bool {
-        self.directed.lock().contains(to)
+        self.directed.lock().contains_key(to)
     }
 
     /// All recipients of directed presence.
     #[must_use]
     pub fn directed(&self) -> Vec<Jid> {
-        self.directed.lock().iter().cloned().collect()
+        self.directed.lock().keys().cloned().collect()
     }
 
     /// Takes all recipients of directed presence.
     #[must_use]
-    pub fn take_directed(&self) -> HashSet<Jid> {
-        std::mem::take(&mut self.directed.lock())
+    pub fn take_directed(&self) -> Vec<Jid> {
+        std::mem::take(&mut *self.directed.lock()).into_keys().collect()
     }
 
     /// Notes that the client has sent its full JID to `to`.

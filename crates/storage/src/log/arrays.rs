@@ -18,7 +18,7 @@ macro_rules! insert {
 /// keys of all acknowledged rows.
 ///
 /// Rows must be found by their IDs. PostgreSQL usually expects no undelivered rows. In a join, it would read all of them
-/// and compare each with every key. `IS TRUE` keeps it from making a join, so only the primary key is left.
+/// and compare each with every key. `IS TRUE` keeps it from making a join, so it uses the primary key.
 macro_rules! mark {
     ($ids:literal, $kinds:literal, $owners:literal) => {
         concat!(
@@ -51,7 +51,13 @@ const INSERT: &str = insert!();
 const ACKNOWLEDGE: &str = concat!(mark!("$1", "$2", "$3"), " ", delete!("$1"));
 /// Acknowledges and inserts. No row is in both parts, because a row that was acknowledged before it was written is
 /// handled by `Batch::take_unneeded`.
-const BOTH: &str = concat!(mark!("$11", "$12", "$13"), ", deleted AS (", delete!("$11"), ") ", insert!());
+const BOTH: &str = concat!(
+    mark!("$11", "$12", "$13"),
+    ", deleted AS (",
+    delete!("$11"),
+    ") ",
+    insert!()
+);
 
 type Query = sqlx::query::Query<'static, Postgres, sqlx::postgres::PgArguments>;
 

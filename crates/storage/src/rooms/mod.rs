@@ -6,6 +6,7 @@
 //! | affiliations and reserved nicknames | `affiliations` |
 //! | groups whose members have an affiliation, and those that administer all rooms | `groups`, `administrators` |
 //! | titles of people (XEP-0317) | `hats` |
+//! | size of the lists in all rooms of one creator | `list_usage` |
 //! | destroyed rooms, and rooms of a deleted host | `removal` |
 //! | lists for administrators | `search` |
 //! | who was in a room, and when | `visits` |
@@ -15,6 +16,7 @@ mod administrators;
 mod affiliations;
 mod groups;
 mod hats;
+mod list_usage;
 mod removal;
 mod search;
 mod visits;
@@ -26,6 +28,7 @@ use text::StaticText;
 pub use affiliations::RoomAffiliation;
 pub use groups::{GroupAffiliations, RoomGroup};
 pub use hats::RoomHat;
+pub use list_usage::RoomListUsage;
 use removal::ADDRESS_IS_FREE;
 pub(crate) use removal::{forget_account, forget_domain};
 pub use search::{FoundRoom, RoomFilter, RoomOrder};

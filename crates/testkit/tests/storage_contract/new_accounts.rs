@@ -22,7 +22,7 @@ const NO_DATA: NewAccountData<'_> = NewAccountData {
     card: None,
     names: None,
 };
-const QUOTA: ListQuota = ListQuota { items: 60, bytes: 600 };
+const QUOTA: ListQuota = ListQuota { items: 60, bytes: 2600 };
 
 fn contact(jid: &str) -> RosterItem {
     RosterItem {
@@ -125,7 +125,7 @@ async fn an_account_that_cannot_be_stored_is_refused_alone(g: Fixture) {
     let no_keys = Credentials::default();
     let accounts = g.storage.accounts();
     let contacts: Vec<RosterItem> = (0..61).map(|number| contact(&format!("c{number}@x"))).collect();
-    let long = ["x".repeat(601)];
+    let long = ["x".repeat(2601)];
     for (data, limit) in [
         (
             NewAccountData {
@@ -139,7 +139,7 @@ async fn an_account_that_cannot_be_stored_is_refused_alone(g: Fixture) {
                 blocked: &long,
                 ..NO_DATA
             },
-            600,
+            2600,
         ),
     ] {
         let bad = NewAccount {

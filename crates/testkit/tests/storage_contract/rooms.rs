@@ -16,6 +16,7 @@ on_every_database!(
     a_name_has_one_room_until_it_is_destroyed,
     affiliations_are_changed_together,
     rooms_count_for_their_creator_and_not_for_their_owner,
+    lists_count_for_the_creator_of_their_rooms,
     rooms_are_listed_by_name,
     rooms_are_found_by_name_and_title,
     rooms_are_sorted_and_those_without_an_owner_are_found,
@@ -163,6 +164,35 @@ async fn rooms_count_for_their_creator_and_not_for_their_owner(g: Fixture) {
     assert_eq!(rooms.count_created(juliet).await.unwrap(), 1);
     assert!(g.storage.accounts().delete(account).await.unwrap());
     assert_eq!(rooms.count_created(juliet).await.unwrap(), 0, "a new account has none");
+}
+
+async fn lists_count_for_the_creator_of_their_rooms(g: Fixture) {
+    let account = g.account("juliet").await;
+    let rooms = g.storage.rooms();
+    let (hall, garden) = (room(&g, "hall").await, room(&g, "garden").await);
+    let (juliet, nurse) = ("juliet@capulet.example", "nurse@capulet.example");
+    let member = RoomAffiliation {
+        nick: Some("Amme".to_owned()),
+        reason: Some("für immer".to_owned()),
+        ..RoomAffiliation::new(nurse, "member")
+    };
+    rooms.set_affiliations(hall, &[member], &[]).await.unwrap();
+    let hats = [hat(nurse, "urn:1")];
+    rooms.set_hats(hall, &[nurse.to_owned()], &hats).await.unwrap();
+    let usage = async |creator, except| {
+        let usage = rooms.list_usage(creator, except).await.unwrap();
+        (usage.entries, usize::try_from(usage.bytes).unwrap())
+    };
+    let texts = [juliet, nurse, "Amme", "für immer", nurse, "urn:1", &hats[0].title];
+    assert_eq!(usage(juliet, garden).await, (3, texts.concat().len()));
+    assert_eq!(usage(juliet, hall).await, (1, juliet.len()), "the owner of the garden");
+    assert_eq!(usage(nurse, garden).await, (0, 0));
+    rooms.destroy(hall, true, None).await.unwrap();
+    assert_eq!(usage(juliet, garden).await, (0, 0));
+
+    assert_eq!(rooms.creator(garden).await.unwrap().as_deref(), Some(juliet));
+    assert!(g.storage.accounts().delete(account).await.unwrap());
+    assert_eq!(rooms.creator(garden).await.unwrap().as_deref(), Some(""));
 }
 
 async fn rooms_are_listed_by_name(g: Fixture) {

@@ -209,7 +209,7 @@ async fn a_refused_change_leaves_no_trace(g: Fixture) {
 async fn the_size_of_a_roster_is_limited(g: Fixture) {
     let roster = g.storage.roster();
     let juliet = g.account("juliet").await;
-    let quota = ListQuota { items: 2, bytes: 20 };
+    let quota = ListQuota { items: 2, bytes: 84 };
     let named = |jid: &str, name: &str, groups: &[&str]| RosterItem {
         name: name.to_owned(),
         groups: groups.iter().copied().map(str::to_owned).collect(),
@@ -219,11 +219,15 @@ async fn the_size_of_a_roster_is_limited(g: Fixture) {
         let jid = item.jid.clone();
         roster.edit(juliet, &jid, quota, |_| RosterEdit::Put(item)).await
     };
-    let is_refused = |result| matches!(result, Err(StorageError::TooLarge { limit: 20, .. }));
-    // 3 bytes of the address, 8 of the name, 7 of the groups with a separator.
+    let is_refused = |result| matches!(result, Err(StorageError::TooLarge { limit: 84, .. }));
+    // 3 bytes of the address, 8 of the name, 7 of the groups with a separator, and 64 for the second group.
     put(named("a@x", "🌹🌹", &["one", "two"])).await.unwrap();
     assert!(is_refused(put(item("b@x")).await));
     assert!(is_refused(put(named("a@x", "🌹🌹", &["one", "two", "33"])).await));
+    assert!(
+        is_refused(put(named("a@x", "", &["1", "2", "3"])).await),
+        "less text, but more groups"
+    );
     // Requests from strangers do not count. The number of items still does.
     let stranger = |jid| RosterItem {
         pending_in: Some(vec![b'x'; 100]),

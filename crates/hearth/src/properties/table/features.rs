@@ -17,7 +17,9 @@ pub(super) static ROWS: &[Property] = &[
         "roster.max_bytes",
         number(16_384..=16_777_216),
         |s| &mut s.features.roster.max_bytes,
-        StaticText("Bytes of one roster: the addresses, names and groups of all contacts."),
+        StaticText(
+            "Bytes of one roster: the addresses, names and groups of all contacts. Each further group of a contact adds 64.",
+        ),
     ),
     live(
         "roster.max_groups",
