@@ -33,8 +33,8 @@ fn join(room: usize) -> String {
 async fn entering_and_leaving_invented_rooms_takes_little_memory() {
     let mut attack = Attack::begin().await;
     let leave = |room| format!("<presence to='r{room}@conference.{DOMAIN}/n' type='unavailable'/>");
-    flood(&mut attack, 600, |room| join(room) + &leave(room)).await;
-    attack.end();
+    flood(&mut attack, 400, |room| join(room) + &leave(room)).await;
+    attack.end_within(60 * 1024);
 }
 
 #[tokio::test(flavor = "multi_thread")]

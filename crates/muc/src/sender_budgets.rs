@@ -46,7 +46,8 @@ pub(crate) enum Sender<'a> {
 }
 
 impl SenderBudgets {
-    /// Reserves memory for a stanza. `starts_room`: no task of its room runs on this node.
+    /// Reserves memory for a stanza. `starts_room`: no task of its room runs on this node. `before_waiting` is called
+    /// if the budget is used up.
     ///
     /// # Errors
     /// `resource-constraint` if the budget stays used up. A client that leaves a room never gets this error.
@@ -55,6 +56,7 @@ impl SenderBudgets {
         sender: Sender<'_>,
         stanza: &Stanza,
         starts_room: bool,
+        before_waiting: impl FnOnce(),
     ) -> Result<Reserved, StanzaError> {
         let (Sender::Outside(address) | Sender::Room(address)) = sender;
         let content = u32::try_from(stanza.size() / 1024).unwrap_or(BUDGET_KIB);
@@ -65,6 +67,7 @@ impl SenderBudgets {
         let mut permit = Arc::clone(&budget).try_acquire_many_owned(kib).ok();
         // The server answers for its users in the task of the room that asks. That task must not wait for itself.
         if permit.is_none() && matches!(sender, Sender::Outside(_)) && !is_answer(stanza) {
+            before_waiting();
             let waited = timeout(TIMEOUT, budget.acquire_many_owned(kib)).await;
             permit = waited.ok().and_then(Result::ok);
         }
@@ -119,7 +122,7 @@ mod tests {
     async fn use_up(budgets: &SenderBudgets, sender: Sender<'_>) -> Vec<Reserved> {
         let (presence, mut reserved) = (Stanza::presence(PresenceType::Available), Vec::new());
         for starts_room in [true, false] {
-            while let Ok(one) = budgets.reserve(sender, &presence, starts_room).await {
+            while let Ok(one) = budgets.reserve(sender, &presence, starts_room, || ()).await {
                 reserved.push(one);
             }
         }
@@ -131,10 +134,10 @@ mod tests {
         let (budgets, message) = (SenderBudgets::default(), Stanza::message(MessageType::Groupchat));
         let mut reserved = use_up(&budgets, MALLORY).await;
         assert!((200..300).contains(&reserved.len()), "{}", reserved.len());
-        let other = budgets.reserve(Sender::Outside("example.org"), &message, true);
+        let other = budgets.reserve(Sender::Outside("example.org"), &message, true, || ());
         assert!(timeout(Duration::ZERO, other).await.unwrap().is_ok());
 
-        let mut waiting = std::pin::pin!(budgets.reserve(MALLORY, &message, false));
+        let mut waiting = std::pin::pin!(budgets.reserve(MALLORY, &message, false, || ()));
         assert!(timeout(TIMEOUT / 2, waiting.as_mut()).await.is_err());
         reserved.pop();
         assert!(waiting.await.is_ok());
@@ -153,7 +156,7 @@ mod tests {
             let budgets = SenderBudgets::default();
             let _reserved = use_up(&budgets, sender).await;
             let began = Instant::now();
-            let reserved = budgets.reserve(sender, &stanza, false).await;
+            let reserved = budgets.reserve(sender, &stanza, false, || ()).await;
             let found = (began.elapsed() >= TIMEOUT, reserved.is_ok());
             assert_eq!(found, (waits, is_accepted), "{:?}", stanza.kind);
         }
@@ -175,7 +178,7 @@ mod tests {
         ] {
             let (budgets, stanza) = (SenderBudgets::default(), Stanza::parse(xml.as_bytes()).unwrap());
             let mut reserved = Vec::new();
-            while let Ok(one) = budgets.reserve(MALLORY, &stanza, false).await {
+            while let Ok(one) = budgets.reserve(MALLORY, &stanza, false, || ()).await {
                 reserved.push(one);
             }
             assert_eq!(reserved.len(), if is_long { 31 } else { 4096 }, "{xml}");
@@ -188,7 +191,7 @@ mod tests {
         for number in 0..1000 {
             let sender = format!("{number}.example");
             budgets
-                .reserve(Sender::Outside(&sender), &message, false)
+                .reserve(Sender::Outside(&sender), &message, false, || ())
                 .await
                 .unwrap();
         }

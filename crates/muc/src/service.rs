@@ -324,8 +324,17 @@ impl Service for Rooms {
         if !is_running && !is_join && unloaded::answer(cx, shared, &room, &flow.stanza).await {
             return Ok(());
         }
-        let sender = self.sender_of(cx, flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?);
-        let reserved = shared.budgets.reserve(sender, &flow.stanza, !has_relay).await?;
+        let from = flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?;
+        // Rooms may be waiting for this client to read their answers.
+        let before_waiting = || {
+            if let Some(session) = cx.sessions(from).iter().find(|session| session.jid == *from) {
+                session.continue_in_background();
+            }
+        };
+        let (sender, budgets) = (self.sender_of(cx, from), &shared.budgets);
+        let reserved = budgets
+            .reserve(sender, &flow.stanza, !has_relay, before_waiting)
+            .await?;
         shared.relays.send_stanza(cx, shared, &room, flow, reserved)
     }
 

@@ -8,14 +8,18 @@
 use std::{
     future::{Future, poll_fn},
     hash::{DefaultHasher, Hash, Hasher},
-    sync::Arc,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::Poll,
     time::Duration,
 };
 
 use parking_lot::Mutex;
 use protocol::{Child, Jid, Kind, Stanza, stream::tree};
-use tokio::{sync::Notify, time::timeout};
+use tokio::{sync::Notify, time::sleep};
 
 use crate::{AckGuard, BoxFuture, Router, Session, pending_acks::StanzaNumber};
 
@@ -35,6 +39,8 @@ const LARGE_REQUEST_BYTES: usize = 512 * 1024;
 pub(crate) struct SlowStanzas {
     state: Mutex<State>,
     finished: Notify,
+    /// The current stanza must not hold up the session: see [`Session::continue_in_background`].
+    is_grace_over: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -117,6 +123,17 @@ impl SlowStanzas {
         number
     }
 
+    /// Lets the work run for at most [`GRACE`]. Returns whether it is finished.
+    async fn is_finished_in_grace(&self, work: &mut BoxFuture<()>) -> bool {
+        let mut grace = pin!(sleep(GRACE));
+        let poll = poll_fn(|cx| match work.as_mut().poll(cx) {
+            Poll::Ready(()) => Poll::Ready(true),
+            Poll::Pending if self.is_grace_over.load(Ordering::Relaxed) => Poll::Ready(false),
+            Poll::Pending => grace.as_mut().poll(cx).map(|()| false),
+        });
+        poll.await
+    }
+
     /// Whether too many stanzas wait.
     pub(crate) fn is_full(&self) -> bool {
         self.state.lock().is_full()
@@ -137,6 +154,14 @@ impl SlowStanzas {
             }
             finished.await;
         }
+    }
+}
+
+impl Session {
+    /// Moves the stanza that is being handled to a task of its own as soon as it waits. Call this before a wait that may
+    /// end only when the client has read: the session sends nothing while it handles a stanza itself.
+    pub fn continue_in_background(&self) {
+        self.slow_stanzas.is_grace_over.store(true, Ordering::Relaxed);
     }
 }
 
@@ -190,6 +215,7 @@ impl Router {
         }
         let (router, sender) = (self.clone(), sender.clone());
         async move {
+            sender.slow_stanzas.is_grace_over.store(false, Ordering::Relaxed);
             if sender.slow_stanzas.is_empty() && is_finished(&mut work).await {
                 return;
             }
@@ -210,7 +236,7 @@ impl Router {
         let is_done = if must_wait {
             false
         } else if slow_stanzas.is_empty() {
-            timeout(GRACE, &mut work).await.is_ok()
+            slow_stanzas.is_finished_in_grace(&mut work).await
         } else {
             is_finished(&mut work).await
         };

@@ -471,3 +471,24 @@ async fn one_user_does_not_fill_a_room_with_devices() {
     let fullest = server.rooms.fullest(&router.context(), 1).await;
     assert_eq!(fullest.rooms, [(ROOM.to_owned(), 101)]);
 }
+
+/// Otherwise the session could not send the answers of the first rooms, for which the later ones wait.
+#[tokio::test]
+async fn entering_many_rooms_at_once_does_not_hold_up_the_session() {
+    const ROOMS: usize = 50;
+    let server = RoomHarness::open().await;
+    let mut crone = server.online(CRONE).await;
+    crone.skips();
+    // On this one thread, rooms get no turn unless the session waits.
+    let entering = async {
+        for number in 0..ROOMS {
+            let occupant = format!("room{number}@conference.localhost/crone");
+            crone.sends_at_once(&join(&occupant)).await;
+        }
+    };
+    tokio::task::unconstrained(entering).await;
+    crone.receives_nothing();
+    server.harness.router.settled().await;
+    let subjects = std::iter::from_fn(|| crone.next_stanza()).filter(|stanza| stanza.to_xml().contains("<subject"));
+    assert_eq!(subjects.count(), ROOMS);
+}

@@ -98,7 +98,7 @@ pub(crate) struct TransferredSession {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct SessionSnapshot {
     pub(crate) presence: Option<Vec<u8>>,
-    /// As in [`Session`](crate::Session): recipients, with the excess bytes of their presences.
+    /// Recipients of directed presence, each with the bytes by which its presence exceeds the usual size.
     pub(crate) directed: Vec<(String, usize)>,
     pub(crate) recipients: Vec<String>,
     pub(crate) flags: Vec<String>,
