@@ -16,8 +16,8 @@ use crate::{Account, Hosts, Profile, database_timeout::within_timeout, peers::Cl
 const ADDED_MIN: usize = 100;
 /// With many accounts in memory, this part of their number is added between two removals: a twentieth.
 const ADDED_DIVISOR: usize = 20;
-/// Number of contacts and blocked addresses that count like one account for the capacity. Each takes about 350 bytes, and
-/// anybody can make the server load accounts by writing to them.
+/// Unused accounts together may have this many contacts and blocked addresses, times the capacity. Each entry takes about
+/// 350 bytes. Anybody can make the server load accounts by writing to them.
 const ENTRIES_PER_ACCOUNT: usize = 4;
 
 /// Creates all [`Account`] values, so that each account has one.
@@ -239,7 +239,7 @@ mod tests {
             removals += usize::from(cache.full_at != before);
         }
         assert_eq!(cache.accounts.len(), online.len());
-        assert!(removals < online.len() / ADDED_MIN, "{removals}");
+        assert_eq!(removals, 38);
     }
 
     #[test]
