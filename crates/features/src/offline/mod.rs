@@ -223,6 +223,7 @@ impl Offline {
                 }
                 if sent >= page_rows || bytes >= PAGE_BYTES {
                     return_rows(cx, session, rows);
+                    session.replay_done_up_to(&replay, Some(id));
                     return ReplayEnd::Partial(id);
                 }
             }

@@ -31,6 +31,34 @@ async fn messages_stored_during_an_absence_arrive_before_new_ones() {
     }
 }
 
+/// A client gets 200 stored messages at a time.
+#[tokio::test]
+async fn new_messages_follow_at_once_when_the_stored_ones_fill_a_page() {
+    for stored in [199, 200, 201, 400] {
+        let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
+        cluster.leave(2).await;
+        for number in 1..=stored {
+            romeo.sends(&numbered(number)).await;
+        }
+        // Node 2 reads the log only after the new message has told it which row to wait for.
+        cluster.leave_unanswered(1, u32::MAX);
+        cluster.join(2).await;
+        cluster.settle().await;
+        cluster.leave_unanswered(1, 0);
+        romeo.sends(&numbered(stored + 1)).await;
+        let mut received = Vec::new();
+        for _page in 0..4 {
+            cluster.settle().await;
+            received.extend(ids(&mut juliet));
+        }
+        let expected: Vec<_> = (1..=stored + 1).map(|it| it.to_string()).collect();
+        assert_eq!(received, expected, "{stored} stored messages");
+        romeo.sends(&numbered(0)).await;
+        cluster.settle().await;
+        assert_eq!(ids(&mut juliet), ["0"], "after {stored} stored messages");
+    }
+}
+
 #[tokio::test]
 async fn messages_sent_before_an_absence_arrive_before_those_stored_during_it() {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
