@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     Proof, Settings,
     failure::Failure,
-    stanza_memory::{LinkMemory, StanzaMemory},
+    stanza_memory::{Full, LinkMemory, StanzaMemory},
 };
 
 /// Maximum number of pairs in memory. Users could name any number of domains, and each open stream takes 16 KB.
@@ -96,11 +96,13 @@ pub(crate) struct Links {
 }
 
 impl Links {
-    /// Adds a stanza to the queue of its pair. Returns the link if a task has to be started for it.
+    /// Adds a stanza to the queue of its pair. Returns the link if a task has to be started for it. `account` is
+    /// the bare JID of the account that the stanza counts for, if any.
     pub(crate) fn push(
         &self,
         pair: Pair,
         stanza: Stanza,
+        account: Option<&Jid>,
         settings: &Settings,
     ) -> Result<Option<Arc<Link>>, StanzaError> {
         let mut links = self.links.lock();
@@ -114,7 +116,7 @@ impl Links {
         let link = links
             .entry(pair)
             .or_insert_with_key(|pair| Arc::new(Link::new(pair.clone(), self.memory.add_link())));
-        let started = link.push(stanza, settings)?.then(|| link.clone());
+        let started = link.push(stanza, account, settings)?.then(|| link.clone());
         if started.is_some() && links.len() > RUNNING_LINKS_BEFORE_CLOSING {
             close_least_used(&links);
         }
@@ -167,7 +169,7 @@ impl Link {
     }
 
     /// Adds a stanza. Returns whether a task has to be started.
-    fn push(&self, stanza: Stanza, settings: &Settings) -> Result<bool, StanzaError> {
+    fn push(&self, stanza: Stanza, account: Option<&Jid>, settings: &Settings) -> Result<bool, StanzaError> {
         let mut state = self.state.lock();
         let pause = Duration::from_secs(settings.retry_secs);
         if let Some((failure, at)) = &state.failure
@@ -176,26 +178,29 @@ impl Link {
         {
             return Err(failure.error());
         }
-        self.enqueue(stanza, settings.queue).map_err(|QueueFull| {
-            let text = "too many stanzas wait for the server of this domain";
+        self.enqueue(stanza, account, settings.queue).map_err(|full| {
+            let text = match full {
+                Full::Link => "too many stanzas wait for the server of this domain",
+                Full::Account => "too many of your stanzas wait for other servers; try again later",
+            };
             StanzaError::with_text(Condition::ResourceConstraint, text)
         })?;
         state.used_at = Some(Instant::now());
         Ok(!mem::replace(&mut state.is_running, true))
     }
 
-    fn enqueue(&self, stanza: Stanza, limits: QueueLimits) -> Result<(), QueueFull> {
-        let bytes = stanza.size();
-        self.memory.reserve(bytes)?;
-        self.queue
-            .push(stanza, limits)
-            .inspect_err(|_| self.memory.release(bytes))
+    fn enqueue(&self, stanza: Stanza, account: Option<&Jid>, limits: QueueLimits) -> Result<(), Full> {
+        self.memory.reserve(stanza.size(), account)?;
+        self.queue.push(stanza, limits).map_err(|QueueFull| {
+            self.memory.release_newest();
+            Full::Link
+        })
     }
 
-    /// Releases the memory of a stanza that was in the queue. It is sent, and acknowledged if the other server does
-    /// that, or it has returned to its sender.
-    pub(crate) fn release(&self, stanza: &Stanza) {
-        self.memory.release(stanza.size());
+    /// Releases the memory of the oldest stanza that was in the queue. It is sent, and acknowledged if the other server
+    /// does that, or it has returned to its sender.
+    pub(crate) fn release_oldest(&self) {
+        self.memory.release_oldest();
     }
 
     /// Records an open stream.
@@ -270,19 +275,37 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_link_has_one_task_and_rests_without_stanzas() {
         let (links, settings) = (Links::default(), Settings::default());
-        let link = links.push(pair("a.example"), message(), &settings).unwrap().unwrap();
-        assert!(links.push(pair("a.example"), message(), &settings).unwrap().is_none());
-        assert!(links.push(pair("b.example"), message(), &settings).unwrap().is_some());
+        let link = links
+            .push(pair("a.example"), message(), None, &settings)
+            .unwrap()
+            .unwrap();
+        assert!(
+            links
+                .push(pair("a.example"), message(), None, &settings)
+                .unwrap()
+                .is_none()
+        );
+        assert!(
+            links
+                .push(pair("b.example"), message(), None, &settings)
+                .unwrap()
+                .is_some()
+        );
         assert!(!link.rest(), "two stanzas wait");
         assert_eq!(link.queue.take_all().len(), 2);
         assert!(link.rest());
-        assert!(links.push(pair("a.example"), message(), &settings).unwrap().is_some());
+        assert!(
+            links
+                .push(pair("a.example"), message(), None, &settings)
+                .unwrap()
+                .is_some()
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn after_a_failure_stanzas_return_at_once_for_a_while() {
         let (links, settings) = (Links::default(), Settings::default());
-        let push = || links.push(pair("a.example"), message(), &settings);
+        let push = || links.push(pair("a.example"), message(), None, &settings);
         let link = push().unwrap().unwrap();
         assert_eq!(link.fail(Failure::not_found("no records")).len(), 1);
         assert_eq!(push().err().unwrap().condition, Condition::RemoteServerNotFound);
@@ -299,7 +322,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn long_answers_come_one_after_another() {
         let (links, settings) = (Links::default(), Settings::default());
-        let link = links.push(pair("a.example"), message(), &settings).unwrap().unwrap();
+        let link = links
+            .push(pair("a.example"), message(), None, &settings)
+            .unwrap()
+            .unwrap();
         let wait = || timeout(Duration::from_secs(1), link.reserve_answer(settings.queue));
         let first = wait().await.unwrap();
         assert!(wait().await.is_err());
@@ -310,7 +336,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_number_of_links_is_limited_and_unused_ones_make_room() {
         let (links, settings) = (Links::default(), Settings::default());
-        let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), &settings);
+        let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
         for number in 0..LINKS_MAX {
             assert!(push(number).unwrap().is_some());
         }
@@ -324,7 +350,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn with_very_many_streams_a_new_one_closes_the_one_that_was_not_used_for_longest() {
         let (links, settings) = (Links::default(), Settings::default());
-        let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), &settings);
+        let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
         let mut closing = Vec::new();
         for number in 0..RUNNING_LINKS_BEFORE_CLOSING {
             let link = push(number).unwrap().unwrap();
@@ -350,7 +376,7 @@ mod tests {
         let (links, settings) = (Links::default(), Settings::default());
         let body = Element::new("body", "jabber:client").text("x".repeat(200_000));
         let long = message().child(&body);
-        let push = |number: usize| links.push(pair(&format!("n{number}.example")), long.clone(), &settings);
+        let push = |number: usize| links.push(pair(&format!("n{number}.example")), long.clone(), None, &settings);
         let count = (0..20)
             .map(|number| (0..).take_while(|_| push(number).is_ok()).count())
             .sum::<usize>();
@@ -359,7 +385,7 @@ mod tests {
 
         for link in links.all() {
             let returned = link.fail(Failure::not_allowed());
-            returned.iter().for_each(|stanza| link.release(stanza));
+            returned.iter().for_each(|_| link.release_oldest());
         }
         assert!((0..15).all(|_| push(0).is_ok()), "the memory is free again");
     }

@@ -50,7 +50,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
                 let error = failure.error();
                 for stanza in link.fail(failure) {
                     server.router.return_to_sender(&stanza, &error).await;
-                    link.release(&stanza);
+                    link.release_oldest();
                 }
                 return;
             }
@@ -71,7 +71,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
         let error = StanzaError::with_text(Condition::RemoteServerTimeout, text);
         for stanza in unacknowledged {
             server.router.return_to_sender(&stanza, &error).await;
-            link.release(&stanza);
+            link.release_oldest();
         }
         if link.rest() {
             return;

@@ -168,7 +168,7 @@ impl OutgoingStream {
                 outbox.request_ack(&mut *self.connection);
             }
         } else {
-            link.release(&stanza);
+            link.release_oldest();
         }
     }
 
@@ -192,8 +192,8 @@ impl OutgoingStream {
         let Ok(acknowledged) = outbox.receive_ack(ack) else {
             return false;
         };
-        for sent in acknowledged {
-            link.release(&sent.0);
+        for _ in acknowledged {
+            link.release_oldest();
             // An acknowledgement of nothing is no progress: the stanzas would stay in memory.
             self.progress_at = Instant::now();
         }
@@ -248,7 +248,7 @@ mod tests {
             local: "localhost".to_owned(),
             remote: "rome.example".to_owned(),
         };
-        let push = || links.push(pair.clone(), Stanza::message(MessageType::Chat), &settings);
+        let push = || links.push(pair.clone(), Stanza::message(MessageType::Chat), None, &settings);
         let link = push().unwrap().unwrap();
         push().unwrap();
         let (transport, _peer) = memory_pair(1 << 20);
