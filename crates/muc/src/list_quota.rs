@@ -15,10 +15,12 @@ use crate::{creation::is_administrator, service::Shared, state::RoomState};
 const ENTRY_BYTES: u64 = 200;
 /// The quota is checked whenever the lists of a room pass a multiple of this size. Most rooms never reach it.
 const STEP_BYTES: u64 = 32 * 1024;
-/// Quota for each room that a user has created, in bytes. The rooms share it.
+/// Quota of one creator, in bytes. That is enough for 27,000 entries.
+const QUOTA_BYTES: u64 = 6400 * 1024;
+/// Number of rooms that share this quota. A user can create more only if an operator allows it.
+const QUOTA_ROOMS: u64 = 100;
+/// Additional quota for each further room, in bytes.
 const ROOM_BYTES: u64 = 128 * 1024;
-/// A user with fewer rooms gets the quota for this many. That is enough for 55,000 entries.
-const ROOMS_MIN: u64 = 100;
 
 /// Checks whether the lists of a room may change like this. Keep the result until the change is stored: other rooms of
 /// this node wait with their checks meanwhile.
@@ -52,7 +54,7 @@ pub(crate) async fn check<'a>(
     let created = rooms.count_created(&creator).await.map_err(unavailable)?;
     let lock = shared.list_growth.lock().await;
     let others = rooms.list_usage(&creator, room).await.map_err(unavailable)?;
-    if bytes + memory(others) > created.max(ROOMS_MIN) * ROOM_BYTES {
+    if bytes + memory(others) > QUOTA_BYTES + created.saturating_sub(QUOTA_ROOMS) * ROOM_BYTES {
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "the rooms of this creator have too many list entries; remove some, or ask the server's administrator",

@@ -101,7 +101,7 @@ async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
     let rooms = storage.rooms();
     let coven = rooms.find(host, "coven").await.expect("an answer").expect("the room");
     let full = rooms.create(host, "full", "crone1@localhost", &coven.config).await;
-    let bans = (0..212).map(|number| RoomAffiliation {
+    let bans = (0..103).map(|number| RoomAffiliation {
         reason: Some("x".repeat(60_000)),
         ..RoomAffiliation::new(&format!("{number}@example.org"), "outcast")
     });
