@@ -598,6 +598,7 @@ INSERT IGNORE INTO cluster (id, epoch, group_id, lease_seq, lease_until, members
 
 -- Servers that share this database, clustered or not: one row for each running process. Times as in cluster.
 -- link_key: hash of the process's public key. The cluster accepts only processes whose key is here.
+-- slow_cause: 0 if the server is not slow, 1 processor, 2 database. slow_since: in microseconds, by the server's clock.
 CREATE TABLE IF NOT EXISTS cluster_node (
     id bigint NOT NULL PRIMARY KEY,
     server_key varbinary(255) NOT NULL,
@@ -610,6 +611,8 @@ CREATE TABLE IF NOT EXISTS cluster_node (
     status bigint NOT NULL,
     registered_at bigint NOT NULL,
     heartbeat_at bigint NOT NULL,
+    slow_cause bigint NOT NULL DEFAULT 0,
+    slow_since bigint NOT NULL DEFAULT 0,
     KEY cluster_node_by_server (server_key)
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 
@@ -620,7 +623,7 @@ CREATE TABLE IF NOT EXISTS server_ids (
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 
 -- Resource usage and traffic of each server, one row for each minute of the last day.
--- cpu_permille: of one core. stanzas_in, stanzas_out: in that minute.
+-- cpu_permille: of one core. stanzas_in, stanzas_out: in that minute. The waits are averages.
 CREATE TABLE IF NOT EXISTS node_history (
     server_key varbinary(255) NOT NULL,
     at bigint NOT NULL,
@@ -633,6 +636,8 @@ CREATE TABLE IF NOT EXISTS node_history (
     sessions bigint NOT NULL,
     stanzas_in bigint NOT NULL,
     stanzas_out bigint NOT NULL,
+    processor_wait_micros bigint NOT NULL,
+    database_wait_micros bigint NOT NULL,
     PRIMARY KEY (server_key, at),
     KEY node_history_by_time (at)
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;

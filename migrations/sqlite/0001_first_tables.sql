@@ -554,6 +554,7 @@ INSERT INTO cluster (id, epoch, group_id, lease_seq, lease_until, members, next_
 
 -- Servers that share this database, clustered or not: one row for each running process. Times as in cluster.
 -- link_key: hash of the process's public key. The cluster accepts only processes whose key is here.
+-- slow_cause: 0 if the server is not slow, 1 processor, 2 database. slow_since: in microseconds, by the server's clock.
 CREATE TABLE cluster_node (
     id bigint PRIMARY KEY,
     server_key text NOT NULL,
@@ -565,7 +566,9 @@ CREATE TABLE cluster_node (
     link_key blob NOT NULL,
     status bigint NOT NULL,
     registered_at bigint NOT NULL,
-    heartbeat_at bigint NOT NULL
+    heartbeat_at bigint NOT NULL,
+    slow_cause bigint NOT NULL DEFAULT 0,
+    slow_since bigint NOT NULL DEFAULT 0
 );
 CREATE INDEX cluster_node_by_server ON cluster_node (server_key);
 
@@ -576,7 +579,7 @@ CREATE TABLE server_ids (
 );
 
 -- Resource usage and traffic of each server, one row for each minute of the last day.
--- cpu_permille: of one core. stanzas_in, stanzas_out: in that minute.
+-- cpu_permille: of one core. stanzas_in, stanzas_out: in that minute. The waits are averages.
 CREATE TABLE node_history (
     server_key text NOT NULL,
     at bigint NOT NULL,
@@ -589,6 +592,8 @@ CREATE TABLE node_history (
     sessions bigint NOT NULL,
     stanzas_in bigint NOT NULL,
     stanzas_out bigint NOT NULL,
+    processor_wait_micros bigint NOT NULL,
+    database_wait_micros bigint NOT NULL,
     PRIMARY KEY (server_key, at)
 ) WITHOUT ROWID;
 CREATE INDEX node_history_by_time ON node_history (at);

@@ -2,6 +2,7 @@
 
 mod fleet;
 mod programs;
+mod slow;
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;

@@ -54,7 +54,7 @@ pub use resources::{
         CertificateInfo, CertificateList, DeletedCertificates, FailedServer, HostCertificate, InstalledCertificate,
         SigningRequest,
     },
-    cluster::{Cache, CacheList, Cluster, Node, NodeList, Refused, State},
+    cluster::{Cache, CacheList, Cluster, Node, NodeList, Refused, Slow, SlowCause, State},
     components::{Component, ComponentList, ComponentSecret},
     destroyed_rooms::{DestroyedRoom, DestroyedRoomPage},
     devices::{Device, DeviceList, RevokedDevice},

@@ -68,7 +68,21 @@ const HEIGHT: u64 = 44;
 /// Width of a part with its own value under the pointer.
 const VALUE_WIDTH: i64 = 6;
 
-const METRICS: [Metric<NodeMetrics>; 8] = [
+const METRICS: [Metric<NodeMetrics>; 10] = [
+    Metric {
+        id: "processor-wait",
+        label: Label("Processor wait time"),
+        has_total: false,
+        value: |node_metrics| node_metrics.processor_wait_micros,
+        format: format::micros,
+    },
+    Metric {
+        id: "database-wait",
+        label: Label("Database wait time"),
+        has_total: false,
+        value: |node_metrics| node_metrics.database_wait_micros,
+        format: format::micros,
+    },
     Metric {
         id: "cpu",
         label: Label("Processor"),

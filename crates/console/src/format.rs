@@ -118,7 +118,7 @@ pub(crate) fn silence(secs: u64, now: i64) -> String {
 /// A short duration in microseconds, shown in milliseconds.
 pub(crate) fn micros(micros: u64) -> String {
     match micros {
-        0..100_000 => format!("{}.{}\u{a0}ms", micros / 1_000, micros / 100 % 10),
+        0..100_000 => millis(decimal(micros / 100)),
         _ => millis(micros / 1_000),
     }
 }
@@ -135,12 +135,17 @@ pub(crate) fn percent(percent: impl Display) -> String {
 
 /// Thousandths as a percentage.
 pub(crate) fn cpu(permille: &u64) -> String {
-    format!("{}.{}\u{a0}%", permille / 10, permille % 10)
+    percent(decimal(*permille))
 }
 
 /// Tenths per second as a rate.
 pub(crate) fn per_sec(tenths: u64) -> String {
-    format!("{}.{}/s", tenths / 10, tenths % 10)
+    format!("{}/s", decimal(tenths))
+}
+
+/// Tenths as a number, with the decimal separator of the page's language.
+fn decimal(tenths: u64) -> String {
+    t2("{0}.{1}##decimal number", tenths / 10, tenths % 10)
 }
 
 /// A size in bytes, rounded to KiB, MiB or GiB.
@@ -156,7 +161,7 @@ pub(crate) fn bytes(count: &u64) -> String {
 
 fn tenths(count: u64, unit: u64, name: &str) -> String {
     let tenths = u128::from(count) * 10 / u128::from(unit);
-    format!("{}.{}\u{a0}{name}", tenths / 10, tenths % 10)
+    format!("{}\u{a0}{name}", decimal(u64::try_from(tenths).unwrap_or(u64::MAX)))
 }
 
 /// Percentage of a part. `None` if the whole is 0.

@@ -1,6 +1,6 @@
 //! The common parts of every page: menu, banner and the user.
 
-use ops::{ClusterSummary, FailedServer, NodeState, Role};
+use ops::{ClusterSummary, FailedServer, NodeState, Role, SlowServer};
 
 use crate::{
     assets,
@@ -38,7 +38,7 @@ pub(crate) struct Banner {
     pub(crate) text: String,
 }
 
-/// Maximum number of failed servers that the banner names.
+/// Maximum number of failed or slow servers that the banner names.
 const NAMED_MAX: usize = 3;
 
 impl Frame {
@@ -103,7 +103,24 @@ impl Banner {
                 ("bad", because(t("The state of this server in its cluster is unknown")))
             }
         };
-        Self { severity, text }
+        match slow_servers(&headline.slow) {
+            Some(slow) if severity != "bad" => Self {
+                severity: "warn",
+                text: format!("{text}. {slow}"),
+            },
+            _ => Self { severity, text },
+        }
+    }
+}
+
+/// Names the slow servers. `None` if there are none.
+fn slow_servers(slow: &[SlowServer]) -> Option<String> {
+    let names: Vec<&str> = slow.iter().map(|server| server.name.as_str()).collect();
+    match names.len() {
+        0 => None,
+        1 => Some(t1("{0} is slow", names[0])),
+        2..=NAMED_MAX => Some(t1("{0} are slow", names.join(", "))),
+        count => Some(t1("{0} servers are slow", count)),
     }
 }
 
@@ -133,6 +150,7 @@ mod tests {
             senior: senior.map(str::to_owned),
             problem: problem.map(Text::untranslated),
             failed: Vec::new(),
+            slow: Vec::new(),
         };
         let banner = Banner::of(&headline);
         assert_eq!((banner.severity, banner.text.as_str()), expected);
@@ -151,8 +169,49 @@ mod tests {
             senior: Some("n1".to_owned()),
             problem: None,
             failed: failed.iter().map(server).collect(),
+            slow: Vec::new(),
         });
         assert_eq!((banner.severity, banner.text.as_str()), ("warn", expected));
+    }
+
+    #[test]
+    fn the_banner_names_slow_servers() {
+        let server = |number| SlowServer {
+            name: format!("n{number}"),
+            link_name: format!("n{number}"),
+            slowness: ops::Slowness {
+                cause: ops::SlowCause::Processor,
+                since: 0,
+            },
+        };
+        for (state, count, severity, text) in [
+            (NodeState::Member, 0, "good", "5 members, senior n1"),
+            (NodeState::Member, 1, "warn", "5 members, senior n1. n1 is slow"),
+            (
+                NodeState::Member,
+                3,
+                "warn",
+                "5 members, senior n1. n1, n2, n3 are slow",
+            ),
+            (NodeState::Member, 4, "warn", "5 members, senior n1. 4 servers are slow"),
+            (NodeState::Alone, 1, "warn", "Clustering is off. n1 is slow"),
+            (
+                NodeState::Fenced,
+                1,
+                "bad",
+                "This server is cut off from its cluster and serves no clients",
+            ),
+        ] {
+            let banner = Banner::of(&ClusterSummary {
+                state,
+                members: 5,
+                senior: Some("n1".to_owned()),
+                problem: None,
+                failed: Vec::new(),
+                slow: (1..=count).map(server).collect(),
+            });
+            assert_eq!((banner.severity, banner.text.as_str()), (severity, text));
+        }
     }
 
     #[test]

@@ -49,6 +49,7 @@ mod startup_message;
 mod statistics;
 mod systemd;
 mod token_pepper;
+mod waits;
 mod warning_mails;
 mod warning_messages;
 mod wiring;

@@ -21,7 +21,11 @@ use storage::{Clock, SystemClock};
 use tokio_util::sync::CancellationToken;
 use transport::ConnectionLimiter;
 
-use crate::{cluster::ClusterHost, process};
+use crate::{
+    cluster::ClusterHost,
+    process,
+    waits::{WaitTotals, Waits},
+};
 
 /// Interval of samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
@@ -37,6 +41,7 @@ pub(crate) struct NodeMetrics {
     router: Weak<Router>,
     host: Arc<ClusterHost>,
     limiter: Arc<ConnectionLimiter>,
+    waits: Arc<Waits>,
     started_at: i64,
     at_start: Counters,
     samples: Mutex<Samples>,
@@ -61,17 +66,24 @@ struct Counters {
     at: Instant,
     cpu_micros: u64,
     traffic: Traffic,
+    waits: WaitTotals,
 }
 
 impl NodeMetrics {
     /// Creates the collector; the start time is now.
-    pub(crate) fn new(router: &Arc<Router>, host: &Arc<ClusterHost>, limiter: &Arc<ConnectionLimiter>) -> Arc<Self> {
+    pub(crate) fn new(
+        router: &Arc<Router>,
+        host: &Arc<ClusterHost>,
+        limiter: &Arc<ConnectionLimiter>,
+        waits: &Arc<Waits>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             router: Arc::downgrade(router),
             host: Arc::clone(host),
             limiter: Arc::clone(limiter),
+            waits: Arc::clone(waits),
             started_at: SystemClock.now_micros(),
-            at_start: Counters::now(router),
+            at_start: Counters::now(router, waits),
             samples: Mutex::default(),
         })
     }
@@ -133,7 +145,7 @@ impl NodeMetrics {
     fn counters(&self) -> Counters {
         self.router
             .upgrade()
-            .map_or(self.at_start, |router| Counters::now(&router))
+            .map_or(self.at_start, |router| Counters::now(&router, &self.waits))
     }
 
     fn node_metrics(&self, before: &Counters, now: &Counters) -> ops::NodeMetrics {
@@ -155,6 +167,8 @@ impl NodeMetrics {
             sessions: sessions as u64,
             stanzas_in: now.traffic.stanzas_in.saturating_sub(before.traffic.stanzas_in),
             stanzas_out: now.traffic.stanzas_out.saturating_sub(before.traffic.stanzas_out),
+            processor_wait_micros: now.waits.processor.average_micros_since(before.waits.processor),
+            database_wait_micros: now.waits.database.average_micros_since(before.waits.database),
         }
     }
 
@@ -176,11 +190,12 @@ impl NodeMetrics {
 }
 
 impl Counters {
-    fn now(router: &Router) -> Self {
+    fn now(router: &Router, waits: &Waits) -> Self {
         Self {
             at: Instant::now(),
             cpu_micros: cpu_micros(),
             traffic: router.directory().traffic(),
+            waits: waits.totals(),
         }
     }
 }

@@ -100,7 +100,7 @@ pub use cluster::{
     AfterDrain, CLUSTER_ENABLED, CacheInfo, ClusterLive, ClusterMember, ClusterSnapshot, ClusterStatus, ClusterSummary,
     Clustering, Drain, EntriesFilter, EntriesPage, EntryInfo, FailedServer, HISTORY_RETENTION, History, LinkInfo,
     LocalClusterState, NoCluster, NodeInfo, NodeMetrics, NodeReplies, NodeReply, NodeReport, NodeState, RECENT_MAX,
-    RefusedServer, is_silent, unsupported_value,
+    RefusedServer, SlowCause, SlowServer, Slowness, is_silent, unsupported_value,
 };
 pub use components::{ComponentControl, ComponentInfo, Components, NoComponents};
 pub use console::{

@@ -1,5 +1,5 @@
-//! Warnings for administrators: servers that have failed, and problems that the health checks found. Each administrator
-//! can dismiss a warning. It comes back when it changes.
+//! Warnings for administrators: servers that have failed or are slow, and problems that the health checks found. Each
+//! administrator can dismiss a warning. It comes back when it changes.
 
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
@@ -7,7 +7,8 @@ use storage::{AccountId, Storage};
 use text::text;
 
 use crate::{
-    Actor, Audit, Clustering, FailedServer, Finding, OpsError, Servers, audit::AuditAction, lookup::find_account,
+    Actor, Audit, Clustering, FailedServer, Finding, OpsError, Servers, SlowServer, audit::AuditAction,
+    lookup::find_account,
 };
 
 /// Operations on warnings.
@@ -43,6 +44,7 @@ pub struct Warning {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Cause {
     Server(FailedServer),
+    Slow(SlowServer),
     Finding(Finding),
 }
 
@@ -69,9 +71,11 @@ impl Warnings {
             Some(account) => self.storage.dismissed_warnings().list(account).await?,
             None => Vec::new(),
         };
-        let failed = self.clustering.summary().await.failed.into_iter();
+        let summary = self.clustering.summary().await;
+        let failed = summary.failed.into_iter().map(Cause::Server);
+        let slow = summary.slow.into_iter().map(Cause::Slow);
         let findings = health.findings.into_iter().filter(|finding| finding.severity != "good");
-        let causes = failed.map(Cause::Server).chain(findings.map(Cause::Finding));
+        let causes = failed.chain(slow).chain(findings.map(Cause::Finding));
         let mut warnings: Vec<Warning> = causes.map(|cause| Warning::of(cause, &dismissed)).collect();
         warnings.sort_by_key(|warning| !warning.is_serious());
         Ok(WarningList {
@@ -179,6 +183,7 @@ impl Warning {
     fn is_serious(&self) -> bool {
         match &self.cause {
             Cause::Server(_) => true,
+            Cause::Slow(_) => false,
             Cause::Finding(finding) => finding.severity == "bad",
         }
     }
@@ -188,6 +193,14 @@ impl Warning {
     pub fn describe(&self, time: &dyn Fn(i64) -> String) -> Finding {
         let server = match &self.cause {
             Cause::Finding(finding) => return finding.clone(),
+            Cause::Slow(server) => {
+                return Finding {
+                    severity: "warn",
+                    subject: text!("server {name}", name = &server.name),
+                    message: server.message(&time(server.slowness.since)),
+                    advice: Some(server.advice()),
+                };
+            }
             Cause::Server(server) => server,
         };
         let name = &server.name;
@@ -212,6 +225,7 @@ impl Warning {
     pub fn server(&self) -> Option<&str> {
         match &self.cause {
             Cause::Server(server) => Some(&server.link_name),
+            Cause::Slow(server) => Some(&server.link_name),
             Cause::Finding(_) => None,
         }
     }
@@ -230,6 +244,17 @@ mod tests {
         })
     }
 
+    fn slow(since: i64) -> Cause {
+        Cause::Slow(SlowServer {
+            name: "chat2".to_owned(),
+            link_name: "chat2".to_owned(),
+            slowness: crate::Slowness {
+                cause: crate::SlowCause::Processor,
+                since,
+            },
+        })
+    }
+
     fn finding(severity: &'static str, advice: Option<text::Text>) -> Cause {
         Cause::Finding(Finding {
             severity,
@@ -243,12 +268,15 @@ mod tests {
     fn a_dismissed_warning_comes_back_when_it_changes() {
         let dismissed = [
             Warning::of(server(Some(1)), &[]).id,
+            Warning::of(slow(1), &[]).id,
             Warning::of(finding("warn", None), &[]).id,
         ];
         for (cause, expected) in [
             (server(Some(1)), true),
             (server(Some(2)), false),
             (server(None), false),
+            (slow(1), true),
+            (slow(2), false),
             (finding("warn", None), true),
             (finding("warn", Some(text!("other words"))), true),
             (finding("bad", None), false),

@@ -98,8 +98,8 @@ pub use blocking::Blocking;
 pub use certificates::{CertificateOrigin, StoredCertificate, StoredCertificates};
 pub use clock::{Clock, SystemClock};
 pub use cluster::{
-    Changes, Claim, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, TakeoverReason,
-    Versions,
+    Changes, Claim, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, SlowCause,
+    Slowness, TakeoverReason, Versions,
 };
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, SessionLimits};
 pub use credentials::{Credentials, ScramKeys};

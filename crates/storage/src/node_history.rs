@@ -27,6 +27,10 @@ pub struct NodeSample {
     pub stanzas_in: i64,
     /// Stanzas to clients since the previous sample.
     pub stanzas_out: i64,
+    /// Average time that a task waited for the processor, in microseconds.
+    pub processor_wait_micros: i64,
+    /// Average wait for the database, in microseconds.
+    pub database_wait_micros: i64,
 }
 
 /// Maximum number of samples per query: two days.
@@ -78,10 +82,12 @@ impl NodeHistory {
     pub async fn add(&self, server_key: &str, sample: &NodeSample) -> Result<(), StorageError> {
         const ADD: Sql = Sql::differing(
             "INSERT INTO node_history (server_key, at, memory_bytes, cpu_permille, tasks, threads, descriptors, \
-             connections, sessions, stanzas_in, stanzas_out) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) \
+             connections, sessions, stanzas_in, stanzas_out, processor_wait_micros, database_wait_micros) \
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?) \
              ON CONFLICT (server_key, at) DO NOTHING",
             "INSERT IGNORE INTO node_history (server_key, at, memory_bytes, cpu_permille, tasks, threads, descriptors, \
-             connections, sessions, stanzas_in, stanzas_out) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+             connections, sessions, stanzas_in, stanzas_out, processor_wait_micros, database_wait_micros) \
+             VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         );
         let values = args![
             server_key,
@@ -95,6 +101,8 @@ impl NodeHistory {
             sample.sessions,
             sample.stanzas_in,
             sample.stanzas_out,
+            sample.processor_wait_micros,
+            sample.database_wait_micros,
         ];
         self.db.execute(ADD, values).await.map(|_| ())
     }
@@ -104,15 +112,15 @@ impl NodeHistory {
     #[crate::boxed]
     pub async fn since(&self, server_key: &str, from_micros: i64) -> Result<Vec<NodeSample>, StorageError> {
         const SINCE: &str = "SELECT at, memory_bytes, cpu_permille, tasks, threads, descriptors, connections, sessions, \
-                             stanzas_in, stanzas_out FROM node_history WHERE server_key = ? AND at >= ? \
-                             ORDER BY at DESC LIMIT ?";
+                             stanzas_in, stanzas_out, processor_wait_micros, database_wait_micros \
+                             FROM node_history WHERE server_key = ? AND at >= ? ORDER BY at DESC LIMIT ?";
         let rows = self.db.rows(SINCE, args![server_key, from_micros, SAMPLES_MAX]).await?;
         rows.iter().rev().map(NodeSample::read).collect()
     }
 
     /// Adds up the samples of all servers from `from_micros` to `until_micros` (microseconds since 1970): one sample
     /// for every five minutes, the oldest first. The last five minutes are left out until they are complete. Tasks,
-    /// threads and descriptors are 0.
+    /// threads, descriptors and waits are 0.
     #[crate::boxed]
     pub async fn totals(&self, from_micros: i64, until_micros: i64) -> Result<Vec<NodeSample>, StorageError> {
         const TOTALS: Sql = Sql::differing(totals!("/", "bigint"), totals!("DIV", "SIGNED"));
@@ -142,6 +150,8 @@ impl NodeSample {
             sessions: row.int(7)?,
             stanzas_in: row.int(8)?,
             stanzas_out: row.int(9)?,
+            processor_wait_micros: row.int(10)?,
+            database_wait_micros: row.int(11)?,
         })
     }
 

@@ -43,6 +43,10 @@ impl Fleet {
         configure(Home::in_cluster(number, self.database.url())?).start()
     }
 
+    pub(super) fn database_url(&self) -> &str {
+        self.database.url()
+    }
+
     /// A browser that is logged in as owner at this server.
     pub(crate) fn logged_in(&self, server: usize) -> Browser {
         let mut browser = Browser::new(self.servers[server].addresses().admin.unwrap());

@@ -212,7 +212,7 @@ async fn a_change_by_ad_hoc_command_is_visible_at_another_server_within_a_second
     })
 }
 
-fn eventually(within: Duration, condition: impl Fn() -> bool) -> Result<()> {
+pub(super) fn eventually(within: Duration, mut condition: impl FnMut() -> bool) -> Result<()> {
     let began = Instant::now();
     while !condition() {
         ensure!(began.elapsed() < within, "the condition was not met within {within:?}");

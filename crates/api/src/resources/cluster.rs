@@ -129,6 +129,27 @@ pub struct Node {
     pub up_secs: u64,
     /// Seconds since its last sign of life in the database.
     pub silent_secs: u64,
+    /// None if it is not slow.
+    pub slow: Option<Slow>,
+}
+
+/// Cause and start time of a server's slowness.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Slow {
+    /// The cause.
+    pub waits_for: SlowCause,
+    /// Time when the server found that it is slow.
+    pub since: Time,
+}
+
+/// Resource that a slow server waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum SlowCause {
+    /// The server or its machine has more work than processor time.
+    Processor,
+    /// The database answers slowly, or all connections to it are in use.
+    Database,
 }
 
 /// Clustered caches, as one server sees them.
@@ -318,6 +339,19 @@ impl From<NodeInfo> for Node {
             voter: info.voter,
             up_secs: info.up_secs,
             silent_secs: info.silent_secs,
+            slow: info.slowness.map(Slow::from),
+        }
+    }
+}
+
+impl From<ops::Slowness> for Slow {
+    fn from(slowness: ops::Slowness) -> Self {
+        Self {
+            waits_for: match slowness.cause {
+                ops::SlowCause::Processor => SlowCause::Processor,
+                ops::SlowCause::Database => SlowCause::Database,
+            },
+            since: Time(slowness.since),
         }
     }
 }

@@ -58,6 +58,10 @@ pub(crate) struct NodeMetrics {
     stanzas_in: u64,
     /// Stanzas sent to clients since the previous sample.
     stanzas_out: u64,
+    /// Average time that a task waited for the processor.
+    processor_wait_micros: u64,
+    /// Average time until the queued messages are written and a simple query is answered.
+    database_wait_micros: u64,
 }
 
 /// Metrics of the last 24 hours.
@@ -230,6 +234,8 @@ impl From<Sample> for NodeMetrics {
             span_millis: sample.span_millis,
             stanzas_in: sample.stanzas_in,
             stanzas_out: sample.stanzas_out,
+            processor_wait_micros: sample.processor_wait_micros,
+            database_wait_micros: sample.database_wait_micros,
         }
     }
 }

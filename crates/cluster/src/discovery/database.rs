@@ -90,6 +90,7 @@ mod tests {
             state: state(addresses),
             known_millis: silent_millis,
             silent_millis,
+            slowness: None,
         }
     }
 

@@ -240,6 +240,14 @@ fn traffic(report: &NodeReport) -> String {
     format::per_sec(report.now.tenths_per_sec(stanzas))
 }
 
+fn processor_wait(report: &NodeReport) -> String {
+    t1("processor: {0}", format::micros(report.now.processor_wait_micros))
+}
+
+fn database_wait(report: &NodeReport) -> String {
+    t1("database: {0}", format::micros(report.now.database_wait_micros))
+}
+
 fn node_status(status: &ClusterStatus) -> String {
     match (status.state, status.enabled) {
         (Some(NodeState::Member), _) if status.members == 1 => t("the only member: no failover").to_owned(),

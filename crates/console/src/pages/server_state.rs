@@ -1,6 +1,6 @@
 //! State of a server as text. The pages of the cluster and of a server show the same.
 
-use ops::{NodeInfo, NodeState, OpsError};
+use ops::{NodeInfo, NodeState, OpsError, SlowCause};
 
 use crate::{
     fields::segment,
@@ -21,6 +21,15 @@ pub(super) fn is_silent(info: &NodeInfo) -> bool {
 /// Severity (`good`, `warn`, `bad` or `calm`) and text. `is_clustered`: clustering is on. `now`: microseconds since
 /// 1970.
 pub(super) fn describe(info: &NodeInfo, is_clustered: bool, now: i64) -> (&'static str, String) {
+    let (severity, state) = describe_membership(info, is_clustered, now);
+    match (severity, info.slowness.map(|slowness| slowness.cause)) {
+        ("good" | "calm", Some(SlowCause::Processor)) => ("warn", t("slow: waits for the processor").to_owned()),
+        ("good" | "calm", Some(SlowCause::Database)) => ("warn", t("slow: waits for the database").to_owned()),
+        _ => (severity, state),
+    }
+}
+
+fn describe_membership(info: &NodeInfo, is_clustered: bool, now: i64) -> (&'static str, String) {
     match info.state {
         NodeState::Member if info.voter.is_some() => ("good", t("live").to_owned()),
         NodeState::Member => ("warn", t("in no cluster that this server knows").to_owned()),
@@ -65,6 +74,7 @@ mod tests {
             voter,
             up_secs: 0,
             silent_secs,
+            slowness: None,
         }
     }
 
@@ -78,6 +88,34 @@ mod tests {
             (info(NodeState::Alone, None, 0), true, "warn", "not in the cluster"),
             (info(NodeState::Alone, None, 0), false, "calm", "standalone"),
         ] {
+            let (found, text) = describe(&info, is_clustered, 0);
+            assert!(found == severity && text.starts_with(words), "{found} {text}: {info:?}");
+        }
+    }
+
+    #[test]
+    fn a_slow_server_is_shown_as_slow_unless_it_has_a_worse_problem() {
+        for (state, is_clustered, cause, severity, words) in [
+            (
+                NodeState::Member,
+                true,
+                SlowCause::Processor,
+                "warn",
+                "slow: waits for the processor",
+            ),
+            (
+                NodeState::Alone,
+                false,
+                SlowCause::Database,
+                "warn",
+                "slow: waits for the database",
+            ),
+            (NodeState::Fenced, true, SlowCause::Database, "bad", "cut off"),
+        ] {
+            let info = NodeInfo {
+                slowness: Some(ops::Slowness { cause, since: 0 }),
+                ..info(state, Some(true), 0)
+            };
             let (found, text) = describe(&info, is_clustered, 0);
             assert!(found == severity && text.starts_with(words), "{found} {text}: {info:?}");
         }

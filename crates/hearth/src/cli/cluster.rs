@@ -1,6 +1,6 @@
 //! `hearth cluster`
 
-use api::{Cache, CacheList, Cluster, Node, NodeList, Refused};
+use api::{Cache, CacheList, Cluster, Node, NodeList, Refused, SlowCause};
 use clap::Subcommand;
 use ops::OpsError;
 use serde_json::{Value, json};
@@ -141,7 +141,11 @@ fn node_row(node: &Node) -> [String; 8] {
         node.name.clone(),
         or_dash(node.addresses.first()),
         node.version.clone(),
-        node.state.to_string(),
+        match node.slow.as_ref().map(|slow| slow.waits_for) {
+            Some(SlowCause::Processor) => format!("{}, slow (processor)", node.state),
+            Some(SlowCause::Database) => format!("{}, slow (database)", node.state),
+            None => node.state.to_string(),
+        },
         if node.senior { "yes" } else { "no" }.to_owned(),
         or_dash(node.sessions),
         or_dash(node.joined_at),

@@ -20,6 +20,7 @@ use super::{
         Announce, AskCaches, AskEntries, AskLog, AskReport, AskSessions, Certify, Inspect, SwitchLevel, cache_infos,
     },
 };
+use crate::waits::Waits;
 
 /// Timeout for short operations. A node answers a drain request at once, before it drains.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,6 +35,7 @@ pub(crate) struct LocalCluster {
     pub(crate) host: Arc<ClusterHost>,
     pub(crate) caches: Caches,
     pub(crate) failed_logins: FailedLogins,
+    pub(crate) waits: Arc<Waits>,
 }
 
 impl LocalCluster {
@@ -94,6 +96,7 @@ impl ClusterLive for LocalCluster {
             problem: here.problem.map(Text::untranslated),
             members: members.collect(),
             refused: refused.collect(),
+            slowness: self.waits.slowness(),
         }
     }
 

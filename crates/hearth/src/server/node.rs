@@ -13,6 +13,7 @@ use crate::{
     config::Config,
     logs::Logs,
     node_metrics::NodeMetrics,
+    waits::Waits,
 };
 
 /// Cluster membership and metrics of this node.
@@ -21,6 +22,7 @@ pub(super) struct Node {
     pub(super) host: Arc<ClusterHost>,
     pub(super) settings: watch::Sender<::cluster::Settings>,
     pub(super) metrics: Arc<NodeMetrics>,
+    pub(super) waits: Arc<Waits>,
     pub(super) history: History,
 }
 
@@ -35,7 +37,8 @@ impl Node {
     ) -> anyhow::Result<Self> {
         let (settings, current_settings) = watch::channel(store.settings.cluster.clone());
         let host = ClusterHost::new(&xmpp.router, current_settings.clone());
-        let metrics = NodeMetrics::new(&xmpp.router, &host, limiter);
+        let waits = Arc::<Waits>::default();
+        let metrics = NodeMetrics::new(&xmpp.router, &host, limiter, &waits);
         let options = cluster::options(config, &store.data_dir)?;
         let history = History::new(store.storage.clone(), options.server_key.clone());
         let services = cluster::services(
@@ -60,6 +63,7 @@ impl Node {
             host,
             settings,
             metrics,
+            waits,
             history,
         })
     }

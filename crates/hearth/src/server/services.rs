@@ -164,6 +164,7 @@ impl Startup<'_> {
                 host: Arc::clone(&node.host),
                 caches: xmpp.caches.clone(),
                 failed_logins: xmpp.failed_logins.clone(),
+                waits: Arc::clone(&node.waits),
             }),
             components: Arc::new(LocalComponents(Arc::clone(&xmpp.components))),
             remote_servers: Arc::new(LocalRemoteServers(Arc::clone(&xmpp.remote_servers))),
@@ -454,6 +455,7 @@ impl Startup<'_> {
         };
         background.spawn(|stop| messages.run(stop));
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
+        background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));
         background.spawn(|stop| Arc::clone(&node.metrics).run(node.history.clone(), stop));
         background.spawn_until_stopped(Arc::clone(logs).reset_expired_levels());
         background.spawn(|stop| maintenance::watch_cluster(node.cluster.watch(), readiness(), stop));

@@ -62,6 +62,7 @@ mod tests {
             },
             known_millis: 0,
             silent_millis,
+            slowness: None,
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use storage::Storage;
+use storage::{Slowness, Storage};
 use text::text;
 
 use super::{Clustering, NodeMetrics, NodeReport};
@@ -34,6 +34,15 @@ impl History {
     pub async fn add(&self, node_metrics: &NodeMetrics) -> Result<(), OpsError> {
         let history = self.storage.node_history();
         Ok(history.add(&self.server_key, &node_metrics.sample()).await?)
+    }
+
+    /// Tells the other servers whether this one is slow.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn set_slowness(&self, slowness: Option<Slowness>) -> Result<(), OpsError> {
+        Ok(self.storage.cluster().set_slowness(&self.server_key, slowness).await?)
     }
 
     /// Deletes the samples of all servers that are older than 24 hours. `now` is in microseconds since 1970.
@@ -67,7 +76,7 @@ impl Clustering {
     }
 
     /// Returns the last 24 hours of all servers that share the database, added up: one sample for every five minutes,
-    /// oldest first. Tasks, threads and open files are 0. `now` is in microseconds since 1970.
+    /// oldest first. Tasks, threads, open files and waits are 0. `now` is in microseconds since 1970.
     ///
     /// # Errors
     /// If the actor lacks permission, or the database fails.

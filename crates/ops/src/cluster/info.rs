@@ -1,9 +1,11 @@
 //! State of the cluster for operators.
 
-use storage::{NodeStatus, Server};
+use storage::{NodeStatus, Server, Slowness};
 use text::{Text, Translatable, text};
 
-use super::{FailedServer, HEARTBEAT_TIMEOUT, LocalClusterState, RefusedServer, names::link_name};
+use super::{
+    FailedServer, HEARTBEAT_TIMEOUT, LocalClusterState, RefusedServer, SlowServer, names::link_name, slow::slowness,
+};
 
 /// State of clustering, as this server sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,6 +64,8 @@ pub struct NodeInfo {
     pub up_secs: u64,
     /// Seconds since its last heartbeat, by the database's clock.
     pub silent_secs: u64,
+    /// None if the server is not slow.
+    pub slowness: Option<Slowness>,
 }
 
 /// Short summary of the cluster state. Every administrator may see it.
@@ -77,6 +81,8 @@ pub struct ClusterSummary {
     pub problem: Option<Text>,
     /// Other servers that have failed.
     pub failed: Vec<FailedServer>,
+    /// Servers that are slow, this one included.
+    pub slow: Vec<SlowServer>,
 }
 
 /// State of a server.
@@ -130,19 +136,26 @@ impl NodeInfo {
             voter: member.map(|member| member.is_voter),
             up_secs: secs(server.known_millis),
             silent_secs: secs(server.silent_millis),
+            slowness: slowness(server, here),
             version: server.version.clone(),
         }
     }
 }
 
 impl ClusterSummary {
-    /// Summary of this state. `senior` is the name of the senior node.
-    pub(super) fn of(here: LocalClusterState, senior: Option<String>, failed: Vec<FailedServer>) -> Self {
+    /// Summary of this state. `read_at` is the time when the servers were read, in microseconds since 1970.
+    pub(super) fn of(here: LocalClusterState, servers: &[Server], read_at: i64) -> Self {
+        let senior = here.senior.map(|senior| {
+            let named = servers.iter().find(|server| server.id == senior);
+            named.map_or_else(|| format!("number {senior}"), |server| server.name.clone())
+        });
+        let failed = FailedServer::among(servers, &here, read_at);
         let has_failed = |node: u64| failed.iter().any(|server| server.node == node);
         Self {
             state: here.node_status.into(),
             members: here.members.iter().filter(|member| !has_failed(member.node)).count(),
             senior,
+            slow: SlowServer::among(servers, &here),
             problem: here.problem,
             failed,
         }
@@ -214,6 +227,7 @@ mod tests {
             },
             known_millis: 0,
             silent_millis,
+            slowness: None,
         }
     }
 
@@ -237,6 +251,41 @@ mod tests {
     fn local_state_overrides_the_database_for_this_server() {
         check(&server(1, NodeStatus::Member, 0), NodeState::Fenced);
         check(&server(1, NodeStatus::Member, SILENT_MILLIS), NodeState::Fenced);
+    }
+
+    #[test]
+    fn another_server_is_slow_by_its_last_report_and_this_one_by_its_own_state() {
+        let slow = Some(Slowness {
+            cause: storage::SlowCause::Database,
+            since: 7,
+        });
+        for (id, silent_millis, stored, local, expected) in [
+            (2, 0, slow, None, slow),
+            (2, 0, None, slow, None),
+            (2, SILENT_MILLIS, slow, None, None),
+            (1, 0, slow, None, None),
+            (1, SILENT_MILLIS, None, slow, slow),
+        ] {
+            let here = LocalClusterState {
+                slowness: local,
+                ..LocalClusterState::alone(Some(1))
+            };
+            let servers = [Server {
+                slowness: stored,
+                ..server(id, NodeStatus::Member, silent_millis)
+            }];
+            assert_eq!(
+                NodeInfo::of(&servers[0], &here, &servers).slowness,
+                expected,
+                "{servers:?}"
+            );
+            let summary = ClusterSummary::of(here, &servers, 0);
+            assert_eq!(
+                summary.slow.first().map(|server| server.slowness),
+                expected,
+                "{servers:?}"
+            );
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, pin::Pin};
 
 use serde::{Deserialize, Serialize};
-use storage::NodeStatus;
+use storage::{NodeStatus, Slowness};
 use text::{Text, text};
 
 use super::{EntriesFilter, EntriesPage, NodeReport};
@@ -107,6 +107,8 @@ pub struct LocalClusterState {
     pub members: Vec<ClusterMember>,
     /// Servers that this one has refused in the last hour.
     pub refused: Vec<RefusedServer>,
+    /// None if this server is not slow.
+    pub slowness: Option<Slowness>,
 }
 
 /// A server that tried to join the cluster, but is not in its database.
@@ -246,6 +248,7 @@ impl LocalClusterState {
             problem: None,
             members: Vec::new(),
             refused: Vec::new(),
+            slowness: None,
         }
     }
 

@@ -6,7 +6,7 @@
 //! | the property that enables clustering, and its conditions | `switch` |
 //! | interface to the running cluster | `live` |
 //! | data for operators | `info`, `report`; all of it together, with updates: `snapshot` |
-//! | names of servers, and failed ones | `names`, `failed` |
+//! | names of servers, failed ones and slow ones | `names`, `failed`, `slow` |
 //! | metrics of the last 24 hours | `history` |
 //! | cache entries | `entries` |
 //! | short summary for all pages, with updates | `summary` |
@@ -18,11 +18,13 @@ mod info;
 mod live;
 mod names;
 mod report;
+mod slow;
 mod snapshot;
 mod summary;
 mod switch;
 
 use std::{
+    mem,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -40,7 +42,9 @@ pub use live::{
     RefusedServer,
 };
 pub use report::{LinkInfo, NodeMetrics, NodeReport, RECENT_MAX};
+pub use slow::SlowServer;
 pub use snapshot::ClusterSnapshot;
+pub use storage::{SlowCause, Slowness};
 pub use switch::CLUSTER_ENABLED;
 pub(crate) use switch::is_cluster_wide;
 pub use switch::unsupported_value;
@@ -58,8 +62,17 @@ pub struct Clustering {
     dead_after: Duration,
     snapshots: snapshot::SharedSender,
     summaries: summary::SharedSender,
-    /// Failed servers, as last read. They stay in the summary while the database does not answer.
-    failed: Arc<Mutex<Vec<FailedServer>>>,
+    last_servers: Arc<Mutex<LastServers>>,
+}
+
+/// The servers as last read. Failed and slow ones stay in the summary while the database does not answer.
+#[derive(Default)]
+struct LastServers {
+    servers: Vec<Server>,
+    /// Time of the reading, in microseconds since 1970.
+    read_at: i64,
+    /// Node ID of this server at that time.
+    node: Option<u64>,
 }
 
 /// Timeout for joining or leaving. A cluster forms within two seconds; replacing a failed node takes six.
@@ -83,7 +96,7 @@ impl Clustering {
             dead_after: HEARTBEAT_TIMEOUT,
             snapshots: snapshot::SharedSender::default(),
             summaries: summary::SharedSender::default(),
-            failed: Arc::default(),
+            last_servers: Arc::default(),
         }
     }
 
@@ -161,26 +174,31 @@ impl Clustering {
     pub async fn summary(&self) -> ClusterSummary {
         let here = self.live.here();
         // A server with a database of its own has no others to report.
-        if here.senior.is_none() && !self.storage.kind().is_shared() {
-            return ClusterSummary::of(here, None, Vec::new());
+        if here.senior.is_none() && here.slowness.is_none() && !self.storage.kind().is_shared() {
+            return ClusterSummary::of(here, &[], 0);
         }
         let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().servers()).await;
-        let servers = servers.ok().and_then(Result::ok);
-        let senior = here.senior.map(|senior| {
-            let named = servers.iter().flatten().find(|server| server.id == senior);
-            named.map_or_else(|| format!("number {senior}"), |server| server.name.clone())
-        });
-        let failed = self.failed_now(servers.as_deref(), &here);
-        ClusterSummary::of(here, senior, failed)
+        self.summary_of(here, servers.ok().and_then(Result::ok))
     }
 
-    /// The failed ones of these servers. Without a list, those that were last found.
-    fn failed_now(&self, servers: Option<&[Server]>, here: &LocalClusterState) -> Vec<FailedServer> {
-        let mut last = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+    /// Summary of these servers. Without a list, of those that were last read.
+    fn summary_of(&self, here: LocalClusterState, servers: Option<Vec<Server>>) -> ClusterSummary {
+        let mut last = self.last_servers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(servers) = servers {
-            *last = FailedServer::among(servers, here, self.storage.now_micros());
+            let read_at = self.storage.now_micros();
+            *last = LastServers {
+                servers,
+                read_at,
+                node: here.node,
+            };
         }
-        last.clone()
+        // This server gets a new ID when it rejoins. Its old row must not look like another server.
+        if let (Some(old), Some(new)) = (mem::replace(&mut last.node, here.node), here.node)
+            && let Some(own) = last.servers.iter_mut().find(|server| server.id == old)
+        {
+            own.id = new;
+        }
+        ClusterSummary::of(here, &last.servers, last.read_at)
     }
 
     /// Completes when the state of this server or the list of members changes.

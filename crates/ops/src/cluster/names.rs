@@ -89,6 +89,7 @@ mod tests {
             },
             known_millis: 0,
             silent_millis: 0,
+            slowness: None,
         }
     }
 

@@ -54,6 +54,10 @@ pub struct NodeMetrics {
     pub stanzas_in: u64,
     /// Stanzas to clients since the previous sample.
     pub stanzas_out: u64,
+    /// Average time that a task waited for the processor, in microseconds.
+    pub processor_wait_micros: u64,
+    /// Average time until the queued messages are written and a simple query is answered, in microseconds.
+    pub database_wait_micros: u64,
 }
 
 /// Link to another node. Sent between nodes: append, never reorder.
@@ -93,6 +97,8 @@ impl NodeMetrics {
             sessions: int(self.sessions),
             stanzas_in: int(self.stanzas_in),
             stanzas_out: int(self.stanzas_out),
+            processor_wait_micros: int(self.processor_wait_micros),
+            database_wait_micros: int(self.database_wait_micros),
         }
     }
 
@@ -112,6 +118,8 @@ impl NodeMetrics {
             sessions: count(sample.sessions),
             stanzas_in: count(sample.stanzas_in),
             stanzas_out: count(sample.stanzas_out),
+            processor_wait_micros: count(sample.processor_wait_micros),
+            database_wait_micros: count(sample.database_wait_micros),
         }
     }
 

@@ -110,20 +110,15 @@ impl Clustering {
         let status = self
             .status_of(&here, servers.as_ref().map(Vec::len).map_err(Clone::clone))
             .await;
-        let failed = self.failed_now(servers.as_deref().ok(), &here);
+        let summary = self.summary_of(here.clone(), servers.as_ref().ok().cloned());
         let nodes = servers.map(|servers| {
             let nodes = servers.iter().map(|server| NodeInfo::of(server, &here, &servers));
             nodes.collect::<Vec<_>>()
         });
-        let nodes = nodes.map_err(|error| error.text());
-        let senior = here.senior.map(|senior| {
-            let named = nodes.iter().flatten().find(|node| node.id == senior);
-            named.map_or_else(|| format!("number {senior}"), |node| node.name.clone())
-        });
         ClusterSnapshot {
-            summary: ClusterSummary::of(here, senior, failed),
+            summary,
             status,
-            nodes,
+            nodes: nodes.map_err(|error| error.text()),
             reports,
         }
     }

@@ -269,6 +269,7 @@ async fn node_list_combines_database_and_cluster_state() {
         voter: None,
         up_secs: 0,
         silent_secs: 0,
+        slowness: None,
     };
     let senior = NodeInfo {
         senior: true,
@@ -484,6 +485,17 @@ async fn cluster_summary_names_the_failed_servers() {
     // Without the database, a failed server is not forgotten.
     fixture.storage.close().await.unwrap();
     assert_eq!(fixture.clustering.summary().await.failed, summary.failed);
+    // This server still knows its own name after it has rejoined with a new ID.
+    fixture.set_states([LocalClusterState {
+        node: Some(other + 1),
+        slowness: Some(ops::Slowness {
+            cause: ops::SlowCause::Database,
+            since: 0,
+        }),
+        ..local_state(NodeStatus::Member)
+    }]);
+    let slow = fixture.clustering.summary().await.slow;
+    assert_eq!(Vec::from_iter(slow.iter().map(|server| &server.name)), ["chat1"]);
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 pub use changes::{Changes, Versions};
 pub use row::{Claim, ClusterRow, GroupId, Listed, TakeoverReason};
-pub use servers::{NewServer, NodeStatus, Server, ServerState};
+pub use servers::{NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness};
 
 use crate::StorageError;
 use crate::db::{Db, Row, Transaction, args};

@@ -51,6 +51,24 @@ pub enum NodeStatus {
     Unknown,
 }
 
+/// Cause and start time of a server's slowness.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Slowness {
+    /// The cause.
+    pub cause: SlowCause,
+    /// Time when the server found that it is slow, in microseconds since 1970.
+    pub since: i64,
+}
+
+/// Resource that a slow server waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SlowCause {
+    /// The server or its machine has more work than processor time.
+    Processor,
+    /// The database answers slowly, or all connections to it are in use.
+    Database,
+}
+
 /// A registered server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Server {
@@ -74,6 +92,8 @@ pub struct Server {
     pub known_millis: i64,
     /// Time since the last heartbeat, in milliseconds of the database's clock.
     pub silent_millis: i64,
+    /// `None` if the server has not reported that it is slow.
+    pub slowness: Option<Slowness>,
 }
 
 /// Maximum length of a server's key, and of its version.
@@ -198,11 +218,24 @@ impl Cluster {
         Ok(true)
     }
 
+    /// Stores whether the server with this key is slow. A new registration of the server resets this.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    #[crate::boxed]
+    pub async fn set_slowness(&self, server_key: &str, slowness: Option<Slowness>) -> Result<(), StorageError> {
+        const SET: &str = "UPDATE cluster_node SET slow_cause = ?, slow_since = ? WHERE server_key = ?";
+        let (cause, since) = slowness.map_or((0, 0), |slowness| (slowness.cause.column(), slowness.since));
+        with_timeout(&self.db, self.db.execute(SET, args![cause, since, server_key])).await?;
+        Ok(())
+    }
+
     /// Reads all registered servers, the process with the lowest id first.
     #[crate::boxed]
     pub async fn servers(&self) -> Result<Vec<Server>, StorageError> {
         const ALL: Sql = timed!("SELECT id, server_key, name, addresses, version, protocol_min, protocol_max, status, "
-                                now " - registered_at, " now " - heartbeat_at, link_key FROM cluster_node ORDER BY id");
+                                now " - registered_at, " now " - heartbeat_at, link_key, slow_cause, slow_since \
+                                 FROM cluster_node ORDER BY id");
         let rows = with_timeout(&self.db, self.db.rows(ALL, args![])).await?;
         rows.iter().map(Server::read).collect()
     }
@@ -287,8 +320,23 @@ impl NodeStatus {
     }
 }
 
+impl SlowCause {
+    fn column(self) -> i64 {
+        match self {
+            Self::Processor => 1,
+            Self::Database => 2,
+        }
+    }
+
+    fn read(column: i64) -> Option<Self> {
+        let mut known = [Self::Processor, Self::Database].into_iter();
+        known.find(|cause| cause.column() == column)
+    }
+}
+
 impl Server {
     fn read(row: &Row) -> Result<Self, StorageError> {
+        let since = row.int(12)?;
         Ok(Self {
             id: number(row, 0)?,
             server_key: row.text(1)?,
@@ -303,6 +351,7 @@ impl Server {
             },
             known_millis: row.int(8)?,
             silent_millis: row.int(9)?,
+            slowness: SlowCause::read(row.int(11)?).map(|cause| Slowness { cause, since }),
         })
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use sqlx::{AssertSqlSafe, Connection, Executor, MySqlConnection, PgConnection, SqliteConnection};
 use storage::{
-    Claim, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Scope, Server, ServerState, Storage, StorageError,
-    TakeoverReason,
+    Claim, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Scope, Server, ServerState, SlowCause, Slowness,
+    Storage, StorageError, TakeoverReason,
 };
 use testkit::databases::Kind;
 use tokio::sync::Barrier;
@@ -27,6 +27,7 @@ on_every_database!(
     a_restarted_server_replaces_its_old_registration,
     an_old_id_still_leads_to_its_server,
     a_server_registers_its_status_and_addresses,
+    a_server_is_slow_until_it_recovers_or_restarts,
     the_time_since_a_heartbeat_uses_the_databases_clock,
     a_server_with_a_recent_heartbeat_cannot_be_removed,
     the_registration_data_of_a_server_is_limited,
@@ -385,6 +386,21 @@ async fn a_server_registers_its_status_and_addresses(g: Fixture) {
     assert_eq!(there.link_key, [7; 32]);
     execute_directly(&g, "UPDATE cluster_node SET status = 42").await;
     assert_eq!(servers(&g.storage).await[0].state.node_status, NodeStatus::Unknown);
+}
+
+async fn a_server_is_slow_until_it_recovers_or_restarts(g: Fixture) {
+    let cluster = g.storage.cluster();
+    for key in ["fast", "slow"] {
+        cluster.register(&server(key, &[])).await.unwrap();
+    }
+    let stored = async || Vec::from_iter(servers(&g.storage).await.iter().map(|server| server.slowness));
+    let slow = |cause| Some(Slowness { cause, since: 1 << 50 });
+    for slowness in [slow(SlowCause::Processor), None, slow(SlowCause::Database)] {
+        cluster.set_slowness("slow", slowness).await.unwrap();
+        assert_eq!(stored().await, [None, slowness]);
+    }
+    cluster.register(&server("slow", &[])).await.unwrap();
+    assert_eq!(stored().await, [None, None]);
 }
 
 async fn the_time_since_a_heartbeat_uses_the_databases_clock(g: Fixture) {

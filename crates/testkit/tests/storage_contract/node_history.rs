@@ -23,6 +23,8 @@ fn sample(at_micros: i64) -> NodeSample {
         sessions: 7,
         stanzas_in: 8,
         stanzas_out: 9,
+        processor_wait_micros: 10,
+        database_wait_micros: 11,
     }
 }
 

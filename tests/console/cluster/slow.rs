@@ -1,0 +1,144 @@
+//! A server that works, but is slow. The console of another server names it, and says what it waits for.
+
+use std::{
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use nix::sys::signal::Signal;
+use tempfile::TempDir;
+use tests::support::process::Server;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{UnixListener, UnixStream},
+};
+
+use super::{Fleet, programs::eventually, until};
+use crate::browser::Browser;
+
+/// A server needs ten seconds to find that it is slow, and as long to find that it has recovered.
+const TIMEOUT: Duration = Duration::from_secs(90);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_gets_little_processor_time_is_named_as_slow() -> Result<()> {
+    let fleet = Fleet::with_count(2).await?;
+    tokio::task::block_in_place(|| {
+        let mut owner = fleet.logged_in(0);
+        owner.post("/", "/cluster/switch", &[("to", "on")]);
+        until(&mut owner, "/cluster", "one of 2 members", TIMEOUT)?;
+        ensure!(!owner.get("/").body.contains("n2 is slow"));
+
+        std::thread::scope(|scope| {
+            let checks = scope.spawn(|| expect_slow(&mut owner, &fleet.servers[0], "processor"));
+            // Like a machine on which other programs take most of the time.
+            while !checks.is_finished() {
+                fleet.signal(1, Signal::SIGSTOP)?;
+                std::thread::sleep(Duration::from_millis(400));
+                fleet.signal(1, Signal::SIGCONT)?;
+                std::thread::sleep(Duration::from_millis(70));
+            }
+            checks.join().expect("the checks do not panic")
+        })?;
+        expect_recovered(&mut owner, &fleet.servers[1])
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_with_a_slow_database_connection_is_named_as_slow_also_without_clustering() -> Result<()> {
+    let fleet = Fleet::with_count(1).await?;
+    let proxy = DatabaseProxy::start(fleet.database_url())?;
+    tokio::task::block_in_place(|| {
+        let second = fleet.start_another(2, |home| home.with("HEARTH_DATABASE__URL", &proxy.url))?;
+        let mut owner = fleet.logged_in(0);
+        proxy.is_slow.store(true, Ordering::Relaxed);
+        expect_slow(&mut owner, &fleet.servers[0], "database")?;
+        proxy.is_slow.store(false, Ordering::Relaxed);
+        expect_recovered(&mut owner, &second)
+    })
+}
+
+/// Checks all places where an operator at server n1 learns that n2 is slow.
+fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> {
+    until(owner, "/accounts", ". n2 is slow", TIMEOUT)?;
+    until(owner, "/", "<a href=\"/cluster/nodes/n2\">Server n2</a>", TIMEOUT)?;
+    until(owner, "/", &format!("it waits for the {waits_for}"), TIMEOUT)?;
+    let state = format!("<span class=\"dot warn\"></span>slow: waits for the {waits_for}");
+    until(owner, "/cluster/nodes/n2", &state, TIMEOUT)?;
+    eventually(TIMEOUT, || {
+        let list = owner.get("/cluster").body;
+        let rows = list.split("<tr").filter(|row| row.contains(&state));
+        rows.map(|row| row.contains(">n2</a>")).eq([true])
+    })
+    .context("the list of servers shows only n2 as slow")?;
+    eventually(TIMEOUT, || {
+        let nodes = n1.home().hearth(&["cluster", "nodes"], "").unwrap_or_default();
+        let lines = nodes
+            .lines()
+            .filter(|line| line.contains(&format!("slow ({waits_for})")));
+        lines.map(|line| line.contains(" n2 ")).eq([true])
+    })
+    .context("the command line shows only n2 as slow")
+}
+
+fn expect_recovered(owner: &mut Browser, n2: &Server) -> Result<()> {
+    eventually(TIMEOUT, || !owner.get("/").body.contains("n2 is slow")).context("n2 recovers")?;
+    let log = n2.home().log();
+    let after_warning = log.split_once("this server is slow: it waits for the");
+    ensure!(
+        after_warning.is_some_and(|(_, rest)| rest.contains("this server is not slow any more")),
+        "{log}"
+    );
+    Ok(())
+}
+
+/// A proxy for PostgreSQL that can delay the answers.
+struct DatabaseProxy {
+    url: String,
+    is_slow: Arc<AtomicBool>,
+    _directory: TempDir,
+}
+
+impl DatabaseProxy {
+    const SOCKET: &str = ".s.PGSQL.5432";
+    const DELAY: Duration = Duration::from_millis(250);
+
+    fn start(url: &str) -> Result<Self> {
+        let (database, place) = url.split_once("?host=").context("the database has a Unix socket")?;
+        let target = PathBuf::from(place).join(Self::SOCKET);
+        // The path of a socket must be short.
+        let directory = tempfile::tempdir_in("/tmp")?;
+        let listener = UnixListener::bind(directory.path().join(Self::SOCKET))?;
+        let proxy = Self {
+            url: format!("{database}?host={}", directory.path().display()),
+            is_slow: Arc::default(),
+            _directory: directory,
+        };
+        let is_slow = Arc::clone(&proxy.is_slow);
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                tokio::spawn(Self::forward(client, target.clone(), Arc::clone(&is_slow)));
+            }
+        });
+        Ok(proxy)
+    }
+
+    async fn forward(client: UnixStream, target: PathBuf, is_slow: Arc<AtomicBool>) -> std::io::Result<()> {
+        let (mut from_client, mut to_client) = client.into_split();
+        let (mut from_server, mut to_server) = UnixStream::connect(target).await?.into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+        let mut answer = Vec::with_capacity(1 << 16);
+        while from_server.read_buf(&mut answer).await? > 0 {
+            if is_slow.load(Ordering::Relaxed) {
+                tokio::time::sleep(Self::DELAY).await;
+            }
+            to_client.write_all(&answer).await?;
+            answer.clear();
+        }
+        Ok(())
+    }
+}
