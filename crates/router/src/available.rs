@@ -111,6 +111,7 @@ impl Router {
         if after.is_none() && self.has_other_reader(session) {
             // For this session the replay is over, also for stanzas that wait for it.
             session.replay_done_up_to(&session.begin_replay(None), None);
+            session.set_replay_pending(false);
             return session.inbox.set_remaining(Remaining::Nothing);
         }
         // While the log cannot be read, new messages do not wait for it.
