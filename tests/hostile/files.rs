@@ -1,7 +1,8 @@
 //! Uploads that do not end and downloads that nobody reads take little memory, wherever the files are stored.
 
-use std::{fs, sync::Arc};
+use std::{fs, net::Ipv4Addr, sync::Arc};
 
+use futures_util::FutureExt as _;
 use testkit::{client::Client, insecure_tls::client_config, s3::S3Server};
 use tests::support::process::{DOMAIN, Home, Server};
 use tokio::{
@@ -18,7 +19,7 @@ const UPLOADS: usize = 8;
 const UPLOADED_BYTES: usize = 10_000_000;
 /// Size of the file that is downloaded. It is more than the buffers of the operating system take.
 const FILE_BYTES: usize = 10_000_000;
-/// Number of downloads in the test of each store.
+/// Number of downloads that one address may have at the same time.
 const DOWNLOADS: usize = 200;
 /// Allowed growth of the server's memory in that test.
 const GROWTH_KIB: u64 = 50 * 1024;
@@ -46,6 +47,21 @@ async fn transfers_that_stand_still_take_little_memory_in_each_store() {
         let (_, status) = server.stop().unwrap();
         assert!(status.success(), "{status}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn further_downloads_of_an_address_wait_and_those_of_others_do_not() {
+    let server = Server::start().unwrap();
+    server.home().add_account("mallory", PASSWORD).unwrap();
+    let mut owner = log_in(&server, "mallory", "owner").await;
+    let mut downloads = unread_downloads(&server, &mut owner, DOWNLOADS + 1).await;
+    let mut waiting = downloads.pop().unwrap();
+    let path = uploaded_file(&server, &mut owner).await;
+    let mut other = download(&server, &path, Ipv4Addr::new(127, 0, 0, 2)).await;
+    expect_status(&mut other, 200).await;
+    assert!(waiting.read_u8().now_or_never().is_none(), "it has no answer yet");
+    downloads.pop();
+    expect_status(&mut waiting, 200).await;
 }
 
 /// Bytes that the kernel keeps for the clients of a port.
@@ -81,24 +97,39 @@ pub(crate) async fn unfinished_uploads(server: &Server, owner: &mut Client) -> V
     uploads
 }
 
-/// Uploads a file, and begins `count` downloads of it over TLS. Each reads only the first bytes.
+/// Uploads a file, and begins `count` downloads of it over TLS. Those that need not wait read only the first bytes.
 pub(crate) async fn unread_downloads(server: &Server, owner: &mut Client, count: usize) -> Vec<TlsStream<TcpStream>> {
-    let (mut upload, path) = upload(server, owner, FILE_BYTES, FILE_BYTES).await;
-    expect_status(&mut upload, 201).await;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {DOMAIN}\r\n\r\n");
-    let tls = TlsConnector::from(Arc::new(client_config()));
+    let path = uploaded_file(server, owner).await;
     let mut downloads = Vec::new();
-    for _ in 0..count {
-        // Otherwise the client's own buffer would take much of the file.
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.set_recv_buffer_size(4096).unwrap();
-        let socket = socket.connect(server.addresses().http_tls.unwrap()).await.unwrap();
-        let mut download = tls.connect(DOMAIN.try_into().unwrap(), socket).await.unwrap();
-        download.write_all(request.as_bytes()).await.unwrap();
-        expect_status(&mut download, 200).await;
+    for number in 0..count {
+        let mut download = download(server, &path, Ipv4Addr::LOCALHOST).await;
+        if number < DOWNLOADS {
+            expect_status(&mut download, 200).await;
+        }
         downloads.push(download);
     }
     downloads
+}
+
+/// Uploads a file, and returns the path for downloads.
+async fn uploaded_file(server: &Server, owner: &mut Client) -> String {
+    let (mut upload, path) = upload(server, owner, FILE_BYTES, FILE_BYTES).await;
+    expect_status(&mut upload, 201).await;
+    path
+}
+
+/// Requests a file over TLS, from this address.
+async fn download(server: &Server, path: &str, from: Ipv4Addr) -> TlsStream<TcpStream> {
+    let socket = TcpSocket::new_v4().unwrap();
+    // Otherwise the client's own buffer would take much of the file.
+    socket.set_recv_buffer_size(4096).unwrap();
+    socket.bind((from, 0).into()).unwrap();
+    let socket = socket.connect(server.addresses().http_tls.unwrap()).await.unwrap();
+    let tls = TlsConnector::from(Arc::new(client_config()));
+    let mut download = tls.connect(DOMAIN.try_into().unwrap(), socket).await.unwrap();
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {DOMAIN}\r\n\r\n");
+    download.write_all(request.as_bytes()).await.unwrap();
+    download
 }
 
 /// Asks for a slot of `size` bytes, and sends `sent` bytes to it. Returns the connection, and the path for downloads.

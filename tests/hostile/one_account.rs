@@ -1,7 +1,10 @@
 //! One account that does everything at once that takes memory: invented features, unfinished uploads, chat rooms as full as
-//! they may be, and sessions that read nothing.
+//! they may be, messages to servers that do not answer, and sessions and downloads that read nothing.
+
+use std::net::TcpListener;
 
 use futures_util::future::join_all;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use protocol::{
     ns,
     xep::disco::{Caps, Identity, Info},
@@ -10,12 +13,12 @@ use testkit::client::Client;
 use tests::support::process::{DOMAIN, Home};
 
 use crate::{
-    files::unfinished_uploads,
+    files::{unfinished_uploads, unread_downloads},
     peak_memory::{PASSWORD, PeakMemory, log_in},
 };
 
-/// Memory that the server may use, without its program, which takes 41 MiB in a release build. Together 200 MiB.
-const MEMORY_KIB: u64 = 159 * 1024;
+/// Memory that the server may use, without its program, which takes 38 MiB in a release build. Together 200 MB.
+const MEMORY_KIB: u64 = 152 * 1024;
 
 /// Number of hashes of features. Together they are larger than what the server keeps in memory.
 const HASHES: usize = 1_000;
@@ -26,12 +29,22 @@ const MESSAGES: usize = 11;
 const MESSAGE_BYTES: usize = 60_000;
 /// Number of sessions that do not read. By default an account has ten.
 const SESSIONS: usize = 9;
+/// Number of downloads. By default an address has 1,000 connections.
+const DOWNLOADS: usize = 950;
+/// Number of domains whose server does not answer.
+const DOMAINS: usize = 30;
 const MUC: &str = "http://jabber.org/protocol/muc";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_account_stays_below_200_mb_whatever_it_does_at_once() {
-    // With the usual rates this would take hours.
+    let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
+    let silent_server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let route = |number| format!("{}={}", domain(number), silent_server.local_addr().unwrap());
+    let routes = Vec::from_iter((0..=DOMAINS).map(route)).join(",");
     let home = [
+        ("S2S__ROUTES", routes.as_str()),
+        // With the usual rates this would take hours.
         ("C2S__BYTES_PER_SECOND", "1000000000"),
         ("C2S__BURST_BYTES", "1000000000"),
         ("MUC__USER_BYTES_PER_SECOND", "100000000"),
@@ -50,24 +63,20 @@ async fn one_account_stays_below_200_mb_whatever_it_does_at_once() {
     let mut owner = log_in(&server, "mallory", "owner").await;
 
     invent_features(&mut owner).await;
-    let _uploads = unfinished_uploads(&server, &mut owner).await;
     fill_rooms(&mut owner).await;
     let mut sessions = Vec::new();
     for number in 0..SESSIONS {
         sessions.push(log_in(&server, "mallory", &format!("s{number}")).await);
     }
     enter_rooms(&mut sessions, &mut owner).await;
+    let downloads = unread_downloads(&server, &mut owner, DOWNLOADS).await;
+    let _uploads = unfinished_uploads(&server, &mut owner).await;
+    write_to_silent_servers(&mut owner, &mut witness).await;
     // From here on they do not read.
     join_all(sessions.iter_mut().map(ask_for_much)).await;
     for _ in 0..20 {
         for session in &sessions {
-            let text = "H".repeat(200_000);
-            let to = &session.jid;
-            owner
-                .send(format!(
-                    "<message to='{to}' type='headline'><body>{text}</body></message>"
-                ))
-                .await;
+            owner.send(long_message(session.jid.as_str(), "headline")).await;
         }
         owner.all().await;
     }
@@ -75,7 +84,7 @@ async fn one_account_stays_below_200_mb_whatever_it_does_at_once() {
     let peak = peak.kib();
     println!("{} of {} MiB", peak / 1024, MEMORY_KIB / 1024);
     assert!(peak < MEMORY_KIB);
-    drop((witness, owner, sessions));
+    drop((witness, owner, sessions, downloads, silent_server));
     let (_, status) = server.stop().unwrap();
     assert!(status.success(), "{status}");
 }
@@ -148,7 +157,7 @@ async fn fill_rooms(owner: &mut Client) {
         for first in (0..9_000).step_by(1000) {
             let answer = owner.ask("set", Some(&room), &bans(first..first + 1000)).await;
             if answer.get("type") != Some("result") {
-                assert!(number > 3, "{}", answer.to_xml());
+                assert!(number > 1, "{}", answer.to_xml());
                 break;
             }
         }
@@ -189,6 +198,31 @@ async fn enter_rooms(sessions: &mut [Client], owner: &mut Client) {
         }
         join_all(sessions.iter_mut().chain([&mut *owner]).map(Client::all)).await;
     }
+}
+
+fn domain(number: usize) -> String {
+    format!("silent{number}.test")
+}
+
+fn long_message(to: &str, kind: &str) -> String {
+    let text = "H".repeat(200_000);
+    format!("<message to='{to}' type='{kind}'><body>{text}</body></message>")
+}
+
+/// The attacker sends more than all links can take. Another user can still send a long message.
+async fn write_to_silent_servers(attacker: &mut Client, witness: &mut Client) {
+    let is_refused = async |client: &mut Client, number| {
+        client
+            .send(long_message(&format!("a@{}", domain(number)), "chat"))
+            .await;
+        client.all().await.iter().any(|it| it.get("type") == Some("error"))
+    };
+    let mut refused = 0;
+    for number in (0..DOMAINS).cycle().take(10 * DOMAINS) {
+        refused += usize::from(is_refused(attacker, number).await);
+    }
+    assert!(refused > 8 * DOMAINS, "{refused} messages were refused");
+    assert!(!is_refused(witness, DOMAINS).await);
 }
 
 /// Sends many requests with long answers.

@@ -1,32 +1,38 @@
 //! Sends files.
 
-use std::{ops::Range, sync::Arc};
+use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
 
 use axum::{
     Extension,
     body::Body,
-    extract::{Path, State},
+    extract::{ConnectInfo, Path, State},
     http::{
         HeaderMap, HeaderName, HeaderValue, Method, StatusCode,
         header::{
             ACCEPT_RANGES, CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_RANGE, CONTENT_TYPE, ETAG,
-            IF_NONE_MATCH, IF_RANGE, RANGE,
+            IF_NONE_MATCH, IF_RANGE, RANGE, RETRY_AFTER,
         },
     },
     response::{IntoResponse, Response},
 };
 use files::{Files, StoreError, StoredFile};
+use futures_util::StreamExt;
+use tokio::time::timeout;
+use transport::{FairPermit, client_network};
 
 use super::{FilePages, media_type, range::Part, text, unavailable};
 use crate::clients::FileQueue;
 
 /// Longest time in a cache, in seconds: a year.
 const CACHE_SECS_MAX: u64 = 31_536_000;
+/// Timeout for a download that waits for others of its address.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Handler for `GET` and `HEAD`.
 pub(super) async fn send(
     State(pages): State<FilePages>,
     Path((id, name)): Path<(String, String)>,
+    ConnectInfo(client): ConnectInfo<IpAddr>,
     queue: Option<Extension<Arc<FileQueue>>>,
     method: Method,
     headers: HeaderMap,
@@ -72,8 +78,12 @@ pub(super) async fn send(
     let content = if method == Method::HEAD {
         Body::empty()
     } else {
+        let Ok(permit) = timeout(WAIT_TIMEOUT, pages.downloads.acquire(client_network(client))).await else {
+            let text = "Your address has too many downloads at the same time. Try again later.\n";
+            return (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "30")], text).into_response();
+        };
         match body(&pages.files, &file, bytes, queue).await {
-            Ok(body) => body,
+            Ok(body) => with_permit(body, permit),
             Err(error) => {
                 tracing::error!(target: "files", %error, "could not read a file");
                 return unavailable();
@@ -101,6 +111,13 @@ async fn body(
         return Ok(Body::from_stream(queue.body(opened, bytes)));
     }
     Ok(Body::from_stream(files.read(file, bytes).await?))
+}
+
+/// Keeps the permit until the body is sent, or its connection ends.
+fn with_permit(body: Body, permit: FairPermit) -> Body {
+    Body::from_stream(body.into_data_stream().inspect(move |_| {
+        let _kept = &permit;
+    }))
 }
 
 /// Whether the client has the file already (RFC 9110 §13.1.2).

@@ -12,6 +12,8 @@ mod download;
 mod media_type;
 mod range;
 
+use std::{net::IpAddr, sync::Arc};
+
 use axum::{
     Router,
     extract::{Path, RawQuery, Request, State},
@@ -28,7 +30,9 @@ use axum::{
     routing::get,
 };
 use files::{Files, UploadError, UploadRequest};
+use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
+use transport::FairSemaphore;
 
 /// State shared by the handlers.
 #[derive(Clone)]
@@ -36,7 +40,13 @@ struct FilePages {
     files: Files,
     /// Uploads in progress.
     uploads: TaskTracker,
+    /// Permits for downloads, by the client's address.
+    downloads: Arc<FairSemaphore<IpAddr>>,
 }
+
+/// Maximum number of downloads for one address at the same time. Further ones wait. Each download has buffers, and an
+/// open file or a connection to S3, for as long as its client does not read.
+const DOWNLOADS_OF_ADDRESS_MAX: usize = 200;
 
 /// Methods of these pages.
 const METHODS: &str = "GET, HEAD, PUT, OPTIONS";
@@ -62,6 +72,7 @@ pub fn file_routes(files: Files, uploads: &TaskTracker) -> Router {
     let pages = FilePages {
         files,
         uploads: uploads.clone(),
+        downloads: Arc::new(FairSemaphore::new(Semaphore::MAX_PERMITS, DOWNLOADS_OF_ADDRESS_MAX)),
     };
     let path = format!("{}/{{id}}/{{name}}", files::PATH);
     Router::new()
