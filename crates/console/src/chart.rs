@@ -85,7 +85,7 @@ const METRICS: [Metric<NodeMetrics>; 10] = [
     },
     Metric {
         id: "cpu",
-        label: Label("Processor"),
+        label: Label("Load"),
         has_total: true,
         value: |node_metrics| node_metrics.cpu_permille,
         format: |permille| t1("{0} of a core", format::cpu(&permille)),
@@ -226,7 +226,7 @@ impl Chart {
     /// Text alternative for screen readers.
     fn description(&self) -> String {
         let metric = t2("{0}, {1}", self.label, self.span);
-        t3("{0}: now {1}, at most {2}", metric, &self.now, &self.max)
+        t3("{0}: now {1}, peak {2}", metric, &self.now, &self.max)
     }
 
     fn of<T: Sample>(metric: &Metric<T>, samples: &[T], time: TimeRange) -> Self {

@@ -106,7 +106,7 @@ impl Banner {
         match slow_servers(&headline.slow) {
             Some(slow) if severity != "bad" => Self {
                 severity: "warn",
-                text: format!("{text}. {slow}"),
+                text: format!("{text} · {slow}"),
             },
             _ => Self { severity, text },
         }
@@ -186,15 +186,15 @@ mod tests {
         };
         for (state, count, severity, text) in [
             (NodeState::Member, 0, "good", "5 members, senior n1"),
-            (NodeState::Member, 1, "warn", "5 members, senior n1. n1 is slow"),
+            (NodeState::Member, 1, "warn", "5 members, senior n1 · n1 is slow"),
             (
                 NodeState::Member,
                 3,
                 "warn",
-                "5 members, senior n1. n1, n2, n3 are slow",
+                "5 members, senior n1 · n1, n2, n3 are slow",
             ),
-            (NodeState::Member, 4, "warn", "5 members, senior n1. 4 servers are slow"),
-            (NodeState::Alone, 1, "warn", "Clustering is off. n1 is slow"),
+            (NodeState::Member, 4, "warn", "5 members, senior n1 · 4 servers are slow"),
+            (NodeState::Alone, 1, "warn", "Clustering is off · n1 is slow"),
             (
                 NodeState::Fenced,
                 1,
