@@ -17,7 +17,8 @@ use crate::{
     peak_memory::{PASSWORD, PeakMemory, log_in},
 };
 
-/// Memory that the server may use, without its program, which takes 38 MiB in a release build. Together 200 MB.
+/// Memory that the server may use, without its program, which takes 35 to 44 MiB in a release build. Together about
+/// 200 MB.
 const MEMORY_KIB: u64 = 152 * 1024;
 
 /// Number of hashes of features. Together they are larger than what the server keeps in memory.

@@ -193,7 +193,12 @@ mod tests {
                 "warn",
                 "5 members, senior n1 · n1, n2, n3 are slow",
             ),
-            (NodeState::Member, 4, "warn", "5 members, senior n1 · 4 servers are slow"),
+            (
+                NodeState::Member,
+                4,
+                "warn",
+                "5 members, senior n1 · 4 servers are slow",
+            ),
             (NodeState::Alone, 1, "warn", "Clustering is off · n1 is slow"),
             (
                 NodeState::Fenced,
