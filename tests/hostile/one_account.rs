@@ -1,4 +1,4 @@
-//! One account that does everything at once that takes memory: invented features, unfinished uploads, chat rooms as full as
+//! One account that does many things at once that take memory: invented features, unfinished uploads, chat rooms as full as
 //! they may be, messages to servers that do not answer, and sessions and downloads that read nothing.
 
 use std::net::TcpListener;
@@ -37,7 +37,7 @@ const DOMAINS: usize = 30;
 const MUC: &str = "http://jabber.org/protocol/muc";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_account_stays_below_200_mb_whatever_it_does_at_once() {
+async fn one_account_stays_below_200_mb_with_these_attacks_at_once() {
     let (_, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, files_max, files_max).unwrap();
     let silent_server = TcpListener::bind("127.0.0.1:0").unwrap();

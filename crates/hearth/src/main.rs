@@ -5,6 +5,7 @@
 //! | start of the server, step by step | `server/` |
 //! | ready, reload, stop | `lifecycle` |
 //! | regular checks, and the deletion of old data | `maintenance` |
+//! | load of this server, and whether it is slow | `node_metrics`, `waits` |
 //! | configuration keys | `config/keys` |
 //! | system properties: settings that change at runtime | `properties/table` |
 //! | connection between cluster and router | `cluster/` |

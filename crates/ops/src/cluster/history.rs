@@ -1,5 +1,5 @@
 //! Metrics of each server for the last 24 hours, one sample a minute. They are in the database, so that they survive a
-//! restart and every server can show them.
+//! restart and every server can show them. The same holds for the mark that a server is slow.
 
 use std::time::Duration;
 
