@@ -16,8 +16,9 @@ use protocol::{Condition, Jid, StanzaError};
 
 use crate::{
     Account, FilterResult, Flow, Router, Side, UndeliveredMessage, expects_answer, message_rules::should_store,
+    message_store,
 };
-use live::{DeliveryOutcome, deliver_live, throttle_sender};
+use live::{DeliveryOutcome, deliver_live};
 pub(crate) use nodes::{send_frame, send_to_node, send_to_session};
 pub(crate) use recipients::remote_sessions;
 use recipients::{Route, find_route};
@@ -149,7 +150,7 @@ async fn store_undelivered(
     let stored = feature
         .store_message(&router.context(), account.as_ref(), message)
         .await;
-    throttle_sender(router, flow);
+    message_store::throttle_sender(router, flow);
     let row = stored?;
     if let Some(account) = account {
         router.copy_waiting(flow, &account, row).await;

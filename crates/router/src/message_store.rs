@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use storage::{LogDirection, LogId, LogRow, StorageError};
 
 use crate::{
-    Account, AckGuard, Delivery, FilterResult, Router, Session, delay::add_delay, message_rules::should_store,
+    Account, AckGuard, Delivery, FilterResult, Flow, Router, Session, delay::add_delay, message_rules::should_store,
 };
 
 /// Adds a message to the log of its recipient, as the row `id`. Settles `ack_guard` when the row is in the database.
@@ -61,6 +61,13 @@ pub(crate) fn append_sent(
     queue(router, row, ack_guard)?;
     router.announce_archived(account, stanza, id, LogDirection::Sent);
     Ok(id)
+}
+
+/// Slows the sender's stream down while many messages wait for the database.
+pub(crate) fn throttle_sender(router: &Router, flow: &Flow<'_>) {
+    if let Some(sender) = flow.sender {
+        sender.throttle(router.storage().log().pause(flow.stanza.size()));
+    }
 }
 
 fn stored_bytes(stanza: &Stanza) -> Vec<u8> {

@@ -60,6 +60,7 @@ impl Router {
                 flow.ack_guard(),
             )?);
             flow.keep_commit();
+            message_store::throttle_sender(self, flow);
         }
         self.copy_sent(sender, &flow.stanza, row);
         Ok(())

@@ -67,7 +67,7 @@ pub(super) fn deliver_live(
         })?;
         message_store::add_stanza_id(account, &mut flow.stanza, row);
     }
-    throttle_sender(router, flow);
+    message_store::throttle_sender(router, flow);
     let taken = send_to_recipients(router, flow, account, id, recipients);
     if taken.by_recipient {
         return Ok(DeliveryOutcome::Done);
@@ -96,13 +96,6 @@ pub(super) fn deliver_live(
     Ok(id
         .row()
         .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
-}
-
-/// Slows the sender's stream down while the queue of the message log is more than half full.
-pub(super) fn throttle_sender(router: &Router, flow: &Flow<'_>) {
-    if let Some(sender) = flow.sender {
-        sender.throttle(router.storage().log().pause());
-    }
 }
 
 /// Clients that have taken a message.

@@ -160,11 +160,11 @@ impl Log {
         self.handle.queue.is_progressing()
     }
 
-    /// Pause that a sender should make between two rows. Zero while the queue is less than half full. So busy senders
-    /// are slowed down to the speed of the database.
+    /// Pause that a sender should make after a message of this size. Zero while little waits in the queue. So busy
+    /// senders are slowed down to the speed of the database.
     #[must_use]
-    pub fn pause(&self) -> Duration {
-        self.handle.queue.pause()
+    pub fn pause(&self, message_bytes: usize) -> Duration {
+        self.handle.queue.pause(message_bytes)
     }
 
     /// Usage of the queue, and the error of the writer's last attempt.

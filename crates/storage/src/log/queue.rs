@@ -34,6 +34,10 @@ const NOTES_DELAY: Duration = Duration::from_millis(250);
 /// Pause between two rows of one sender when the queue is nearly full.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
+/// Bytes per second that one sender may add while twice [`BYTES_PER_COMMIT`] or more wait. Below [`BYTES_PER_COMMIT`] there
+/// is no limit. So long messages do not fill the queue, and short ones are hardly delayed.
+const BUSY_BYTES_PER_SECOND: u32 = 512 * 1024;
+
 /// Time without a successful write after which the writer counts as stuck.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -122,12 +126,14 @@ impl Queue {
         state.write_error.is_none() && state.written_at.is_some_and(|at| at.elapsed() < STUCK_TIMEOUT)
     }
 
-    pub(super) fn pause(&self) -> Duration {
+    pub(super) fn pause(&self, message_bytes: usize) -> Duration {
         let (rows, bytes) = {
             let state = self.state.lock();
             (state.rows, state.bytes)
         };
-        PAUSE_MAX.mul_f64(over_half(rows, self.max_rows).max(over_half(bytes, self.max_bytes)))
+        let for_row = PAUSE_MAX.mul_f64(over_half(rows, self.max_rows).max(over_half(bytes, self.max_bytes)));
+        let for_size = Duration::from_secs(message_bytes as u64) / BUSY_BYTES_PER_SECOND;
+        for_row.max(for_size.mul_f64(over_half(bytes, 2 * BYTES_PER_COMMIT)))
     }
 
     pub(super) fn append(&self, row: LogRow, callback: Callback) -> Result<(), StorageError> {
@@ -383,7 +389,7 @@ mod tests {
             let mut pauses = Vec::new();
             for _ in 0..100 {
                 queue.append(row(100), Box::new(|_| {})).unwrap();
-                pauses.push(queue.pause());
+                pauses.push(queue.pause(100));
             }
             assert!(pauses[..50].iter().all(Duration::is_zero), "{pauses:?}");
             assert!(pauses[50..].is_sorted_by(|one, next| one < next), "{pauses:?}");
@@ -393,10 +399,22 @@ mod tests {
     }
 
     #[test]
+    fn senders_of_long_messages_pause_long_before_the_queue_is_half_full() {
+        const LONG: usize = 256 * 1024;
+        let queue = Queue::new(50_000, 8 * BYTES_PER_COMMIT);
+        let add = |bytes| queue.append(row(bytes), Box::new(|_| {})).unwrap();
+        add(BYTES_PER_COMMIT - 1000);
+        assert!(queue.pause(LONG).is_zero());
+        add(2 * BYTES_PER_COMMIT);
+        assert_eq!(queue.pause(LONG), Duration::from_millis(500));
+        assert!(queue.pause(500) < Duration::from_millis(1));
+    }
+
+    #[test]
     fn pause_is_bounded_for_a_queue_of_one_row() {
         let queue = Queue::new(1, 1000);
         queue.append(row(1), Box::new(|_| {})).unwrap();
-        assert!(queue.pause() <= PAUSE_MAX);
+        assert!(queue.pause(1) <= PAUSE_MAX);
     }
 
     #[tokio::test(start_paused = true)]
