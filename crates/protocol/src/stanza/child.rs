@@ -22,6 +22,8 @@ pub struct Child {
 
 /// Value of `ns_len` for a child in the content namespace.
 const CONTENT_NS: u32 = u32::MAX;
+/// Maximum size of the unused memory of a child, in bytes. Limits of queues count only the used part.
+const SPARE_BYTES_MAX: usize = 1024;
 /// Bytes between name and namespace in canonical XML.
 const XMLNS: &[u8] = b" xmlns='";
 
@@ -31,6 +33,9 @@ impl Child {
     pub fn from_element(element: &Element) -> Self {
         let mut bytes = Vec::with_capacity(96);
         element.write(&mut bytes, ns::CLIENT);
+        if bytes.capacity() - bytes.len() > SPARE_BYTES_MAX {
+            return Self::from_canonical(Bytes::copy_from_slice(&bytes));
+        }
         Self::from_canonical(bytes.into())
     }
 
