@@ -13,6 +13,7 @@ mod floods;
 mod large_data;
 mod memory;
 mod one_account;
+mod other_servers;
 mod peak_memory;
 mod rooms;
 mod sasl;

@@ -1,5 +1,5 @@
 //! One account that does many things at once that take memory: invented features, unfinished uploads, chat rooms as full as
-//! they may be, messages to servers that do not answer, and sessions and downloads that read nothing.
+//! they may be, messages and invitations to servers that do not answer, and sessions and downloads that read nothing.
 
 use std::net::TcpListener;
 
@@ -210,7 +210,7 @@ fn long_message(to: &str, kind: &str) -> String {
     format!("<message to='{to}' type='{kind}'><body>{text}</body></message>")
 }
 
-/// The attacker sends more than all links can take. Another user can still send a long message.
+/// The attacker sends more than all links can take, also by way of its rooms. Another user can still send a long message.
 async fn write_to_silent_servers(attacker: &mut Client, witness: &mut Client) {
     let is_refused = async |client: &mut Client, number| {
         client
@@ -223,6 +223,21 @@ async fn write_to_silent_servers(attacker: &mut Client, witness: &mut Client) {
         refused += usize::from(is_refused(attacker, number).await);
     }
     assert!(refused > 8 * DOMAINS, "{refused} messages were refused");
+    let reason = "R".repeat(200_000);
+    for (room, number) in (0..ROOMS)
+        .map(room)
+        .cycle()
+        .zip((0..DOMAINS).cycle())
+        .take(10 * DOMAINS)
+    {
+        let invite = format!("<invite to='a@{}'><reason>{reason}</reason></invite>", domain(number));
+        attacker
+            .send(format!(
+                "<message to='{room}'><x xmlns='{MUC}#user'>{invite}</x></message>"
+            ))
+            .await;
+        attacker.all().await;
+    }
     assert!(!is_refused(witness, DOMAINS).await);
 }
 

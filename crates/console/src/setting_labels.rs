@@ -153,6 +153,14 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     ("s2s.max_waiting", Label("Maximum number of waiting stanzas")),
     ("s2s.max_waiting_bytes", Label("Maximum size of waiting stanzas")),
     (
+        "s2s.user_max_waiting_bytes",
+        Label("Maximum size of waiting stanzas of one user"),
+    ),
+    (
+        "s2s.user_max_connections",
+        Label("Maximum number of connections for one user"),
+    ),
+    (
         "s2s.stanza_bytes",
         Label("Maximum size of a stanza from another domain"),
     ),

@@ -195,6 +195,15 @@ impl<'a> Act<'a> {
         self.output.notices.push(Notice::to_these(stanza, occupant.jids()));
     }
 
+    /// Passes a stanza of the sender on to recipients of the sender's choice. While it waits for another server, it counts
+    /// for the sender's account.
+    pub(crate) fn pass_on(&mut self, to: Vec<Jid>, stanza: Stanza) {
+        self.output.notices.push(Notice {
+            initiator: Some(self.sender.clone()),
+            ..Notice::to_these(stanza, to)
+        });
+    }
+
     /// Stores a changed or new occupant.
     pub(crate) fn put(&mut self, occupant: Occupant) -> Arc<Occupant> {
         let occupant = Occupant {

@@ -55,7 +55,7 @@ impl FanOut<'_> {
 
     fn deliveries(&self, notices: Vec<Notice>, nodes: &BTreeSet<u64>) -> BTreeMap<u64, Vec<Delivery>> {
         let mut deliveries: BTreeMap<u64, Vec<Delivery>> = BTreeMap::new();
-        for Notice { stanza, to } in notices {
+        for Notice { stanza, to, initiator } in notices {
             let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
             match to {
                 Recipients::Everybody => by_node.extend(nodes.iter().map(|node| (*node, Vec::new()))),
@@ -66,8 +66,11 @@ impl FanOut<'_> {
                 }
             }
             for (node, to) in by_node {
-                let stanza = stanza.clone();
-                deliveries.entry(node).or_default().push(Delivery { stanza, to });
+                let (stanza, initiator) = (stanza.clone(), initiator.clone());
+                deliveries
+                    .entry(node)
+                    .or_default()
+                    .push(Delivery { stanza, to, initiator });
             }
         }
         deliveries
@@ -165,7 +168,8 @@ fn pack(knowledge: Knowledge, deliveries: Vec<Delivery>) -> Vec<Update> {
         ..Update::default()
     }];
     for delivery in deliveries.into_iter().flat_map(split) {
-        let size = delivery.stanza.size() + delivery.to.iter().map(|jid| jid.as_str().len()).sum::<usize>();
+        let addresses = delivery.to.iter().chain(&delivery.initiator);
+        let size = delivery.stanza.size() + addresses.map(|jid| jid.as_str().len()).sum::<usize>();
         if bytes > 0 && bytes + size > UPDATE_BYTES {
             updates.push(Update::default());
             bytes = 0;
@@ -179,7 +183,7 @@ fn pack(knowledge: Knowledge, deliveries: Vec<Delivery>) -> Vec<Update> {
 }
 
 /// Splits a delivery with very many recipients.
-fn split(Delivery { stanza, to }: Delivery) -> Vec<Delivery> {
+fn split(Delivery { stanza, to, initiator }: Delivery) -> Vec<Delivery> {
     let mut parts = vec![Vec::new()];
     let mut bytes = 0;
     for jid in to {
@@ -193,6 +197,7 @@ fn split(Delivery { stanza, to }: Delivery) -> Vec<Delivery> {
     let part = |to| Delivery {
         stanza: stanza.clone(),
         to,
+        initiator: initiator.clone(),
     };
     parts.into_iter().map(part).collect()
 }
@@ -214,6 +219,7 @@ mod tests {
         let delivery = Delivery {
             stanza: Stanza::presence(PresenceType::Available),
             to: to.clone(),
+            initiator: None,
         };
         let mut reached = Vec::new();
         for update in pack(Knowledge::default(), vec![delivery]) {

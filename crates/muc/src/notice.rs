@@ -33,6 +33,8 @@ pub(crate) mod status {
 pub(crate) struct Notice {
     pub(crate) stanza: Stanza,
     pub(crate) to: Recipients,
+    /// User for whom the room passes the stanza on, if any.
+    pub(crate) initiator: Option<Jid>,
 }
 
 /// Recipients of a notice.
@@ -49,6 +51,7 @@ impl Notice {
         Self {
             stanza,
             to: Recipients::Everybody,
+            initiator: None,
         }
     }
 
@@ -56,6 +59,7 @@ impl Notice {
         Self {
             stanza,
             to: Recipients::These(to),
+            initiator: None,
         }
     }
 }

@@ -83,6 +83,7 @@ mod tests {
         let delivery = Delivery {
             stanza: stanza.expect("it is a message"),
             to: Vec::new(),
+            initiator: None,
         };
         vec![delivery; count]
     }

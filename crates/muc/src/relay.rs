@@ -380,7 +380,9 @@ impl Relay {
         }
     }
 
-    async fn deliver_one(&mut self, Delivery { stanza, to }: Delivery) {
+    async fn deliver_one(&mut self, Delivery { stanza, to, initiator }: Delivery) {
+        let on_behalf = initiator.map(|user| self.cx.on_behalf_of(&user));
+        let cx = on_behalf.as_ref().unwrap_or(&self.cx);
         let to = match to.is_empty() {
             true => self.record.devices.keys().cloned().collect(),
             false => to,
@@ -390,7 +392,7 @@ impl Relay {
                 continue;
             }
             self.reading_time.wait_for(&self.cx, &recipient).await;
-            self.cx.send(stanza.clone().to(recipient)).await;
+            cx.send(stanza.clone().to(recipient)).await;
         }
     }
 

@@ -95,6 +95,9 @@ pub(crate) struct Delivery {
     /// Empty for everybody who is in the room on that node.
     #[serde(with = "jids")]
     pub(crate) to: Vec<Jid>,
+    /// User for whom the room passes the stanza on, if any.
+    #[serde(with = "optional_jid")]
+    pub(crate) initiator: Option<Jid>,
 }
 
 /// Knowledge of a node about a room, or the changes of it. A new owner collects it from all nodes.
@@ -179,6 +182,22 @@ mod jid {
     }
 }
 
+/// Optional JIDs as text.
+mod optional_jid {
+    use protocol::Jid;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+
+    #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+    pub(super) fn serialize<S: Serializer>(jid: &Option<Jid>, serializer: S) -> Result<S::Ok, S::Error> {
+        jid.as_ref().map(Jid::as_str).serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Jid>, D::Error> {
+        let jid = Option::<&str>::deserialize(deserializer)?;
+        jid.map(|jid| jid.parse().map_err(D::Error::custom)).transpose()
+    }
+}
+
 /// Lists of JIDs as texts.
 mod jids {
     use protocol::Jid;
@@ -247,6 +266,7 @@ mod tests {
             deliveries: vec![Delivery {
                 stanza: stanza("<message type='groupchat'><body>&lt;&amp;></body></message>"),
                 to: vec![room.clone()],
+                initiator: Some("hag66@shakespeare.lit/pda".parse().unwrap()),
             }],
             done: Some(9),
         };

@@ -43,6 +43,8 @@ impl Engine {
         roster: &RosterOwner,
         notices: &[Notice],
     ) -> Announced {
+        // Anybody can subscribe to an open node, and must not use up the limits of its publisher that way.
+        let cx = &cx.without_initiator();
         let mut announced = Announced::default();
         for notice in notices.iter().filter(|notice| notice.node.config.notifies) {
             let roster = match roster.of_changed(cx, owner, &notice.node).await {
@@ -74,6 +76,17 @@ impl Engine {
         message: &Stanza,
     ) -> usize {
         let (mut count, mut lost) = (0, Vec::new());
+        // Owners can subscribe any address. Those notices count for the limits of the node's creator.
+        let creator = notice.node.stored.creator.parse::<Jid>();
+        let for_creator = creator.map_or_else(|_| cx.clone(), |creator| cx.on_behalf_of(&creator));
+        let tell = async |subscriber: &Subscriber, message: &Stanza| {
+            let cx = if subscriber.options.is_unrequested {
+                &for_creator
+            } else {
+                cx
+            };
+            usize::from(send(cx, message.clone().to(subscriber.jid.clone())).await)
+        };
         for subscriber in subscribers_of(notice, &notice.audience.subscribers, 0) {
             if !may_follow(notice, roster, &subscriber.jid, SubscriptionState::Subscribed) {
                 // XEP-0191 §3.3: a blocked contact hears nothing, not even this, and can be unblocked again.
@@ -82,18 +95,18 @@ impl Engine {
                 }
                 continue;
             }
-            count += usize::from(send(cx, message.clone().to(subscriber.jid.clone())).await);
+            count += tell(subscriber, message).await;
         }
         for (depth, (collection, subscribers)) in notice.audience.collections.iter().enumerate() {
             let message = message.clone().child(&collection_header(collection));
             for subscriber in subscribers_of(notice, subscribers, depth + 1) {
                 if may_follow(notice, roster, &subscriber.jid, SubscriptionState::None) {
-                    count += usize::from(send(cx, message.clone().to(subscriber.jid.clone())).await);
+                    count += tell(subscriber, &message).await;
                 }
             }
         }
         if !lost.is_empty() && !matches!(notice.event, Event::Deleted(_)) {
-            end_subscriptions(cx, owner, &notice.node, &lost).await;
+            end_subscriptions(&for_creator, owner, &notice.node, &lost).await;
         }
         count
     }
@@ -293,9 +306,9 @@ mod tests {
         let published = || Event::Published(None);
         let associated = || Event::Associated("n".to_owned());
         let options = |kind, is_deep| SubscriptionOptions {
-            delivers: true,
             kind,
             is_deep,
+            ..SubscriptionOptions::default()
         };
         let (items, nodes, all) = (SubscriptionKind::Items, SubscriptionKind::Nodes, SubscriptionKind::All);
         for (event, options, depth, expected) in [

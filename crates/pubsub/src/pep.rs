@@ -177,6 +177,7 @@ pub(crate) async fn change_for_client(
     deadline: Instant,
 ) -> Result<usize, StanzaError> {
     let from = stanza.from.as_ref().ok_or(Condition::BadRequest)?;
+    let cx = &cx.on_behalf_of(from);
     let payload = stanza.children.first().ok_or(Condition::BadRequest)?.to_element();
     let account = cx.find_account(&from.to_bare()).await;
     let account = account

@@ -125,6 +125,7 @@ impl HostService {
 
     /// Handles a stanza on this server. Returns the cost for its sender.
     pub(crate) async fn handle(&self, cx: &Context, request: &ServiceRequest<'_>) -> Result<usize, StanzaError> {
+        let cx = &cx.on_behalf_of(request.stanza.from.as_ref().ok_or(Condition::BadRequest)?);
         match request.stanza.kind {
             Kind::Iq(IqType::Get | IqType::Set) => self.answer(cx, request).await,
             Kind::Message(_) => match approval::answer(request.stanza) {

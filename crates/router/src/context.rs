@@ -20,6 +20,8 @@ use crate::{
 #[derive(Clone)]
 pub struct Context {
     pub(crate) router: Arc<Router>,
+    /// See [`Flow::initiator`](crate::Flow::initiator).
+    pub(crate) initiator: Option<Jid>,
 }
 
 /// Storage, domains and features.
@@ -339,9 +341,23 @@ impl Context {
 
 /// Sending.
 impl Context {
+    /// A handle for stanzas that are sent because of an action of `user`: see [`Flow::initiator`](crate::Flow::initiator).
+    /// They have no initiator if `user` is not an account of this server, or a client of one.
+    #[must_use]
+    pub fn on_behalf_of(&self, user: &Jid) -> Self {
+        let is_account = user.local().is_some() && self.hosts().contains(user.domain());
+        self.router.context_for(is_account.then(|| user.to_bare()))
+    }
+
+    /// A handle for stanzas that have no [initiator](crate::Flow::initiator), because their recipients have asked for them.
+    #[must_use]
+    pub fn without_initiator(&self) -> Self {
+        self.router.context()
+    }
+
     /// Sends a stanza to its recipient. It has both addresses.
     pub async fn send(&self, stanza: Stanza) {
-        self.router.route(stanza).await;
+        self.router.route_for(stanza, self.initiator.clone()).await;
     }
 
     /// Sends a stanza to one session, in order with all others for it.
@@ -354,7 +370,7 @@ impl Context {
     /// # Errors
     /// An error from the recipient, or no answer in time.
     pub async fn request(&self, iq: Stanza, timeout: Duration) -> Result<Stanza, RequestError> {
-        self.router.request(iq, timeout).await
+        self.router.request_for(iq, timeout, self.initiator.clone()).await
     }
 
     /// Sends presence to many accounts; each other node gets it once.

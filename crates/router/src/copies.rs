@@ -35,6 +35,7 @@ impl Router {
     async fn send_copy(self: &Arc<Self>, copy: Stanza, original: &Flow<'_>) {
         let mut flow = Flow::new(copy, original.sender);
         flow.number = original.number;
+        flow.initiator.clone_from(&original.initiator);
         flow.is_copy = true;
         let outcome = match original.sender {
             Some(sender) => {

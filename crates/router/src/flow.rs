@@ -18,6 +18,8 @@ pub struct Flow<'a> {
     pub sender: Option<&'a Arc<Session>>,
     /// Its recipient, if that is a local account. Set on the receiving side only.
     pub recipient: Option<Arc<Account>>,
+    /// See [`Flow::initiator`]; only for stanzas without a `sender`.
+    pub(crate) initiator: Option<Jid>,
     /// Number of the stanza on a stream with acknowledgements (XEP-0198).
     pub(crate) number: Option<StanzaNumber>,
     /// Commits that its acknowledgement waits for.
@@ -47,6 +49,7 @@ impl<'a> Flow<'a> {
             stanza,
             sender,
             recipient: None,
+            initiator: None,
             number: None,
             commits_due: AtomicU32::new(0),
             is_copy: false,
@@ -56,6 +59,16 @@ impl<'a> Flow<'a> {
             effects: Vec::new(),
             locks: Vec::new(),
         }
+    }
+
+    /// Bare JID of the local account whose action causes the stanza. Its client has sent the stanza, or the server sends
+    /// it for the client, as with an invitation to a room. Limits for one account use it. What the server sends at the
+    /// request of the recipient has none: answers, presence for contacts, and notifications for subscribers.
+    #[must_use]
+    pub fn initiator(&self) -> Option<&Jid> {
+        self.sender
+            .map(|sender| &sender.account.jid)
+            .or(self.initiator.as_ref())
     }
 
     /// Sends another stanza after this one.

@@ -174,7 +174,7 @@ async fn answer(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Addressee) -> Re
         return Err(unsupported(router, flow, child.name(), child.ns(), is_account));
     };
     let request = Request {
-        cx: router.context(),
+        cx: router.context_for(flow.initiator().cloned()),
         sender: flow.sender.cloned(),
         to,
         account,

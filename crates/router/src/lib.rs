@@ -85,6 +85,7 @@ use std::sync::{
 
 use peers::ClusterState;
 use pending_requests::PendingRequests;
+use protocol::Jid;
 use sharing::Sharing;
 use storage::{Host, Storage};
 
@@ -219,7 +220,13 @@ impl Router {
     /// The handle that features and services get.
     #[must_use]
     pub fn context(self: &Arc<Self>) -> Context {
-        Context { router: self.clone() }
+        self.context_for(None)
+    }
+
+    /// Like [`Self::context`], with the [initiator](Flow::initiator) of the stanzas that it sends.
+    pub(crate) fn context_for(self: &Arc<Self>, initiator: Option<Jid>) -> Context {
+        let router = self.clone();
+        Context { router, initiator }
     }
 
     /// Informs the features that their settings may have changed.
@@ -247,7 +254,7 @@ impl Router {
 
     /// Whether a session has this full JID, on any node.
     #[must_use]
-    pub fn is_bound(&self, full: &protocol::Jid) -> bool {
+    pub fn is_bound(&self, full: &Jid) -> bool {
         self.directory.find(full).is_some() || self.cluster_state.remote_sessions.find(full).is_some()
     }
 

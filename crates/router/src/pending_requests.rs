@@ -95,12 +95,22 @@ impl Router {
     ///
     /// # Errors
     /// An error from the recipient, no answer within `limit`, or too many requests at a time.
-    pub async fn request(self: &Arc<Self>, mut request: Stanza, limit: Duration) -> Result<Stanza, RequestError> {
+    pub async fn request(self: &Arc<Self>, request: Stanza, limit: Duration) -> Result<Stanza, RequestError> {
+        self.request_for(request, limit, None).await
+    }
+
+    /// Like [`Self::request`], with the [initiator](crate::Flow::initiator) of the request.
+    pub(crate) async fn request_for(
+        self: &Arc<Self>,
+        mut request: Stanza,
+        limit: Duration,
+        initiator: Option<Jid>,
+    ) -> Result<Stanza, RequestError> {
         let id = new_id(self.cluster_state().me());
         request.id = Some(id.as_str().into());
         let mut pending = self.pending_requests().add(id, &request)?;
         let answer = async {
-            self.route(request).await;
+            self.route_for(request, initiator).await;
             (&mut pending.answer).await
         };
         let answer = timeout(limit, answer).await;

@@ -14,7 +14,7 @@ const PAGE_ROWS: u32 = 500;
 impl Router {
     /// Prepares the deletion of an account: features clean up, its contacts are informed, and its sessions are closed.
     pub async fn prepare_account_deletion(self: &Arc<Self>, account: &Arc<Account>) {
-        let cx = self.context();
+        let cx = self.context_for(Some(account.jid.clone()));
         for feature in self.features().iter() {
             feature.account_removed(&cx, account).await;
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Kind, MessageType, PresenceType, Stanza, StanzaError};
+use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 use storage::LogDirection;
 
 use crate::{
@@ -74,9 +74,8 @@ impl Router {
     ) -> Result<(), StanzaError> {
         match (self.features().handling_sent(kind), flow.sender) {
             (Some(feature), Some(sender)) => {
-                feature
-                    .presence_sent(&self.context(), sender, flow.stanza.clone())
-                    .await
+                let cx = self.context_for(flow.initiator().cloned());
+                feature.presence_sent(&cx, sender, flow.stanza.clone()).await
             }
             _ if flow.stanza.to.is_none() => Ok(()),
             _ => self.dispatch(flow).await,
@@ -85,25 +84,36 @@ impl Router {
 
     /// Routes a stanza created by the server or a feature. It has both addresses.
     pub async fn route(self: &Arc<Self>, stanza: Stanza) {
-        self.route_after(stanza, 0).await;
+        self.route_flow(Flow::new(stanza, None)).await;
+    }
+
+    /// Like [`Self::route`], with the [initiator](Flow::initiator) of the stanza.
+    pub(crate) async fn route_for(self: &Arc<Self>, stanza: Stanza, initiator: Option<Jid>) {
+        let mut flow = Flow::new(stanza, None);
+        flow.initiator = initiator;
+        self.route_flow(flow).await;
     }
 
     /// Like [`Self::route`], for a stanza that was sent to `hops` nodes without reaching its recipient.
     pub(crate) async fn route_after(self: &Arc<Self>, stanza: Stanza, hops: u8) {
         let mut flow = Flow::new(stanza, None);
         flow.hops = hops;
+        self.route_flow(flow).await;
+    }
+
+    async fn route_flow(self: &Arc<Self>, mut flow: Flow<'_>) {
         let outcome = catch_panic(self.dispatch(&mut flow)).await;
         self.finish(flow, outcome).await;
     }
 
     /// Returns an error to the sender, then sends the stanzas that filters and features added.
-    pub(crate) async fn finish(self: &Arc<Self>, flow: Flow<'_>, outcome: Result<(), StanzaError>) {
+    pub(crate) async fn finish(self: &Arc<Self>, mut flow: Flow<'_>, outcome: Result<(), StanzaError>) {
         if let Err(error) = outcome {
             flow.release_acknowledgement();
             self.bounce(&flow.stanza, flow.sender, &error).await;
         }
-        for effect in flow.effects {
-            Box::pin(self.route(effect)).await;
+        for effect in std::mem::take(&mut flow.effects) {
+            Box::pin(self.route_for(effect, flow.initiator().cloned())).await;
         }
     }
 

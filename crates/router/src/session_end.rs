@@ -60,7 +60,7 @@ impl Router {
         }
         // A client that logs in now gets them in order, too.
         self.on_disconnected(session);
-        let cx = self.context();
+        let cx = self.context_for(Some(session.account.jid.clone()));
         for feature in self.features().iter() {
             feature.session_ended(&cx, session).await;
         }

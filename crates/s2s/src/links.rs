@@ -6,7 +6,7 @@ use std::{
     collections::{HashMap, VecDeque},
     mem,
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -27,6 +27,12 @@ const LINKS_MAX: usize = 5_000;
 /// Number of running links from which each new one closes the stream that was not used for the longest time. So streams
 /// to thousands of invented domains do not keep others from being reached.
 const RUNNING_LINKS_BEFORE_CLOSING: usize = 4_000;
+/// When less than a sixth of an account's limit is free, each new link closes its least used stream.
+const ACCOUNT_FREE_DIVISOR: usize = 6;
+/// Memory that a waiting stanza needs besides its content, in bytes.
+const QUEUED_BYTES: usize = 512;
+/// Shortest time between two log lines about accounts that have reached a limit.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A domain of this server, and one of another.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -60,6 +66,8 @@ pub(crate) struct Link {
 struct State {
     /// Whether a task serves the link.
     is_running: bool,
+    /// Bare JID of the account whose stanza has started that task, until another account uses the open stream.
+    starter: Option<Jid>,
     stream: Option<OpenLink>,
     /// Time of the last stanza, or at which the stream was opened. `None` if it was told to close since.
     used_at: Option<Instant>,
@@ -92,7 +100,11 @@ pub(crate) struct LinkReport {
 #[derive(Default)]
 pub(crate) struct Links {
     links: Mutex<HashMap<Pair, Arc<Link>>>,
+    /// Links by the account that has started them. Some may have ended since.
+    started: Mutex<HashMap<Jid, Vec<Weak<Link>>>>,
     memory: StanzaMemory,
+    /// Time of the last log line about an account that has reached a limit.
+    logged_at: Mutex<Option<Instant>>,
 }
 
 impl Links {
@@ -106,6 +118,15 @@ impl Links {
         settings: &Settings,
     ) -> Result<Option<Arc<Link>>, StanzaError> {
         let mut links = self.links.lock();
+        let known = links.get(&pair);
+        if let Some(error) = known.and_then(|link| link.recent_failure(settings)) {
+            return Err(error);
+        }
+        if let Some(account) = account
+            && !known.is_some_and(|link| link.state.lock().is_running)
+        {
+            self.make_room_for(account, settings.account_links)?;
+        }
         if links.len() >= LINKS_MAX && !links.contains_key(&pair) {
             links.retain(|_, link| link.state.lock().is_running);
             if links.len() >= LINKS_MAX {
@@ -116,11 +137,70 @@ impl Links {
         let link = links
             .entry(pair)
             .or_insert_with_key(|pair| Arc::new(Link::new(pair.clone(), self.memory.add_link())));
-        let started = link.push(stanza, account, settings)?.then(|| link.clone());
-        if started.is_some() && links.len() > RUNNING_LINKS_BEFORE_CLOSING {
-            close_least_used(&links);
+        match link.push(stanza, account, settings) {
+            Ok(true) => {}
+            Ok(false) => return Ok(None),
+            Err(full) => return Err(self.refusal(full, account)),
         }
-        Ok(started)
+        let link = link.clone();
+        if let Some(account) = account {
+            self.record_start(account, &link);
+        }
+        if links.len() > RUNNING_LINKS_BEFORE_CLOSING {
+            close_least_used(links.values(), RUNNING_LINKS_BEFORE_CLOSING);
+        }
+        Ok(Some(link))
+    }
+
+    /// Checks that an account may start another link. Near its limit, one of its streams is closed. So it is refused only
+    /// while it starts links faster than they end.
+    fn make_room_for(&self, account: &Jid, links_max: usize) -> Result<(), StanzaError> {
+        let mut started = self.started.lock();
+        let Some(own) = started.get_mut(account) else {
+            return Ok(());
+        };
+        own.retain(|link| is_started_by(link, account));
+        let own: Vec<Arc<Link>> = own.iter().filter_map(Weak::upgrade).collect();
+        close_least_used(&own, links_max - links_max / ACCOUNT_FREE_DIVISOR - 1);
+        if own.len() < links_max {
+            return Ok(());
+        }
+        self.log_limit(account, "s2s.user_max_connections");
+        let text = "you are writing to too many other servers at the same time; try again later";
+        Err(StanzaError::with_text(Condition::ResourceConstraint, text))
+    }
+
+    fn record_start(&self, account: &Jid, link: &Arc<Link>) {
+        let mut started = self.started.lock();
+        // Accounts without links are removed before the table grows.
+        if started.len() == started.capacity() {
+            started.retain(|account, own| own.iter().any(|link| is_started_by(link, account)));
+        }
+        started.entry(account.clone()).or_default().push(Arc::downgrade(link));
+    }
+
+    /// Error for a stanza that finds no room.
+    fn refusal(&self, full: Full, account: Option<&Jid>) -> StanzaError {
+        let text = match (full, account) {
+            (Full::Account, Some(account)) => {
+                self.log_limit(account, "s2s.user_max_waiting_bytes");
+                "too many of your stanzas wait for other servers; try again later"
+            }
+            _ => "too many stanzas wait for the server of this domain",
+        };
+        StanzaError::with_text(Condition::ResourceConstraint, text)
+    }
+
+    /// Tells the operator about a limit, because senders of presence and notifications get no error.
+    fn log_limit(&self, account: &Jid, property: &str) {
+        let mut logged_at = self.logged_at.lock();
+        if logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
+            tracing::warn!(
+                target: "s2s", %account, property,
+                "refused a stanza for another server, because its user has reached a limit"
+            );
+        }
     }
 
     /// The link of a pair, if there was any.
@@ -134,17 +214,25 @@ impl Links {
     }
 }
 
-/// If too many links are running, closes the open stream that was not used for the longest time. The next stanza for its
-/// domain opens a new one.
-fn close_least_used(links: &HashMap<Pair, Arc<Link>>) {
+/// Whether the link is running, and the account has started it.
+fn is_started_by(link: &Weak<Link>, account: &Jid) -> bool {
+    link.upgrade().is_some_and(|link| {
+        let state = link.state.lock();
+        state.is_running && state.starter.as_ref() == Some(account)
+    })
+}
+
+/// If more than `running_max` of the links are running, closes the open stream that was not used for the longest time. The
+/// next stanza for its domain opens a new one.
+fn close_least_used<'a>(links: impl IntoIterator<Item = &'a Arc<Link>>, running_max: usize) {
     let mut running = 0;
-    let open = links.values().filter_map(|link| {
+    let open = links.into_iter().filter_map(|link| {
         let state = link.state.lock();
         running += usize::from(state.is_running);
         state.stream.and(state.used_at).map(|used_at| (used_at, link))
     });
     if let Some((_, link)) = open.min_by_key(|(used_at, _)| *used_at)
-        && running > RUNNING_LINKS_BEFORE_CLOSING
+        && running > running_max
     {
         link.close();
     }
@@ -168,33 +256,30 @@ impl Link {
         permit
     }
 
-    /// Adds a stanza. Returns whether a task has to be started.
-    fn push(&self, stanza: Stanza, account: Option<&Jid>, settings: &Settings) -> Result<bool, StanzaError> {
-        let mut state = self.state.lock();
-        let pause = Duration::from_secs(settings.retry_secs);
-        if let Some((failure, at)) = &state.failure
-            && !state.is_running
-            && at.elapsed() < pause
-        {
-            return Err(failure.error());
-        }
-        self.enqueue(stanza, account, settings.queue).map_err(|full| {
-            let text = match full {
-                Full::Link => "too many stanzas wait for the server of this domain",
-                Full::Account => "too many of your stanzas wait for other servers; try again later",
-            };
-            StanzaError::with_text(Condition::ResourceConstraint, text)
-        })?;
-        state.used_at = Some(Instant::now());
-        Ok(!mem::replace(&mut state.is_running, true))
+    /// Error of the last attempt to connect, while it is too early for the next one.
+    fn recent_failure(&self, settings: &Settings) -> Option<StanzaError> {
+        let state = self.state.lock();
+        let (failure, at) = state.failure.as_ref()?;
+        (!state.is_running && at.elapsed() < Duration::from_secs(settings.retry_secs)).then(|| failure.error())
     }
 
-    fn enqueue(&self, stanza: Stanza, account: Option<&Jid>, limits: QueueLimits) -> Result<(), Full> {
-        self.memory.reserve(stanza.size(), account)?;
-        self.queue.push(stanza, limits).map_err(|QueueFull| {
+    /// Adds a stanza. Returns whether a task has to be started.
+    fn push(&self, stanza: Stanza, account: Option<&Jid>, settings: &Settings) -> Result<bool, Full> {
+        let mut state = self.state.lock();
+        self.memory
+            .reserve(stanza.size() + QUEUED_BYTES, account, settings.account_bytes)?;
+        self.queue.push(stanza, settings.queue).map_err(|QueueFull| {
             self.memory.release_newest();
             Full::Link
-        })
+        })?;
+        state.used_at = Some(Instant::now());
+        let is_start = !mem::replace(&mut state.is_running, true);
+        if is_start {
+            state.starter = account.cloned();
+        } else if state.stream.is_some() && account.is_some() && state.starter.as_ref() != account {
+            state.starter = None;
+        }
+        Ok(is_start)
     }
 
     /// Releases the memory of the oldest stanza that was in the queue. It is sent, and acknowledged if the other server
@@ -270,6 +355,15 @@ mod tests {
 
     fn message() -> Stanza {
         Stanza::message(MessageType::Chat)
+    }
+
+    fn open() -> OpenLink {
+        OpenLink {
+            address: "192.0.2.1:5269".parse().unwrap(),
+            proof: Proof::Dialback,
+            is_encrypted: true,
+            since: 0,
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -354,12 +448,7 @@ mod tests {
         let mut closing = Vec::new();
         for number in 0..RUNNING_LINKS_BEFORE_CLOSING {
             let link = push(number).unwrap().unwrap();
-            link.set_open(OpenLink {
-                address: "192.0.2.1:5269".parse().unwrap(),
-                proof: Proof::Dialback,
-                is_encrypted: true,
-                since: 0,
-            });
+            link.set_open(open());
             closing.push(link.closing());
             tokio::time::advance(Duration::from_millis(1)).await;
         }
@@ -369,6 +458,58 @@ mod tests {
         push(RUNNING_LINKS_BEFORE_CLOSING).unwrap();
         push(RUNNING_LINKS_BEFORE_CLOSING + 1).unwrap();
         assert_eq!(closed(), [1, 2]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_account_starts_few_links_and_its_unused_ones_make_room() {
+        let [mallory, romeo] = ["mallory@localhost", "romeo@localhost"].map(|jid| jid.parse::<Jid>().unwrap());
+        let settings = Settings {
+            account_links: 6,
+            ..Settings::default()
+        };
+        let links = Links::default();
+        let push =
+            |number: usize, account| links.push(pair(&format!("n{number}.example")), message(), account, &settings);
+        let own: Vec<Arc<Link>> = (0..6)
+            .map(|number| push(number, Some(&mallory)).unwrap().unwrap())
+            .collect();
+        let refused = push(6, Some(&mallory)).err().unwrap();
+        assert_eq!(refused.condition, Condition::ResourceConstraint);
+        assert_eq!(links.all().len(), 6);
+        let of_romeo = push(6, Some(&romeo)).unwrap().unwrap();
+        assert!(push(7, None).unwrap().is_some());
+        for running in [0, 6, 7] {
+            assert!(push(running, Some(&mallory)).unwrap().is_none());
+        }
+
+        for link in [&of_romeo, &own[2], &own[1]] {
+            link.set_open(open());
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
+        let closing = [&of_romeo, &own[2], &own[1]].map(|link| link.closing());
+        let closed = || closing.each_ref().map(CancellationToken::is_cancelled);
+        assert!(push(8, Some(&mallory)).is_err());
+        assert_eq!(closed(), [false, true, false]);
+        own[2].queue.take_all();
+        assert!(own[2].rest());
+        assert!(push(2, Some(&romeo)).unwrap().is_some(), "now it counts for Romeo");
+        assert!(push(8, Some(&mallory)).unwrap().is_some());
+        assert_eq!(closed(), [false, true, true], "closing begins below the limit");
+
+        assert!(push(9, Some(&mallory)).is_err());
+        push(1, Some(&romeo)).unwrap();
+        assert!(push(9, Some(&mallory)).is_ok(), "a shared stream counts for nobody");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn accounts_without_links_are_forgotten() {
+        let (links, settings) = (Links::default(), Settings::default());
+        for number in 0..1000 {
+            let account: Jid = format!("u{number}@localhost").parse().unwrap();
+            let link = links.push(pair("a.example"), message(), Some(&account), &settings);
+            link.unwrap().unwrap().fail(Failure::not_allowed());
+        }
+        assert!(links.started.lock().len() < 10);
     }
 
     #[tokio::test(start_paused = true)]

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use protocol::{Condition, Jid, Kind, MessageType, Stanza, StanzaError};
+use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{AnswerPermit, Context, Flow, Service, async_trait, expects_answer};
 
 use crate::{Server, failure::Failure, links::Pair, outgoing};
@@ -18,7 +18,7 @@ pub(crate) struct RemoteService(pub(crate) Weak<Server>);
 impl Service for RemoteService {
     async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let sent = match self.0.upgrade() {
-            Some(server) => server.send(&flow.stanza, flow.sender.is_some()),
+            Some(server) => server.send(&flow.stanza, flow.initiator()),
             None => Err(disabled()),
         };
         match sent {
@@ -45,8 +45,8 @@ impl Service for RemoteService {
 
 impl Server {
     /// Sends a stanza to the server of its recipient. If that fails later, the sender gets an error then.
-    /// `is_from_client`: a client of this node has just sent it.
-    fn send(self: &Arc<Self>, stanza: &Stanza, is_from_client: bool) -> Result<(), StanzaError> {
+    /// `account`: see [`Flow::initiator`].
+    fn send(self: &Arc<Self>, stanza: &Stanza, account: Option<&Jid>) -> Result<(), StanzaError> {
         let (Some(from), Some(to)) = (&stanza.from, &stanza.to) else {
             return Ok(());
         };
@@ -64,46 +64,14 @@ impl Server {
         }
         let pair = Pair::of(from, to);
         metrics::counter!("s2s_stanzas_sent").increment(1);
-        let is_counted =
-            is_from_client || (self.router.hosts().contains(from.domain()) && is_written_by_client(stanza));
-        let account = is_counted.then(|| from.to_bare());
-        if let Some(link) = self.links.push(pair, stanza.clone(), account.as_ref(), &settings)? {
+        if let Some(link) = self.links.push(pair, stanza.clone(), account, &settings)? {
             self.tasks.spawn(outgoing::run(self.clone(), link));
         }
         Ok(())
     }
 }
 
-/// Whether only a client can have written this stanza of an account, such as a copy for several recipients (XEP-0033).
-/// Answers of the server must not count for the account: another server could use up its memory by asking.
-fn is_written_by_client(stanza: &Stanza) -> bool {
-    let is_message = matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Error);
-    is_message && stanza.from.as_ref().is_some_and(|from| !from.is_bare())
-}
-
 fn disabled() -> StanzaError {
     let text = "this server does not talk to other servers";
     StanzaError::with_text(Condition::RemoteServerNotFound, text)
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-    use super::*;
-
-    #[test]
-    fn nothing_that_another_server_can_ask_for_counts_for_an_account() {
-        for (xml, expected) in [
-            ("<message from='a@localhost/b' type='chat'/>", true),
-            ("<message from='a@localhost/b' type='error'/>", false),
-            ("<message from='a@localhost' type='headline'/>", false),
-            ("<iq from='a@localhost/b' type='error' id='1'/>", false),
-            ("<iq from='a@localhost' type='result' id='1'/>", false),
-            ("<presence from='a@localhost' type='unsubscribed'/>", false),
-            ("<presence from='a@localhost/b'/>", false),
-        ] {
-            let stanza = Stanza::parse(xml.as_bytes()).unwrap();
-            assert_eq!(is_written_by_client(&stanza), expected, "{xml}");
-        }
-    }
 }

@@ -38,6 +38,10 @@ pub struct Settings {
     pub idle_secs: u64,
     /// Limits for the stanzas that wait for one stream.
     pub queue: QueueLimits,
+    /// Maximum size of the stanzas that one account has waiting for all streams, in bytes.
+    pub account_bytes: usize,
+    /// Maximum number of streams that one account has caused to be opened, at the same time (6 to 5,000).
+    pub account_links: usize,
     /// Maximum size of a stanza of another server, in bytes.
     pub stanza_bytes: usize,
     /// Bytes per second accepted on one stream.
@@ -89,6 +93,8 @@ impl Default for Settings {
                 stanzas: 1000,
                 bytes: 4 << 20,
             },
+            account_bytes: 6 << 20,
+            account_links: 300,
             stanza_bytes: Limits::server().stanza_bytes,
             rate: Rate {
                 per_second: 1 << 20,

@@ -8,6 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::Jid;
+use stream::shrink_if_sparse;
 
 /// Maximum size of the stanzas of all links, in bytes, without those that `LINK_MIN` allows.
 const TOTAL_MAX: usize = 32 << 20;
@@ -16,12 +17,8 @@ const TOTAL_MAX: usize = 32 << 20;
 const FREE_DIVISOR: usize = 8;
 /// Size that every link may have, in bytes. Short messages can be sent while other links use all memory.
 const LINK_MIN: usize = 4 << 10;
-/// Maximum size of the stanzas of one account on all links, in bytes, without those that `LINK_MIN` allows.
-const ACCOUNT_MAX: usize = 6 << 20;
-/// Part of that which only short stanzas may use. They have at most `LINK_MIN` bytes.
-const ACCOUNT_RESERVE: usize = 1 << 20;
-/// Number of reservations for which a link without stanzas keeps space.
-const IDLE_CAPACITY: usize = 4;
+/// Only short stanzas may use this part of an account's memory: a sixth. They have at most `LINK_MIN` bytes.
+const RESERVE_DIVISOR: usize = 6;
 
 /// The limit that a stanza would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,14 +67,19 @@ impl StanzaMemory {
 
 impl LinkMemory {
     /// Reserves memory for a stanza. The less is free, the less a link may have: so the largest are refused first.
-    /// `account` is the bare JID of the account that the stanza counts for, if any.
-    pub(crate) fn reserve(&self, bytes: usize, account: Option<&Jid>) -> Result<(), Full> {
+    /// `account` is the bare JID of the account that the stanza counts for, if any. It may have `account_max` bytes on
+    /// all links, and what `LINK_MIN` allows.
+    pub(crate) fn reserve(&self, bytes: usize, account: Option<&Jid>, account_max: usize) -> Result<(), Full> {
         let mut own = self.own.lock();
         let mut usage = self.usage.lock();
         let of_account = account.map(|account| usage.accounts.get(account).unwrap_or(&0) + bytes);
         if own.bytes + bytes > LINK_MIN {
-            let reserve = if bytes > LINK_MIN { ACCOUNT_RESERVE } else { 0 };
-            if of_account.is_some_and(|of_account| of_account + reserve > ACCOUNT_MAX) {
+            let reserve = if bytes > LINK_MIN {
+                account_max / RESERVE_DIVISOR
+            } else {
+                0
+            };
+            if of_account.is_some_and(|of_account| of_account + reserve > account_max) {
                 return Err(Full::Account);
             }
             if own.bytes + bytes > TOTAL_MAX.saturating_sub(usage.total) / FREE_DIVISOR {
@@ -107,9 +109,7 @@ impl LinkMemory {
             return;
         };
         own.bytes -= bytes;
-        if own.stanzas.is_empty() {
-            own.stanzas.shrink_to(IDLE_CAPACITY);
-        }
+        shrink_if_sparse(&mut own.stanzas);
         let mut usage = self.usage.lock();
         usage.total -= bytes;
         if let Some(Entry::Occupied(mut of_account)) = account.map(|account| usage.accounts.entry(account)) {
@@ -126,10 +126,12 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    const ACCOUNT_MAX: usize = 6 << 20;
+
     /// Reserves as much as each link may have.
     fn fill(links: &[LinkMemory], bytes: usize, account: Option<&Jid>) {
         for link in links {
-            while link.reserve(bytes, account).is_ok() {}
+            while link.reserve(bytes, account, ACCOUNT_MAX).is_ok() {}
         }
     }
 
@@ -148,16 +150,16 @@ mod tests {
         fill(&links, 200_000, None);
         assert!(memory.0.lock().total <= TOTAL_MAX);
         let other = memory.add_link();
-        assert_eq!(other.reserve(200_000, None), Ok(()));
+        assert_eq!(other.reserve(200_000, None, ACCOUNT_MAX), Ok(()));
         assert_eq!(
-            links[0].reserve(1, None),
+            links[0].reserve(1, None, ACCOUNT_MAX),
             Err(Full::Link),
             "the largest link gets nothing more"
         );
 
         release_all(&links);
         assert_eq!(memory.0.lock().total, 200_000);
-        assert_eq!(links[0].reserve(3 << 20, None), Ok(()));
+        assert_eq!(links[0].reserve(3 << 20, None, ACCOUNT_MAX), Ok(()));
     }
 
     #[test]
@@ -168,20 +170,24 @@ mod tests {
         fill(&links, 100_000, Some(&mallory));
         assert_eq!(memory.0.lock().total, 5_200_000);
         let other = memory.add_link();
-        other.reserve(100_000, None).unwrap();
+        other.reserve(100_000, None, ACCOUNT_MAX).unwrap();
         for (account, bytes, expected) in [
             (Some(&mallory), 100_000, Err(Full::Account)),
             (Some(&mallory), LINK_MIN, Ok(())),
             (Some(&romeo), 2 << 20, Ok(())),
             (None, 2 << 20, Ok(())),
         ] {
-            assert_eq!(other.reserve(bytes, account), expected, "{account:?} {bytes}");
+            assert_eq!(
+                other.reserve(bytes, account, ACCOUNT_MAX),
+                expected,
+                "{account:?} {bytes}"
+            );
             if expected.is_ok() {
                 other.release_newest();
             }
         }
         fill(&links, LINK_MIN, Some(&mallory));
-        assert_eq!(other.reserve(LINK_MIN, Some(&mallory)), Err(Full::Account));
+        assert_eq!(other.reserve(LINK_MIN, Some(&mallory), ACCOUNT_MAX), Err(Full::Account));
         release_all(&links);
         let usage = memory.0.lock();
         assert_eq!((usage.total, usage.accounts.len()), (100_000, 0));
@@ -193,7 +199,7 @@ mod tests {
         let links: Vec<LinkMemory> = (0..1_000).map(|_| memory.add_link()).collect();
         fill(&links, 1_000, None);
         let other = memory.add_link();
-        assert_eq!(other.reserve(200_000, None), Err(Full::Link));
-        assert_eq!(other.reserve(1_000, None), Ok(()));
+        assert_eq!(other.reserve(200_000, None, ACCOUNT_MAX), Err(Full::Link));
+        assert_eq!(other.reserve(1_000, None, ACCOUNT_MAX), Ok(()));
     }
 }

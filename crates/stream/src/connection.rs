@@ -119,8 +119,13 @@ pub trait Connection: Send + 'static {
     /// Appends a stream error. [`Connection::close`] must follow.
     fn write_error(&mut self, error: &StreamError);
 
+    /// Size of the output that waits in this process, in bytes.
+    fn unsent_bytes(&self) -> usize;
+
     /// Whether so much output is waiting that nothing should be added.
-    fn is_congested(&self) -> bool;
+    fn is_congested(&self) -> bool {
+        self.unsent_bytes() >= OUTPUT_BYTES_HIGH
+    }
 
     /// Sends the output. Ready when the kernel has all of it.
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;

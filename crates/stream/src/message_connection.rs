@@ -17,7 +17,7 @@ use transport::Io;
 
 use crate::{
     BoxFuture, Connection, ConnectionError, MessageTransport,
-    connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, FRAMES_MAX, OUTPUT_BYTES_HIGH, SESSION_READ_BYTES},
+    connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, FRAMES_MAX, SESSION_READ_BYTES},
 };
 
 /// Most bytes of a message above the limit for a stanza. Its sender gets an error, and the stream continues. Unlike on
@@ -223,8 +223,8 @@ impl<T: MessageTransport> Connection for MessageConnection<T> {
         self.queue(message);
     }
 
-    fn is_congested(&self) -> bool {
-        self.transport.pending() >= OUTPUT_BYTES_HIGH
+    fn unsent_bytes(&self) -> usize {
+        self.transport.pending()
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

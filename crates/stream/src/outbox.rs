@@ -5,7 +5,7 @@ use std::{collections::VecDeque, mem};
 use protocol::{Element, Stanza, StreamError};
 
 use crate::{
-    Connection,
+    Connection, shrink_if_sparse,
     stream_management::{handled_count, write_ack, write_request},
 };
 
@@ -101,6 +101,11 @@ impl<T> Outbox<T> {
     /// Stanzas without an acknowledgement, to add to them before they are sent again.
     pub fn unacked_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.unacked.iter_mut()
+    }
+
+    /// Frees unused memory, after many stanzas were acknowledged.
+    pub fn shrink(&mut self) {
+        shrink_if_sparse(&mut self.unacked);
     }
 
     /// Removes all stanzas without an acknowledgement.

@@ -19,7 +19,7 @@ use transport::Io;
 
 use crate::{
     BoxFuture, Connection, ConnectionError,
-    connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, FRAMES_MAX, OUTPUT_BYTES_HIGH, SESSION_READ_BYTES},
+    connection::{CLOSE_DRAIN_BYTES, CLOSE_TIMEOUT, FRAMES_MAX, SESSION_READ_BYTES},
 };
 
 /// Most bytes read at once during negotiation.
@@ -238,8 +238,8 @@ impl Connection for SocketConnection {
         writer::stream_error(&mut self.output, error);
     }
 
-    fn is_congested(&self) -> bool {
-        self.output.len() + self.io.pending() >= OUTPUT_BYTES_HIGH
+    fn unsent_bytes(&self) -> usize {
+        self.output.len() + self.io.pending()
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

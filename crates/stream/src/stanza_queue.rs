@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 use protocol::Stanza;
 use tokio::sync::Notify;
 
+use crate::shrink_if_sparse;
+
 /// Limits of a queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueLimits {
@@ -66,6 +68,7 @@ impl StanzaQueue {
         match state.stanzas.pop_front() {
             Some(stanza) => {
                 state.bytes -= stanza.size();
+                shrink_if_sparse(&mut state.stanzas);
                 drop(state);
                 self.taken.notify_waiters();
                 Poll::Ready(stanza)

@@ -87,7 +87,7 @@ impl Feature for Push {
         };
         let target = session.map(|session| session.resource().to_owned());
         if let Some(summary) = self.lookups.begin(account.id, target.clone(), summary) {
-            let (push, cx) = (self.clone(), cx.clone());
+            let (push, cx) = (self.clone(), cx.on_behalf_of(&account.jid));
             let recipient = Recipient {
                 account: account.id,
                 host: account.jid.to_domain(),

@@ -64,7 +64,7 @@ fn send(act: &mut Act<'_>, invitation: &Invitation) {
     let password = password.map(|text| Element::new("password", ns::MUC_USER).text(text));
     let x = Element::new("x", ns::MUC_USER).child(invite).children_from(password);
     let message = from_room(act, &x);
-    act.tell(&invitation.to, message);
+    act.pass_on(vec![invitation.to.clone()], message);
 }
 
 /// Tells an inviter who is still in the room that somebody does not want to come. The sender does not learn whether the
@@ -80,7 +80,7 @@ pub(super) fn decline(act: &mut Act<'_>, answer: &Invitation) {
         .children_from(reason.map(|text| Element::new("reason", ns::MUC_USER).text(text)));
     let message = from_room(act, &Element::new("x", ns::MUC_USER).child(decline));
     for inviter in inviters {
-        act.tell_occupant(&inviter, message.clone());
+        act.pass_on(inviter.jids(), message.clone());
     }
 }
 

@@ -35,6 +35,6 @@ pub(super) fn send(act: &mut Act<'_>, nick: &str) -> Result<(), StanzaError> {
     };
     strip(&mut message.children);
     let message = message.child(&user_element(None, &[])).child(&occupant_id(&sender.id));
-    act.tell_occupant(&recipient, message);
+    act.pass_on(recipient.jids(), message);
     Ok(())
 }

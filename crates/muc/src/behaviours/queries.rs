@@ -53,7 +53,7 @@ pub(super) fn ask(act: &mut Act<'_>, nick: &str) -> Result<Answer, StanzaError> 
         ..act.stanza.clone()
     };
     let request = request.id(&format!("{tag}{id}"));
-    act.tell(&to, request);
+    act.pass_on(vec![to], request);
     Ok(Answer::Forwarded)
 }
 

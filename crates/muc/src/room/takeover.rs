@@ -141,8 +141,9 @@ impl Room {
             return;
         }
         let notices = differences(&self.state, node, record);
-        let deliveries = notices.into_iter().map(|Notice { stanza, to }| Delivery {
+        let deliveries = notices.into_iter().map(|Notice { stanza, to, initiator }| Delivery {
             stanza,
+            initiator,
             to: match to {
                 Recipients::Everybody => Vec::new(),
                 Recipients::These(to) => to,

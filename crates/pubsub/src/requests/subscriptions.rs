@@ -79,7 +79,11 @@ pub(super) async fn set(
                 }
                 count += 1;
             }
-            let options = existing.map_or_else(|| SubscriptionOptions::default().to_stored(), |row| row.options);
+            let unrequested = SubscriptionOptions {
+                is_unrequested: true,
+                ..SubscriptionOptions::default()
+            };
+            let options = existing.map_or_else(|| unrequested.to_stored(), |row| row.options);
             let row = PubsubSubscription {
                 node: name.to_owned(),
                 jid: jid.to_string(),

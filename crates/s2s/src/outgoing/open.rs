@@ -1,6 +1,7 @@
 //! An open outgoing stream: sends the stanzas of its link.
 
 use std::{
+    collections::VecDeque,
     future::poll_fn,
     sync::Arc,
     task::{Context, Poll},
@@ -8,7 +9,7 @@ use std::{
 };
 
 use protocol::{Element, Stanza, ns, stream::Frame};
-use stream::{Connection, ConnectionError, Outbox};
+use stream::{Connection, ConnectionError, Outbox, shrink_if_sparse};
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
@@ -29,6 +30,7 @@ pub(super) struct OutgoingStream {
     is_encrypted: bool,
     /// Sent stanzas, if the other server acknowledges them.
     outbox: Option<Outbox<Sent>>,
+    finished: Finished,
     /// Time at which the other server last acknowledged a stanza, or had nothing to acknowledge. Without
     /// acknowledgements: at which it last read something, or had nothing to read.
     progress_at: Instant,
@@ -56,6 +58,32 @@ impl AsRef<Stanza> for Sent {
     }
 }
 
+/// Sizes of the stanzas that are written, and acknowledged if the other server does that, but whose memory is not released.
+/// Their XML stays in the output until the other server reads it.
+#[derive(Default)]
+struct Finished {
+    /// In bytes, oldest first.
+    sizes: VecDeque<usize>,
+    total: usize,
+}
+
+impl Finished {
+    fn push(&mut self, stanza: &Stanza) {
+        let size = stanza.size();
+        self.sizes.push_back(size);
+        self.total += size;
+    }
+
+    /// Releases the memory of the oldest stanzas. Keeps enough of the newest ones to cover `unsent_bytes`.
+    fn release(&mut self, link: &Link, unsent_bytes: usize) {
+        while let Some(size) = self.sizes.pop_front_if(|size| self.total - *size >= unsent_bytes) {
+            self.total -= size;
+            link.release_oldest();
+        }
+        shrink_if_sparse(&mut self.sizes);
+    }
+}
+
 impl OutgoingStream {
     pub(super) fn new(connection: Box<dyn Connection>, proof: Proof, is_encrypted: bool, has_acks: bool) -> Self {
         let now = Instant::now();
@@ -64,6 +92,7 @@ impl OutgoingStream {
             proof,
             is_encrypted,
             outbox: has_acks.then(Outbox::default),
+            finished: Finished::default(),
             progress_at: now,
             used_at: now,
         }
@@ -89,7 +118,7 @@ impl OutgoingStream {
             tokio::select! {
                 frame = poll_fn(|cx| self.poll_frame(cx, link, phase)) => match frame {
                     Ok(Some(frame)) => {
-                        if self.receive(frame, link) {
+                        if self.receive(frame) {
                             break false;
                         }
                         if phase == Phase::Ending {
@@ -115,6 +144,7 @@ impl OutgoingStream {
         if !is_lost {
             self.connection.close().await;
         }
+        self.finished.release(link, 0);
         let unacknowledged = self.outbox.map(|mut outbox| outbox.take()).unwrap_or_default();
         unacknowledged.into_iter().map(|sent| sent.0).collect()
     }
@@ -138,13 +168,14 @@ impl OutgoingStream {
                 && self.may_write()
                 && let Poll::Ready(stanza) = link.queue.poll_next(cx)
             {
-                self.write(stanza, link);
+                self.write(stanza);
             }
             if phase == Phase::Draining && link.queue.is_empty() {
                 return Poll::Ready(Ok(None));
             }
             let was_congested = self.connection.is_congested();
             let frame = self.connection.poll_next_frame(cx);
+            self.finished.release(link, self.connection.unsent_bytes());
             if frame.is_ready() || !was_congested || self.connection.is_congested() {
                 return frame.map_ok(Some);
             }
@@ -156,7 +187,7 @@ impl OutgoingStream {
         !self.connection.is_congested() && !self.outbox.as_ref().is_some_and(is_full)
     }
 
-    fn write(&mut self, stanza: Stanza, link: &Link) {
+    fn write(&mut self, stanza: Stanza) {
         self.connection.write_stanza(&stanza);
         self.used_at = Instant::now();
         if let Some(outbox) = &mut self.outbox {
@@ -168,14 +199,14 @@ impl OutgoingStream {
                 outbox.request_ack(&mut *self.connection);
             }
         } else {
-            link.release_oldest();
+            self.finished.push(&stanza);
         }
     }
 
     /// Handles a frame of the other server. Returns whether the stream ends.
-    fn receive(&mut self, frame: Frame, link: &Link) -> bool {
+    fn receive(&mut self, frame: Frame) -> bool {
         match frame {
-            Frame::Element(element) if element.is("a", ns::STREAM_MANAGEMENT) => !self.acknowledge(&element, link),
+            Frame::Element(element) if element.is("a", ns::STREAM_MANAGEMENT) => !self.acknowledge(&element),
             Frame::Element(element) if element.is("error", ns::STREAM) => {
                 tracing::debug!(target: "s2s", error = element.to_xml(), "another server reported an error");
                 true
@@ -187,16 +218,17 @@ impl OutgoingStream {
     }
 
     /// Returns false if the number is wrong.
-    fn acknowledge(&mut self, ack: &Element, link: &Link) -> bool {
+    fn acknowledge(&mut self, ack: &Element) -> bool {
         let Some(outbox) = &mut self.outbox else { return true };
         let Ok(acknowledged) = outbox.receive_ack(ack) else {
             return false;
         };
-        for _ in acknowledged {
-            link.release_oldest();
+        for sent in acknowledged {
+            self.finished.push(&sent.0);
             // An acknowledgement of nothing is no progress: the stanzas would stay in memory.
             self.progress_at = Instant::now();
         }
+        outbox.shrink();
         true
     }
 
@@ -216,7 +248,7 @@ impl OutgoingStream {
     /// Requests an acknowledgement if one is due. Returns whether the other server neither reads nor acknowledges.
     fn is_stuck(&mut self) -> bool {
         self.request_ack();
-        let has_read = self.connection.take_bytes_written() > 0 || !self.connection.is_congested();
+        let has_read = self.connection.take_bytes_written() > 0 || self.connection.unsent_bytes() == 0;
         if has_read && self.is_acknowledged() {
             self.progress_at = Instant::now();
         }
@@ -227,15 +259,22 @@ impl OutgoingStream {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use protocol::{MessageType, stream::Limits};
+    use protocol::{Jid, MessageType, stream::Limits};
     use stream::{MessageConnection, memory_pair};
-    use tokio::time::advance;
+    use tokio::time::{advance, timeout};
 
     use super::*;
     use crate::{
         Settings,
         links::{Links, Pair},
     };
+
+    fn pair() -> Pair {
+        Pair {
+            local: "localhost".to_owned(),
+            remote: "rome.example".to_owned(),
+        }
+    }
 
     fn ack(h: u32) -> Frame {
         Frame::Element(Element::new("a", ns::STREAM_MANAGEMENT).attr("h", h.to_string()))
@@ -244,11 +283,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_server_that_acknowledges_nothing_is_as_one_that_is_silent() {
         let (links, settings) = (Links::default(), Settings::default());
-        let pair = Pair {
-            local: "localhost".to_owned(),
-            remote: "rome.example".to_owned(),
-        };
-        let push = || links.push(pair.clone(), Stanza::message(MessageType::Chat), None, &settings);
+        let push = || links.push(pair(), Stanza::message(MessageType::Chat), None, &settings);
         let link = push().unwrap().unwrap();
         push().unwrap();
         let (transport, _peer) = memory_pair(1 << 20);
@@ -256,15 +291,49 @@ mod tests {
         let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, true);
         for _ in 0..2 {
             let stanza = poll_fn(|cx| link.queue.poll_next(cx)).await;
-            stream.write(stanza, &link);
+            stream.write(stanza);
         }
 
         advance(ANSWER_TIMEOUT / 2).await;
-        assert!(!stream.receive(ack(1), &link));
+        assert!(!stream.receive(ack(1)));
         advance(ANSWER_TIMEOUT / 2).await;
-        assert!(!stream.receive(ack(1), &link));
+        assert!(!stream.receive(ack(1)));
         assert!(!stream.is_stuck(), "one stanza was acknowledged in time");
         advance(ANSWER_TIMEOUT / 2).await;
         assert!(stream.is_stuck(), "the other one was not");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stanzas_count_until_the_other_server_has_read_them() {
+        let account: Jid = "mallory@localhost".parse().unwrap();
+        let long =
+            Stanza::message(MessageType::Chat).child(&Element::new("body", ns::CLIENT).text("x".repeat(200_000)));
+        let settings = Settings {
+            account_bytes: 300_000,
+            ..Settings::default()
+        };
+        for has_acks in [false, true] {
+            let links = Links::default();
+            let push = || links.push(pair(), long.clone(), Some(&account), &settings);
+            let link = push().unwrap().unwrap();
+            let (transport, peer) = memory_pair(1);
+            let mut peer: Box<dyn Connection> = Box::new(MessageConnection::new(peer, Limits::server()));
+            let mut connection = Box::new(MessageConnection::new(transport, Limits::server()));
+            connection.write_stanza(&Stanza::message(MessageType::Chat));
+            let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, has_acks);
+            let run = async |stream: &mut OutgoingStream| {
+                let frame = poll_fn(|cx| stream.poll_frame(cx, &link, Phase::Open));
+                assert!(timeout(CHECK_INTERVAL, frame).await.is_err());
+            };
+            run(&mut stream).await;
+            assert!(!stream.receive(ack(1)));
+            run(&mut stream).await;
+            assert!(link.queue.is_empty() && stream.is_acknowledged());
+            assert!(push().is_err(), "the stanza is in the output");
+
+            let read = async { while timeout(CHECK_INTERVAL, peer.next_frame()).await.is_ok() {} };
+            tokio::join!(run(&mut stream), read);
+            assert!(push().is_ok());
+        }
     }
 }

@@ -2,13 +2,16 @@
 
 use protocol::{StreamCondition, ns, stream::Frame};
 use s2s::Settings;
+use testkit::test_router::Client;
+use tokio::net::TcpListener;
 
 use crate::{
-    peer::{HEADER, Peer, confirming_server},
+    peer::{HEADER, Peer, confirming_server, listener},
     test_server::{TestServer, one_server},
 };
 
 const ROME: &str = "rome.example";
+const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
 
 /// Settings without encryption, so that the test sees every byte.
 fn plain() -> Settings {
@@ -247,4 +250,90 @@ async fn keys_that_this_server_has_not_made_are_not_confirmed() {
             [expected, to, ROME, "x"]
         );
     }
+}
+
+/// A server at which one account may have few bytes waiting, and to which `rome.example` does not answer.
+async fn server_with_little_memory() -> (TestServer, TcpListener) {
+    let settings = Settings {
+        account_bytes: 100_000,
+        timeout_secs: 300,
+        ..plain()
+    };
+    let server = one_server(&settings).await;
+    let (silent, address) = listener().await;
+    server.add_route(ROME, address);
+    (server, silent)
+}
+
+/// Publishes a long item to an open node of the client's account.
+async fn publish(client: &mut Client) {
+    let text = "x".repeat(20_000);
+    let options = format!(
+        "<x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'><value>{PUBSUB}#publish-options</value></field>\
+         <field var='pubsub#access_model'><value>open</value></field></x>"
+    );
+    client
+        .sends(&format!(
+            "<iq type='set' id='p'><pubsub xmlns='{PUBSUB}'><publish node='keys'><item id='a'><a xmlns='urn:example'>{text}</a>\
+             </item></publish><publish-options>{options}</publish-options></pubsub></iq>"
+        ))
+        .await;
+    client.skips();
+}
+
+/// Whether the account of the client has memory left for a long message.
+async fn can_write(client: &mut Client) -> bool {
+    let text = "x".repeat(20_000);
+    client
+        .sends(&format!(
+            "<message to='romeo@{ROME}' type='chat'><body>{text}</body></message>"
+        ))
+        .await;
+    client.next_stanza().is_none()
+}
+
+#[tokio::test]
+async fn answers_and_subscriptions_of_another_server_do_not_use_up_the_memory_of_an_account() {
+    let (server, _silent) = server_with_little_memory().await;
+    let mut juliet = server.harness.online("juliet@localhost/balcony").await;
+    publish(&mut juliet).await;
+    for number in 0..10 {
+        let from = format!("invented{number}@{ROME}");
+        for request in [
+            format!(
+                "<iq type='get' id='a' from='{from}' to='juliet@localhost'><pubsub xmlns='{PUBSUB}'><items node='keys'/>"
+            ),
+            format!(
+                "<iq type='set' id='b' from='{from}' to='juliet@localhost'><pubsub xmlns='{PUBSUB}'>\
+                 <subscribe node='keys' jid='{from}'/>"
+            ),
+        ] {
+            server.harness.arrives(&format!("{request}</pubsub></iq>")).await;
+        }
+    }
+    let waiting = async || server.server.connections().await.connections[0].waiting;
+    let before = waiting().await;
+    publish(&mut juliet).await;
+    assert_eq!(waiting().await, before + 10, "every subscriber gets the item");
+    assert!(can_write(&mut juliet).await);
+}
+
+#[tokio::test]
+async fn notifications_for_addresses_that_an_owner_has_subscribed_count_for_the_owner() {
+    let (server, _silent) = server_with_little_memory().await;
+    let mut mallory = server.harness.online("mallory@localhost/a").await;
+    publish(&mut mallory).await;
+    let subscriptions: String = (0..10)
+        .map(|number| format!("<subscription jid='invented{number}@{ROME}' subscription='subscribed'/>"))
+        .collect();
+    mallory
+        .sends(&format!(
+            "<iq type='set' id='s'><pubsub xmlns='{PUBSUB}#owner'><subscriptions node='keys'>{subscriptions}</subscriptions>\
+             </pubsub></iq>"
+        ))
+        .await;
+    mallory.skips();
+    assert!(can_write(&mut mallory).await);
+    publish(&mut mallory).await;
+    assert!(!can_write(&mut mallory).await);
 }

@@ -98,6 +98,23 @@ pub(super) static ROWS: &[Property] = &[
         StaticText("Bytes that may wait for one connection to another domain."),
     ),
     live(
+        "s2s.user_max_waiting_bytes",
+        number(1_048_576..=33_554_432),
+        |s| &mut s.s2s.account_bytes,
+        StaticText(
+            "Bytes of one user that may wait for all connections to other domains. Invitations to rooms count, too.",
+        ),
+    ),
+    live(
+        "s2s.user_max_connections",
+        number(6..=5_000),
+        |s| &mut s.s2s.account_links,
+        StaticText(
+            "Connections to other domains that one user may cause at the same time. Near this limit, the least used one \
+             is closed.",
+        ),
+    ),
+    live(
         "s2s.stanza_bytes",
         number(10_000..=10_485_760),
         |s| &mut s.s2s.stanza_bytes,

@@ -24,6 +24,8 @@ pub struct SubscriptionOptions {
     pub kind: SubscriptionKind,
     /// Whether nodes in collections inside the collection count, too.
     pub is_deep: bool,
+    /// Whether an owner has made the subscription without a request of the subscriber (§8.8.2). No form has this option.
+    pub is_unrequested: bool,
 }
 
 impl Default for SubscriptionOptions {
@@ -32,6 +34,7 @@ impl Default for SubscriptionOptions {
             delivers: true,
             kind: SubscriptionKind::Nodes,
             is_deep: false,
+            is_unrequested: false,
         }
     }
 }
@@ -94,7 +97,8 @@ impl SubscriptionOptions {
     #[must_use]
     pub fn to_stored(self) -> String {
         let delivers = if self.delivers { "deliver" } else { "silent" };
-        format!("{delivers} {} {}", self.kind.as_str(), self.depth())
+        let origin = if self.is_unrequested { " unrequested" } else { "" };
+        format!("{delivers} {} {}{origin}", self.kind.as_str(), self.depth())
     }
 
     /// Reads stored options. Anything unknown has its default.
@@ -106,6 +110,7 @@ impl SubscriptionOptions {
             delivers: next() != "silent",
             kind: SubscriptionKind::parse(next()).unwrap_or(SubscriptionKind::Nodes),
             is_deep: next() == "all",
+            is_unrequested: next() == "unrequested",
         }
     }
 }
@@ -126,9 +131,13 @@ mod tests {
                     delivers,
                     kind,
                     is_deep,
+                    is_unrequested: delivers,
                 };
                 assert_eq!(SubscriptionOptions::of_stored(&options.to_stored()), options);
-                let mut applied = SubscriptionOptions::default();
+                let mut applied = SubscriptionOptions {
+                    is_unrequested: options.is_unrequested,
+                    ..SubscriptionOptions::default()
+                };
                 assert_eq!(applied.apply(&options.to_form(FormKind::Submit)), Ok(()));
                 assert_eq!(applied, options);
             }

@@ -1,0 +1,123 @@
+//! Stanzas for other servers count for the limits of the user who has chosen their recipients.
+
+use std::net::TcpListener;
+
+use testkit::client::Client;
+use tests::support::process::{DOMAIN, Home, Server};
+
+use crate::{
+    fixture::until,
+    peak_memory::{PASSWORD, log_in},
+};
+
+/// The ways. Each has a domain of its own.
+const WAYS: [&str; 8] = [
+    "message",
+    "copy",
+    "presence",
+    "subscription",
+    "invitation",
+    "own-node",
+    "service-node",
+    "push",
+];
+const MUC: &str = "http://jabber.org/protocol/muc";
+const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_with_too_many_connections_causes_no_further_one_and_others_do() {
+    let silent_server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let domains = ["first", "mallory", "romeo"].map(|group| WAYS.map(|way| domain(way, group)));
+    let route = |domain| format!("{domain}={}", silent_server.local_addr().unwrap());
+    let routes = Vec::from_iter(domains.as_flattened().iter().map(route)).join(",");
+    let home = Home::new().unwrap().with("HEARTH_PROPERTIES__S2S__ROUTES", &routes);
+    let server = home
+        .with("HEARTH_PROPERTIES__S2S__USER_MAX_CONNECTIONS", &WAYS.len().to_string())
+        .with("HEARTH_PROPERTIES__S2S__TIMEOUT_SECS", "300")
+        .start()
+        .unwrap();
+    for name in ["mallory", "romeo", "juliet"] {
+        server.home().add_account(name, PASSWORD).unwrap();
+    }
+    let mut mallory = log_in(&server, "mallory", "a").await;
+    for domain in &domains[0] {
+        mallory.send(format!("<message to='a@{domain}'/>")).await;
+    }
+    assert!(mallory.all().await.is_empty());
+    mallory.send(format!("<message to='a@{}'/>", domains[1][0])).await;
+    let refusal = mallory.message().await.to_xml();
+    assert!(refusal.contains("too many other servers"), "{refusal}");
+
+    use_all_ways(&server, mallory, "mallory").await;
+    use_all_ways(&server, log_in(&server, "romeo", "a").await, "romeo").await;
+    let connections = || server.home().hearth(&["s2s", "list"], "").unwrap();
+    until(|| connections().matches(".romeo.test").count() == WAYS.len()).await;
+    assert!(!connections().contains(".mallory.test"), "{}", connections());
+    let log = server.home().log();
+    assert!(log.contains("property=\"s2s.user_max_connections\""), "{log}");
+}
+
+fn domain(way: &str, group: &str) -> String {
+    format!("{way}.{group}.test")
+}
+
+/// Causes a stanza for each domain of the user. The client logs out.
+async fn use_all_ways(server: &Server, mut client: Client, user: &str) {
+    let to = |way| format!("a@{}", domain(way, user));
+    let room = format!("{user}@conference.{DOMAIN}");
+    for stanza in [
+        format!("<message to='{}'/>", to("message")),
+        format!(
+            "<message to='{DOMAIN}'><addresses xmlns='http://jabber.org/protocol/address'>\
+             <address type='to' jid='{}'/></addresses></message>",
+            to("copy")
+        ),
+        // The end of the session causes another one.
+        format!("<presence to='{}'/>", to("presence")),
+        format!("<presence to='{}' type='subscribe'/>", to("subscription")),
+        format!("<presence to='{room}/a'><x xmlns='{MUC}'/></presence>"),
+        format!(
+            "<message to='{room}'><x xmlns='{MUC}#user'><invite to='{}'/></x></message>",
+            to("invitation")
+        ),
+    ] {
+        client.send(stanza).await;
+    }
+    let mut set = async |to: Option<&str>, payload: String| {
+        let answer = client.ask("set", to, &payload).await;
+        assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+    };
+    let form = "<x xmlns='jabber:x:data' type='submit'/>";
+    set(Some(&room), format!("<query xmlns='{MUC}#owner'>{form}</query>")).await;
+    let service = format!("pubsub.{DOMAIN}");
+    for (owner, way) in [(None, "own-node"), (Some(service.as_str()), "service-node")] {
+        let subscription = format!("<subscription jid='{}' subscription='subscribed'/>", to(way));
+        for (ns, request) in [
+            ("", format!("<create node='{user}'/>")),
+            (
+                "#owner",
+                format!("<subscriptions node='{user}'>{subscription}</subscriptions>"),
+            ),
+            (
+                "",
+                format!("<publish node='{user}'><item><a xmlns='urn:example'/></item></publish>"),
+            ),
+        ] {
+            set(owner, format!("<pubsub xmlns='{PUBSUB}{ns}'>{request}</pubsub>")).await;
+        }
+    }
+    let removal = format!("<item jid='{}' subscription='remove'/>", to("subscription"));
+    set(None, format!("<query xmlns='jabber:iq:roster'>{removal}</query>")).await;
+    let push = domain("push", user);
+    set(None, format!("<enable xmlns='urn:xmpp:push:0' jid='{push}' node='a'/>")).await;
+    client.send("</stream:stream>").await;
+    client.end().await;
+
+    let mut juliet = log_in(server, "juliet", user).await;
+    juliet
+        .send(format!(
+            "<message to='{user}@{DOMAIN}' type='chat'><body>Wake up</body></message>"
+        ))
+        .await;
+    juliet.all().await;
+}
