@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The ways. Each has a domain of its own.
-const WAYS: [&str; 8] = [
+const WAYS: [&str; 9] = [
     "message",
     "copy",
     "presence",
@@ -19,6 +19,7 @@ const WAYS: [&str; 8] = [
     "invitation",
     "own-node",
     "service-node",
+    "node-owner",
     "push",
 ];
 const MUC: &str = "http://jabber.org/protocol/muc";
@@ -106,6 +107,19 @@ async fn use_all_ways(server: &Server, mut client: Client, user: &str) {
             set(owner, format!("<pubsub xmlns='{PUBSUB}{ns}'>{request}</pubsub>")).await;
         }
     }
+    let configuration =
+        "<x xmlns='jabber:x:data' type='submit'><field var='pubsub#notify_sub'><value>1</value></field></x>";
+    let owner = format!("<affiliation jid='{}' affiliation='owner'/>", to("node-owner"));
+    for request in [
+        format!("<configure node='{user}'>{configuration}</configure>"),
+        format!("<affiliations node='{user}'>{owner}</affiliations>"),
+    ] {
+        set(
+            Some(&service),
+            format!("<pubsub xmlns='{PUBSUB}#owner'>{request}</pubsub>"),
+        )
+        .await;
+    }
     let removal = format!("<item jid='{}' subscription='remove'/>", to("subscription"));
     set(None, format!("<query xmlns='jabber:iq:roster'>{removal}</query>")).await;
     let push = domain("push", user);
@@ -119,5 +133,9 @@ async fn use_all_ways(server: &Server, mut client: Client, user: &str) {
             "<message to='{user}@{DOMAIN}' type='chat'><body>Wake up</body></message>"
         ))
         .await;
+    // The notice for the node's owners must not count for Juliet.
+    let subscribe = format!("<pubsub xmlns='{PUBSUB}'><subscribe node='{user}' jid='juliet@{DOMAIN}'/></pubsub>");
+    let answer = juliet.ask("set", Some(&service), &subscribe).await;
+    assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
     juliet.all().await;
 }

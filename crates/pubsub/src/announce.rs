@@ -76,9 +76,7 @@ impl Engine {
         message: &Stanza,
     ) -> usize {
         let (mut count, mut lost) = (0, Vec::new());
-        // Owners can subscribe any address. Those notices count for the limits of the node's creator.
-        let creator = notice.node.stored.creator.parse::<Jid>();
-        let for_creator = creator.map_or_else(|_| cx.clone(), |creator| cx.on_behalf_of(&creator));
+        let for_creator = cx.on_behalf_of(&owner.responsible_for(&notice.node));
         let tell = async |subscriber: &Subscriber, message: &Stanza| {
             let cx = if subscriber.options.is_unrequested {
                 &for_creator

@@ -6,6 +6,7 @@ use protocol::{
     Element, Jid, Stanza,
     xep::pubsub::{Affiliation, Event, SubscriptionOptions, SubscriptionState},
 };
+use router::Context;
 use storage::{PubsubChange, PubsubSubscription, StorageError};
 
 use crate::node::{self, Node};
@@ -22,6 +23,24 @@ pub(crate) struct Done {
     pub(crate) notices: Vec<Notice>,
     /// Messages for single entities, to send after the notices.
     pub(crate) messages: Vec<Stanza>,
+    /// Messages that tell the owners of the node about a subscription.
+    pub(crate) to_owners: Option<ToOwners>,
+}
+
+/// Messages for the owners of a node. The sender of the request has not chosen these recipients.
+pub(crate) struct ToOwners {
+    /// See [`Owner::responsible_for`](crate::owner::Owner::responsible_for).
+    pub(crate) responsible: Jid,
+    pub(crate) messages: Vec<Stanza>,
+}
+
+impl ToOwners {
+    pub(crate) async fn send(self, cx: &Context) {
+        let cx = cx.on_behalf_of(&self.responsible);
+        for message in self.messages {
+            cx.send(message).await;
+        }
+    }
 }
 
 impl From<Element> for Done {

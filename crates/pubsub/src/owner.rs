@@ -45,6 +45,15 @@ impl Owner {
     pub(crate) fn is_service(&self) -> bool {
         self.account.is_none()
     }
+
+    /// Address whose limits apply to messages for recipients that the owners of a node have chosen. That is the node's
+    /// creator, or the service if the creator is not an account.
+    pub(crate) fn responsible_for(&self, node: &Node) -> Jid {
+        let creator = node.stored.creator.parse::<Jid>().ok();
+        creator
+            .filter(|jid| jid.local().is_some())
+            .unwrap_or_else(|| self.jid.clone())
+    }
 }
 
 /// The creator of a service's node, if the contacts of that account decide who may read it.

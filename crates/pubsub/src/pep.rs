@@ -90,6 +90,9 @@ impl Pubsub {
         if let Some(sender) = &request.sender {
             sender.add_cost(announced.recipients * RECIPIENT_COST);
         }
+        if let Some(to_owners) = done.to_owners {
+            to_owners.send(&request.cx).await;
+        }
         let messages = announced.to_own_clients.into_iter().chain(done.messages);
         messages.for_each(|message| request.send(message));
         done.answer
@@ -193,6 +196,9 @@ pub(crate) async fn change_for_client(
     let done = copies::handle(engine, &call, NodeRequest::parse(&payload, true)?, true).await?;
     cx.send(stanza.result(done.answer.as_ref())).await;
     let announced = engine.announce(cx, &owner, &call.roster, &done.notices).await;
+    if let Some(to_owners) = done.to_owners {
+        to_owners.send(cx).await;
+    }
     for message in announced.to_own_clients.into_iter().chain(done.messages) {
         cx.send(message).await;
     }

@@ -200,9 +200,13 @@ impl HostService {
             answer,
             notices,
             messages,
+            to_owners,
         } = requests::handle(&call, parsed).await?;
         respond(cx, request.stanza, answer.as_ref()).await;
         let announced = self.engine.announce(cx, owner, &call.roster, &notices).await;
+        if let Some(to_owners) = to_owners {
+            to_owners.send(cx).await;
+        }
         for message in messages {
             cx.send(message).await;
         }

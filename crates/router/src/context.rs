@@ -342,11 +342,11 @@ impl Context {
 /// Sending.
 impl Context {
     /// A handle for stanzas that are sent because of an action of `user`: see [`Flow::initiator`](crate::Flow::initiator).
-    /// They have no initiator if `user` is not an account of this server, or a client of one.
+    /// They have no initiator if `user` is on another server.
     #[must_use]
     pub fn on_behalf_of(&self, user: &Jid) -> Self {
-        let is_account = user.local().is_some() && self.hosts().contains(user.domain());
-        self.router.context_for(is_account.then(|| user.to_bare()))
+        let is_local = self.router.services().is_local(user.domain());
+        self.router.context_for(is_local.then(|| user.to_bare()))
     }
 
     /// A handle for stanzas that have no [initiator](crate::Flow::initiator), because their recipients have asked for them.

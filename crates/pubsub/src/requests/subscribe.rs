@@ -14,7 +14,7 @@ use crate::{
     call::Call,
     last_items,
     node::{self, Node},
-    notice::{Audience, Done},
+    notice::{Audience, Done, ToOwners},
     random_id,
     rights::Act,
 };
@@ -65,13 +65,13 @@ pub(super) async fn subscribe(
         options: options.to_stored(),
     };
     call.stored(change.subscribe(&node.stored, call.bare(), &row).await)?;
-    let messages = match existing {
-        Some(_) => Vec::new(),
+    let to_owners = match existing {
+        Some(_) => None,
         None => to_owners(call, &mut change, &node, jid, state).await?,
     };
     call.commit(change).await?;
     let mut done = Done::from(Element::new("pubsub", ns::PUBSUB).child(element(ns::PUBSUB, &row)));
-    done.messages = messages;
+    done.to_owners = to_owners;
     if state == SubscriptionState::Subscribed {
         let last = last_item(call, &node).await;
         done.messages.extend(last.map(|last| last.to(jid.clone())));
@@ -106,10 +106,10 @@ pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Resul
         call.check(Act::Subscribe, &node)?;
         return Err(Problem::NoSubscription.into());
     }
-    let messages = to_owners(call, &mut change, &node, jid, SubscriptionState::None).await?;
+    let to_owners = to_owners(call, &mut change, &node, jid, SubscriptionState::None).await?;
     call.commit(change).await?;
     Ok(Done {
-        messages,
+        to_owners,
         ..Done::default()
     })
 }
@@ -121,10 +121,10 @@ async fn to_owners(
     node: &Node,
     jid: &Jid,
     state: SubscriptionState,
-) -> Result<Vec<Stanza>, StanzaError> {
+) -> Result<Option<ToOwners>, StanzaError> {
     let is_request = state == SubscriptionState::Pending;
     if !is_request && !node.config.notifies_subscriptions {
-        return Ok(Vec::new());
+        return Ok(None);
     }
     let audience = call.stored(Audience::read(change, node).await)?;
     let from = &call.owner.jid;
@@ -134,7 +134,10 @@ async fn to_owners(
         true => approval::request(from, &owner, node.name(), jid),
         false => about(from, &owner, node.name(), jid, state),
     });
-    Ok(messages.collect())
+    Ok(Some(ToOwners {
+        responsible: call.owner.responsible_for(node),
+        messages: messages.collect(),
+    }))
 }
 
 /// §8.8.4: tells somebody that the state of a subscription has changed.

@@ -281,6 +281,21 @@ async fn publish(client: &mut Client) {
     client.skips();
 }
 
+/// An owner's request that subscribes ten addresses at `rome.example`.
+fn invented_subscriptions() -> String {
+    let entry = |number| format!("<subscription jid='invented{number}@{ROME}' subscription='subscribed'/>");
+    format!(
+        "<subscriptions node='keys'>{}</subscriptions>",
+        String::from_iter((0..10).map(entry))
+    )
+}
+
+/// Number of stanzas that wait for `rome.example`.
+async fn waiting(server: &TestServer) -> usize {
+    let connections = server.server.connections().await.connections;
+    connections.iter().map(|connection| connection.waiting).sum()
+}
+
 /// Whether the account of the client has memory left for a long message.
 async fn can_write(client: &mut Client) -> bool {
     let text = "x".repeat(20_000);
@@ -311,10 +326,9 @@ async fn answers_and_subscriptions_of_another_server_do_not_use_up_the_memory_of
             server.harness.arrives(&format!("{request}</pubsub></iq>")).await;
         }
     }
-    let waiting = async || server.server.connections().await.connections[0].waiting;
-    let before = waiting().await;
+    let before = waiting(&server).await;
     publish(&mut juliet).await;
-    assert_eq!(waiting().await, before + 10, "every subscriber gets the item");
+    assert_eq!(waiting(&server).await, before + 10, "every subscriber gets the item");
     assert!(can_write(&mut juliet).await);
 }
 
@@ -323,17 +337,45 @@ async fn notifications_for_addresses_that_an_owner_has_subscribed_count_for_the_
     let (server, _silent) = server_with_little_memory().await;
     let mut mallory = server.harness.online("mallory@localhost/a").await;
     publish(&mut mallory).await;
-    let subscriptions: String = (0..10)
-        .map(|number| format!("<subscription jid='invented{number}@{ROME}' subscription='subscribed'/>"))
-        .collect();
+    let subscriptions = invented_subscriptions();
     mallory
         .sends(&format!(
-            "<iq type='set' id='s'><pubsub xmlns='{PUBSUB}#owner'><subscriptions node='keys'>{subscriptions}</subscriptions>\
-             </pubsub></iq>"
+            "<iq type='set' id='s'><pubsub xmlns='{PUBSUB}#owner'>{subscriptions}</pubsub></iq>"
         ))
         .await;
     mallory.skips();
     assert!(can_write(&mut mallory).await);
     publish(&mut mallory).await;
     assert!(!can_write(&mut mallory).await);
+}
+
+#[tokio::test]
+async fn notifications_of_a_node_without_a_creator_are_limited_and_do_not_count_for_the_publisher() {
+    let (server, _silent) = server_with_little_memory().await;
+    let request = |ns: &str, content: &str| {
+        format!("<iq type='set' id='a' to='pubsub.localhost'><pubsub xmlns='{PUBSUB}{ns}'>{content}</pubsub></iq>")
+    };
+    let mut mallory = server.harness.online("mallory@localhost/a").await;
+    let open =
+        "<x xmlns='jabber:x:data' type='submit'><field var='pubsub#publish_model'><value>open</value></field></x>";
+    mallory
+        .sends(&request(
+            "",
+            &format!("<create node='keys'/><configure>{open}</configure>"),
+        ))
+        .await;
+    mallory.sends(&request("#owner", &invented_subscriptions())).await;
+    let accounts = server.harness.router.storage().accounts();
+    accounts.delete(mallory.session.account.id).await.unwrap();
+
+    let mut juliet = server.harness.online("juliet@localhost/balcony").await;
+    let before = waiting(&server).await;
+    let item = format!("<item><a xmlns='urn:example'>{}</a></item>", "x".repeat(20_000));
+    juliet
+        .sends(&request("", &format!("<publish node='keys'>{item}</publish>")))
+        .await;
+    juliet.skips();
+    let added = waiting(&server).await - before;
+    assert!((1..5).contains(&added), "{added} of ten notifications wait");
+    assert!(can_write(&mut juliet).await);
 }
