@@ -61,9 +61,9 @@ impl<'a> Flow<'a> {
         }
     }
 
-    /// Bare JID of the local account, or service, whose action causes the stanza. Its client has sent the stanza, or the server sends
-    /// it for the client, as with an invitation to a room. Limits for one account use it. What the server sends at the
-    /// request of the recipient has none: answers, presence for contacts, and notifications for subscribers.
+    /// Bare JID of the local account, or service, whose action causes the stanza. Its client has sent the stanza, or the
+    /// server sends it for the client, as with an invitation to a room. Limits for one account use it. What the server
+    /// sends at the request of the recipient has none: answers, presence for contacts, and notifications for subscribers.
     #[must_use]
     pub fn initiator(&self) -> Option<&Jid> {
         self.sender

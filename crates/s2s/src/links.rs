@@ -198,7 +198,7 @@ impl Links {
             *logged_at = Some(Instant::now());
             tracing::warn!(
                 target: "s2s", %account, property,
-                "refused a stanza for another server, because its user has reached a limit"
+                "did not send a stanza to another domain: the sender has reached a limit; raise the property to allow more"
             );
         }
     }

@@ -93,8 +93,8 @@ impl Default for Settings {
                 stanzas: 1000,
                 bytes: 4 << 20,
             },
-            account_bytes: 6 << 20,
-            account_links: 300,
+            account_bytes: 4 << 20,
+            account_links: 200,
             stanza_bytes: Limits::server().stanza_bytes,
             rate: Rate {
                 per_second: 1 << 20,

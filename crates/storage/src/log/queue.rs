@@ -34,9 +34,15 @@ const NOTES_DELAY: Duration = Duration::from_millis(250);
 /// Pause between two rows of one sender when the queue is nearly full.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// Bytes per second that one sender may add while twice [`BYTES_PER_COMMIT`] or more wait. Below [`BYTES_PER_COMMIT`] there
-/// is no limit. So long messages do not fill the queue, and short ones are hardly delayed.
+/// Bytes per second that one sender may add to a busy queue. So long messages do not fill the queue, and short ones are
+/// hardly delayed.
 const BUSY_BYTES_PER_SECOND: u32 = 512 * 1024;
+
+/// Size from which the queue is busy for short and for long messages, in bytes. The limit begins at half of it.
+const BUSY_BYTES: (usize, usize) = (8 << 20, 2 << 20);
+
+/// Maximum size of a short message, in bytes.
+const SHORT_BYTES_MAX: usize = 4 << 10;
 
 /// Time without a successful write after which the writer counts as stuck.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -133,7 +139,13 @@ impl Queue {
         };
         let for_row = PAUSE_MAX.mul_f64(over_half(rows, self.max_rows).max(over_half(bytes, self.max_bytes)));
         let for_size = Duration::from_secs(message_bytes as u64) / BUSY_BYTES_PER_SECOND;
-        for_row.max(for_size.mul_f64(over_half(bytes, 2 * BYTES_PER_COMMIT)))
+        let (for_short, for_long) = BUSY_BYTES;
+        let busy_bytes = if message_bytes > SHORT_BYTES_MAX {
+            for_long
+        } else {
+            for_short
+        };
+        for_row.max(for_size.mul_f64(over_half(bytes, busy_bytes)))
     }
 
     pub(super) fn append(&self, row: LogRow, callback: Callback) -> Result<(), StorageError> {
@@ -401,13 +413,15 @@ mod tests {
     #[test]
     fn senders_of_long_messages_pause_long_before_the_queue_is_half_full() {
         const LONG: usize = 256 * 1024;
-        let queue = Queue::new(50_000, 8 * BYTES_PER_COMMIT);
+        let queue = Queue::new(50_000, 32 << 20);
         let add = |bytes| queue.append(row(bytes), Box::new(|_| {})).unwrap();
-        add(BYTES_PER_COMMIT - 1000);
+        add(1_000_000);
         assert!(queue.pause(LONG).is_zero());
-        add(2 * BYTES_PER_COMMIT);
+        add(2 << 20);
         assert_eq!(queue.pause(LONG), Duration::from_millis(500));
-        assert!(queue.pause(500) < Duration::from_millis(1));
+        assert!(queue.pause(SHORT_BYTES_MAX).is_zero());
+        add(6 << 20);
+        assert_eq!(queue.pause(1024), Duration::from_secs(1) / 512);
     }
 
     #[test]

@@ -102,7 +102,7 @@ pub(super) static ROWS: &[Property] = &[
         number(1_048_576..=33_554_432),
         |s| &mut s.s2s.account_bytes,
         StaticText(
-            "Bytes of one user that may wait for all connections to other domains. Invitations to rooms count, too.",
+            "Bytes of one user that can wait to be sent to other domains, in total. Invitations to rooms count, too.",
         ),
     ),
     live(
@@ -110,8 +110,8 @@ pub(super) static ROWS: &[Property] = &[
         number(6..=5_000),
         |s| &mut s.s2s.account_links,
         StaticText(
-            "Connections to other domains that one user may cause at the same time. Near this limit, the least used one \
-             is closed.",
+            "Connections to other domains that one user can start. Near this limit, the user's least used connection \
+             is closed. If none can be closed, messages to further domains are refused.",
         ),
     ),
     live(
