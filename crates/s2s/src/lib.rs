@@ -3,7 +3,7 @@
 //! | topic | module |
 //! |---|---|
 //! | stanzas for other servers, from the router | `service` |
-//! | one queue and one task for each pair of domains | `links` |
+//! | one queue and one task for each pair of domains; limits on their number | `links` |
 //! | memory that all queues share | `stanza_memory` |
 //! | addresses of a server, and connections to them | `dns`, `dialer` |
 //! | streams to other servers | `outgoing/` |

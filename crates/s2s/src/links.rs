@@ -1,6 +1,7 @@
 //! Outgoing connections by their pair of domains, and the stanzas that wait for them.
 //!
 //! Each pair has a stream of its own, because a stream proves one domain. The stanzas of a sender stay in their order.
+//! The number of links is limited: in total, and for the account that has started them.
 
 use std::{
     collections::{HashMap, VecDeque},

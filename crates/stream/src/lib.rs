@@ -12,6 +12,7 @@
 //! | acknowledgements (XEP-0198) | `outbox`, `stream_management` |
 //! | timeouts and the byte rate of an open stream | `timers` |
 //! | streams of servers and components: events, and stanzas that wait | `open_stream`, `stanza_queue` |
+//! | unused memory of queues | `shrink` |
 
 mod connection;
 pub mod features;
