@@ -5,6 +5,8 @@ use std::sync::Arc;
 use sqlx::postgres::PgDatabaseError;
 use text::{StaticText, Text, Translatable, text};
 
+use crate::SchemaError;
+
 /// Error when reading or writing data.
 ///
 /// It is cheap to clone, because one failed commit is reported to many waiting senders.
@@ -21,13 +23,8 @@ pub enum StorageError {
     Conflict(Cause),
     /// The database returned data that this program cannot have written.
     Corrupt(Cause),
-    /// A newer version of the program has migrated the database.
-    TooNew {
-        /// The version found in the database.
-        found: i64,
-        /// The newest version that this program supports.
-        known: i64,
-    },
+    /// The tables do not fit this program.
+    Schema(SchemaError),
     /// The database server has no database with the name in the URL.
     NoDatabase(Cause),
     /// A value is larger than allowed.
@@ -58,10 +55,7 @@ impl Translatable for StorageError {
                 "{why}: create it on the database server, or use another name",
                 why = reason(why)
             ),
-            Self::TooNew { found, known } => text!(
-                "the database has schema version {found}, and this program knows versions up to {known}: run the newer \
-                 program that upgraded it, or restore the backup from before the upgrade"
-            ),
+            Self::Schema(why) => why.text(),
             Self::TooLarge { what, limit } => text!("{what} is too large: at most {limit} are allowed"),
             Self::Nul => text!("a text to be stored or looked up contains U+0000"),
             Self::Full => text!("too many messages wait for the database"),
@@ -133,6 +127,12 @@ impl StorageError {
     #[must_use]
     pub fn timed_out(what: &'static str) -> Self {
         Self::Unavailable(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(what)))
+    }
+}
+
+impl From<SchemaError> for StorageError {
+    fn from(error: SchemaError) -> Self {
+        Self::Schema(error)
     }
 }
 

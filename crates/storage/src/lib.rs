@@ -126,7 +126,7 @@ pub use log_id::{BadLogId, LogClock, LogId};
 pub use login_cache::Login;
 pub use login_timeout::within_login_timeout;
 pub use lookalikes::skeleton;
-pub use migrate::{Applied, Inspection};
+pub use migrate::{Applied, Inspection, SchemaError};
 pub use new_account::{Creation, Lookalikes, NewAccount};
 pub use new_account_data::NewAccountData;
 pub use node_history::{NodeHistory, NodeSample};

@@ -106,7 +106,7 @@ mod tests {
     async fn every_table_is_listed() {
         // SQLite has several tables for the index of words.
         const ALL: &str = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' \
-                           AND name NOT LIKE 'message_words_%' AND name <> 'schema_versions' ORDER BY name";
+                           AND name NOT LIKE 'message_words_%' ORDER BY name";
         let db = migrate::empty(migrate::newest_version()).await.unwrap();
         let rows = db.rows(ALL, args![]).await.unwrap();
         let names: Vec<String> = rows.iter().map(|row| row.text(0).unwrap()).collect();

@@ -9,6 +9,7 @@ use tokio::net::TcpStream;
 
 use super::{Finding, will_be_created};
 use crate::{
+    certificates::OrderedCertificates,
     config::{Config, Configuration, mask_url},
     secret_key::KeyFile,
     wiring,
@@ -28,6 +29,7 @@ pub(super) struct Found {
     pub(super) domains: Vec<String>,
     /// Clustering is enabled.
     pub(super) is_clustered: bool,
+    pub(super) ordered: OrderedCertificates,
     pub(super) findings: Vec<Finding>,
 }
 
@@ -38,6 +40,7 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
     let only = |finding| Found {
         domains: config.domains.clone(),
         is_clustered: is_clustering_pinned_on(configuration),
+        ordered: OrderedCertificates::default(),
         findings: vec![finding],
     };
     if let Some(path) = config.database.missing_file() {
@@ -68,10 +71,10 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
             text!("back up the database before the start, to be able to go back"),
         )),
         Ok(Ok(Tables::Current(contents))) => current(configuration, &shown, contents),
-        Ok(Err(error @ StorageError::TooNew { .. })) => only(Finding::error(
+        Ok(Err(StorageError::Schema(why))) => only(Finding::error(
             SUBJECT,
-            error.text(),
-            text!("run the newer version of Hearth"),
+            why.text(),
+            text!("see the chapter on upgrades in the manual"),
         )),
         Ok(Err(error)) => {
             let advice = if is_running {
@@ -103,6 +106,36 @@ pub(crate) async fn opened<T>(config: &Config, result: Result<T, StorageError>) 
     Err(anyhow::anyhow!("the database cannot be opened: {why}"))
 }
 
+/// Waits until the database server accepts connections, for `database.wait_secs` at most. Opening it reports any error
+/// that remains.
+pub(crate) async fn wait_for_database(config: &Config) {
+    const RETRY_DELAY: Duration = Duration::from_secs(1);
+    let place = config.database.host_and_port();
+    let Some(place) = place.filter(|_| !config.database.wait.is_zero()) else {
+        return;
+    };
+    let waiting = async {
+        let mut logged = String::new();
+        while let Some(why) = unavailable(config, &place).await {
+            if why != logged {
+                tracing::warn!("waiting for the database: {why}");
+                logged = why;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    };
+    let _ = tokio::time::timeout(config.database.wait, waiting).await;
+}
+
+/// Reason if the database cannot be used now, but may be later.
+async fn unavailable(config: &Config, place: &str) -> Option<String> {
+    if let Some(why) = unreachable(place).await {
+        return Some(why.to_string());
+    }
+    let error = Storage::inspect(&wiring::storage_options(config)).await.err()?;
+    error.is_transient().then(|| error.to_string())
+}
+
 /// Reason if nothing accepts TCP connections at the database's address. Checked separately, because a connection pool
 /// retries until its timeout and then reports only that.
 async fn unreachable(place: &str) -> Option<Text> {
@@ -119,6 +152,7 @@ fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Fo
         hosts,
         accounts,
         is_clustered,
+        ordered,
         secret_findings,
         challenges_unanswered,
     } = contents;
@@ -134,6 +168,7 @@ fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Fo
     Found {
         domains,
         is_clustered,
+        ordered,
         findings,
     }
 }
@@ -157,6 +192,7 @@ struct Contents {
     hosts: Vec<String>,
     accounts: u64,
     is_clustered: bool,
+    ordered: OrderedCertificates,
     /// Findings about encrypted secrets.
     secret_findings: Vec<Finding>,
     /// Finding if no server answers the challenges of certificate authorities.
@@ -179,6 +215,7 @@ async fn open(configuration: &Configuration) -> Result<Tables, StorageError> {
         accounts += storage.accounts().count(host.id).await?;
     }
     let is_clustered = is_enabled(configuration, &storage, CLUSTER_ENABLED).await;
+    let ordered = OrderedCertificates::read(&storage).await?;
     let challenges_unanswered = challenges_unanswered(configuration, &storage).await;
     let secret_findings = secret_findings(configuration, &storage).await;
     storage.close().await?;
@@ -187,6 +224,7 @@ async fn open(configuration: &Configuration) -> Result<Tables, StorageError> {
         hosts,
         accounts,
         is_clustered,
+        ordered,
         secret_findings,
         challenges_unanswered,
     }))

@@ -7,7 +7,7 @@ use sqlx::{AssertSqlSafe, Executor, MySqlConnection, MySqlPool};
 
 use super::SnapshotInfo;
 use super::columns::{self, ColumnValue, TableColumns};
-use crate::db::{Access, Db, LongTransaction, Pools, Sql, args, timed};
+use crate::db::{Access, Db, LongTransaction, Pools, args};
 use crate::tables::Content;
 use crate::{DatabaseKind, Options, StorageError, migrate};
 
@@ -17,9 +17,6 @@ const ROWS_MAX: usize = 100;
 const PARAMETERS_MAX: usize = 2_000;
 /// Bytes after which a statement gets no further row. MariaDB allows 16 MiB.
 const STATEMENT_BYTES: usize = 1024 * 1024;
-/// Time since its last heartbeat after which a server counts as stopped, in milliseconds. Servers send one every two
-/// seconds.
-const STOPPED_AFTER_MILLIS: i64 = 10_000;
 
 /// Time that MySQL waits for transactions of other programs on a table, in seconds. By default, it waits for a day or a
 /// year.
@@ -69,7 +66,9 @@ pub enum RestoreError {
     )]
     TooOld(i64),
     /// A row of this table does not fit its columns, or there is no such table.
-    #[error("the backup is damaged: a row does not fit the table {0:?}")]
+    #[error(
+        "the backup is damaged, or from a development version before Hearth 0.1.0: a row does not fit the table {0:?}"
+    )]
     BadRow(String),
     /// The database failed, or refuses a row.
     #[error(transparent)]
@@ -102,7 +101,7 @@ impl Restore {
             set_next_ids(pool, last_ids(&tables, info)).await?;
         }
         let mut tx = LongTransaction::begin(&db, options, Access::Write).await?;
-        migrate::exclude_starts(&mut tx).await?;
+        migrate::exclude_starts(&mut tx, db.kind()).await?;
         // The servers make the index of words again.
         tx.execute("DELETE FROM message_words".to_owned(), args![]).await?;
         for table in tables.iter().rev() {
@@ -234,12 +233,8 @@ async fn other_connections(connection: &mut MySqlConnection) -> Result<String, S
 
 /// Checks that no server uses the database, and that its data may be deleted.
 async fn check_unused(db: &Db, replace: bool) -> Result<(), RestoreError> {
-    const RUNNING: Sql = timed!("SELECT name FROM cluster_node WHERE heartbeat_at > " now " - ? ORDER BY id LIMIT 1");
-    // Only one server can use SQLite, and it locks its data directory.
-    if db.kind() != DatabaseKind::Sqlite
-        && let Some(row) = db.row(RUNNING, args![STOPPED_AFTER_MILLIS]).await?
-    {
-        return Err(RestoreError::ServerRuns(row.text(0)?));
+    if let Some(server) = migrate::running_server(db).await? {
+        return Err(RestoreError::ServerRuns(server));
     }
     let accounts = db.row("SELECT COUNT(*) FROM accounts", args![]).await?;
     match accounts.map_or(Ok(0), |row| row.int(0))? {

@@ -11,7 +11,7 @@ use super::SnapshotInfo;
 use super::columns::{self, TableColumns};
 use crate::db::{Access, Db, LongTransaction};
 use crate::tables::Content;
-use crate::{DatabaseKind, Options, StorageError};
+use crate::{DatabaseKind, Options, SchemaError, StorageError, migrate};
 
 /// Bytes after which a part ends. A part can be longer by one row.
 const PART_BYTES: usize = 1024 * 1024;
@@ -57,6 +57,9 @@ impl Backups {
         let mut tx = LongTransaction::begin(&self.db, &self.options, Access::Read).await?;
         // The first statement fixes the moment of the copy.
         let schema_version = tx.number(VERSION.to_owned()).await?;
+        if schema_version > migrate::newest_version() {
+            return Err(SchemaError::TooNewForBackup { found: schema_version }.into());
+        }
         let mut tables = columns::of_version(schema_version).await?;
         tables.retain(|table| match table.table.content {
             Content::Lasting => true,

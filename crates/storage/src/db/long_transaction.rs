@@ -1,9 +1,9 @@
-//! Transactions of any length, for copies of the whole database. Each has a connection of its own, so that other work
-//! does not wait, and its statements have no timeout.
+//! Transactions of any length, for migrations and copies of the whole database. Their statements have no timeout. A copy
+//! has a connection of its own, so that other work does not wait.
 
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
-use sqlx::AssertSqlSafe;
+use sqlx::{AssertSqlSafe, Executor as _};
 
 use super::sql::numbered;
 use super::{Begun, Db, Pools, Row, Value, bind_all, check_texts};
@@ -20,7 +20,7 @@ pub(crate) enum Access {
 
 /// A transaction without timeouts. If it is dropped without [`LongTransaction::commit`], it is rolled back.
 pub(crate) struct LongTransaction {
-    pub(crate) begun: Begun,
+    begun: Begun,
     /// Its connection; `None` if it uses that of the storage.
     own: Option<Db>,
 }
@@ -29,8 +29,15 @@ impl LongTransaction {
     /// Starts a transaction on the database with these options.
     pub(crate) async fn begin(db: &Db, options: &Options, access: Access) -> Result<Self, StorageError> {
         let own = db.for_long_transaction(options).await?;
+        let Self { begun, .. } = Self::on_pool(own.as_ref().unwrap_or(db), access).await?;
+        Ok(Self { begun, own })
+    }
+
+    /// Starts a transaction on a connection of the pool, for the time before other work uses it. The database ends it if
+    /// this process stands still between two statements.
+    pub(crate) async fn on_pool(db: &Db, access: Access) -> Result<Self, StorageError> {
         let is_reading = access == Access::Read;
-        let begun = match &own.as_ref().unwrap_or(db).pools {
+        let begun = match &db.pools {
             Pools::Sqlite { writer, .. } => {
                 let begin = if is_reading { "BEGIN" } else { "BEGIN IMMEDIATE" };
                 Begun::Sqlite(writer.begin_with(begin).await?)
@@ -52,7 +59,17 @@ impl LongTransaction {
                 Begun::Mysql(pool.begin_with(begin).await?)
             }
         };
-        Ok(Self { begun, own })
+        Ok(Self { begun, own: None })
+    }
+
+    /// Runs statements without parameters, separated by semicolons.
+    pub(crate) async fn execute_script(&mut self, sql: &'static str) -> Result<(), StorageError> {
+        match &mut self.begun {
+            Begun::Sqlite(tx) => tx.execute(sql).await.map(drop),
+            Begun::Postgres(tx) => tx.execute(sql).await.map(drop),
+            Begun::Mysql(tx) => tx.execute(sql).await.map(drop),
+        }
+        .map_err(StorageError::from)
     }
 
     /// Runs a statement with `?` for each parameter. Names in it must come from this program.

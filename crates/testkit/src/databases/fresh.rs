@@ -12,6 +12,7 @@ use super::{Durability, Kind, Server};
 
 /// A database for one test. Dropping it deletes the database.
 pub struct TestDatabase {
+    kind: Kind,
     url: String,
     cleanup: Cleanup,
 }
@@ -36,6 +37,14 @@ impl TestDatabase {
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    /// Runs statements, separated by semicolons, on a connection of their own.
+    ///
+    /// # Errors
+    /// If the database refuses one.
+    pub async fn execute(&self, statements: &str) -> Result<()> {
+        execute(self.kind, &self.url, statements.to_owned()).await
     }
 
     /// Locks the table of accounts, so that nobody else can read it.
@@ -65,6 +74,7 @@ pub async fn fresh(kind: Kind) -> Result<TestDatabase> {
         let directory = tempfile::Builder::new().prefix("hearth-sqlite-").tempdir()?;
         let url = format!("sqlite:{}", directory.path().join("data/hearth.db").display());
         return Ok(TestDatabase {
+            kind,
             url,
             cleanup: Cleanup::Directory { _directory: directory },
         });
@@ -78,7 +88,7 @@ pub async fn fresh(kind: Kind) -> Result<TestDatabase> {
         Some(server) => Cleanup::Database { kind, server, name },
         None => Cleanup::Nothing,
     };
-    Ok(TestDatabase { url, cleanup })
+    Ok(TestDatabase { kind, url, cleanup })
 }
 
 impl Drop for TestDatabase {
@@ -109,17 +119,26 @@ fn own_server(kind: Kind) -> Result<String> {
     server.as_ref().map(Server::url).map_err(|error| anyhow!("{error}"))
 }
 
-async fn execute(kind: Kind, server: &str, statement: String) -> Result<()> {
-    if kind == Kind::Postgres {
-        let options: sqlx::postgres::PgConnectOptions = server.parse()?;
-        let mut connection: PgConnection = options.disable_statement_logging().connect().await?;
-        connection.execute(AssertSqlSafe(statement)).await?;
-        connection.close().await?;
-    } else {
-        let options: sqlx::mysql::MySqlConnectOptions = server.parse()?;
-        let mut connection: MySqlConnection = options.disable_statement_logging().connect().await?;
-        connection.execute(AssertSqlSafe(statement)).await?;
-        connection.close().await?;
+async fn execute(kind: Kind, url: &str, statement: String) -> Result<()> {
+    match kind {
+        Kind::Sqlite => {
+            let options: sqlx::sqlite::SqliteConnectOptions = url.parse()?;
+            let mut connection = options.disable_statement_logging().connect().await?;
+            connection.execute(AssertSqlSafe(statement)).await?;
+            connection.close().await?;
+        }
+        Kind::Postgres => {
+            let options: sqlx::postgres::PgConnectOptions = url.parse()?;
+            let mut connection: PgConnection = options.disable_statement_logging().connect().await?;
+            connection.execute(AssertSqlSafe(statement)).await?;
+            connection.close().await?;
+        }
+        Kind::Mysql => {
+            let options: sqlx::mysql::MySqlConnectOptions = url.parse()?;
+            let mut connection: MySqlConnection = options.disable_statement_logging().connect().await?;
+            connection.execute(AssertSqlSafe(statement)).await?;
+            connection.close().await?;
+        }
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! Databases that are unavailable, damaged or from a newer version.
+//! Databases that are unavailable or damaged.
 
 use std::os::unix::fs::PermissionsExt;
 
-use sqlx::{Connection, Executor, MySqlConnection, PgConnection, SqliteConnection};
+use sqlx::{Connection, Executor, SqliteConnection};
 use storage::{AccountId, Credentials, Listed, Lock, LogRow, Options, RosterEdit, RosterItem, Storage, StorageError};
 use testkit::databases::{Durability, Kind, Server};
 use tokio::net::{UnixListener, UnixStream};
@@ -10,39 +10,7 @@ use tokio::sync::watch;
 
 use crate::Fixture;
 
-on_every_database!(a_database_of_a_newer_program_is_refused, opening_twice_is_fine);
-
-async fn a_database_of_a_newer_program_is_refused(g: Fixture) {
-    let newer = "INSERT INTO schema_versions (version, applied_at) VALUES (999, 0)";
-    let url = g.database.url();
-    match g.kind {
-        Kind::Sqlite => SqliteConnection::connect(url)
-            .await
-            .unwrap()
-            .execute(newer)
-            .await
-            .map(|_| ()),
-        Kind::Postgres => PgConnection::connect(url)
-            .await
-            .unwrap()
-            .execute(newer)
-            .await
-            .map(|_| ()),
-        Kind::Mysql => MySqlConnection::connect(url)
-            .await
-            .unwrap()
-            .execute(newer)
-            .await
-            .map(|_| ()),
-    }
-    .unwrap();
-    let refused = Storage::open(&Options::new(url)).await.err().unwrap();
-    assert!(
-        matches!(refused, StorageError::TooNew { found: 999, .. }),
-        "{refused:?}"
-    );
-    assert!(refused.to_string().contains("run the newer program"), "{refused}");
-}
+on_every_database!(opening_twice_is_fine);
 
 async fn opening_twice_is_fine(g: Fixture) {
     let juliet = g.account("juliet").await;

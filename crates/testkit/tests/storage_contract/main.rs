@@ -49,6 +49,7 @@ mod reported_warnings;
 mod reports;
 mod rooms;
 mod roster;
+mod schema;
 mod second_factors;
 mod statistics;
 mod tokens;

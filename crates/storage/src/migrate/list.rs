@@ -1,0 +1,110 @@
+//! The migrations that this program contains.
+//!
+//! To change the tables, add a file for each kind of database, its lines in `migrations/SHA256SUMS`, and an entry here.
+//! `migrations/README.md` has the rules.
+
+use sha2::{Digest as _, Sha256};
+
+use crate::DatabaseKind;
+
+/// A migration, with its SQL for each database.
+pub(super) struct Migration {
+    pub(super) version: i64,
+    pub(super) name: &'static str,
+    /// The oldest program that can use the tables after this migration.
+    pub(super) needs: Program,
+    pub(super) sqlite: &'static str,
+    pub(super) postgres: &'static str,
+    pub(super) mysql: &'static str,
+}
+
+/// A version of Hearth.
+#[derive(Clone, Copy)]
+pub(super) struct Program {
+    /// Name of the release, for error messages.
+    pub(super) release: &'static str,
+    /// Its newest migration.
+    pub(super) schema_version: i64,
+}
+
+const HEARTH_0_1_0: Program = Program {
+    release: "0.1.0",
+    schema_version: 1,
+};
+
+macro_rules! migration {
+    ($version:literal, $name:literal, $file:literal, needs $program:expr) => {
+        Migration {
+            version: $version,
+            name: $name,
+            needs: $program,
+            sqlite: include_str!(concat!("../../../../migrations/sqlite/", $file)),
+            postgres: include_str!(concat!("../../../../migrations/postgres/", $file)),
+            mysql: include_str!(concat!("../../../../migrations/mysql/", $file)),
+        }
+    };
+}
+
+/// All migrations, in their order.
+pub(super) const MIGRATIONS: &[Migration] =
+    &[migration!(1, "first tables", "0001_first_tables.sql", needs HEARTH_0_1_0)];
+
+impl Migration {
+    pub(super) fn sql(&self, kind: DatabaseKind) -> &'static str {
+        match kind {
+            DatabaseKind::Sqlite => self.sqlite,
+            DatabaseKind::Postgres => self.postgres,
+            DatabaseKind::Mysql => self.mysql,
+        }
+    }
+
+    /// SHA-256 of the file, as `sha256sum` prints it.
+    pub(super) fn checksum(&self, kind: DatabaseKind) -> String {
+        let digest = Sha256::digest(self.sql(kind));
+        digest.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+}
+
+/// The version of the tables after all of these migrations.
+pub(super) fn newest(migrations: &[Migration]) -> i64 {
+    migrations.last().map_or(0, |migration| migration.version)
+}
+
+/// The migrations up to this version.
+pub(super) fn until(migrations: &[Migration], version: i64) -> &[Migration] {
+    &migrations[..migrations.partition_point(|migration| migration.version <= version)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_migration_has_been_edited() {
+        let kinds = [
+            (DatabaseKind::Mysql, "mysql"),
+            (DatabaseKind::Postgres, "postgres"),
+            (DatabaseKind::Sqlite, "sqlite"),
+        ];
+        let mut found = String::new();
+        for migration in MIGRATIONS {
+            let file = format!("{:04}_{}.sql", migration.version, migration.name.replace(' ', "_"));
+            for (kind, directory) in kinds {
+                found += &format!("{}  {directory}/{file}\n", migration.checksum(kind));
+            }
+        }
+        assert_eq!(
+            found,
+            include_str!("../../../../migrations/SHA256SUMS"),
+            "databases record these checksums: never edit a migration, add the next one and its lines"
+        );
+    }
+
+    #[test]
+    fn migrations_are_numbered_in_order_and_need_no_later_one() {
+        for (migration, number) in MIGRATIONS.iter().zip(1..) {
+            assert_eq!(migration.version, number);
+            assert!((1..=number).contains(&migration.needs.schema_version));
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! What a database says about its tables, and whether this program can use them.
+//!
+//! `schema_versions` has a row for each applied migration. `schema_checksums` has its checksum, and the oldest program
+//! that can use the tables. These are two tables because the programs from before the checksums must still start during
+//! a rolling upgrade. Neither table can change with a migration: every version reads them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::TryStreamExt as _;
+
+use super::list::{Migration, newest, until};
+use super::{SchemaError, in_memory};
+use crate::db::{Access, LongTransaction, args};
+use crate::{DatabaseKind, StorageError};
+
+const VERSIONS: &str = "schema_versions";
+const CHECKSUMS: &str = "schema_checksums";
+
+const CREATE: &str = "\
+    CREATE TABLE IF NOT EXISTS schema_versions (version bigint NOT NULL PRIMARY KEY, applied_at bigint NOT NULL); \
+    CREATE TABLE IF NOT EXISTS schema_checksums (version bigint NOT NULL PRIMARY KEY, checksum varchar(64) NOT NULL, \
+    needs_schema_version bigint NOT NULL, needs_release varchar(64) NOT NULL)";
+
+/// Names of the columns of each table.
+type Columns = BTreeMap<String, BTreeSet<String>>;
+
+/// The state of a database's tables.
+pub(super) struct Schema {
+    kind: DatabaseKind,
+    /// The newest applied migration; 0 if there is none.
+    pub(super) version: i64,
+    checksums: BTreeMap<i64, Checksum>,
+    columns: Columns,
+}
+
+/// A row of `schema_checksums`.
+struct Checksum {
+    value: String,
+    needs_schema_version: i64,
+    needs_release: String,
+}
+
+impl Schema {
+    /// Reads the state. Changes nothing.
+    pub(super) async fn read(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Self, StorageError> {
+        let mut schema = Self {
+            kind,
+            version: 0,
+            checksums: BTreeMap::new(),
+            columns: columns(tx, kind).await?,
+        };
+        if let Some(columns) = schema.columns.get(VERSIONS) {
+            if !columns.iter().eq(["applied_at", "version"]) {
+                return Err(SchemaError::Foreign { table: VERSIONS.into() }.into());
+            }
+            let version = "SELECT COALESCE(MAX(version), 0) FROM schema_versions";
+            schema.version = tx.number(version.to_owned()).await?;
+        }
+        if schema.columns.contains_key(CHECKSUMS) {
+            schema.checksums = checksums(tx, schema.version).await?;
+        }
+        Ok(schema)
+    }
+
+    /// Checks that a program with these migrations can use the tables, or can upgrade them.
+    pub(super) async fn check(&self, migrations: &[Migration]) -> Result<(), StorageError> {
+        let Some(last) = self.checksums.get(&self.version) else {
+            return self.check_columns(migrations).await;
+        };
+        let is_edited = |migration: &&Migration| {
+            let recorded = self.checksums.get(&migration.version);
+            recorded.is_some_and(|recorded| recorded.value != migration.checksum(self.kind))
+        };
+        if let Some(&Migration { version, .. }) = migrations.iter().find(is_edited) {
+            return Err(SchemaError::Edited { version }.into());
+        }
+        let strictest = self.checksums.values().max_by_key(|row| row.needs_schema_version);
+        let strictest = strictest.unwrap_or(last);
+        if strictest.needs_schema_version > newest(migrations) {
+            let (found, release) = (self.version, strictest.needs_release.clone());
+            return Err(SchemaError::TooNew { found, release }.into());
+        }
+        Ok(())
+    }
+
+    /// Checks a database without checksums: its tables must be those of the first migration. A database without a
+    /// version may have some of them, because MySQL keeps the tables of an interrupted migration.
+    async fn check_columns(&self, migrations: &[Migration]) -> Result<(), StorageError> {
+        if self.version > 1 {
+            return Err(SchemaError::Unreleased { table: VERSIONS.into() }.into());
+        }
+        if self.version == 0 && self.columns.is_empty() {
+            return Ok(());
+        }
+        let expected = expected_columns(until(migrations, 1)).await?;
+        let differing = expected.into_iter().find(|(table, columns)| {
+            let found = self.columns.get(table);
+            found.map_or(self.version == 1, |found| found != columns)
+        });
+        match differing {
+            None => Ok(()),
+            Some((table, _)) if self.version == 0 => Err(SchemaError::Foreign { table }.into()),
+            Some((table, _)) => Err(SchemaError::Unreleased { table }.into()),
+        }
+    }
+
+    /// Creates the two tables, and gives a database from before the checksums the one that it lacks.
+    pub(super) async fn prepare(&self, tx: &mut LongTransaction, migrations: &[Migration]) -> Result<(), StorageError> {
+        if !self.columns.contains_key(CHECKSUMS) {
+            tx.execute_script(CREATE).await?;
+        }
+        for migration in until(migrations, self.version) {
+            if !self.checksums.contains_key(&migration.version) {
+                self.record_checksum(tx, migration).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records an applied migration. The version comes last, because MySQL commits each statement by itself.
+    pub(super) async fn record(
+        &self,
+        tx: &mut LongTransaction,
+        migration: &Migration,
+        now: i64,
+    ) -> Result<(), StorageError> {
+        self.record_checksum(tx, migration).await?;
+        let insert = "INSERT INTO schema_versions (version, applied_at) VALUES (?, ?)";
+        tx.execute(insert.to_owned(), args![migration.version, now]).await?;
+        Ok(())
+    }
+
+    async fn record_checksum(&self, tx: &mut LongTransaction, migration: &Migration) -> Result<(), StorageError> {
+        let Migration { version, needs, .. } = *migration;
+        let left_over = "DELETE FROM schema_checksums WHERE version = ?";
+        tx.execute(left_over.to_owned(), args![version]).await?;
+        let insert = "INSERT INTO schema_checksums (version, checksum, needs_schema_version, needs_release) \
+                      VALUES (?, ?, ?, ?)";
+        let checksum = migration.checksum(self.kind);
+        let values = args![version, checksum.as_str(), needs.schema_version, needs.release];
+        tx.execute(insert.to_owned(), values).await?;
+        Ok(())
+    }
+}
+
+async fn checksums(tx: &mut LongTransaction, until: i64) -> Result<BTreeMap<i64, Checksum>, StorageError> {
+    let mut rows = tx.stream(format!(
+        "SELECT version, checksum, needs_schema_version, needs_release FROM schema_checksums WHERE version <= {until}"
+    ));
+    let mut checksums = BTreeMap::new();
+    while let Some(row) = rows.try_next().await? {
+        let checksum = Checksum {
+            value: row.text(1)?,
+            needs_schema_version: row.int(2)?,
+            needs_release: row.text(3)?,
+        };
+        checksums.insert(row.int(0)?, checksum);
+    }
+    Ok(checksums)
+}
+
+async fn columns(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Columns, StorageError> {
+    let sql = match kind {
+        DatabaseKind::Sqlite => {
+            "SELECT t.name, c.name FROM sqlite_master t JOIN pragma_table_info(t.name) c WHERE t.type = 'table'"
+        }
+        DatabaseKind::Postgres => {
+            "SELECT CAST(table_name AS text), CAST(column_name AS text) FROM information_schema.columns \
+             WHERE table_schema = current_schema()"
+        }
+        DatabaseKind::Mysql => {
+            "SELECT CAST(table_name AS BINARY), CAST(column_name AS BINARY) FROM information_schema.columns \
+             WHERE table_schema = DATABASE()"
+        }
+    };
+    let (mut rows, mut columns) = (tx.stream(sql.to_owned()), Columns::new());
+    while let Some(row) = rows.try_next().await? {
+        columns.entry(row.text(0)?).or_default().insert(row.text(1)?);
+    }
+    Ok(columns)
+}
+
+/// The columns that these migrations make in every kind of database.
+async fn expected_columns(migrations: &[Migration]) -> Result<Columns, StorageError> {
+    let db = in_memory(migrations).await?;
+    let mut tx = LongTransaction::on_pool(&db, Access::Read).await?;
+    let mut columns = columns(&mut tx, DatabaseKind::Sqlite).await?;
+    tx.commit().await?;
+    db.close().await;
+    // Each kind of database has its own form of the full-text index.
+    columns.retain(|table, _| !table.starts_with("sqlite_") && !table.starts_with("message_words"));
+    Ok(columns)
+}

@@ -1,0 +1,71 @@
+//! Databases that other programs have made or changed.
+
+use storage::{Options, SchemaError, Storage, StorageError};
+
+use crate::Fixture;
+
+on_every_database!(
+    newer_tables_are_used_until_they_need_a_newer_program,
+    an_edited_migration_is_refused,
+    a_database_from_before_the_checksums_gets_them,
+    a_database_of_a_development_version_is_refused,
+    the_tables_of_another_program_are_left_alone,
+);
+
+/// Why the database cannot be opened. A check must give the same reason as a start.
+async fn refusal(g: &Fixture) -> SchemaError {
+    let options = Options::new(g.database.url());
+    match (Storage::inspect(&options).await, Storage::open(&options).await.err()) {
+        (Err(StorageError::Schema(checked)), Some(StorageError::Schema(started))) if checked == started => started,
+        others => panic!("{others:?}"),
+    }
+}
+
+async fn run(g: &Fixture, statements: &str) {
+    g.database.execute(statements).await.unwrap();
+}
+
+async fn newer_tables_are_used_until_they_need_a_newer_program(g: Fixture) {
+    let expand = "ALTER TABLE accounts ADD COLUMN mood bigint; INSERT INTO schema_versions VALUES (900, 0); \
+                  INSERT INTO schema_checksums VALUES (900, 'a', 1, '0.1.0')";
+    run(&g, expand).await;
+    let old = g.open_again(|_| {}).await;
+    assert_eq!(old.accounts().count(g.host).await.unwrap(), 0);
+    let backup = old.backups().snapshot(true).await.err();
+    let incomplete = SchemaError::TooNewForBackup { found: 900 };
+    assert!(matches!(backup, Some(StorageError::Schema(why)) if why == incomplete));
+
+    let contract = "INSERT INTO schema_versions VALUES (901, 0); \
+                    INSERT INTO schema_checksums VALUES (901, 'b', 900, '77.0.0')";
+    run(&g, contract).await;
+    let refused = refusal(&g).await.to_string();
+    assert!(refused.contains("Run Hearth 77.0.0 or newer"), "{refused}");
+}
+
+async fn an_edited_migration_is_refused(g: Fixture) {
+    run(&g, "UPDATE schema_checksums SET checksum = 'other' WHERE version = 1").await;
+    assert_eq!(refusal(&g).await, SchemaError::Edited { version: 1 });
+}
+
+async fn a_database_from_before_the_checksums_gets_them(g: Fixture) {
+    run(&g, "DROP TABLE schema_checksums").await;
+    tokio::join!(g.open_again(|_| {}), g.open_again(|_| {}), g.open_again(|_| {}));
+    an_edited_migration_is_refused(g).await;
+}
+
+async fn a_database_of_a_development_version_is_refused(g: Fixture) {
+    let unreleased = |table: &str| SchemaError::Unreleased { table: table.into() };
+    let edited_in_place = "DROP TABLE schema_checksums; ALTER TABLE cluster_node DROP COLUMN slow_cause";
+    run(&g, edited_in_place).await;
+    assert_eq!(refusal(&g).await, unreleased("cluster_node"));
+    // Twelve migrations were once merged into the first one.
+    run(&g, "INSERT INTO schema_versions VALUES (12, 0)").await;
+    assert_eq!(refusal(&g).await, unreleased("schema_versions"));
+}
+
+async fn the_tables_of_another_program_are_left_alone(g: Fixture) {
+    let foreign = "DROP TABLE schema_checksums; DROP TABLE schema_versions; ALTER TABLE accounts ADD COLUMN iban text";
+    run(&g, foreign).await;
+    let table = "accounts".to_owned();
+    assert_eq!(refusal(&g).await, SchemaError::Foreign { table });
+}

@@ -1,0 +1,190 @@
+//! What people keep in a server: put there and looked for as they do it, by commands and a chat client.
+//!
+//! The saved databases must pass `check` for years, so nothing that it looks for expires. Something new can be checked
+//! only in the databases of the versions that have it.
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use protocol::Element;
+use testkit::client::{Client, Connect};
+use testkit::test_rooms::join;
+use testkit::web_client::http;
+use tests::support::process::{DOMAIN, Server};
+
+const PASSWORD: &str = "star-crossed-lovers";
+const ROOM: &str = "garden@conference.localhost";
+const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
+const UPLOAD: &str = "urn:xmpp:http:upload:0";
+/// Not ASCII, and not in the Basic Multilingual Plane.
+const GREETING: &str = "Grüße, 罗密欧 🌹";
+
+const COMMANDS: &[&str] = &[
+    "property set archive.keep_days 0",
+    "property set muc.archive_days 0",
+    "property set audit.keep_days 36500",
+    "property set files.keep_days 36500",
+    "property set files.store database",
+    "property set external_services.servers turn:turn.example.org",
+    "property set external_services.secret a-secret-of-the-relay",
+    "host add capulet.example",
+    "admin grant juliet@localhost --role owner",
+    "account lock tybalt@localhost --reason duels",
+    "group add household --display-name Household",
+    "group member add household juliet tybalt",
+    "group share household --with members",
+    "room create garden@conference.localhost --owner juliet@localhost --title Orchard",
+    "room affiliation set garden@conference.localhost outcast paris@verona.example",
+    "component add gateway.localhost",
+];
+
+/// Commands, and what they print.
+const LISTS: &[(&str, &str)] = &[
+    ("host list", "capulet.example"),
+    ("admin list", "juliet@localhost"),
+    ("account show tybalt@localhost", "duels"),
+    ("group show household", "tybalt"),
+    ("room show garden@conference.localhost", "Orchard"),
+    (
+        "room affiliation list garden@conference.localhost",
+        "paris@verona.example",
+    ),
+    ("component list", "gateway.localhost"),
+];
+
+/// Fills an empty server.
+pub(crate) async fn fill(server: &Server) -> Result<()> {
+    for name in ["juliet", "romeo", "tybalt"] {
+        server.home().add_account(name, PASSWORD)?;
+    }
+    for command in COMMANDS {
+        run(server, command)?;
+    }
+
+    let token = run(
+        server,
+        "token add monitor --owner juliet@localhost --role read-only --json",
+    )?;
+    let token: serde_json::Value = serde_json::from_str(&token)?;
+    let token = token["token"].as_str().context("a token")?;
+
+    let (mut juliet, mut romeo) = (log_in(server, "juliet").await?, log_in(server, "romeo").await?);
+    juliet.send("<presence type='subscribe' to='romeo@localhost'/>").await;
+    juliet.all().await;
+    romeo.send("<presence type='subscribed' to='juliet@localhost'/>").await;
+    let chat = format!("<message type='chat' to='juliet@localhost'><body>{GREETING}</body></message>");
+    romeo.send(chat).await;
+    romeo.all().await;
+
+    let file = upload(server, &mut juliet).await?;
+    for payload in [
+        "<query xmlns='jabber:iq:roster'><item jid='romeo@localhost' name='My Romeo'/></query>".to_owned(),
+        "<vCard xmlns='vcard-temp'><FN>Juliet Capulet</FN></vCard>".to_owned(),
+        "<block xmlns='urn:xmpp:blocking'><item jid='paris@verona.example'/></block>".to_owned(),
+        format!("<query xmlns='jabber:iq:private'><notes xmlns='notes' token='{token}' file='{file}'/></query>"),
+        format!(
+            "<pubsub xmlns='{PUBSUB}'><publish node='keys'><item><key xmlns='k'>c0ffee</key></item></publish></pubsub>"
+        ),
+    ] {
+        ask(&mut juliet, "set", None, &payload).await?;
+    }
+    enter_room(&mut juliet).await;
+    for child in ["<subject>Roses</subject>", "<body>By any other name</body>"] {
+        let message = format!("<message type='groupchat' to='{ROOM}'>{child}</message>");
+        juliet.send(message).await;
+        juliet.receive(|stanza| stanza.to_xml().contains(child)).await;
+    }
+    Ok(())
+}
+
+/// Checks that a server has all that [`fill`] has put there, and takes new data.
+pub(crate) async fn check(server: &Server) -> Result<()> {
+    for (command, expected) in LISTS {
+        contains(&run(server, command)?, expected)?;
+    }
+    ensure!(log_in(server, "tybalt").await.is_err(), "the lock is gone");
+    let mut juliet = log_in(server, "juliet").await?;
+    let keys = format!("<pubsub xmlns='{PUBSUB}'><items node='keys'/></pubsub>");
+    for (to, query, expected) in [
+        (None, "<query xmlns='jabber:iq:roster'/>", "My Romeo"),
+        (None, "<query xmlns='jabber:iq:roster'/>", "subscription='to'"),
+        (None, "<query xmlns='jabber:iq:roster'/>", "Household"),
+        (None, "<vCard xmlns='vcard-temp'/>", "Juliet Capulet"),
+        (None, "<blocklist xmlns='urn:xmpp:blocking'/>", "paris@verona.example"),
+        (None, &keys, "c0ffee"),
+        // The server can make this password only if it can decrypt its secret.
+        (Some(DOMAIN), "<services xmlns='urn:xmpp:extdisco:2'/>", "password="),
+    ] {
+        contains(&ask(&mut juliet, "get", to, query).await?.to_xml(), expected)?;
+    }
+    juliet.available().await;
+    contains(&juliet.message().await.to_xml(), GREETING).context("the offline message")?;
+    ask(&mut juliet, "set", None, "<query xmlns='urn:xmpp:mam:2'/>").await?;
+    contains(&received(&mut juliet).await, GREETING).context("the archive")?;
+    let room = enter_room(&mut juliet).await + &received(&mut juliet).await;
+    contains(&room, "Roses").and(contains(&room, "By any other name"))?;
+
+    let notes = "<query xmlns='jabber:iq:private'><notes xmlns='notes'/></query>";
+    let notes = ask(&mut juliet, "get", None, notes).await?;
+    let notes = notes.find("query", "jabber:iq:private");
+    let note = |name| notes?.find("notes", "notes")?.get(name);
+    let (file, token) = note("file").zip(note("token")).context("the private notes")?;
+    let addresses = server.addresses();
+    let (web, api) = addresses.http.zip(addresses.admin).context("listeners")?;
+    let download = format!("GET {file} HTTP/1.1\r\nHost: {web}");
+    contains(&http(web, &download, "").await?.body, GREETING).context("the file")?;
+    let request = format!("GET /api/v1/accounts HTTP/1.1\r\nHost: {api}\r\nAuthorization: Bearer {token}");
+    contains(&http(api, &request, "").await?.body, "romeo")?;
+
+    server.home().add_account("nurse", PASSWORD)?;
+    run(server, "backup backup.tar.gz")?;
+    Ok(())
+}
+
+/// Uploads a file. Returns the path of its address.
+async fn upload(server: &Server, client: &mut Client) -> Result<String> {
+    let size = GREETING.len();
+    let request = format!("<request xmlns='{UPLOAD}' filename='letter.txt' size='{size}'/>");
+    let answer = ask(client, "get", Some("upload.localhost"), &request).await?;
+    let path = |name| {
+        let url = answer.find("slot", UPLOAD)?.find(name, UPLOAD)?.get("url")?;
+        url.get(url.find("/upload/")?..)
+    };
+    let (put, get) = path("put").zip(path("get")).context("a slot")?;
+    let web = server.addresses().http.context("a listener")?;
+    let stored = http(web, &format!("PUT {put} HTTP/1.1\r\nHost: {web}"), GREETING).await?;
+    ensure!(stored.status == 201, "{}", stored.head);
+    Ok(get.to_owned())
+}
+
+/// Enters the room. Returns the message with its subject, which comes last.
+async fn enter_room(client: &mut Client) -> String {
+    client.send(join(&format!("{ROOM}/juliet"))).await;
+    let subject = client.receive(|stanza| stanza.to_xml().contains("<subject")).await;
+    subject.to_xml()
+}
+
+async fn log_in(server: &Server, name: &str) -> Result<Client> {
+    let account = format!("{name}@{DOMAIN}").parse()?;
+    let refused = |error: Element| anyhow!("{name} is refused: {}", error.to_xml());
+    let connect = Connect::DirectTls(server.addresses().c2s_tls);
+    let stream = connect.log_in(&account, PASSWORD).await.map_err(refused)?;
+    stream.bind("balcony").await.map_err(refused)
+}
+
+async fn ask(client: &mut Client, kind: &str, to: Option<&str>, payload: &str) -> Result<Element> {
+    let answer = client.ask(kind, to, payload).await;
+    ensure!(answer.get("type") == Some("result"), "{payload}: {}", answer.to_xml());
+    Ok(answer)
+}
+
+async fn received(client: &mut Client) -> String {
+    client.all().await.iter().map(Element::to_xml).collect()
+}
+
+fn run(server: &Server, command: &str) -> Result<String> {
+    server.home().hearth(&command.split(' ').collect::<Vec<_>>(), "")
+}
+
+fn contains(text: &str, expected: &str) -> Result<()> {
+    ensure!(text.contains(expected), "{expected:?} is missing in {text}");
+    Ok(())
+}

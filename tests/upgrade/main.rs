@@ -1,0 +1,147 @@
+//! Filled databases of earlier versions, which every later version must open.
+//!
+//! Each folder in `databases/` is named after the version that made it. It has a database of each kind, and a backup.
+//! These files are never changed. To add those of a release, run its program in this test:
+//!
+//! `HEARTH_SAVE_DATABASES=0.2.0 cargo xtask test todays_contents`
+//!
+//! `cluster/rolling.rs` upgrades a running cluster.
+
+mod contents;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use testkit::databases::{self, Kind, TestDatabase};
+use tests::support::process::Home;
+use tests::support::{child, tools};
+
+/// The key for the secrets in these databases.
+const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+const BACKUP: &str = "backup.tar.gz";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn sqlite_databases_of_earlier_versions_keep_their_contents() -> Result<()> {
+    open_saved(Kind::Sqlite).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn postgres_databases_of_earlier_versions_keep_their_contents() -> Result<()> {
+    open_saved(Kind::Postgres).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mysql_databases_of_earlier_versions_keep_their_contents() -> Result<()> {
+    open_saved(Kind::Mysql).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_of_earlier_versions_are_restored() -> Result<()> {
+    for saved in saved_versions()? {
+        let database = databases::fresh(Kind::Postgres).await?;
+        let home = home(&database)?;
+        home.hearth(&["restore", &saved.join(BACKUP).to_string_lossy()], "")?;
+        let found = contents::check(&home.start()?).await;
+        found.with_context(|| saved.display().to_string())?;
+    }
+    Ok(())
+}
+
+/// Keeps `contents::fill` working for the next release.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn todays_contents_outlive_a_restart() -> Result<()> {
+    let version = std::env::var_os("HEARTH_SAVE_DATABASES");
+    let kinds = if version.is_some() {
+        &Kind::ALL[..]
+    } else {
+        &[Kind::Sqlite]
+    };
+    for &kind in kinds {
+        let database = databases::fresh(kind).await?;
+        let server = home(&database)?.start()?;
+        contents::fill(&server).await?;
+        let (home, _) = server.stop()?;
+        if let Some(version) = &version {
+            save(
+                kind,
+                &database,
+                &home,
+                &tools::source("upgrade/databases").join(version),
+            )?;
+        }
+        contents::check(&home.start()?).await?;
+    }
+    Ok(())
+}
+
+async fn open_saved(kind: Kind) -> Result<()> {
+    for saved in saved_versions()? {
+        let database = databases::fresh(kind).await?;
+        let (home, file) = (home(&database)?, saved.join(file_name(kind)));
+        if kind == Kind::Sqlite {
+            let copy = sqlite_path(&database)?;
+            fs::create_dir_all(copy.parent().context("a directory")?)?;
+            fs::copy(file, copy)?;
+        } else {
+            database.execute(&fs::read_to_string(file)?).await?;
+        }
+        let found = contents::check(&home.start()?).await;
+        found.with_context(|| saved.display().to_string())?;
+    }
+    Ok(())
+}
+
+fn saved_versions() -> Result<Vec<PathBuf>> {
+    let folders = fs::read_dir(tools::source("upgrade/databases"))?;
+    let folders = folders.map(|folder| Ok(folder?.path())).collect::<Result<Vec<_>>>()?;
+    ensure!(!folders.is_empty(), "no databases are saved");
+    Ok(folders)
+}
+
+fn home(database: &TestDatabase) -> Result<Home> {
+    let home = Home::new()?.with("HEARTH_DATABASE__URL", database.url());
+    Ok(home.with("HEARTH_SECRET_KEY", SECRET_KEY))
+}
+
+fn file_name(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Sqlite => "sqlite.db",
+        Kind::Postgres => "postgres.sql",
+        Kind::Mysql => "mysql.sql",
+    }
+}
+
+fn sqlite_path(database: &TestDatabase) -> Result<&Path> {
+    database.url().strip_prefix("sqlite:").map(Path::new).context("a file")
+}
+
+/// Saves the database of a stopped server, with the database's own tools.
+fn save(kind: Kind, database: &TestDatabase, home: &Home, folder: &Path) -> Result<()> {
+    let file = folder.join(file_name(kind));
+    ensure!(!file.exists(), "{} exists, and is never changed", file.display());
+    fs::create_dir_all(folder)?;
+    let (start, dump) = match kind {
+        Kind::Sqlite => {
+            fs::copy(sqlite_path(database)?, file)?;
+            home.hearth(&["backup", &folder.join(BACKUP).to_string_lossy()], "")?;
+            return Ok(());
+        }
+        Kind::Postgres => {
+            let arguments = ["--inserts", "--no-owner", "--no-privileges", database.url()];
+            ("", child::run(Command::new("pg_dump").args(arguments), "")?)
+        }
+        Kind::Mysql => {
+            let (name, socket) = database.url().split_once("?socket=").context("a socket")?;
+            let name = name.rsplit('/').next().context("a name")?;
+            let arguments = ["--compact", "--hex-blob", "--user=root", "--socket", socket, name];
+            let dump = child::run(Command::new("mariadb-dump").args(arguments), "")?;
+            ("SET foreign_key_checks = 0;\n", dump)
+        }
+    };
+    // Comments, and commands for the terminal programs of the databases.
+    let is_sql = |line: &&str| !line.is_empty() && !["--", "\\", "/*"].iter().any(|start| line.starts_with(start));
+    let statements: String = dump.lines().filter(is_sql).flat_map(|line| [line, "\n"]).collect();
+    Ok(fs::write(file, format!("{start}{statements}"))?)
+}
