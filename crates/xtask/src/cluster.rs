@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::command::{self, cargo};
 use crate::metadata::Metadata;
+use crate::{run, web_client};
 
 /// Options of the command.
 #[derive(Debug, PartialEq)]
@@ -45,20 +46,12 @@ impl Options {
 /// Runs the cluster until it is interrupted; false if the build failed.
 pub(crate) fn cluster(options: &Options) -> Result<bool> {
     let target = Metadata::read(&[])?.target_directory;
-    let mut build = cargo([
-        "build",
-        "-p",
-        "hearth",
-        "-p",
-        "testkit",
-        "--bin",
-        "hearth",
-        "--bin",
-        "local_cluster",
-    ]);
-    if options.is_release {
-        build.arg("--release");
-    }
+    web_client::install_if_possible(&target);
+    let mut build = if options.is_release {
+        cargo(["build", "--release", "-p", "hearth", "-p", "testkit"])
+    } else {
+        run::build(&["hearth", "local_cluster"])
+    };
     if !command::succeeds(&mut build)? {
         return Ok(false);
     }

@@ -7,9 +7,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::command;
 use crate::metadata::Metadata;
 use crate::test::tools;
+use crate::{command, install};
 
 /// Name, version and hash of the package, and how to change them.
 const PACKAGE: &str = include_str!("../../../web/converse.js.txt");
@@ -37,6 +37,13 @@ pub(crate) fn install(target: &Path) -> Result<()> {
     install_in(&target.join(DIRECTORY), target)
 }
 
+/// Like [`install`], but only prints an error. A server runs without the client, too.
+pub(crate) fn install_if_possible(target: &Path) {
+    if let Err(error) = install(target) {
+        println!("the server will have no chat page: {error:#}");
+    }
+}
+
 fn install_in(directory: &Path, target: &Path) -> Result<()> {
     let (package, hash) = parse(PACKAGE)?;
     let wanted = format!("{package} {hash}\n");
@@ -49,6 +56,9 @@ fn install_in(directory: &Path, target: &Path) -> Result<()> {
         "{} contains something else",
         directory.display()
     );
+    if tools::node(target).is_none() {
+        install::apt(&[("npm", "npm")]);
+    }
     let node = tools::node(target).context("npm is missing: install Node.js, for example Debian's package npm")?;
     println!("installing {package}");
     // Beside the final directory, so that it can be renamed.

@@ -6,9 +6,10 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
-use crate::{command, web_client};
+use crate::install::install_once;
+use crate::{command, manual, web_client};
 
 /// Python packages with exact versions. They include prebuilt Cargo tools.
 const PYTHON: &[&str] = &[
@@ -31,8 +32,6 @@ const JAVASCRIPT: &[&str] = &[
     "saxes@6.0.0",
     "ws@8.23.0",
 ];
-/// File in each directory that lists what was installed there.
-const INSTALLED_LIST: &str = "installed.txt";
 
 /// Tools for running tests.
 pub(super) struct Tools {
@@ -46,7 +45,8 @@ pub(super) fn install(target: &Path) -> Tools {
     let python = tools.join("python");
     let installed = install_python(&python)
         .and_then(|()| install_javascript(&tools.join("clients"), &python))
-        .and_then(|()| web_client::install(target));
+        .and_then(|()| web_client::install(target))
+        .and_then(|()| manual::build(target));
     if let Err(error) = installed {
         println!("not everything could be installed: {error:#}");
     }
@@ -122,19 +122,6 @@ fn install_javascript(clients: &Path, python: &Path) -> Result<()> {
         symlink(program.trim_end(), clients.join("node"))?;
         Ok(())
     })
-}
-
-/// Runs `install`, unless the directory's list shows that these packages are installed already.
-fn install_once(directory: &Path, wanted: &[&str], install: impl FnOnce() -> Result<()>) -> Result<()> {
-    let list = directory.join(INSTALLED_LIST);
-    let wanted = wanted.join("\n");
-    if fs::read_to_string(&list).is_ok_and(|installed| installed == wanted) {
-        return Ok(());
-    }
-    println!("installing {}", wanted.replace('\n', ", "));
-    install().with_context(|| format!("cannot install {}", wanted.replace('\n', ", ")))?;
-    fs::write(&list, wanted)?;
-    Ok(())
 }
 
 /// The system's Node, if it is new enough and has npm beside it.
