@@ -6,7 +6,7 @@ mod node;
 use std::{
     fmt::Write as _,
     net::SocketAddr,
-    path::Path,
+    path::{Path, PathBuf},
     thread,
     time::{Duration, Instant},
 };
@@ -67,9 +67,18 @@ impl Fleet {
 
     /// Changes a setting of a stopped server.
     pub(crate) fn set(&mut self, number: usize, variable: &str, value: &str) -> Result<()> {
+        self.change(number, |home| home.with(variable, value))
+    }
+
+    /// Gives a stopped server another program; `None`: the one under test.
+    pub(crate) fn set_program(&mut self, number: usize, program: Option<PathBuf>) -> Result<()> {
+        self.change(number, |home| home.with_program(program))
+    }
+
+    fn change(&mut self, number: usize, change: impl FnOnce(Home) -> Home) -> Result<()> {
         let node = &mut self.nodes[number - 1];
         node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
-            ServerState::Stopped(home) => ServerState::Stopped(home.with(variable, value)),
+            ServerState::Stopped(home) => ServerState::Stopped(change(home)),
             _ => bail!("{} is running", node.name),
         };
         Ok(())

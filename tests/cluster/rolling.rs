@@ -1,9 +1,13 @@
 //! A rolling restart: one server after another is drained and started again while users chat. Every acknowledged
 //! message arrives, and logins at servers that are not draining succeed.
+//!
+//! If `HEARTH_EARLIER_BIN` names a program, the cluster begins with it, and the restart is an upgrade.
+//! `cargo xtask soak --from COMMIT` builds such a program.
 
 use std::{
     collections::{BTreeSet, VecDeque},
     net::SocketAddr,
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -18,7 +22,13 @@ use testkit::{
 use tests::support::process::DOMAIN;
 use tokio::sync::watch;
 
-use crate::{TIMEOUT, fleet::Fleet, from_env, person::PASSWORD};
+use crate::{
+    TIMEOUT,
+    fleet::Fleet,
+    from_env,
+    person::{self, PASSWORD},
+    room_views,
+};
 
 /// Maximum number of unacknowledged messages per sender.
 const WINDOW: usize = 16;
@@ -29,19 +39,28 @@ const MESSAGES_BETWEEN_RESTARTS: usize = 200;
 /// Timeout after which a server has no more messages for a client.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// Contacts who try the cluster after each step, each at another server.
+const VISITORS: [&str; 3] = ["juliet", "romeo", "nurse"];
+
 /// Addresses that accept logins, as a load balancer would know them. `None` ends the test.
 type OpenServers = watch::Receiver<Option<Vec<SocketAddr>>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rolling_restart_loses_no_message_and_refuses_no_login() -> Result<()> {
+async fn a_rolling_restart_or_upgrade_loses_no_message_and_refuses_no_login() -> Result<()> {
     let pairs: usize = from_env("HEARTH_CLUSTER_PAIRS", 4)?;
     let names: Vec<_> = (0..pairs).flat_map(|pair| [sender(pair), receiver(pair)]).collect();
-    let names: Vec<_> = names.iter().map(String::as_str).collect();
-    let mut fleet = Fleet::start(Kind::Postgres, 3, &names).await?;
+    let names: Vec<_> = names.iter().map(String::as_str).chain(VISITORS).collect();
+    let mut fleet = Fleet::prepare(Kind::Postgres, 3).await?;
+    let earlier = std::env::var_os("HEARTH_EARLIER_BIN").map(PathBuf::from);
+    println!("the earlier program: {earlier:?}");
+    for number in 1..=3 {
+        fleet.set_program(number, earlier.clone())?;
+    }
+    fleet.start_all()?;
+    fleet.add_accounts(&names)?;
     // No quota: a slow receiver must not cause messages to be returned.
     fleet.run(1, &["property", "set", "offline.quota_messages", "1000000"])?;
-    fleet.enable(1)?;
-    fleet.wait_members(3, TIMEOUT).await?;
+    fleet.form_cluster(&VISITORS).await?;
 
     let (open, is_open) = watch::channel(Some(addresses(&fleet, None)?));
     let talking: Vec<_> = (0..pairs)
@@ -53,7 +72,12 @@ async fn a_rolling_restart_loses_no_message_and_refuses_no_login() -> Result<()>
         .collect();
     let progress: Vec<_> = talking.iter().map(|(sent, ..)| Arc::clone(sent)).collect();
 
-    for number in 1..=3 {
+    let mut steps = vec![(1, None), (2, None), (3, None)];
+    if earlier.is_some() {
+        // A server must be able to restart with the earlier program after the new one has upgraded the database.
+        steps.insert(1, (3, earlier));
+    }
+    for (step, (number, program)) in steps.into_iter().enumerate() {
         Progress::all(&progress, MESSAGES_BETWEEN_RESTARTS).await?;
         open.send_replace(Some(addresses(&fleet, Some(number))?));
         let began = Instant::now();
@@ -62,6 +86,7 @@ async fn a_rolling_restart_loses_no_message_and_refuses_no_login() -> Result<()>
         let drained = began.elapsed();
         fleet.wait_members(2, TIMEOUT).await?;
         let parted = began.elapsed();
+        fleet.set_program(number, program)?;
         fleet.restart(number)?;
         fleet.wait_members(3, TIMEOUT).await?;
         println!(
@@ -70,6 +95,7 @@ async fn a_rolling_restart_loses_no_message_and_refuses_no_login() -> Result<()>
             began.elapsed()
         );
         open.send_replace(Some(addresses(&fleet, None)?));
+        visit(&fleet, step).await?;
     }
     Progress::all(&progress, MESSAGES_BETWEEN_RESTARTS).await?;
     open.send_replace(None);
@@ -86,6 +112,35 @@ async fn a_rolling_restart_loses_no_message_and_refuses_no_login() -> Result<()>
     }
     println!("{acknowledged} acknowledged, {obtained} obtained, {duplicates} again, 0 acknowledged and missing");
     fleet.finish()
+}
+
+/// Tries what goes between the servers: presence, chats, a room on each server, and the questions of administrators.
+async fn visit(fleet: &Fleet, step: usize) -> Result<()> {
+    let (mut visitors, _) = fleet.log_in_contacts(&VISITORS).await?;
+    person::all_exchange_messages(&mut visitors).await?;
+    for creator in 0..visitors.len() {
+        let room = format!("step{step}-{creator}@conference.{DOMAIN}").parse()?;
+        visitors.rotate_left(1);
+        let (creator, guests) = visitors.split_first_mut().context("a creator")?;
+        room_views::create(creator, &room).await?;
+        for guest in guests {
+            room_views::enter(guest, &room).await?;
+        }
+        let text = person::unique();
+        visitors[1].send(person::groupchat(&room, &text)).await;
+        for visitor in &mut visitors {
+            let is_text = |stanza: &Element| person::body(stanza).is_some_and(|body| body == text);
+            visitor.expect("the message of the room", TIMEOUT, is_text).await?;
+        }
+        room_views::expect_agreement(fleet, &room, &mut visitors)?;
+    }
+    for number in fleet.active() {
+        fleet.run(number, &["warning", "list"])?;
+    }
+    for visitor in visitors {
+        visitor.leave().await?;
+    }
+    Ok(())
 }
 
 fn addresses(fleet: &Fleet, except: Option<usize>) -> Result<Vec<SocketAddr>> {

@@ -35,6 +35,8 @@ pub struct Home {
     directory: TempDir,
     environment: Vec<(String, String)>,
     wrapper: Vec<String>,
+    /// `None`: the program under test.
+    program: Option<PathBuf>,
 }
 
 impl Home {
@@ -46,6 +48,7 @@ impl Home {
             directory,
             environment: Vec::new(),
             wrapper: Vec::new(),
+            program: None,
         };
         let data = home.data().display().to_string();
         for (key, value) in [
@@ -101,6 +104,13 @@ impl Home {
         self
     }
 
+    /// Runs the server and all commands with this program, such as an earlier version; `None`: the one under test.
+    #[must_use]
+    pub fn with_program(mut self, program: Option<PathBuf>) -> Self {
+        self.program = program;
+        self
+    }
+
     /// The data directory.
     pub fn data(&self) -> PathBuf {
         self.directory.path().join("data")
@@ -117,7 +127,7 @@ impl Home {
         if ready.exists() {
             fs::remove_file(&ready)?;
         }
-        let hearth = tools::hearth()?;
+        let hearth = self.program()?;
         let mut words = self.wrapper.iter().map(AsRef::as_ref).chain([hearth.as_os_str()]);
         let mut command = Command::new(words.next().expect("hearth at least"));
         command.args(words).arg("run").arg("--ready-file").arg(&ready);
@@ -141,7 +151,7 @@ impl Home {
 
     /// Runs another `hearth` command on this data directory. Returns its output.
     pub fn hearth(&self, arguments: &[&str], input: &str) -> Result<String> {
-        let mut command = child::bounded(tools::hearth()?, COMMAND_TIMEOUT);
+        let mut command = child::bounded(self.program()?, COMMAND_TIMEOUT);
         child::run(self.prepare(command.args(arguments)), input)
     }
 
@@ -158,6 +168,10 @@ impl Home {
     /// The log file, with the output of all runs of the server.
     pub fn log_file(&self) -> PathBuf {
         self.directory.path().join("hearth.log")
+    }
+
+    fn program(&self) -> Result<PathBuf> {
+        self.program.clone().map_or_else(tools::hearth, Ok)
     }
 
     /// Sets our settings and removes inherited ones.

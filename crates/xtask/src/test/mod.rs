@@ -3,6 +3,7 @@
 
 mod databases;
 mod disk;
+mod earlier;
 mod report;
 mod system;
 pub(crate) mod tools;
@@ -38,6 +39,7 @@ const LONG_SIZES: &[(&str, &str)] = &[
     ("HEARTH_CLUSTER_BINDS", "1000"),
     ("HEARTH_CLUSTER_MATRIX_RUNS", "3"),
     ("HEARTH_CLUSTER_MESSAGES", "50000"),
+    ("HEARTH_CLUSTER_PAIRS", "12"),
     ("HEARTH_CLUSTER_STARTS", "20"),
     ("HEARTH_CLUSTER_TOGGLES", "50"),
     ("HEARTH_CYCLES", "1000000"),
@@ -92,7 +94,10 @@ pub(crate) fn test(filters: &[&str]) -> Result<bool> {
 }
 
 /// Runs the long form of the tests for faults and load against the release build; true if none fails. Takes hours.
-pub(crate) fn soak(filters: &[&str]) -> Result<bool> {
+/// With a commit, the test of a rolling restart upgrades its cluster from there.
+pub(crate) fn soak(earlier: Option<&str>, filters: &[&str]) -> Result<bool> {
+    let target = Metadata::read(&[])?.target_directory;
+    let earlier = earlier.map(|commit| earlier::build(commit, &target)).transpose()?;
     let Some(mut setup) = Setup::prepare("release")? else {
         return Ok(false);
     };
@@ -103,6 +108,8 @@ pub(crate) fn soak(filters: &[&str]) -> Result<bool> {
     let sizes = LONG_SIZES.iter().filter(|(name, _)| std::env::var_os(name).is_none());
     let sizes = sizes.map(|(name, value)| ((*name).to_owned(), value.into()));
     setup.environment.extend(sizes);
+    let earlier = earlier.map(|program| ("HEARTH_EARLIER_BIN".to_owned(), program.into()));
+    setup.environment.extend(earlier);
     let selection = format!("({LONG_TESTS}) & ({})", expression(filters, &setup.metadata.crates));
     let tests = run_nextest(&nextest, "soak", &selection, "", &setup.environment)?;
     finish(&setup, &tests.report)?;
