@@ -5,6 +5,8 @@
 /// Code shared by the test binaries.
 pub mod support {
     pub mod child;
+    pub mod markdown;
+    pub mod monitoring;
     pub mod ports;
     pub mod process;
     pub mod random;

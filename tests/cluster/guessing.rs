@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use testkit::{client::Connect, databases::Kind};
-use tests::support::process::DOMAIN;
+use tests::support::{monitoring::until_warning, process::DOMAIN};
 
 use crate::{TIMEOUT, fleet::Fleet, person::Person};
 
@@ -69,6 +69,7 @@ async fn failed_logins_at_two_servers_are_added_up_and_forgotten_together() -> R
         .await?
         .leave()
         .await?;
+    until_warning(fleet.server(1)?, "logins on n1, n2", "addresses are blocked")?;
     let caches = fleet.run(2, &["cluster", "caches"])?;
     ensure!(caches.contains("failed logins by address"), "not listed: {caches}");
     println!("{caches}");

@@ -29,6 +29,7 @@ mod guessing;
 mod haproxy;
 mod kill;
 mod matrix;
+mod monitoring;
 mod net;
 mod network_fleet;
 mod nodes;

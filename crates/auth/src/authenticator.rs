@@ -247,7 +247,7 @@ impl Authenticator {
         };
         // A mechanism name that was not offered can have any length and content, so it is not used as a metric label.
         let Some(mechanism) = mechanism.parse().ok().filter(|mechanism| offered.contains(mechanism)) else {
-            count_failure("other", FailureCondition::InvalidMechanism);
+            count_failure(FailureCondition::InvalidMechanism);
             self.inner.report_unoffered(connection, mechanism, initial).await;
             return Failure::new(FailureCondition::InvalidMechanism, "this mechanism was not offered").into();
         };
@@ -355,10 +355,10 @@ pub(crate) fn unavailable(error: &StorageError) -> Failure {
     )
 }
 
-pub(crate) fn count_failure(mechanism: &'static str, condition: FailureCondition) {
-    metrics::counter!("auth_failures", "mechanism" => mechanism, "reason" => condition.as_str()).increment(1);
+pub(crate) fn count_failure(condition: FailureCondition) {
+    monitoring::AUTH_FAILURES.with(condition.as_str()).increment();
 }
 
 pub(crate) fn count_success(mechanism: &'static str) {
-    metrics::counter!("auth_success", "mechanism" => mechanism).increment(1);
+    monitoring::AUTH_SUCCESSES.with(mechanism).increment();
 }

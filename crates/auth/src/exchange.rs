@@ -68,7 +68,7 @@ impl Exchange {
                 Step::Success(authenticated)
             }
             Err(failure) => {
-                count_failure(self.mechanism.as_str(), failure.condition);
+                count_failure(failure.condition);
                 tracing::debug!(target: "auth", mechanism = %self.mechanism, address = %self.connection.address, %failure, "login failed");
                 Step::Failure(failure)
             }

@@ -57,11 +57,11 @@ impl Exchange {
             .record_failure(attempt, account, guess, now, &settings);
         if alarm.is_address_blocked {
             tracing::warn!(target: "auth", %address, "failed logins to many accounts; address blocked temporarily");
-            metrics::counter!("auth_addresses_shut_out").increment(1);
+            monitoring::AUTH_ADDRESS_BLOCKS.increment();
         }
         if alarm.is_account_delayed {
             tracing::warn!(target: "auth", %address, host = self.connection.host, "password guessing against an account; tries from this address are delayed");
-            metrics::counter!("auth_accounts_under_attack").increment(1);
+            monitoring::AUTH_ACCOUNT_DELAYS.increment();
         }
         // An account that has logged in from a blocked address may still be tried there. The answer must not show that.
         if is_blocked {

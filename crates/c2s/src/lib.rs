@@ -203,7 +203,7 @@ impl Server {
 async fn close(mut connection: Box<dyn Connection>, error: Option<&StreamError>) {
     if let Some(error) = error {
         let condition = error.condition.as_str();
-        metrics::counter!("c2s_stream_errors", "condition" => condition).increment(1);
+        monitoring::C2S_STREAM_ERRORS.with(condition).increment();
         tracing::debug!(target: "c2s", condition, text = error.text.as_deref(), "stream error");
         connection.write_error(error);
     }

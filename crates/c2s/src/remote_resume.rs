@@ -100,7 +100,7 @@ async fn unpack(server: &Arc<Server>, session: Arc<Session>, state: &[u8], id: &
         end(server, bound).await;
         return Err(ResumeError::Failed(not_found(None)));
     };
-    metrics::counter!("c2s_streams_moved").increment(1);
+    monitoring::C2S_STREAMS_MOVED.increment();
     bound.management = Some(StreamManagement {
         outbox: Outbox::with_counters(state.acked, state.received),
         resumption: Some(server.resumptions.insert(id.to_owned(), &bound.session)),

@@ -23,6 +23,7 @@ use std::{
 
 use protocol::{Element, IqType, Stanza, StreamCondition, StreamError, ns, stream::Frame};
 use router::{Delivery, InboxEvent, slow_reader};
+use storage::{Clock, SystemClock};
 use stream::{Connection, ConnectionError, Outbox, StreamTimers, TimerEvent, random_id};
 
 use crate::{
@@ -120,6 +121,8 @@ struct ConnectedStream {
     timers: StreamTimers,
     answers: WaitingAnswers,
     postponed: PostponedFrames,
+    /// Time at which the stream got this connection, in microseconds since 1970.
+    connected_at: i64,
 }
 
 impl ConnectedStream {
@@ -137,6 +140,7 @@ impl ConnectedStream {
             timers,
             answers: WaitingAnswers::default(),
             postponed: PostponedFrames::default(),
+            connected_at: SystemClock.now_micros(),
         }
     }
 

@@ -203,7 +203,7 @@ impl ComponentStream<'_> {
             self.stream.connection().refuse(&stanza, &error);
             return Ok(());
         }
-        metrics::counter!("component_stanzas_received").increment(1);
+        monitoring::COMPONENT_STANZAS_RECEIVED.increment();
         self.queues.push(stanza).await
     }
 

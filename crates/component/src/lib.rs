@@ -126,6 +126,12 @@ impl Server {
         }
     }
 
+    /// Number of the components that are connected to this node.
+    #[must_use]
+    pub fn connected_count(&self) -> usize {
+        self.connected.lock().len()
+    }
+
     /// ID of the node that the component of this domain is connected to.
     #[must_use]
     pub fn node_of(&self, domain: &str) -> Option<u64> {

@@ -96,7 +96,7 @@ impl Service for ComponentService {
 impl Server {
     /// Sends a stanza to the component of its recipient's domain, on whatever node that is connected.
     fn send(&self, cx: &Context, stanza: &Stanza) -> Result<(), StanzaError> {
-        metrics::counter!("component_stanzas_sent").increment(1);
+        monitoring::COMPONENT_STANZAS_SENT.increment();
         if let Some(pushed) = self.push(stanza) {
             return pushed;
         }

@@ -113,7 +113,7 @@ impl Unwritten {
     fn add(&self, account: AccountId, used: DeviceUse) -> bool {
         let mut uses = self.0.lock();
         if uses.waiting.len() >= UNWRITTEN_MAX {
-            metrics::counter!("devices_not_recorded").increment(1);
+            monitoring::DEVICES_NOT_RECORDED.increment();
             return false;
         }
         uses.waiting.push((account, used));

@@ -41,7 +41,7 @@ impl Files {
         if file.place != FilePlace::Directory {
             return Ok(None);
         }
-        metrics::counter!("files_downloaded_bytes").increment(range.end - range.start);
+        monitoring::FILES_DOWNLOADED_BYTES.add(range.end - range.start);
         Ok(Some(self.inner.stores.open(&file.id).await?))
     }
 
@@ -51,7 +51,7 @@ impl Files {
     /// If the store does not answer.
     #[crate::boxed]
     pub async fn read(&self, file: &StoredFile, range: Range<u64>) -> Result<Content, StoreError> {
-        metrics::counter!("files_downloaded_bytes").increment(range.end - range.start);
+        monitoring::FILES_DOWNLOADED_BYTES.add(range.end - range.start);
         self.inner.stores.read(file.place, &file.id, range).await
     }
 }

@@ -123,8 +123,8 @@ impl Files {
         if stored.is_err() {
             self.discard(&new.id, place).await;
         } else {
-            metrics::counter!("files_uploaded").increment(1);
-            metrics::counter!("files_uploaded_bytes").increment(new.bytes);
+            monitoring::FILES_UPLOADED.increment();
+            monitoring::FILES_UPLOADED_BYTES.add(new.bytes);
         }
         stored
     }

@@ -6,7 +6,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use ops::{CertificateInfo, HealthWarnings, ListenerInfo, OpsError, ServerInfo, ServerLive, Services};
+use ops::{HealthWarnings, ListenerInfo, OpsError, ServerInfo, ServerLive, Services};
 use rustls::ServerConfig;
 use storage::{Clock, SystemClock};
 use text::StaticText;
@@ -123,12 +123,7 @@ impl ServerLive for LocalServer {
             started_at: self.started_at,
             database: String::new(),
             listeners: listeners(&self.addresses),
-            certificates: self
-                .certificates
-                .pairs()
-                .iter()
-                .map(|pair| certificate(pair.info()))
-                .collect(),
+            certificates: self.health.describe(&self.certificates),
             not_ready: reasons.map(|(part, why)| (part.to_owned(), why)).collect(),
             hosts: Vec::new(),
         }
@@ -186,15 +181,6 @@ fn listeners(addresses: &Addresses) -> Vec<ListenerInfo> {
         ),
     ]
     .concat()
-}
-
-fn certificate(info: &transport::CertificateInfo) -> CertificateInfo {
-    CertificateInfo {
-        names: info.subject_names.clone(),
-        not_before: micros(info.not_before),
-        not_after: micros(info.not_after),
-        is_self_signed: info.self_signed,
-    }
 }
 
 pub(crate) fn micros(time: SystemTime) -> i64 {

@@ -1,22 +1,21 @@
-//! Regular checks of DNS and certificates. The console shows their warnings, and those of certificate orders and
-//! backups.
+//! Regular checks of DNS and certificates. The console shows their warnings, those of certificate orders, backups and
+//! limits, and those of the other members of the cluster.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use api::Time;
 use arc_swap::ArcSwap;
-use ops::{Acme, HealthWarnings, Severity};
+use auth::Authenticator;
+use ops::{Acme, CertificateInfo, HealthWarnings, Severity};
+use parking_lot::Mutex;
 use storage::{AccountFilter, Clock, NodeStatus, Server, Storage, StorageError, SystemClock};
 use text::text;
 use tokio::{sync::Notify, time::Instant};
-use transport::CertificateAndKey;
+use transport::{CertificateAndKey, Certificates, ConnectionLimiter};
 
 use crate::{
-    backup::{BackupFailure, BackupSettings},
-    certificates::{CertificateManager, Origins},
+    backup::{BackupSettings, LastBackup},
+    certificates::{CertificateManager, OrderedCertificates, Origins},
     check::{self, Finding},
     config::Configuration,
     install::finding,
@@ -30,13 +29,32 @@ const CHANGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const DATABASE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of accounts on a server that is only tried out, and needs no backups.
 const TRIAL_ACCOUNTS_MAX: u32 = 5;
+/// Interval of the check for addresses that have reached a limit.
+const LIMITS_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Duration of the warning about refused connections.
+const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(3600);
 
 /// Latest warnings. Clones share them.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct HealthMonitor {
-    warnings: Arc<Mutex<HealthWarnings>>,
+    /// Name of this server.
+    pub(crate) server: Arc<str>,
+    results: Arc<Mutex<Results>>,
     /// Notified when an administrator asks for new checks.
     requested: Arc<Notify>,
+    /// The same, for the checks of the other members.
+    pub(crate) requested_elsewhere: Arc<Notify>,
+}
+
+#[derive(Default)]
+struct Results {
+    looked_at: Option<i64>,
+    is_checking: bool,
+    checks: Vec<Finding>,
+    limits: Vec<Finding>,
+    /// Problems of the other members, each with the name of its server.
+    others: Vec<(String, ops::Finding)>,
+    ordered: OrderedCertificates,
 }
 
 /// State in the database that can cause warnings.
@@ -55,15 +73,82 @@ struct Checked {
 }
 
 impl HealthMonitor {
-    /// Returns the latest warnings.
-    pub(crate) fn warnings(&self) -> HealthWarnings {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Creates the monitor of the server with this name.
+    pub(crate) fn new(server: &str) -> Self {
+        Self {
+            server: server.into(),
+            results: Arc::default(),
+            requested: Arc::default(),
+            requested_elsewhere: Arc::default(),
+        }
     }
 
-    /// Starts the checks again, once the present ones have ended.
+    /// Returns the latest warnings of the whole cluster.
+    pub(crate) fn warnings(&self) -> HealthWarnings {
+        let own = self.own_findings().into_iter().map(|it| (self.server.to_string(), it));
+        let results = self.results.lock();
+        HealthWarnings {
+            looked_at: results.looked_at,
+            is_checking: results.is_checking,
+            findings: own.chain(results.others.iter().cloned()).collect(),
+        }
+    }
+
+    /// Returns the latest results of this server, good and bad.
+    pub(crate) fn own_findings(&self) -> Vec<ops::Finding> {
+        let results = self.results.lock();
+        results
+            .checks
+            .iter()
+            .chain(&results.limits)
+            .cloned()
+            .map(finding)
+            .collect()
+    }
+
+    /// Replaces the problems of the other members.
+    pub(crate) fn set_others(&self, others: Vec<(String, ops::Finding)>) {
+        self.results.lock().others = others;
+    }
+
+    /// Describes the certificates that this server presents.
+    pub(crate) fn describe(&self, certificates: &Certificates) -> Vec<CertificateInfo> {
+        let (pairs, results) = (certificates.pairs(), self.results.lock());
+        pairs.iter().map(|pair| results.ordered.describe(pair.info())).collect()
+    }
+
+    /// Starts the checks of all members again.
     pub(crate) fn check_again(&self) {
-        self.warnings.lock().unwrap_or_else(PoisonError::into_inner).is_checking = true;
+        self.check_here();
+        self.requested_elsewhere.notify_one();
+    }
+
+    /// Starts the checks of this server again, once the present ones have ended.
+    pub(crate) fn check_here(&self) {
+        self.results.lock().is_checking = true;
         self.requested.notify_one();
+    }
+
+    /// Looks for addresses that have reached a limit. Never returns. Strangers cause these findings, so a change does not
+    /// start the other checks.
+    pub(crate) async fn watch_limits(self, authenticator: Authenticator, limiter: Arc<ConnectionLimiter>) {
+        loop {
+            let blocked = authenticator
+                .limited_sources()
+                .iter()
+                .filter(|it| it.is_blocked)
+                .count();
+            monitoring::AUTH_BLOCKED_ADDRESSES.set(blocked);
+            let refused = limiter
+                .last_at_limit()
+                .filter(|(_, at)| at.elapsed() < REFUSAL_SHOWN_FOR);
+            let findings = [
+                (blocked > 0).then(check::blocked_addresses),
+                refused.map(|(address, _)| check::address_at_limit(address)),
+            ];
+            self.results.lock().limits = findings.into_iter().flatten().collect();
+            tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
+        }
     }
 
     /// Runs the checks regularly, on request, and when hosts, certificates, their orders or the state of backups
@@ -73,13 +158,18 @@ impl HealthMonitor {
         configuration: Configuration,
         certificates: CertificateManager,
         stored: StoredState,
-        backup: BackupFailure,
+        backup: Arc<LastBackup>,
     ) {
         let mut names: Vec<Finding> = Vec::new();
         loop {
             let checked = Checked::now(&certificates, &backup);
             let known = stored.findings().await;
-            let mut findings = check::certificates(&checked.origins, &checked.domains);
+            // Database errors are reported by other checks.
+            if let Ok(ordered) = OrderedCertificates::read(&stored.storage).await {
+                self.results.lock().ordered = ordered;
+            }
+            let ordered = self.results.lock().ordered.clone();
+            let mut findings = check::certificates(&checked.origins, &checked.domains, &ordered);
             findings.extend(known.iter().cloned());
             findings.extend(checked.backup_failure.as_deref().map(check::failed_backup));
             // DNS takes seconds. Until it has answered, its previous results are shown.
@@ -92,17 +182,12 @@ impl HealthMonitor {
     }
 
     fn publish(&self, certificates: &[Finding], names: &[Finding], is_checking: bool) {
-        let findings = certificates.iter().chain(names).cloned().map(finding).collect();
-        let mut warnings = self.warnings.lock().unwrap_or_else(PoisonError::into_inner);
-        *warnings = HealthWarnings {
-            looked_at: if is_checking {
-                warnings.looked_at
-            } else {
-                Some(SystemClock.now_micros())
-            },
-            is_checking,
-            findings,
-        };
+        let mut results = self.results.lock();
+        results.checks = [certificates, names].concat();
+        results.is_checking = is_checking;
+        if !is_checking {
+            results.looked_at = Some(SystemClock.now_micros());
+        }
     }
 
     /// Waits until new checks are due.
@@ -110,7 +195,7 @@ impl HealthMonitor {
         &self,
         checked: &Checked,
         certificates: &CertificateManager,
-        backup: &BackupFailure,
+        backup: &LastBackup,
         known: &[Finding],
         stored: &StoredState,
     ) {
@@ -131,7 +216,7 @@ impl HealthMonitor {
 }
 
 impl Checked {
-    fn now(certificates: &CertificateManager, backup: &BackupFailure) -> Self {
+    fn now(certificates: &CertificateManager, backup: &LastBackup) -> Self {
         Self {
             domains: certificates.domains.load_full(),
             origins: certificates.origins.load_full(),
@@ -139,12 +224,12 @@ impl Checked {
                 .served
                 .as_ref()
                 .map_or_else(Vec::new, |served| served.pairs()),
-            backup_failure: backup.get(),
+            backup_failure: backup.failure(),
         }
     }
 
     /// Whether nothing has changed since.
-    fn is_current(&self, certificates: &CertificateManager, backup: &BackupFailure) -> bool {
+    fn is_current(&self, certificates: &CertificateManager, backup: &LastBackup) -> bool {
         let now = Self::now(certificates, backup);
         let is_same_certificate = |(before, now): (&Arc<CertificateAndKey>, &Arc<CertificateAndKey>)| {
             // Files that were read again may have the same contents.

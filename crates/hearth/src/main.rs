@@ -6,6 +6,8 @@
 //! | ready, reload, stop | `lifecycle` |
 //! | regular checks, and the deletion of old data | `maintenance` |
 //! | load of this server, and whether it is slow | `node_metrics`, `waits` |
+//! | values for `/metrics` | `server/metrics_page` |
+//! | warnings | `health_monitor`, `cluster/warnings` |
 //! | configuration keys | `config/keys` |
 //! | system properties: settings that change at runtime | `properties/table` |
 //! | connection between cluster and router | `cluster/` |
@@ -60,10 +62,11 @@ use std::{process::ExitCode, sync::Arc, time::Duration};
 use anyhow::Context;
 use cli::{Command, Failure, Invocation, RunOptions};
 use config::{Configuration, Sources};
+use data_dir::DataDir;
 use logs::Logs;
+use monitoring::Exporter;
 use server::Server;
 use signals::Signals;
-use web::Metrics;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -87,9 +90,10 @@ fn main() -> ExitCode {
 /// `hearth run`
 fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     let configuration = invocation.configuration()?;
+    DataDir::new(&configuration.config.data_dir).become_owner()?;
     let log = &configuration.config.log;
     let logs = Arc::new(Logs::start(&log.format, &log.level).context("logging cannot be started")?);
-    let metrics = Metrics::install().context("metrics cannot be started")?;
+    let metrics = Exporter::install().context("metrics cannot be started")?;
     process::count_panics();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("the runtime cannot be started")?;
@@ -122,9 +126,13 @@ async fn serve(
     sources: Sources,
     options: &RunOptions,
     logs: Arc<Logs>,
-    metrics: Metrics,
+    metrics: Exporter,
 ) -> anyhow::Result<ServerExit> {
     let mut signals = Signals::catch()?;
+    tokio::select! {
+        () = check::wait_for_database(&configuration.config) => {}
+        () = signals.stop() => return Ok(ServerExit::Stopped),
+    }
     let mut server = Server::start(configuration, sources, logs, metrics).await?;
     if server.wait_until_active(&mut signals).await {
         server.announce_ready(options).await?;

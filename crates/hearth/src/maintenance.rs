@@ -7,8 +7,11 @@ use arc_swap::ArcSwap;
 use auth::Authenticator;
 use features::LiveSettings;
 use files::Files;
+use monitoring::Exporter;
 use muc::Rooms;
-use ops::{Actor, Audit, Certificates, Clustering, Invitations, KeepSettings, NodeState, Properties, SecondFactors};
+use ops::{
+    Actor, Audit, Certificates, Clustering, Invitations, KeepSettings, NodeState, Properties, SecondFactors, Severity,
+};
 use protocol::xep::full_text::searchable_text;
 use storage::{Clock, Storage, StorageError, SystemClock};
 use tokio::{
@@ -16,7 +19,7 @@ use tokio::{
     time::{Interval, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
-use web::{Metrics, Readiness};
+use web::Readiness;
 
 /// Interval at which old data is deleted.
 const HOUR: Duration = Duration::from_secs(3600);
@@ -26,7 +29,7 @@ const DAY_MICROS: i64 = 24 * 60 * 60 * 1_000_000;
 /// Checks the database regularly for `/readyz`, and maintains the metrics.
 pub(crate) async fn check_database(
     storage: Storage,
-    metrics: Metrics,
+    metrics: Exporter,
     readiness: Arc<Readiness>,
     stop: CancellationToken,
 ) {
@@ -259,18 +262,17 @@ pub(crate) async fn warn_of_expiring_certificates(certificates: Certificates, st
         };
         let now = SystemClock.now_micros();
         for host in hosts {
-            match host.days_left(now) {
-                Some(days) if days < ops::URGENT_DAYS => {
+            let days = host.days_left(now);
+            match host.expiry_severity(now) {
+                Severity::Bad => {
                     tracing::error!(
                         host = host.host,
                         days,
                         "certificate expires in a few days or has expired: renew it now"
                     );
                 }
-                Some(days) if days < ops::WARN_DAYS => {
-                    tracing::warn!(host = host.host, days, "certificate expires soon: renew it");
-                }
-                _ => {}
+                Severity::Warn => tracing::warn!(host = host.host, days, "certificate expires soon: renew it"),
+                Severity::Good => {}
             }
         }
     }

@@ -244,7 +244,7 @@ async fn save(history: &History, unsaved: &mut VecDeque<ops::NodeMetrics>) {
 }
 
 /// CPU time used by this process.
-fn cpu_micros() -> u64 {
+pub(crate) fn cpu_micros() -> u64 {
     let Ok(usage) = getrusage(UsageWho::RUSAGE_SELF) else {
         return 0;
     };

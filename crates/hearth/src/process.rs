@@ -47,7 +47,7 @@ pub(crate) fn file_limit() -> (u64, u64) {
 /// ends one task only.
 pub(crate) fn count_panics() {
     panic::set_hook(Box::new(|info| {
-        metrics::counter!("panics_total").increment(1);
+        monitoring::PANICS.increment();
         let location = info.location().map(ToString::to_string).unwrap_or_default();
         let thread = std::thread::current();
         tracing::error!(

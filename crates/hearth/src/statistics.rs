@@ -79,6 +79,7 @@ impl Feature for MessageCounts {
             && flow.stanza.has("body", ns::CLIENT)
         {
             self.add(sender.jid.domain(), 1);
+            monitoring::MESSAGES.increment();
         }
         FilterResult::Continue
     }

@@ -104,8 +104,8 @@ impl Waits {
             let processor = processor.add(now.processor.average_micros_since(before.processor));
             let database = database.add(now.database.average_micros_since(before.database));
             before = now;
-            set_gauge("processor_wait_seconds", processor);
-            set_gauge("database_wait_seconds", database);
+            monitoring::PROCESSOR_WAIT.set(Duration::from_micros(processor));
+            monitoring::DATABASE_WAIT.set(Duration::from_micros(database));
             let was = self.slowness().map(|slowness| slowness.cause);
             let cause = slow_cause(processor, database, was);
             if cause != was {
@@ -172,10 +172,6 @@ fn slow_cause(processor: u64, database: u64, was: Option<SlowCause>) -> Option<S
         let limit = if was == Some(cause) { limit / 2 } else { limit };
         (wait >= limit).then_some(cause)
     })
-}
-
-fn set_gauge(name: &'static str, micros: u64) {
-    metrics::gauge!(name).set(Duration::from_micros(micros));
 }
 
 fn log_change(cause: Option<SlowCause>, processor_micros: u64, database_micros: u64) {

@@ -104,6 +104,13 @@ impl Drop for OccupantCount {
 }
 
 impl Rooms {
+    /// Number of the rooms with occupants that this node runs, and of these occupants.
+    #[must_use]
+    pub fn local_counts(&self) -> (usize, u64) {
+        let counts = self.count_table().0.lock();
+        (counts.len(), counts.values().copied().map(u64::from).sum())
+    }
+
     /// Counts the people in these rooms, at most 5,000, on all nodes.
     pub async fn count_occupants(&self, cx: &Context, rooms: Vec<String>) -> OccupantCounts {
         self.ask_nodes(cx, CountRequest::Of(rooms), ROOMS_MAX).await

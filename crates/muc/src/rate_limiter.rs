@@ -47,7 +47,7 @@ impl RateLimiter {
         if is_allowed {
             return Ok(());
         }
-        metrics::counter!("room_stanzas_refused_for_rate").increment(1);
+        monitoring::MUC_STANZAS_REFUSED_FOR_RATE.increment();
         Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "too many messages or changes in this room; wait some seconds",

@@ -83,7 +83,7 @@ impl VisitLog {
         let mut waiting = self.0.lock();
         for change in changes {
             if waiting.changes.len() >= WAITING_MAX || waiting.bytes >= WAITING_BYTES_MAX {
-                metrics::counter!("muc_visits_not_recorded").increment(1);
+                monitoring::MUC_VISITS_NOT_RECORDED.increment();
                 break;
             }
             waiting.bytes += size(&change.people);

@@ -92,8 +92,8 @@ pub use backup::{
 };
 pub use certificates::{
     CertificateAction, CertificateAnswer, CertificateFacts, CertificateRefusal, CertificateSource, Certificates,
-    ChainTrust, CsrRequest, HostCertificate, ImportRequest, Installed, KeyAlgorithm, LocalCertificates, PEM_BYTES_MAX,
-    RequestInfo, RevocationListInfo, Severity, URGENT_DAYS, WARN_DAYS,
+    ChainTrust, CsrRequest, Expiry, HostCertificate, ImportRequest, Installed, KeyAlgorithm, LocalCertificates,
+    PEM_BYTES_MAX, RequestInfo, RevocationListInfo, Severity,
 };
 pub use chat_page::{ChatPage, ChatPageParts, ChatPageSettings};
 pub use cluster::{

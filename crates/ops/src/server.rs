@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use storage::Storage;
 use text::Text;
 
-use crate::{Actor, ConsoleSettings, Finding, OpsError, Role};
+use crate::{Actor, ConsoleSettings, Expiry, Finding, OpsError, Role};
 
 /// Operations on the running server.
 #[derive(Clone)]
@@ -24,7 +24,7 @@ pub trait ServerLive: Send + Sync {
     /// Results of the last health checks; does not start new ones.
     fn health_warnings(&self) -> HealthWarnings;
 
-    /// Starts the health checks again. Does not wait for them.
+    /// Starts the health checks again, on all members of the cluster. Does not wait for them.
     fn check_again(&self);
 
     /// Names of the server: of the machine, of the node, and in its certificates.
@@ -61,8 +61,9 @@ pub struct HealthWarnings {
     pub looked_at: Option<i64>,
     /// Whether new checks are in progress.
     pub is_checking: bool,
-    /// All results, good and bad.
-    pub findings: Vec<Finding>,
+    /// All results, good and bad, each with the name of the server that has found it. In a cluster, the problems of the
+    /// other members are among them.
+    pub findings: Vec<(String, Finding)>,
 }
 
 /// A listener.
@@ -87,9 +88,17 @@ pub struct CertificateInfo {
     pub not_after: i64,
     /// Whether the certificate is self-signed; clients do not trust it without asking.
     pub is_self_signed: bool,
+    /// Whether the server has got it by ACME.
+    pub is_ordered: bool,
 }
 
 impl CertificateInfo {
+    /// Times from which its end is a problem.
+    #[must_use]
+    pub fn expiry(&self) -> Expiry {
+        Expiry::of(self.not_before, self.not_after, self.is_ordered)
+    }
+
     /// Whether the certificate is valid for this domain, given in ASCII.
     #[must_use]
     pub fn covers(&self, domain: &str) -> bool {

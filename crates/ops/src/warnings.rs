@@ -1,5 +1,5 @@
-//! Warnings for administrators: servers that have failed or are slow, and problems that the health checks found. Each
-//! administrator can dismiss a warning. It comes back when it changes.
+//! Warnings for administrators: servers that have failed or are slow, and problems that the health checks found on any
+//! member of the cluster. Each administrator can dismiss a warning. It comes back when it changes.
 
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
@@ -7,8 +7,8 @@ use storage::{AccountId, Storage};
 use text::text;
 
 use crate::{
-    Actor, Audit, Clustering, FailedServer, Finding, OpsError, Servers, SlowServer, audit::AuditAction,
-    lookup::find_account,
+    Actor, Audit, ClusterSummary, Clustering, FailedServer, Finding, HealthWarnings, NodeState, OpsError, Servers,
+    SlowServer, audit::AuditAction, lookup::find_account,
 };
 
 /// Operations on warnings.
@@ -34,11 +34,15 @@ pub struct WarningList {
 /// A warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Warning {
-    /// Hash of its text: a changed warning has another one.
+    /// Hash of its text: a changed warning has another one. It does not depend on the servers that have found it.
     pub id: String,
     /// Whether the actor has dismissed it.
     pub is_dismissed: bool,
+    /// Names of the servers that it is about, sorted.
+    pub servers: Vec<String>,
     cause: Cause,
+    /// Outside of a cluster, a finding needs no name of a server.
+    is_in_cluster: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -71,18 +75,7 @@ impl Warnings {
             Some(account) => self.storage.dismissed_warnings().list(account).await?,
             None => Vec::new(),
         };
-        let summary = self.clustering.summary().await;
-        let failed = summary.failed.into_iter().map(Cause::Server);
-        let slow = summary.slow.into_iter().map(Cause::Slow);
-        let findings = health.findings.into_iter().filter(|finding| finding.severity != "good");
-        let causes = failed.chain(slow).chain(findings.map(Cause::Finding));
-        let mut warnings: Vec<Warning> = causes.map(|cause| Warning::of(cause, &dismissed)).collect();
-        warnings.sort_by_key(|warning| !warning.is_serious());
-        Ok(WarningList {
-            checked_at: health.looked_at,
-            is_checking: health.is_checking,
-            warnings,
-        })
+        Ok(WarningList::of(self.clustering.summary().await, health, &dismissed))
     }
 
     /// Returns the serious warnings that are new. They are new only once, on whatever server this is called.
@@ -157,12 +150,53 @@ impl Warnings {
     }
 }
 
+impl WarningList {
+    /// The warnings for this state of the cluster and these results. `dismissed` has IDs of warnings. A problem that
+    /// several servers have found is one warning.
+    #[must_use]
+    pub fn of(summary: ClusterSummary, health: HealthWarnings, dismissed: &[String]) -> Self {
+        let failed = summary
+            .failed
+            .into_iter()
+            .map(|it| (it.name.clone(), Cause::Server(it)));
+        let slow = summary.slow.into_iter().map(|it| (it.name.clone(), Cause::Slow(it)));
+        let problems = health
+            .findings
+            .into_iter()
+            .filter(|(_, found)| found.severity != "good");
+        let problems = problems.map(|(server, found)| (server, Cause::Finding(found)));
+        let mut warnings: Vec<Warning> = Vec::new();
+        for (server, cause) in failed.chain(slow).chain(problems) {
+            let index = warnings.iter().position(|warning| warning.cause == cause);
+            let index = index.unwrap_or_else(|| {
+                warnings.push(Warning {
+                    is_in_cluster: summary.state != NodeState::Alone,
+                    ..Warning::of(cause, dismissed)
+                });
+                warnings.len() - 1
+            });
+            let servers = &mut warnings[index].servers;
+            if let Err(place) = servers.binary_search(&server) {
+                servers.insert(place, server);
+            }
+        }
+        warnings.sort_by_key(|warning| !warning.is_serious());
+        Self {
+            checked_at: health.looked_at,
+            is_checking: health.is_checking,
+            warnings,
+        }
+    }
+}
+
 impl Warning {
     fn of(cause: Cause, dismissed: &[String]) -> Self {
         let mut warning = Self {
             id: String::new(),
             is_dismissed: false,
+            servers: Vec::new(),
             cause,
+            is_in_cluster: false,
         };
         warning.id = HEXLOWER.encode(&Sha256::digest(warning.text()));
         warning.is_dismissed = dismissed.contains(&warning.id);
@@ -176,11 +210,13 @@ impl Warning {
             subject,
             message,
             ..
-        } = self.describe(&|micros| micros.to_string());
+        } = self.describe_cause(&|micros| micros.to_string());
         format!("{severity}: {subject}: {message}")
     }
 
-    fn is_serious(&self) -> bool {
+    /// Whether it is an error. Administrators get a message about those.
+    #[must_use]
+    pub fn is_serious(&self) -> bool {
         match &self.cause {
             Cause::Server(_) => true,
             Cause::Slow(_) => false,
@@ -188,9 +224,27 @@ impl Warning {
         }
     }
 
-    /// Describes the warning; `time` formats times.
+    /// Its subject without any name, in English and in lower case: `server`, `certificate`, `backup`, …
+    #[must_use]
+    pub fn topic(&self) -> String {
+        match &self.cause {
+            Cause::Server(_) | Cause::Slow(_) => "server".to_owned(),
+            Cause::Finding(finding) => finding.subject.to_string().to_lowercase(),
+        }
+    }
+
+    /// Describes the warning; `time` formats times. In a cluster, the subject names the servers.
     #[must_use]
     pub fn describe(&self, time: &dyn Fn(i64) -> String) -> Finding {
+        let mut finding = self.describe_cause(time);
+        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) {
+            let (subject, servers) = (finding.subject, self.servers.join(", "));
+            finding.subject = text!("{subject} on {servers}");
+        }
+        finding
+    }
+
+    fn describe_cause(&self, time: &dyn Fn(i64) -> String) -> Finding {
         let server = match &self.cause {
             Cause::Finding(finding) => return finding.clone(),
             Cause::Slow(server) => {

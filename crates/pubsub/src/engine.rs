@@ -160,7 +160,7 @@ fn reserve(semaphore: &Arc<Semaphore>, permits: usize) -> Option<OwnedSemaphoreP
     let permits = u32::try_from(permits).unwrap_or(u32::MAX);
     let reserved = Arc::clone(semaphore).try_acquire_many_owned(permits).ok();
     if reserved.is_none() {
-        metrics::counter!("pubsub_notices_dropped").increment(1);
+        monitoring::PUBSUB_NOTIFICATIONS_DROPPED.increment();
     }
     reserved
 }

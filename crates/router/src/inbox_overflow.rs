@@ -35,7 +35,7 @@ impl Router {
             }) else {
                 return retry_later(session);
             };
-            metrics::counter!("inbox_rows_read").increment(rows.len() as u64);
+            monitoring::INBOX_ROWS_READ.add(rows.len() as u64);
             let read = rows.iter().filter_map(|row| {
                 let message = message_store::read_stored(&session.account, row)?;
                 Some((row.id, carbons::for_session(&session, message)))

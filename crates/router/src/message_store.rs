@@ -167,7 +167,7 @@ pub fn read_stored(account: &Account, row: &LogRow) -> Option<Stanza> {
 }
 
 fn queue_full() -> StanzaError {
-    metrics::counter!("messages_refused_for_storage").increment(1);
+    monitoring::MESSAGES_REFUSED_FOR_STORAGE.increment();
     StanzaError::with_text(
         Condition::ResourceConstraint,
         "the server's database is too slow at the moment; send the message again later",

@@ -119,7 +119,7 @@ impl Router {
 
     /// Answers a stanza with an error, unless the RFC forbids it.
     async fn bounce(self: &Arc<Self>, stanza: &Stanza, sender: Option<&Arc<Session>>, error: &StanzaError) {
-        metrics::counter!("stanzas_refused", "condition" => error.condition.as_str()).increment(1);
+        monitoring::STANZAS_REFUSED.with(error.condition.as_str()).increment();
         let Some(mut answer) = stanza.bounce(error) else { return };
         match sender {
             Some(session) => {
@@ -138,7 +138,7 @@ impl Router {
     #[must_use]
     pub fn unavailable(&self, what: &str, error: &storage::StorageError) -> StanzaError {
         tracing::warn!(target: "router", %error, "{what} failed");
-        metrics::counter!("storage_errors").increment(1);
+        monitoring::DATABASE_ERRORS.increment();
         StanzaError::with_text(
             Condition::InternalServerError,
             "the server's database does not answer; try again later",

@@ -243,7 +243,7 @@ impl Router {
         if is_done {
             return;
         }
-        metrics::counter!("stanzas_slow").increment(1);
+        monitoring::STANZAS_SLOW.increment();
         let entry = Entry {
             number: slow_stanzas.add(queued),
             session: sender.clone(),

@@ -12,7 +12,7 @@ impl Router {
         if expects_answer(stanza)
             && let Some(answer) = stanza.bounce(error)
         {
-            metrics::counter!("stanzas_returned", "condition" => error.condition.as_str()).increment(1);
+            monitoring::STANZAS_RETURNED.with(error.condition.as_str()).increment();
             self.route(answer).await;
         }
     }

@@ -40,7 +40,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{Accepted, Certificates, Io, Listener, TlsClient, TlsServer, TrustAnchors};
 
 pub use connection_test::NoAnswer;
-pub use report::{ConnectionState, Direction, RemoteConnection, RemoteConnections};
+pub use report::{ConnectionState, Direction, RemoteConnection, RemoteConnections, StreamCounts};
 pub use settings::{DomainName, LiveSettings, NoDomain, NoRoute, Route, Settings};
 
 use dns::Resolver;

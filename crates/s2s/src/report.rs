@@ -69,6 +69,17 @@ pub struct RemoteConnections {
     pub is_complete: bool,
 }
 
+/// Streams of one node, in numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StreamCounts {
+    /// Streams from other servers.
+    pub incoming: usize,
+    /// Open streams to other servers.
+    pub outgoing: usize,
+    /// Stanzas that wait for other servers.
+    pub waiting: usize,
+}
+
 /// Request to another node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 enum NodeRequest {
@@ -92,6 +103,17 @@ impl Server {
         RemoteConnections {
             connections,
             is_complete,
+        }
+    }
+
+    /// Counts the streams of this node.
+    #[must_use]
+    pub fn stream_counts(&self) -> StreamCounts {
+        let links = self.links.all();
+        StreamCounts {
+            incoming: self.peers.report().len(),
+            outgoing: links.iter().filter(|link| link.report().stream.is_some()).count(),
+            waiting: links.iter().map(|link| link.queue.len()).sum(),
         }
     }
 

@@ -63,7 +63,7 @@ impl Server {
             return Ok(());
         }
         let pair = Pair::of(from, to);
-        metrics::counter!("s2s_stanzas_sent").increment(1);
+        monitoring::S2S_STANZAS_SENT.increment();
         if let Some(link) = self.links.push(pair, stanza.clone(), account, &settings)? {
             self.tasks.spawn(outgoing::run(self.clone(), link));
         }

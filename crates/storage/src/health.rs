@@ -128,7 +128,7 @@ impl Diagnostics {
         Health {
             version,
             pools: self.pools(),
-            queue: self.log.queue_usage(),
+            queue: self.queue(),
             bytes,
             files: self.file.as_deref().map(files),
             tables,
@@ -149,7 +149,15 @@ impl Diagnostics {
         slow
     }
 
-    fn pools(&self) -> Vec<PoolUsage> {
+    /// State of the queue of the message log. Does not ask the database.
+    #[must_use]
+    pub fn queue(&self) -> QueueUsage {
+        self.log.queue_usage()
+    }
+
+    /// Usage of the general pool, then of the one for the cluster, which SQLite does not have. Does not ask the database.
+    #[must_use]
+    pub fn pools(&self) -> Vec<PoolUsage> {
         let usage = |purpose, db: &Db, (open, idle): (usize, usize), max: u64| PoolUsage {
             purpose,
             open: open as u64,

@@ -7,12 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use metrics::{counter, gauge};
 use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::Mutex;
 
 use crate::client_rates::ClientRates;
-use crate::metric_names;
 use crate::network::client_network;
 use crate::rate::{Rate, RateLimit};
 use crate::settings::ConnectionLimits;
@@ -73,6 +71,7 @@ pub struct ConnectionLimiter {
     accept_limit: Mutex<RateLimit>,
     client_rates: ClientRates,
     refusals_logged: Mutex<HashMap<IpAddr, Instant, foldhash::fast::RandomState>>,
+    last_at_limit: Mutex<Option<(IpAddr, Instant)>>,
 }
 
 impl ConnectionLimiter {
@@ -86,6 +85,7 @@ impl ConnectionLimiter {
             accept_limit: Mutex::new(accept_limit),
             client_rates: ClientRates::default(),
             refusals_logged: Mutex::default(),
+            last_at_limit: Mutex::default(),
         })
     }
 
@@ -109,6 +109,11 @@ impl ConnectionLimiter {
             .unwrap_or(0)
     }
 
+    /// The last address that was refused because of [`ConnectionLimits::connections_per_address`], and when.
+    pub fn last_at_limit(&self) -> Option<(IpAddr, Instant)> {
+        *self.last_at_limit.lock()
+    }
+
     /// Delay before the next accept. Only admitted connections add to it: refused ones must not delay others.
     pub(crate) fn accept_delay(&self, now: Instant) -> Duration {
         self.accept_limit.lock().wait(now)
@@ -121,7 +126,7 @@ impl ConnectionLimiter {
             (open < limit).then_some(open + 1)
         });
         taken.map_err(|_| Refusal::Full)?;
-        gauge!(metric_names::OPEN).increment(1.0);
+        monitoring::CONNECTIONS_OPEN.increment();
         Ok(Slot {
             limiter: Arc::clone(self),
         })
@@ -140,7 +145,10 @@ impl ConnectionLimiter {
     /// Counts a refusal and logs it, at most once per address and [`REFUSAL_LOG_INTERVAL`]. The administrator knows which
     /// networks are blocked.
     pub(crate) fn refuse(&self, address: IpAddr, refusal: Refusal, now: Instant) {
-        counter!(metric_names::REFUSED, "reason" => refusal.label()).increment(1);
+        monitoring::CONNECTIONS_REFUSED.with(refusal.label()).increment();
+        if refusal == Refusal::Address {
+            *self.last_at_limit.lock() = Some((address, now));
+        }
         if refusal != Refusal::Blocked && self.should_log_refusal(client_network(address), now) {
             tracing::warn!(target: "transport", %address, "connection refused: {refusal}");
         }
@@ -218,7 +226,7 @@ impl Slot {
     /// Counts the connection for its address, unless that has reached one of its limits.
     pub(crate) fn admit(self, address: IpAddr, now: Instant) -> Result<ConnectionPermit, Refusal> {
         let client = self.limiter.admit(address, now)?;
-        counter!(metric_names::ACCEPTED).increment(1);
+        monitoring::CONNECTIONS_ACCEPTED.increment();
         Ok(ConnectionPermit { slot: self, client })
     }
 }
@@ -226,7 +234,7 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.limiter.open.fetch_sub(1, Ordering::Relaxed);
-        gauge!(metric_names::OPEN).decrement(1.0);
+        monitoring::CONNECTIONS_OPEN.decrement();
     }
 }
 

@@ -7,9 +7,10 @@
 //! | BOSH sessions | `bosh/` |
 //! | uploaded files | `file_pages/` |
 //! | `/healthz`, `/readyz` | `health` |
-//! | `/metrics` | `metrics`, `process` |
+//! | `/metrics` | here; the crate `monitoring` has the metrics |
 //! | answers to ACME challenges | `challenge` |
 //! | listener and connection limits of everything else | `serve`, `connection_slots` |
+//! | security headers of all responses | `sandbox` |
 //! | addresses of clients behind a proxy | `forwarded` |
 //! | bodies of requests that arrive in small pieces | `joined_body` |
 
@@ -21,8 +22,7 @@ mod file_pages;
 mod forwarded;
 mod health;
 mod joined_body;
-mod metrics;
-mod process;
+mod sandbox;
 mod serve;
 mod settings;
 #[cfg(test)]
@@ -36,13 +36,12 @@ pub use challenge::{CHALLENGE_LIMITS, ChallengeAnswers, challenge_router};
 pub use clients::{ClientListener, ClientPages, DirectTlsPorts, serve_clients};
 pub use file_pages::file_routes;
 pub use health::Readiness;
-pub use metrics::{Metrics, MetricsError};
 pub use serve::{HttpLimits, HttpListener, serve};
 pub use settings::HttpSettings;
 
 use std::sync::Arc;
 
-use axum::{Router, routing::get};
+use axum::{Router, extract::State, http::header::CONTENT_TYPE, response::IntoResponse, routing::get};
 use protocol::xep::Xep;
 
 /// XEPs about HTTP.
@@ -59,8 +58,8 @@ pub const XEPS: &[Xep] = &[
 pub struct MonitoringPages {
     /// Readiness of this server.
     pub readiness: Arc<Readiness>,
-    /// Metrics of this process.
-    pub metrics: Metrics,
+    /// Returns the metrics in Prometheus' text format.
+    pub metrics: Arc<dyn Fn() -> String + Send + Sync>,
 }
 
 impl MonitoringPages {
@@ -69,7 +68,12 @@ impl MonitoringPages {
         Router::new()
             .route("/healthz", get(health::healthz))
             .route("/readyz", get(health::readyz))
-            .route("/metrics", get(metrics::page))
+            .route("/metrics", get(metrics))
             .with_state(self)
     }
+}
+
+async fn metrics(State(pages): State<MonitoringPages>) -> impl IntoResponse {
+    const TEXT_FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
+    ([(CONTENT_TYPE, TEXT_FORMAT)], (pages.metrics)())
 }

@@ -32,6 +32,7 @@ use crate::{
     connection_slots::{BusyBody, ConnectionSlots, Slot},
     forwarded,
     joined_body::JoinedBody,
+    sandbox,
 };
 
 /// Limits of an HTTP listener.
@@ -115,7 +116,7 @@ pub async fn serve(socket: HttpListener, pages: Router, limits: HttpLimits, stop
     let open = TaskTracker::new();
     while let Some((stream, peer)) = accept(&listener, &stop).await {
         let Some(slot) = slots.take(peer.ip(), server.is_proxy(peer.ip())) else {
-            metrics::counter!("http_connections_refused").increment(1);
+            monitoring::HTTP_CONNECTIONS_REFUSED.increment();
             tracing::debug!(%peer, "HTTP connection refused: too many requests are open");
             continue;
         };
@@ -193,7 +194,7 @@ impl Server {
             let response = pages.call(request.map(JoinedBody::new));
             async move {
                 let Ok(response) = response.await;
-                Ok::<_, Infallible>(response.map(|body| BusyBody::new(body, busy)))
+                Ok::<_, Infallible>(sandbox::by_default(response).map(|body| BusyBody::new(body, busy)))
             }
         });
         let connection = http.serve_connection(TokioIo::new(stream), pages);

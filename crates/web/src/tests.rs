@@ -22,14 +22,13 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{HttpLimits, HttpListener, HttpSettings, Metrics, MonitoringPages, Readiness, serve};
+use crate::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness, serve};
 
 struct Server {
     address: SocketAddr,
     readiness: Arc<Readiness>,
     stop: CancellationToken,
     ended: tokio::task::JoinHandle<()>,
-    recorder: metrics_exporter_prometheus::PrometheusRecorder,
 }
 
 async fn start() -> Server {
@@ -41,11 +40,10 @@ async fn start_with(limits: HttpLimits) -> Server {
 }
 
 async fn start_with_tls(limits: HttpLimits, tls: Option<Arc<rustls::ServerConfig>>) -> Server {
-    let (metrics, recorder) = Metrics::isolated();
     let readiness = Arc::new(Readiness::default());
     let pages = MonitoringPages {
         readiness: Arc::clone(&readiness),
-        metrics,
+        metrics: Arc::new(String::new),
     }
     .pages();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -63,7 +61,6 @@ async fn start_with_tls(limits: HttpLimits, tls: Option<Arc<rustls::ServerConfig
         readiness,
         stop,
         ended,
-        recorder,
     }
 }
 
@@ -97,28 +94,6 @@ async fn readyz_lists_the_reasons_while_not_ready() {
     );
     server.readiness.set_ready("database");
     assert!(server.get("/readyz").await.starts_with("HTTP/1.1 200 "));
-}
-
-#[tokio::test]
-async fn metrics_contain_counters_and_process_usage() {
-    let server = start().await;
-    metrics::with_local_recorder(&server.recorder, || {
-        metrics::counter!("stanzas_total", "kind" => "message").increment(3);
-        crate::process::measure();
-    });
-    let answer = server.get("/metrics").await;
-    assert!(answer.contains("stanzas_total{kind=\"message\"} 3"), "{answer}");
-    for name in [
-        "process_resident_memory_bytes",
-        "process_open_fds",
-        "process_max_fds",
-        "process_threads",
-    ] {
-        let line = answer
-            .lines()
-            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        assert!(line.unwrap().parse::<f64>().unwrap() > 0.0, "{name}: {answer}");
-    }
 }
 
 #[tokio::test]

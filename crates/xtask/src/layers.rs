@@ -18,6 +18,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("text_macros", Layer(-2)),
     ("text", Layer(-1)),
     ("secure_random", Layer(-1)),
+    ("monitoring", Layer(-1)),
     ("protocol", Layer(0)),
     ("acme", Layer(0)),
     ("mail", Layer(0)),
@@ -51,6 +52,7 @@ const POSITIONS: &[(&str, Position)] = &[
 /// Dependencies that only these crates of the server may have.
 const RESERVED: &[(&str, &[&str])] = &[
     ("getrandom", &["secure_random", "cluster"]),
+    ("metrics", &["monitoring"]),
     ("sqlx", &["storage"]),
     ("instant-acme", &["acme"]),
     ("openraft", &["cluster"]),

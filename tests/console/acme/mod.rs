@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use tests::support::{child::Guarded, ports, process::DOMAIN, tools};
+use tests::support::{child::Guarded, monitoring, ports, process::DOMAIN, tools};
 
 use crate::{
     authority::Authority,
@@ -244,6 +244,29 @@ fn a_certificate_is_renewed_before_it_expires() -> Result<()> {
     let log = fixture.server.home().log();
     ensure!(!log.contains("has expired"), "{log}");
     ensure!(pebble.log()?.contains("There are now 1 accounts"), "{}", pebble.log()?);
+    Ok(())
+}
+
+#[test]
+fn a_short_lived_certificate_is_no_warning_while_its_renewal_is_not_late() -> Result<()> {
+    let (authority, port) = (Authority::new()?, ports::free()?);
+    let pebble = Pebble::start(&authority, port, json!({ "certificateValidityPeriod": 6 * 86_400 }))?;
+    let fixture = fixture(&authority, Some(port))?;
+    let mut owner = fixture.logged_in("owner");
+    until(&mut owner, "/", "self-signed certificate for", TIMEOUT)?;
+    enable_acme(&mut owner, &pebble.directory());
+    let overview = monitoring::until(|| {
+        let page = owner.get("/").body;
+        ensure!(!page.contains("self-signed"), "{page}");
+        Ok(page)
+    })?;
+    let certificates = owner.get("/certificates").body;
+    ensure!(certificates.contains("alid for 5 days"), "{certificates}");
+    let checks = fixture.hearth(&["check"]).unwrap_or_else(|error| error.to_string());
+    ensure!(checks.contains("is valid until"), "{checks}");
+    for shown in [overview, checks] {
+        ensure!(!shown.contains("expires "), "{shown}");
+    }
     Ok(())
 }
 

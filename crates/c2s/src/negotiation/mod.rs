@@ -118,7 +118,9 @@ impl Negotiation {
         match outcome {
             Ok(bound) => Some((bound, self.connection?)),
             Err(ConnectionError::Stream(error)) => {
-                metrics::counter!("c2s_negotiations_failed", "reason" => error.condition.as_str()).increment(1);
+                monitoring::C2S_NEGOTIATIONS_FAILED
+                    .with(error.condition.as_str())
+                    .increment();
                 self.close(&error).await;
                 None
             }
@@ -135,7 +137,9 @@ impl Negotiation {
             let text = "the login took too long";
             return StreamError::with_text(StreamCondition::ConnectionTimeout, text).into();
         }
-        metrics::counter!("c2s_negotiations_failed", "reason" => "deadline").increment(1);
+        monitoring::C2S_NEGOTIATIONS_FAILED
+            .with(StreamCondition::ConnectionTimeout.as_str())
+            .increment();
         io::Error::from(io::ErrorKind::TimedOut).into()
     }
 
@@ -143,7 +147,9 @@ impl Negotiation {
     async fn make_room(self) {
         let text = "too many clients are logging in; try again later";
         let error = StreamError::with_text(StreamCondition::ResourceConstraint, text);
-        metrics::counter!("c2s_negotiations_failed", "reason" => error.condition.as_str()).increment(1);
+        monitoring::C2S_NEGOTIATIONS_FAILED
+            .with(error.condition.as_str())
+            .increment();
         // It is sent in any case, unless the client does not read.
         let _ = timeout(Duration::ZERO, self.close(&error)).await;
     }

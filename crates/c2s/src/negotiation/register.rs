@@ -169,7 +169,7 @@ impl Negotiation {
                 if let Some((inviter, address)) = invitation.and_then(|invited| invited.inviter) {
                     self.server.router.make_contacts((id, &jid), (inviter, &address)).await;
                 }
-                metrics::counter!("registration_accounts").increment(1);
+                monitoring::REGISTRATIONS.increment();
                 Ok(None)
             }
             Ok(Creation::Taken | Creation::Reserved) => Err(taken()),

@@ -129,7 +129,7 @@ impl ConnectedStream {
 
 /// The answer to a refused stanza, if an error may be sent for it. Counts the refusal.
 fn refusal(stanza: &Stanza, error: &StanzaError) -> Option<Stanza> {
-    metrics::counter!("stanzas_refused", "condition" => error.condition.as_str()).increment(1);
+    monitoring::STANZAS_REFUSED.with(error.condition.as_str()).increment();
     stanza.bounce(error)
 }
 

@@ -1,8 +1,8 @@
 //! Stanzas for the client.
 
-use std::{collections::VecDeque, future::poll_fn, mem, task::Poll};
+use std::{collections::VecDeque, future::poll_fn, mem, task::Poll, time::Duration};
 
-use protocol::StreamError;
+use protocol::{Kind, StreamError};
 use router::{Delivery, Direction};
 use storage::{Clock, SystemClock};
 use stream::Outbox;
@@ -75,6 +75,7 @@ impl ConnectedStream {
     /// Writes the due stanzas. Each stays in the bound stream, which gives it back if this task fails.
     fn write_due(&mut self) {
         let now = SystemClock.now_micros();
+        self.record_delivery_time(now);
         while let Some(delivery) = self.bound.due.front_mut() {
             delivery.add_delay_if_late(now);
             let session = &self.bound.session;
@@ -87,6 +88,22 @@ impl ConnectedStream {
         }
         // An idle session needs no buffer.
         self.bound.due = VecDeque::new();
+    }
+
+    /// Records the age of the first due message. One for each write costs little beside the write itself. Messages from
+    /// before this connection have waited for the client, not for the server.
+    fn record_delivery_time(&self, now: i64) {
+        let messages = self
+            .bound
+            .due
+            .iter()
+            .filter(|due| matches!(due.stanza.kind, Kind::Message(_)));
+        let mut times = messages.map(|due| due.sent_id.timestamp());
+        if let Some(sent_at) = times.find(|sent_at| *sent_at >= self.connected_at) {
+            // The clock of another node may be ahead.
+            let micros = u64::try_from(now - sent_at).unwrap_or(0);
+            monitoring::DELIVERY_TIME.record(Duration::from_micros(micros));
+        }
     }
 
     /// Completes the answer to an earlier `<r/>`, if a commit was in progress then.

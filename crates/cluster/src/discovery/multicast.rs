@@ -5,7 +5,6 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
 
-use metrics::counter;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -79,7 +78,7 @@ impl MulticastSocket {
         let beacon = match Beacon::open(datagram, &self.key) {
             Ok(beacon) => beacon,
             Err(refusal) => {
-                counter!("cluster_beacons_refused", "reason" => refusal.name()).increment(1);
+                monitoring::CLUSTER_BEACONS_REFUSED.with(refusal.name()).increment();
                 return false;
             }
         };

@@ -38,7 +38,7 @@ impl LinkHandler {
     /// Sends an input to the driver. If the inbox is full, the input is dropped; its sender repeats it.
     fn send_input(&self, input: Input) {
         if self.inbox.try_send(input).is_err() {
-            metrics::counter!("cluster_inputs_dropped").increment(1);
+            monitoring::CLUSTER_INPUTS_DROPPED.increment();
         }
     }
 

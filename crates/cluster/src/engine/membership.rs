@@ -162,7 +162,7 @@ impl Membership {
         match self.links.send(node, message) {
             Ok(pause) => Ok(pause),
             Err(Full(message)) => {
-                metrics::counter!("cluster_messages_refused").increment(1);
+                monitoring::CLUSTER_MESSAGES_REFUSED.increment();
                 Err(message)
             }
             Err(Unknown(message) | TooLong(message)) => Err(message),

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use foldhash::fast::RandomState;
-use metrics::counter;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
@@ -222,7 +221,7 @@ impl Core {
 
     fn count_stranger(&self, reason: &'static str) {
         self.strangers.fetch_add(1, Ordering::Relaxed);
-        counter!("cluster_strangers_total", "reason" => reason).increment(1);
+        monitoring::CLUSTER_STRANGERS.with(reason).increment();
     }
 }
 

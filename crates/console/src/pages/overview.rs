@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::response::Response;
-use ops::{CertificateInfo, ClusterSnapshot, Needs, NodeReport, ServerInfo, SessionFilter};
+use ops::{CertificateInfo, ClusterSnapshot, Needs, NodeReport, ServerInfo, SessionFilter, Severity};
 
 use super::{
     node::{Charts, last_day},
@@ -84,10 +84,6 @@ pub(super) struct CertificateRow {
     pub(super) text: String,
 }
 
-/// Days before expiry from which a warning is shown.
-const WARN_DAYS: u64 = 30;
-/// Days before expiry from which the warning is urgent.
-const URGENT_DAYS: u64 = 7;
 /// Interval between two updates of a page.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Updates between two of the charts: five minutes, as between two of their samples.
@@ -195,13 +191,14 @@ impl CertificateRow {
     /// State of a certificate at the time `now`, in microseconds since 1970.
     pub(super) fn of(info: &CertificateInfo, now: i64) -> Self {
         let left = format::secs_between(now, info.not_after);
+        let urgency = info.expiry().severity(now);
         let (severity, text) = if now < info.not_before {
             ("bad", t("not valid yet").to_owned())
         } else if info.not_after <= now {
             ("bad", t("expired: clients refuse it").to_owned())
-        } else if left < URGENT_DAYS * 86_400 {
+        } else if urgency == Severity::Bad {
             ("bad", t1("expires in {0}", format::span(left)))
-        } else if left < WARN_DAYS * 86_400 {
+        } else if urgency == Severity::Warn {
             ("warn", t1("expires in {0}", format::span(left)))
         } else if info.is_self_signed {
             ("warn", t("self-signed: clients ask whether to trust it").to_owned())
@@ -267,6 +264,7 @@ mod tests {
             not_before: from,
             not_after: until,
             is_self_signed,
+            is_ordered: false,
         };
         let row = CertificateRow::of(&info, 100 * DAY);
         assert_eq!((row.severity, row.text.as_str()), expected);

@@ -105,6 +105,6 @@ pub(crate) fn unavailable(session: &Jid) -> Stanza {
 /// Sends a session a stanza that is not stored. If the session has ended, the stanza is dropped.
 pub(crate) fn send_to_session(session: &Session, stanza: Stanza) {
     if session.inbox.push(Delivery::new(stanza)).is_err() {
-        metrics::counter!("stanzas_for_ended_sessions").increment(1);
+        monitoring::STANZAS_FOR_ENDED_SESSIONS.increment();
     }
 }

@@ -82,7 +82,7 @@ impl Feature for Offline {
         }
         match settings.policy {
             OfflinePolicy::StoreOrDrop | OfflinePolicy::Drop => {
-                metrics::counter!("offline_messages_dropped").increment(1);
+                monitoring::OFFLINE_MESSAGES_DROPPED.increment();
                 FilterResult::Drop
             }
             _ => FilterResult::Refuse(bounce()),
@@ -164,13 +164,13 @@ fn drop_message(ack_guard: Option<AckGuard>) -> Result<Option<LogId>, StanzaErro
     if let Some(ack_guard) = ack_guard {
         ack_guard.settle();
     }
-    metrics::counter!("offline_messages_dropped").increment(1);
+    monitoring::OFFLINE_MESSAGES_DROPPED.increment();
     Ok(None)
 }
 
 /// Counts a bounced message and returns the error for its sender.
 fn bounce() -> StanzaError {
-    metrics::counter!("offline_messages_bounced").increment(1);
+    monitoring::OFFLINE_MESSAGES_BOUNCED.increment();
     Condition::ServiceUnavailable.into()
 }
 
@@ -185,7 +185,7 @@ impl Offline {
     ) -> Result<Option<LogId>, StanzaError> {
         let row = cx.append(account, &message.stanza, message.ack_guard)?;
         account.mark_waiting(row);
-        metrics::counter!("offline_messages_stored").increment(1);
+        monitoring::OFFLINE_MESSAGES_STORED.increment();
         cx.replay_again(account).await;
         Ok(Some(row))
     }
@@ -249,7 +249,7 @@ fn claim_failed(session: &Session, error: &ClaimError) -> ReplayEnd {
         }
         ClaimError::Storage(error) => {
             tracing::warn!(target: "offline", %error, "could not read offline messages; retrying in 2 s");
-            metrics::counter!("storage_errors").increment(1);
+            monitoring::DATABASE_ERRORS.increment();
             ReplayEnd::Failed
         }
     }

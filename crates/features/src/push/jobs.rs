@@ -43,7 +43,7 @@ impl<K: Eq + Hash> Jobs<K> {
         }
         let of_account = state.accounts.get(&account).map_or(0, HashMap::len);
         if state.count >= JOBS_MAX || of_account >= JOBS_OF_ACCOUNT_MAX {
-            metrics::counter!("push_notifications_dropped").increment(1);
+            monitoring::PUSH_NOTIFICATIONS_DROPPED.increment();
             return None;
         }
         state.count += 1;

@@ -123,7 +123,7 @@ impl Push {
                 .await
                 .unwrap_or_else(|error| {
                     tracing::warn!(target: "push", %error, "could not read push services");
-                    metrics::counter!("storage_errors").increment(1);
+                    monitoring::DATABASE_ERRORS.increment();
                     Vec::new()
                 });
             services.retain(|service| target.as_ref().is_none_or(|resource| service.resource == *resource));
@@ -183,7 +183,7 @@ async fn record(cx: &Context, service: &mut PushService, result: Result<(), Requ
         Err(_) => ("failed", services.failed(service.id).await),
     };
     service.is_failing = label == "failed";
-    metrics::counter!("push_notifications", "result" => label).increment(1);
+    monitoring::PUSH_NOTIFICATIONS.with(label).increment();
     if let Err(error) = result {
         tracing::debug!(target: "push", service = service.service, %error, "a push service was not notified");
     }

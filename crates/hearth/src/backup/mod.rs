@@ -24,7 +24,7 @@ use tokio::{
 };
 
 pub(crate) use local_files::{LocalFiles, key_conflict};
-pub(crate) use schedule::{BackupFailure, BackupJob, BackupSettings};
+pub(crate) use schedule::{BackupJob, BackupSettings, LastBackup};
 
 /// Writes a backup to a new file that only its owner can read. The file gets its name when it is complete. Returns its
 /// size.

@@ -48,9 +48,12 @@ impl Default for BackupSettings {
     }
 }
 
-/// Reason why the last backup failed; `None` if it was made. Clones share it.
-#[derive(Clone, Default)]
-pub(crate) struct BackupFailure(Arc<Mutex<Option<String>>>);
+/// Result of the last backups on this server.
+#[derive(Default)]
+pub(crate) struct LastBackup {
+    failure: Mutex<Option<String>>,
+    made_at: Mutex<Option<i64>>,
+}
 
 /// Makes the backups. In a cluster, the senior server does.
 pub(crate) struct BackupJob {
@@ -59,7 +62,7 @@ pub(crate) struct BackupJob {
     pub(crate) node: String,
     pub(crate) settings: Arc<ArcSwap<BackupSettings>>,
     pub(crate) data_dir: PathBuf,
-    pub(crate) failure: BackupFailure,
+    pub(crate) last: Arc<LastBackup>,
 }
 
 /// An attempt that has failed.
@@ -76,10 +79,15 @@ const RETRY_DELAY: Duration = Duration::from_secs(3600);
 const HOUR_MICROS: i64 = 3_600_000_000;
 const DAY_MICROS: i64 = 24 * HOUR_MICROS;
 
-impl BackupFailure {
-    /// The reason.
-    pub(crate) fn get(&self) -> Option<String> {
-        self.0.lock().clone()
+impl LastBackup {
+    /// Reason why the last backup failed; `None` if it was made.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.lock().clone()
+    }
+
+    /// Time of the newest backup that this server has made or found, in microseconds since 1970.
+    pub(crate) fn made_at(&self) -> Option<i64> {
+        *self.made_at.lock()
     }
 }
 
@@ -91,7 +99,7 @@ impl BackupJob {
             let settings = self.settings.load_full();
             if settings.every_days == 0 || !is_responsible(&self.clustering, &self.node).await {
                 // In a cluster, another server may make the backups now. It reports its own failures.
-                *self.failure.0.lock() = None;
+                *self.last.failure.lock() = None;
                 failed = None;
                 continue;
             }
@@ -111,7 +119,7 @@ impl BackupJob {
                     retry_at: Instant::now() + RETRY_DELAY,
                 }
             });
-            *self.failure.0.lock() = failure;
+            *self.last.failure.lock() = failure;
         }
     }
 
@@ -124,6 +132,7 @@ impl BackupJob {
         let existing = list(NAME_END)?;
         let last = existing.last().map(fs::metadata).transpose()?;
         let last = last.and_then(|file| file.modified().ok()).map(micros);
+        *self.last.made_at.lock() = last;
         if !is_due(last, now, settings) {
             return Ok(());
         }
@@ -141,6 +150,7 @@ impl BackupJob {
         let path = directory.join(file_name(now));
         let bytes = save(backup, &path).await?;
         tracing::info!(file = %path.display(), bytes, "made a backup");
+        *self.last.made_at.lock() = Some(now);
         let excess = (existing.len() + 1).saturating_sub(settings.keep);
         delete(&existing[..excess.min(existing.len())])
     }

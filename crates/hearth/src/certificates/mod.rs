@@ -3,6 +3,7 @@
 //! errors into messages for them.
 
 mod manager;
+mod ordered;
 mod refusal;
 
 use std::path::PathBuf;
@@ -15,6 +16,7 @@ use crate::{
 };
 
 pub(crate) use manager::CertificateManager;
+pub(crate) use ordered::OrderedCertificates;
 
 /// Locations of this server's certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]

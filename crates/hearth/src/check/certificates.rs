@@ -1,24 +1,25 @@
 //! Checks whether the certificates cover all hosts, and when they expire.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
+use ops::Severity;
 use text::{StaticText, Translatable, text};
 use transport::{CertificateAndKey, CertificateInfo};
 
 use super::Finding;
-use crate::certificates::Origins;
+use crate::{
+    certificates::{OrderedCertificates, Origins},
+    console::micros,
+};
 
 const SUBJECT: StaticText = StaticText("certificate");
 
-/// Certificates that expire within this time cause a warning: enough time to get a new one.
-const WARN_BEFORE: Duration = Duration::from_secs(14 * 86_400);
-/// Certificates that expire within this time are an error: clients will soon refuse them.
-const URGENT_BEFORE: Duration = Duration::from_secs(3 * 86_400);
-
-pub(super) fn check(origins: &Origins, domains: &[String]) -> Vec<Finding> {
-    let now = SystemTime::now();
+pub(super) fn check(origins: &Origins, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
     let Some(files) = origins.configured() else {
-        return domains.iter().flat_map(|domain| stored(origins, domain, now)).collect();
+        return domains
+            .iter()
+            .flat_map(|domain| stored(origins, domain, ordered))
+            .collect();
     };
     match files.read() {
         Ok(pair) => {
@@ -27,8 +28,8 @@ pub(super) fn check(origins: &Origins, domains: &[String]) -> Vec<Finding> {
                 .into_iter()
                 .partition(|domain| origins.folder().installed(domain).is_some());
             let file = files.chain.display().to_string();
-            let mut findings = configured(&file, &pair, &[named, missing].concat(), now);
-            findings.extend(put_in.iter().flat_map(|domain| stored(origins, domain, now)));
+            let mut findings = configured(&file, &pair, &[named, missing].concat(), ordered);
+            findings.extend(put_in.iter().flat_map(|domain| stored(origins, domain, ordered)));
             findings
         }
         Err(error) => vec![Finding::error(
@@ -40,12 +41,12 @@ pub(super) fn check(origins: &Origins, domains: &[String]) -> Vec<Finding> {
 }
 
 /// Checks the certificate of a domain in the data directory.
-fn stored(origins: &Origins, domain: &str, now: SystemTime) -> Vec<Finding> {
+fn stored(origins: &Origins, domain: &str, ordered: &OrderedCertificates) -> Vec<Finding> {
     let Some(files) = origins.folder().installed(domain) else {
         return vec![self_signed(origins, domain)];
     };
     match files.read() {
-        Ok(pair) => configured(&files.chain.display().to_string(), &pair, &[domain.to_owned()], now),
+        Ok(pair) => configured(&files.chain.display().to_string(), &pair, &[domain.to_owned()], ordered),
         Err(error) => vec![Finding::error(
             SUBJECT,
             error.text(),
@@ -68,8 +69,8 @@ fn self_signed(origins: &Origins, domain: &str) -> Finding {
     Finding::warning(SUBJECT, message, advice)
 }
 
-fn configured(file: &str, pair: &CertificateAndKey, domains: &[String], now: SystemTime) -> Vec<Finding> {
-    let mut findings = vec![dates(file, pair.info(), now)];
+fn configured(file: &str, pair: &CertificateAndKey, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
+    let mut findings = vec![dates(file, pair.info(), ordered)];
     findings.extend(domains.iter().map(|domain| name(file, pair.info(), domain)));
     if pair.info().self_signed {
         findings.push(Finding::warning(
@@ -81,7 +82,8 @@ fn configured(file: &str, pair: &CertificateAndKey, domains: &[String], now: Sys
     findings
 }
 
-fn dates(file: &str, info: &CertificateInfo, now: SystemTime) -> Finding {
+fn dates(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> Finding {
+    let now = SystemTime::now();
     let (from, until) = (day(info.not_before), day(info.not_after));
     if now < info.not_before {
         return Finding::error(
@@ -93,13 +95,11 @@ fn dates(file: &str, info: &CertificateInfo, now: SystemTime) -> Finding {
     if now > info.not_after {
         return Finding::error(SUBJECT, text!("{file} expired on {until}"), text!("renew it"));
     }
-    if now + URGENT_BEFORE > info.not_after {
-        return Finding::error(SUBJECT, text!("{file} expires on {until}"), text!("renew it now"));
+    match ordered.describe(info).expiry().severity(micros(now)) {
+        Severity::Bad => Finding::error(SUBJECT, text!("{file} expires on {until}"), text!("renew it now")),
+        Severity::Warn => Finding::warning(SUBJECT, text!("{file} expires on {until}"), text!("renew it soon")),
+        Severity::Good => Finding::ok(SUBJECT, text!("{file} is valid until {until}")),
     }
-    if now + WARN_BEFORE > info.not_after {
-        return Finding::warning(SUBJECT, text!("{file} expires on {until}"), text!("renew it soon"));
-    }
-    Finding::ok(SUBJECT, text!("{file} is valid until {until}"))
 }
 
 fn name(file: &str, info: &CertificateInfo, domain: &str) -> Finding {

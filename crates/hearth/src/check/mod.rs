@@ -9,15 +9,19 @@ mod limits;
 mod ports;
 mod reach;
 
-use std::{fs, io, net::SocketAddr, path::Path};
+use std::{
+    fs, io,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+};
 
 use api::{Cluster, Server};
-pub(crate) use database::opened;
+pub(crate) use database::{opened, wait_for_database};
 use serde::Serialize;
 use text::{StaticText, Text, text};
 
 use crate::{
-    certificates::Origins,
+    certificates::{OrderedCertificates, Origins},
     cli::{AdminBackend, Failure, Output, get},
     config::{Configuration, Problems, warnings},
     data_dir::DataDir,
@@ -58,7 +62,11 @@ pub(crate) async fn run(configuration: &Configuration, output: Output) -> Result
     findings.push(data_dir(configuration, running.as_ref()));
     let found = database::check(configuration, running.is_some()).await;
     findings.extend(found.findings);
-    findings.extend(certificates::check(&Origins::of(configuration), &found.domains));
+    findings.extend(certificates::check(
+        &Origins::of(configuration),
+        &found.domains,
+        &found.ordered,
+    ));
     findings.extend(ports::check(&configuration.config, running.as_ref()));
     findings.extend(cluster::check(
         &configuration.config,
@@ -87,13 +95,17 @@ pub(crate) async fn domain(configuration: &Configuration, running: &RunningServe
     let mut findings = names;
     findings.extend(reached);
     findings.extend(ports::check(config, Some(running)));
-    findings.extend(certificates::check(&Origins::of(configuration), &domains));
+    findings.extend(certificates::check(
+        &Origins::of(configuration),
+        &domains,
+        &OrderedCertificates::default(),
+    ));
     findings
 }
 
 /// Regular check of a running server's certificates.
-pub(crate) fn certificates(origins: &Origins, domains: &[String]) -> Vec<Finding> {
-    certificates::check(origins, domains)
+pub(crate) fn certificates(origins: &Origins, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
+    certificates::check(origins, domains, ordered)
 }
 
 /// Regular check of the DNS records for a running server. Private names are left out, because nobody expects them in
@@ -141,6 +153,26 @@ pub(crate) fn separate_servers() -> Finding {
              other online, and get messages only at their next login"
         ),
         text!("run hearth cluster enable, or stop the other servers"),
+    )
+}
+
+/// Finding for addresses that cannot log in.
+pub(crate) fn blocked_addresses() -> Finding {
+    Finding::warning(
+        StaticText("logins"),
+        text!("addresses are blocked after failed logins to many accounts"),
+        text!("see hearth lockout list; add the address of an office to lockout.exempt"),
+    )
+}
+
+/// Finding for an address whose connections were refused.
+pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
+    Finding::warning(
+        StaticText("connections"),
+        text!("{address} has reached the limit for one address, and connections were refused"),
+        text!(
+            "if many people share this address, add it to connections.unlimited, or raise connections.max_per_address"
+        ),
     )
 }
 

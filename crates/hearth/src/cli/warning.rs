@@ -11,10 +11,10 @@ use super::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum WarningCommand {
-    /// List failed servers, and problems that the running server found with DNS and certificates. `hearth check` needs
-    /// no running server.
+    /// List failed servers, and problems that the running servers of the cluster have found. `hearth check` needs no
+    /// running server.
     List,
-    /// Let the running server check DNS and certificates again.
+    /// Let the running servers check DNS and certificates again.
     Check,
 }
 

@@ -120,7 +120,7 @@ impl SharedFailures for SharedCounter {
 
     fn record(&self, login: CountedLogin) {
         if self.logins.try_send(login).is_err() {
-            metrics::counter!("auth_logins_not_shared").increment(1);
+            monitoring::AUTH_LOGINS_NOT_SHARED.increment();
         }
     }
 }

@@ -213,7 +213,7 @@ impl ClusterHandler for ClusterHost {
     }
 
     fn fenced(&self) {
-        metrics::counter!("cluster_fenced").increment(1);
+        monitoring::CLUSTER_FENCED.increment();
         let grace = Duration::from_secs(u64::from(self.settings.borrow().fence_grace_secs));
         let (router, current) = (Arc::clone(&self.router), self.membership());
         let peers = current.as_ref().map(|membership| self.to_peers(membership));

@@ -8,6 +8,7 @@
 //! | format of a session in the cluster's session table | `entry` |
 //! | cluster operations for administrators, on this and other nodes | `operations`, `tasks`, `drain` |
 //! | failed logins, shared by all nodes | `failed_logins` |
+//! | warnings of the other nodes | `warnings` |
 //! | start options of the cluster | `options` |
 
 mod bosh;
@@ -20,6 +21,7 @@ mod options;
 mod peers;
 mod session_updates;
 mod tasks;
+pub(crate) mod warnings;
 
 pub(crate) use bosh::BoshForwarding;
 pub(crate) use failed_logins::FailedLogins;

@@ -24,7 +24,6 @@ use std::{
 };
 
 use levels::Levels;
-use metrics::counter;
 use ops::{LogFilter, LogLevelChange, LogPage};
 use parking_lot::Mutex;
 use ring::Ring;
@@ -222,7 +221,7 @@ impl Drop for LineWriter<'_> {
     fn drop(&mut self) {
         let text = std::mem::take(&mut self.text);
         if !text.is_empty() && self.queue.try_send(Line::Text(text)).is_err() {
-            counter!("log_lines_dropped_total").increment(1);
+            monitoring::LOG_LINES_DROPPED.increment();
         }
     }
 }

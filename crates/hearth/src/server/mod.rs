@@ -7,8 +7,9 @@
 //! | database, settings | `store` |
 //! | TLS, logins, features, router, streams of clients, of other servers and of components | `xmpp` |
 //! | cluster membership | `node` |
-//! | everything that serves or maintains, each in its own task | `services`, `web_clients` |
+//! | everything that serves or maintains, each in its own task | `services`, `web_clients`, `metrics_page` |
 
+mod metrics_page;
 mod node;
 mod services;
 mod store;
@@ -20,19 +21,19 @@ use std::sync::Arc;
 use ::cluster::Cluster;
 use anyhow::Context;
 use arc_swap::ArcSwap;
+use monitoring::Exporter;
 use ops::{ChatPage, Setup};
 use router::Router;
 use storage::Storage;
 use tokio::sync::Notify;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{ConnectionLimiter, ConnectionLimits};
-use web::{Metrics, Readiness};
+use web::Readiness;
 
 use crate::{
     config::{Configuration, Sources, warnings},
     control::ControlServer,
     data_dir::{DataDir, DataDirLock},
-    health_monitor::HealthMonitor,
     install::Restart,
     links::{Links, WebAddresses},
     listeners::{Addresses, Listeners},
@@ -73,7 +74,7 @@ impl Server {
         configuration: Configuration,
         sources: Sources,
         logs: Arc<Logs>,
-        metrics: Metrics,
+        metrics: Exporter,
     ) -> anyhow::Result<Self> {
         let config = &configuration.config;
         warnings(&configuration)
@@ -90,7 +91,7 @@ impl Server {
         // The listeners come before the database. Otherwise a start that fails because an address is in use would leave
         // an empty database, and later commands would use it.
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
-        let mut listeners = Listeners::bind(config, &limiter).await?;
+        let mut listeners = Listeners::bind(config, &limiter)?;
         let store = Store::open(&configuration, data_dir).await?;
         limiter.set_limits(store.settings.connection_limits());
         listeners
@@ -121,7 +122,7 @@ impl Server {
             backup_settings: Arc::new(ArcSwap::from_pointee(store.settings.backup.clone())),
             console_settings: Arc::new(ArcSwap::from_pointee(store.settings.console.clone())),
             readiness: Arc::clone(&readiness),
-            health: HealthMonitor::default(),
+            last_backup: Arc::default(),
             background: &background,
         };
         let retention = Arc::new(ArcSwap::from_pointee(store.settings.keep.clone()));
@@ -129,15 +130,16 @@ impl Server {
         let file_proxy = startup.serve_file_proxy(listeners.proxy65);
         let services = startup.services();
         startup.order_certificates(&services, listeners.acme);
-        let console = startup.serve_console(&services, &metrics, listeners.admin, listeners.admin_tls)?;
+        let console = startup.serve_console(&services, &metrics, listeners.admin, listeners.admin_tls);
+        let console = console.await?;
         startup.watch_secret_key(&pins_changed);
-        startup.watch_settings(limiter, &retention, &services, &pins_changed, file_proxy);
+        startup.watch_settings(Arc::clone(&limiter), &retention, &services, &pins_changed, file_proxy);
         // Clients come last: those that connect at once must find all services.
         startup.serve_clients(listeners.c2s, listeners.c2s_tls);
         startup.serve_remote_servers(listeners.s2s, listeners.s2s_tls);
         startup.serve_components(listeners.components);
         startup.serve_web_clients(&services, listeners.http, listeners.http_tls)?;
-        startup.maintain(&services, retention, metrics, &logs);
+        startup.maintain(&services, retention, limiter, metrics, &logs);
         background.spawn(|stop| control.serve(console.control_api, stop));
 
         let reload = Reload {

@@ -11,6 +11,7 @@ use super::{store::Store, xmpp::Xmpp};
 use crate::{
     cluster::{self, BoshForwarding, ClusterHost},
     config::Config,
+    health_monitor::HealthMonitor,
     logs::Logs,
     node_metrics::NodeMetrics,
     waits::Waits,
@@ -24,6 +25,7 @@ pub(super) struct Node {
     pub(super) metrics: Arc<NodeMetrics>,
     pub(super) waits: Arc<Waits>,
     pub(super) history: History,
+    pub(super) health: HealthMonitor,
 }
 
 impl Node {
@@ -51,6 +53,8 @@ impl Node {
             &store.key,
         );
         xmpp.failed_logins.register(&services.tasks);
+        let health = HealthMonitor::new(&config.node_name);
+        cluster::warnings::register(&services.tasks, health.clone());
         let bosh = BoshForwarding::register(&services.tasks, &xmpp.bosh);
         let registry = store.storage.cluster().clone();
         let cluster = Arc::new(Cluster::start(options, current_settings, registry, services).await?);
@@ -65,6 +69,7 @@ impl Node {
             metrics,
             waits,
             history,
+            health,
         })
     }
 }

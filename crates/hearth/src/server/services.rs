@@ -6,6 +6,7 @@ use ::console::Channel;
 use arc_swap::ArcSwap;
 use c2s::Begin;
 use features::UploadService;
+use monitoring::Exporter;
 use ops::{ConsoleSettings, KeepSettings, LocalSessions, Services, Setup, Vault};
 use proxy65::Proxy;
 use rustls::ServerConfig;
@@ -13,20 +14,20 @@ use storage::Host;
 use tokio::{net::TcpListener, sync::Notify};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{ConnectionLimiter, Listener};
-use web::{CHALLENGE_LIMITS, HttpLimits, HttpListener, HttpSettings, Metrics, MonitoringPages, Readiness};
+use web::{CHALLENGE_LIMITS, HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
 
 use super::{node::Node, store::Store, xmpp::Xmpp};
 use crate::{
     acme::{AcmeJob, AcmeLocal, ChallengeResponder, SharedCertificates},
-    backup::{BackupFailure, BackupJob, BackupSettings, LocalFiles},
-    cluster::LocalCluster,
+    backup::{BackupJob, BackupSettings, LastBackup, LocalFiles},
+    cluster::{self, LocalCluster},
     config::Configuration,
     console::{self, LocalServer},
     directories,
     failed_servers::log_failed_servers,
-    health_monitor::{HealthMonitor, StoredState},
+    health_monitor::StoredState,
     host_services::HostServices,
-    install::{Installation, Restart},
+    install::{self, Installation, Restart},
     links::Links,
     listeners::Addresses,
     logs::Logs,
@@ -61,7 +62,7 @@ pub(super) struct Startup<'a> {
     pub(super) backup_settings: Arc<ArcSwap<BackupSettings>>,
     pub(super) console_settings: Arc<ArcSwap<ConsoleSettings>>,
     pub(super) readiness: Arc<Readiness>,
-    pub(super) health: HealthMonitor,
+    pub(super) last_backup: Arc<LastBackup>,
     pub(super) background: &'a Background,
 }
 
@@ -178,7 +179,7 @@ impl Startup<'_> {
                 self.addresses,
                 &xmpp.certificates,
                 &self.readiness,
-                &self.health,
+                &node.health,
             )),
             certificates: &xmpp.certificate_manager,
             answers_challenges: !self.addresses.acme.is_empty(),
@@ -216,16 +217,17 @@ impl Startup<'_> {
             clustering: services.clustering.clone(),
             fence: Arc::clone(node.cluster.fence()),
             node: self.configuration.config.node_name.clone(),
+            agrees_to_terms: self.configuration.config.acme.agree_to_terms,
             changes: store.storage.cluster().changes(),
         };
         self.background.spawn(|stop| job.run(stop));
     }
 
     /// Serves the console, the REST API and the monitoring pages.
-    pub(super) fn serve_console(
+    pub(super) async fn serve_console(
         &self,
         services: &Services,
-        metrics: &Metrics,
+        metrics: &Exporter,
         plain_listeners: Vec<TcpListener>,
         tls_listeners: Vec<TcpListener>,
     ) -> anyhow::Result<Console> {
@@ -238,16 +240,19 @@ impl Startup<'_> {
             Arc::new(Installation::new(self.configuration, self.addresses, restart.clone())),
             process::setup_token(),
         );
+        // Before `/readyz` answers: whoever waits for it may log in at once.
+        install::create_first_admin(&setup, &self.configuration.config.first_admin).await?;
         services.databases.set(&store.settings.database);
         xmpp.commands.serve(console::command_services(services));
 
         let monitoring = MonitoringPages {
             readiness: Arc::clone(&self.readiness),
-            metrics: metrics.clone(),
+            metrics: self.metrics_page(services, metrics),
         };
         let Background { stop, tasks } = self.background;
         let api = |scope| ::api::router(services.clone(), scope, tasks);
-        let pages = |channel| ::console::pages(services.clone(), setup.clone(), channel, stop, tasks);
+        let manual = crate::links::installed_files().join("manual");
+        let pages = |channel| ::console::pages(services.clone(), setup.clone(), &manual, channel, stop, tasks);
         let plain = monitoring
             .pages()
             .merge(pages(Channel::Plain))
@@ -361,7 +366,8 @@ impl Startup<'_> {
         &self,
         services: &Services,
         retention: Arc<ArcSwap<KeepSettings>>,
-        metrics: Metrics,
+        limiter: Arc<ConnectionLimiter>,
+        metrics: Exporter,
         logs: &Arc<Logs>,
     ) {
         let Self {
@@ -431,9 +437,9 @@ impl Startup<'_> {
             node: configuration.config.node_name.clone(),
             settings: Arc::clone(&self.backup_settings),
             data_dir: configuration.config.data_dir.clone(),
-            failure: BackupFailure::default(),
+            last: Arc::clone(&self.last_backup),
         };
-        background.spawn_until_stopped(self.health.clone().run(
+        background.spawn_until_stopped(node.health.clone().run(
             Configuration::clone(configuration),
             xmpp.certificate_manager.clone(),
             StoredState {
@@ -441,7 +447,12 @@ impl Startup<'_> {
                 acme: services.acme.clone(),
                 backup_settings: Arc::clone(&self.backup_settings),
             },
-            backup_job.failure.clone(),
+            Arc::clone(&self.last_backup),
+        ));
+        background.spawn_until_stopped(node.health.clone().watch_limits(xmpp.authenticator.clone(), limiter));
+        background.spawn_until_stopped(cluster::warnings::collect(
+            Arc::clone(&node.cluster),
+            node.health.clone(),
         ));
         background.spawn(|stop| backup_job.run(stop));
         let messages = WarningMessages {

@@ -161,6 +161,34 @@ fn the_error_says_that_no_database_server_answers() {
     }
 }
 
+#[test]
+fn a_server_that_waits_for_its_database_is_not_healthy_and_can_be_stopped() {
+    let home = Home::new();
+    let settings = "database = { url = \"postgres://hearth@127.0.0.1:1/hearth\", wait_secs = 600 }\n";
+    home.write("hearth.toml", settings);
+    let hearth = env!("CARGO_BIN_EXE_hearth");
+    let script = format!(
+        "{hearth} run {} 2> log &
+         until grep -qs 'waiting for the database: nothing answers' log; do kill -0 $! || exit; sleep 0.1; done
+         {hearth} health; echo $?
+         kill $!; wait $!",
+        PORTS.join(" ")
+    );
+    assert_eq!(home.shell(&script, "").done(), "1\n");
+
+    let run = [&["run", "--database-wait-secs", "1"], &PORTS[..]].concat();
+    home.hearth(&run).failed(1, "the database cannot be opened");
+}
+
+#[test]
+fn health_succeeds_only_while_a_server_runs() {
+    let home = Home::new();
+    let server = home.start(&[]);
+    assert_eq!(home.hearth(&["health"]).done(), "ready\n");
+    server.stop();
+    home.hearth(&["health"]).failed(1, "not ready: no server answers");
+}
+
 /// PostgreSQL reports with a notice that the tables exist. The log leaves it out, but not the line after it.
 #[test]
 fn a_start_with_existing_tables_is_logged() {
@@ -288,7 +316,7 @@ fn monitoring_pages_answer() {
     assert!(server.get("/healthz").contains("200 OK"));
     assert!(server.get("/readyz").contains("200 OK"));
     let metrics = server.get("/metrics");
-    assert!(metrics.contains("process_resident_memory_bytes"), "{metrics}");
+    assert!(metrics.contains("hearth_process_resident_memory_bytes"), "{metrics}");
     assert!(
         !metrics.contains('@'),
         "metrics contain no addresses of users: {metrics}"

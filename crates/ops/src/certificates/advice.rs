@@ -2,7 +2,7 @@
 
 use text::{Text, text};
 
-use super::{CertificateSource, ChainTrust, HostCertificate};
+use super::{CertificateSource, ChainTrust, Expiry, HostCertificate};
 
 /// Severity of a problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,11 +15,6 @@ pub enum Severity {
     Bad,
 }
 
-/// Days before expiry when warnings begin: enough time to get a new certificate from any authority.
-pub const WARN_DAYS: i64 = 30;
-/// Days before expiry when the renewal is urgent.
-pub const URGENT_DAYS: i64 = 7;
-
 const DAY_MICROS: i64 = 86_400_000_000;
 
 impl HostCertificate {
@@ -29,6 +24,17 @@ impl HostCertificate {
         let ends = self.chain.iter().map(|certificate| certificate.not_after);
         // A chain is valid only until its first certificate expires.
         ends.min().map(|end| end.saturating_sub(now).div_euclid(DAY_MICROS))
+    }
+
+    /// Urgency of the renewal at the time `now`, in microseconds since 1970.
+    #[must_use]
+    pub fn expiry_severity(&self, now: i64) -> Severity {
+        let is_ordered = self.source == CertificateSource::Acme;
+        let ends = self
+            .chain
+            .iter()
+            .map(|it| Expiry::of(it.not_before, it.not_after, is_ordered));
+        ends.map(|expiry| expiry.severity(now)).max().unwrap_or(Severity::Good)
     }
 
     /// Describes the certificate at the time `now`, in microseconds since 1970; worst problem first.
@@ -97,15 +103,20 @@ impl HostCertificate {
             return (Severity::Bad, why);
         };
         let is_early = self.chain.iter().any(|certificate| now < certificate.not_before);
-        match days {
-            _ if is_early => (Severity::Bad, text!("not valid yet: is this machine's clock right?")),
-            ..=-1 => (Severity::Bad, text!("has expired: clients refuse it; renew it")),
-            0 => (Severity::Bad, text!("expires today: renew it now")),
-            1 => (Severity::Bad, text!("expires in 1 day: renew it now")),
-            2..URGENT_DAYS => (Severity::Bad, text!("expires in {days} days: renew it now")),
-            URGENT_DAYS..WARN_DAYS => (Severity::Warn, text!("expires in {days} days: renew it soon")),
-            _ => (Severity::Good, text!("valid for {days} days")),
+        if is_early {
+            return (Severity::Bad, text!("not valid yet: is this machine's clock right?"));
         }
+        let severity = self.expiry_severity(now);
+        let state = match (severity, days) {
+            (_, ..=-1) => text!("has expired: clients refuse it; renew it"),
+            (Severity::Good, 0 | 1) => text!("valid for less than two days, and renewed automatically"),
+            (Severity::Good, _) => text!("valid for {days} days"),
+            (_, 0) => text!("expires today: renew it now"),
+            (_, 1) => text!("expires in 1 day: renew it now"),
+            (Severity::Bad, _) => text!("expires in {days} days: renew it now"),
+            (Severity::Warn, _) => text!("expires in {days} days: renew it soon"),
+        };
+        (severity, state)
     }
 }
 

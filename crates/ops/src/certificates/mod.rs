@@ -2,11 +2,13 @@
 //! Certificates for all servers are in the database as well, and every server updates its files from there.
 
 mod advice;
+mod expiry;
 mod info;
 
 use std::sync::Arc;
 
-pub use advice::{Severity, URGENT_DAYS, WARN_DAYS};
+pub use advice::Severity;
+pub use expiry::Expiry;
 pub use info::{
     CertificateAction, CertificateAnswer, CertificateFacts, CertificateRefusal, CertificateSource, ChainTrust,
     CsrRequest, HostCertificate, ImportRequest, KeyAlgorithm, RequestInfo, RevocationListInfo,

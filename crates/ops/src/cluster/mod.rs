@@ -173,12 +173,26 @@ impl Clustering {
     #[crate::boxed]
     pub async fn summary(&self) -> ClusterSummary {
         let here = self.live.here();
-        // A server with a database of its own has no others to report.
-        if here.senior.is_none() && here.slowness.is_none() && !self.storage.kind().is_shared() {
+        if !self.has_servers_to_report(&here) {
             return ClusterSummary::of(here, &[], 0);
         }
         let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().servers()).await;
         self.summary_of(here, servers.ok().and_then(Result::ok))
+    }
+
+    /// Like [`Clustering::summary`], with the other servers as they were last read. Does not ask the database.
+    #[must_use]
+    pub fn last_summary(&self) -> ClusterSummary {
+        let here = self.live.here();
+        if !self.has_servers_to_report(&here) {
+            return ClusterSummary::of(here, &[], 0);
+        }
+        self.summary_of(here, None)
+    }
+
+    /// A server with a database of its own has no others to report.
+    fn has_servers_to_report(&self, here: &LocalClusterState) -> bool {
+        here.senior.is_some() || here.slowness.is_some() || self.storage.kind().is_shared()
     }
 
     /// Summary of these servers. Without a list, of those that were last read.

@@ -67,7 +67,7 @@ impl FakeServer {
         *self.health.lock().unwrap() = HealthWarnings {
             looked_at: Some(1),
             is_checking: false,
-            findings: findings.iter().map(finding).collect(),
+            findings: findings.iter().map(|it| ("chat1".to_owned(), finding(it))).collect(),
         };
     }
 }
@@ -181,6 +181,25 @@ async fn a_serious_warning_is_new_once() {
 }
 
 #[tokio::test]
+async fn a_problem_of_several_members_is_one_warning_and_new_once() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let live = Arc::new(FakeServer::default());
+    let (_, warnings) = operations(&fixture, &live);
+    fixture.set_states([local_state(NodeStatus::Member)]);
+    live.find(&[("bad", text!("c"))]);
+    let (id, text) = shown(&warnings, &local()).await.remove(0);
+    assert_eq!(text, "DNS on chat1: c");
+    assert_eq!(warnings.take_new(&local()).await.unwrap().len(), 1);
+    {
+        let findings = &mut live.health.lock().unwrap().findings;
+        findings.push(("chat0".to_owned(), findings[0].1.clone()));
+    }
+    let expected = (id, "DNS on chat0, chat1: c".to_owned());
+    assert_eq!(shown(&warnings, &local()).await, [expected]);
+    assert_eq!(warnings.take_new(&local()).await.unwrap(), []);
+}
+
+#[tokio::test]
 async fn a_failed_server_is_a_warning() {
     let fixture = fixture(Kind::Postgres).await;
     let live = Arc::new(FakeServer::default());
@@ -231,6 +250,7 @@ async fn an_administrator_of_one_host_sees_the_certificates_for_it() {
         not_before: 0,
         not_after: 1,
         is_self_signed: false,
+        is_ordered: false,
     };
     let names = ["one.example", "*.example", "two.example", "*.one.example"];
     let live = Arc::new(FakeServer {

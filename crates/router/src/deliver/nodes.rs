@@ -55,6 +55,6 @@ pub(crate) fn send_to_session(router: &Router, session: &Session, stanza: Stanza
     let is_sent = entry
         .is_some_and(|entry| send_to_node(router, &flow, None, None, entry.node, std::slice::from_ref(&entry), &[]));
     if !is_sent {
-        metrics::counter!("stanzas_for_ended_sessions").increment(1);
+        monitoring::STANZAS_FOR_ENDED_SESSIONS.increment();
     }
 }

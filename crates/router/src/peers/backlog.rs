@@ -195,7 +195,7 @@ impl Router {
     }
 
     fn fetch_backlog(self: &Arc<Self>, node: u64, session: &Arc<Session>, row: LogId) {
-        metrics::counter!("cluster_backlogs_fetched").increment(1);
+        monitoring::CLUSTER_BACKLOGS_FETCHED.increment();
         let (router, for_session) = (self.clone(), session.clone());
         self.cluster_state().spawn(async move {
             if !router.replay_if_written(node, row, &for_session).await {

@@ -143,7 +143,7 @@ impl Router {
 
     /// Routes a stanza again whose session has gone.
     pub(super) async fn reroute(self: &Arc<Self>, stanza: Stanza, hops: u8) {
-        metrics::counter!("cluster_stanzas_rerouted").increment(1);
+        monitoring::CLUSTER_STANZAS_REROUTED.increment();
         self.route_after(stanza, hops.min(HOPS_MAX)).await;
     }
 }

@@ -224,7 +224,7 @@ pub(crate) fn encode(value: &impl Serialize) -> Bytes {
 pub(crate) fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Option<T> {
     postcard::from_bytes(bytes)
         .inspect_err(|error| {
-            metrics::counter!("cluster_frames_unreadable").increment(1);
+            monitoring::CLUSTER_FRAMES_UNREADABLE.increment();
             tracing::warn!(
                 target: "router", node, %error,
                 "could not decode a frame from another node; check that all nodes run the same version"
@@ -244,7 +244,7 @@ pub(crate) fn bytes(stanza: &Stanza) -> Vec<u8> {
 pub(crate) fn stanza(node: u64, bytes: &[u8]) -> Option<Stanza> {
     Stanza::parse(bytes)
         .inspect_err(|error| {
-            metrics::counter!("cluster_frames_unreadable").increment(1);
+            monitoring::CLUSTER_FRAMES_UNREADABLE.increment();
             tracing::warn!(target: "router", node, ?error, "could not parse a stanza from another node");
         })
         .ok()

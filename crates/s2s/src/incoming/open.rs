@@ -150,7 +150,7 @@ impl IncomingStream {
         self.acknowledge();
         if let Some(error) = &end {
             let condition = error.condition.as_str();
-            metrics::counter!("s2s_stream_errors", "condition" => condition).increment(1);
+            monitoring::S2S_STREAM_ERRORS.with(condition).increment();
             tracing::info!(
                 target: "s2s", condition, text = error.text.as_deref(), "a stream of another server was ended"
             );
@@ -217,7 +217,7 @@ impl IncomingStream {
     }
 
     fn count_stanza(&mut self) {
-        metrics::counter!("s2s_stanzas_received").increment(1);
+        monitoring::S2S_STANZAS_RECEIVED.increment();
         if let Some(received) = &mut self.received {
             *received = received.wrapping_add(1);
         }
@@ -322,7 +322,7 @@ impl IncomingStream {
             let text = "your domain has too many connections to this server";
             return Err(StreamError::with_text(StreamCondition::ResourceConstraint, text));
         }
-        metrics::counter!("s2s_streams_accepted", "proof" => proof.as_str()).increment(1);
+        monitoring::S2S_STREAMS_ACCEPTED.with(proof.as_str()).increment();
         tracing::info!(target: "s2s", remote, local, proof = proof.as_str(), "another server has proved its domain");
         self.peer.add_domain(ProvedDomain { remote, local, proof });
         let limits = self.server.settings.load().limits();

@@ -42,7 +42,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
         let (address, stream) = match outcome {
             Ok(connected) => connected,
             Err(failure) => {
-                metrics::counter!("s2s_connections_failed").increment(1);
+                monitoring::S2S_CONNECTIONS_FAILED.increment();
                 tracing::info!(
                     target: "s2s", local = link.pair.local, remote = link.pair.remote, %failure,
                     "could not connect to another server"
@@ -55,7 +55,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
                 return;
             }
         };
-        metrics::counter!("s2s_connections_opened").increment(1);
+        monitoring::S2S_CONNECTIONS_OPENED.increment();
         tracing::info!(
             target: "s2s", local = link.pair.local, remote = link.pair.remote, %address,
             proof = stream.proof().as_str(), "connected to another server"

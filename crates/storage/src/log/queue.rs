@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::time::Duration;
 
-use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -156,7 +155,7 @@ impl Queue {
                 return Err(StorageError::Closed);
             }
             if state.rows >= self.max_rows || state.bytes.saturating_add(bytes) > self.max_bytes {
-                counter!("storage_log_full_total").increment(1);
+                monitoring::LOG_FULL.increment();
                 return Err(StorageError::Full);
             }
             state.rows += 1;
@@ -186,7 +185,7 @@ impl Queue {
                 if notes.acknowledged.len() < room {
                     notes.acknowledged.push((owner, id));
                 } else {
-                    counter!("storage_log_acknowledgements_dropped_total").increment(1);
+                    monitoring::LOG_ACKNOWLEDGEMENTS_DROPPED.increment();
                 }
             }
         });
@@ -301,7 +300,6 @@ impl Queue {
         let is_busy = batch.appends.rows().len() >= BUSY_ROWS;
         state.next_commit_at = Some(now + if is_busy { BUSY_COMMIT_INTERVAL } else { COMMIT_INTERVAL });
         state.is_writing_notes = !batch.notes.is_empty();
-        gauge!("storage_log_queue_rows").set(u32::try_from(state.rows).unwrap_or(u32::MAX));
         Next::Write(batch)
     }
 

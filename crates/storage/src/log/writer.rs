@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use metrics::{counter, histogram};
 use tracing::{error, warn};
 
 use super::LogRow;
@@ -119,12 +118,12 @@ impl Writer {
             let result = self.statements.write(batch.appends.rows(), &batch.notes).await;
             let Err(error @ StorageError::Unavailable(_)) = &result else {
                 self.queue.record_attempt(None);
-                histogram!("storage_log_commit_seconds").record(started.elapsed());
+                monitoring::LOG_COMMIT_TIME.record(started.elapsed());
                 return result;
             };
             if error.is_collision() && collisions < COLLISION_RETRIES {
                 collisions += 1;
-                counter!("storage_log_collisions_total").increment(1);
+                monitoring::LOG_COLLISIONS.increment();
                 continue;
             }
             warn!(%error, "the database is unavailable; keeping messages in memory and retrying");
@@ -153,7 +152,7 @@ impl Writer {
             return;
         }
         let outcome = if result.is_ok() { "written" } else { "failed" };
-        counter!("storage_log_rows_total", "outcome" => outcome).increment(appends.rows().len() as u64);
+        monitoring::LOG_ROWS.with(outcome).add(appends.rows().len() as u64);
         self.queue.release(appends.rows().len(), appends.bytes());
         appends.report(result);
     }

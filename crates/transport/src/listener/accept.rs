@@ -6,7 +6,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics::counter;
 use nix::errno::Errno;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
@@ -14,7 +13,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Accepted, Listener, proxy};
 use crate::connection_limiter::{Refusal, Slot};
-use crate::metric_names;
 
 /// Delay after the first accept that failed for lack of descriptors or memory; doubles up to the maximum.
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(20);
@@ -117,16 +115,16 @@ impl AcceptLoop {
     async fn on_error(&mut self, error: &io::Error) {
         match error.raw_os_error().map(Errno::from_raw) {
             Some(Errno::EMFILE | Errno::ENFILE) => {
-                counter!(metric_names::ACCEPT_ERRORS, "kind" => "descriptors").increment(1);
+                monitoring::ACCEPT_ERRORS.with("descriptors").increment();
                 self.refuse_one();
                 self.back_off(error).await;
             }
             // The client has left or the network reported an error; the next connection may work.
             Some(Errno::ECONNABORTED | Errno::EINTR | Errno::EPROTO | Errno::EPERM) => {
-                counter!(metric_names::ACCEPT_ERRORS, "kind" => "gone").increment(1);
+                monitoring::ACCEPT_ERRORS.with("gone").increment();
             }
             _ => {
-                counter!(metric_names::ACCEPT_ERRORS, "kind" => "other").increment(1);
+                monitoring::ACCEPT_ERRORS.with("other").increment();
                 self.back_off(error).await;
             }
         }

@@ -5,7 +5,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metrics::counter;
 use rustls::server::ServerConfig;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -18,7 +17,6 @@ use super::stream::Failure;
 use super::tls_info::TlsInfo;
 use super::trust::TrustAnchors;
 use crate::io::Io;
-use crate::metric_names;
 use crate::settings::TlsSettings;
 
 /// Reason for a failed TLS handshake.
@@ -148,8 +146,8 @@ pub(super) fn plain_socket(io: Io, unread: &[u8]) -> Result<TcpStream, TlsError>
 
 fn counted(outcome: Result<(Io, TlsInfo), TlsError>) -> Result<(Io, TlsInfo), TlsError> {
     match &outcome {
-        Ok((_, info)) => counter!(metric_names::HANDSHAKES, "version" => info.version.name()).increment(1),
-        Err(error) => counter!(metric_names::HANDSHAKES_FAILED, "reason" => error.label()).increment(1),
+        Ok((_, info)) => monitoring::TLS_HANDSHAKES.with(info.version.name()).increment(),
+        Err(error) => monitoring::TLS_HANDSHAKES_FAILED.with(error.label()).increment(),
     }
     outcome
 }

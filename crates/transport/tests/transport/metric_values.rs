@@ -85,13 +85,13 @@ fn connections_refusals_and_handshakes_are_counted() {
         .unwrap();
     metrics::with_local_recorder(&recorder, || runtime.block_on(connect_and_refuse(&values)));
     let expected = [
-        ("connections_accepted[]", 1.0),
-        ("connections_open[]", 0.0),
-        ("connections_refused[reason=address]", 2.0),
-        ("tls_handshakes[version=TLSv1.3]", 1.0),
-        ("tls_handshakes_failed[reason=hung_up]", 1.0),
-        ("tls_handshakes_failed[reason=pipelined]", 1.0),
-        ("tls_handshakes_failed[reason=protocol]", 1.0),
+        ("hearth_connections_accepted_total[]", 1.0),
+        ("hearth_connections_open[]", 0.0),
+        ("hearth_connections_refused_total[reason=address]", 2.0),
+        ("hearth_tls_handshakes_failed_total[reason=hung_up]", 1.0),
+        ("hearth_tls_handshakes_failed_total[reason=pipelined]", 1.0),
+        ("hearth_tls_handshakes_failed_total[reason=protocol]", 1.0),
+        ("hearth_tls_handshakes_total[version=TLSv1.3]", 1.0),
     ];
     let values = values.lock().unwrap();
     let values: Vec<(&str, f64)> = values.iter().map(|(name, value)| (name.as_str(), *value)).collect();
@@ -115,7 +115,7 @@ async fn connect_and_refuse(values: &Values) {
         assert_eq!(in_time(refused.read(&mut [0; 1])).await.unwrap_or(0), 0);
     }
     assert_eq!(
-        values.lock().unwrap()["connections_open[]"].total_cmp(&1.0),
+        values.lock().unwrap()["hearth_connections_open[]"].total_cmp(&1.0),
         std::cmp::Ordering::Equal
     );
     kept.lock().unwrap().clear();

@@ -100,6 +100,7 @@ struct Listed {
 pub(crate) struct BoshClient {
     pub(crate) address: SocketAddr,
     pub(crate) is_encrypted: bool,
+    pub(crate) page_origin: Option<Box<str>>,
 }
 
 impl BoshClient {
@@ -112,6 +113,7 @@ impl BoshClient {
             } else {
                 Encryption::None
             },
+            page_origin: self.page_origin.clone(),
         }
     }
 }
@@ -242,7 +244,7 @@ impl Bosh {
             login: login.clone(),
         };
         self.lock().insert(sid.clone(), open);
-        metrics::gauge!("bosh_sessions").increment(1.0);
+        monitoring::BOSH_SESSIONS.increment();
         let listed = Listed {
             bosh: Arc::clone(self),
             sid: sid.clone(),
@@ -262,7 +264,7 @@ impl Bosh {
 impl Drop for Listed {
     fn drop(&mut self) {
         self.bosh.lock().remove(&self.sid);
-        metrics::gauge!("bosh_sessions").decrement(1.0);
+        monitoring::BOSH_SESSIONS.decrement();
     }
 }
 

@@ -1,0 +1,215 @@
+//! Reads the measured metrics for `/metrics`. Anybody who reaches the port can ask for them, so all values come from
+//! memory: no request goes to the database or to another node.
+
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use cluster::{Caches, Cluster};
+use monitoring::{Exporter, Scrape};
+use ops::{ClusterSummary, Clustering, NodeState, Services, WarningList};
+use router::Router;
+use transport::Certificates;
+use web::Readiness;
+
+use super::services::Startup;
+use crate::{
+    backup::{BackupSettings, LastBackup},
+    cluster::ClusterHost,
+    health_monitor::HealthMonitor,
+    node_metrics::{NodeMetrics, cpu_micros},
+};
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+/// The parts of the server that have the values.
+struct Sources {
+    node_metrics: Arc<NodeMetrics>,
+    readiness: Arc<Readiness>,
+    router: Arc<Router>,
+    rooms: muc::Rooms,
+    remote_servers: Arc<s2s::Server>,
+    components: Arc<component::Server>,
+    cluster: Arc<Cluster>,
+    clustering: Clustering,
+    host: Arc<ClusterHost>,
+    caches: Caches,
+    certificates: Arc<Certificates>,
+    backup_settings: Arc<ArcSwap<BackupSettings>>,
+    last_backup: Arc<LastBackup>,
+    health: HealthMonitor,
+}
+
+impl Startup<'_> {
+    /// Returns the function that writes `/metrics`.
+    pub(super) fn metrics_page(
+        &self,
+        services: &Services,
+        exporter: &Exporter,
+    ) -> Arc<dyn Fn() -> String + Send + Sync> {
+        let Self { xmpp, node, .. } = self;
+        let sources = Sources {
+            node_metrics: Arc::clone(&node.metrics),
+            readiness: Arc::clone(&self.readiness),
+            router: Arc::clone(&xmpp.router),
+            rooms: xmpp.rooms.clone(),
+            remote_servers: Arc::clone(&xmpp.remote_servers),
+            components: Arc::clone(&xmpp.components),
+            cluster: Arc::clone(&node.cluster),
+            clustering: services.clustering.clone(),
+            host: Arc::clone(&node.host),
+            caches: xmpp.caches.clone(),
+            certificates: Arc::clone(&xmpp.certificates),
+            backup_settings: Arc::clone(&self.backup_settings),
+            last_backup: Arc::clone(&self.last_backup),
+            health: node.health.clone(),
+        };
+        let exporter = exporter.clone();
+        Arc::new(move || exporter.render(&sources.scrape()))
+    }
+}
+
+impl Sources {
+    fn scrape(&self) -> Scrape {
+        // `failed_servers` keeps the summary up to date.
+        let (mut scrape, summary) = (Scrape::default(), self.clustering.last_summary());
+        self.process(&mut scrape);
+        self.xmpp(&mut scrape);
+        self.cluster(&mut scrape, &summary);
+        self.links(&mut scrape);
+        self.database(&mut scrape);
+        self.certificates(&mut scrape);
+        self.backups(&mut scrape);
+        self.warnings(&mut scrape, summary);
+        scrape
+    }
+
+    fn process(&self, scrape: &mut Scrape) {
+        let report = self.node_metrics.report(false);
+        let build = [env!("CARGO_PKG_VERSION"), &*self.health.server];
+        scrape.set_for(&monitoring::BUILD_INFO, build, true);
+        scrape.set(&monitoring::READY, self.readiness.reasons().is_empty());
+        scrape.set(&monitoring::START_TIME, timestamp(report.started_at));
+        scrape.set(&monitoring::CPU_TIME, Duration::from_micros(cpu_micros()));
+        scrape.set(&monitoring::CPU_CORES, u64::from(report.cores));
+        scrape.set(&monitoring::RESIDENT_MEMORY, report.now.memory_bytes);
+        scrape.set(&monitoring::OPEN_FILES, report.now.descriptors);
+        scrape.set(&monitoring::OPEN_FILES_MAX, report.max_descriptors);
+        scrape.set(&monitoring::THREADS, report.now.threads);
+        scrape.set(&monitoring::TASKS, report.now.tasks);
+    }
+
+    fn xmpp(&self, scrape: &mut Scrape) {
+        let traffic = self.router.directory().traffic();
+        monitoring::C2S_STANZAS.with("in").raise_to(traffic.stanzas_in);
+        monitoring::C2S_STANZAS.with("out").raise_to(traffic.stanzas_out);
+        monitoring::C2S_BYTES.with("in").raise_to(traffic.bytes_in);
+        monitoring::C2S_BYTES.with("out").raise_to(traffic.bytes_out);
+        scrape.set(&monitoring::SESSIONS, self.router.directory().len());
+        let (rooms, occupants) = self.rooms.local_counts();
+        scrape.set(&monitoring::MUC_ROOMS, rooms);
+        scrape.set(&monitoring::MUC_OCCUPANTS, occupants);
+        let streams = self.remote_servers.stream_counts();
+        scrape.set_for(&monitoring::S2S_STREAMS, ["in"], streams.incoming);
+        scrape.set_for(&monitoring::S2S_STREAMS, ["out"], streams.outgoing);
+        scrape.set(&monitoring::S2S_STANZAS_WAITING, streams.waiting);
+        scrape.set(&monitoring::COMPONENTS, self.components.connected_count());
+    }
+
+    fn cluster(&self, scrape: &mut Scrape, summary: &ClusterSummary) {
+        let (status, is_member) = (self.cluster.status(), summary.state == NodeState::Member);
+        scrape.set(&monitoring::CLUSTER_ENABLED, summary.state != NodeState::Alone);
+        scrape.set(&monitoring::CLUSTER_JOINED, is_member);
+        scrape.set(
+            &monitoring::CLUSTER_SENIOR,
+            is_member && status.senior == Some(status.node),
+        );
+        scrape.set(&monitoring::CLUSTER_MEMBERS, summary.members);
+        scrape.set(&monitoring::CLUSTER_FAILED_SERVERS, summary.failed.len());
+        for cache in self.caches.info() {
+            scrape.set_for(&monitoring::CACHE_ENTRIES, [cache.name], cache.size.entries);
+            scrape.set_for(&monitoring::CACHE_BYTES, [cache.name], cache.size.bytes);
+        }
+    }
+
+    fn links(&self, scrape: &mut Scrape) {
+        let mut links = self.host.membership().map(|it| it.stats().links).unwrap_or_default();
+        // A server that was started again may have two links for a moment. The newer one replaces the older one.
+        links.sort_by_key(|link| link.node);
+        for link in links {
+            // Node IDs change with each start; names do not. A link has none before its first connection.
+            let Some(hello) = &link.hello else { continue };
+            let peer = hello.name.as_str();
+            scrape.set_for(&monitoring::LINK_UP, [peer], link.control_is_up && link.data_is_up);
+            scrape.set_for(&monitoring::LINK_BYTES, [peer, "in"], link.bytes_in);
+            scrape.set_for(&monitoring::LINK_BYTES, [peer, "out"], link.bytes_out);
+            scrape.set_for(&monitoring::LINK_UNHANDLED, [peer], link.unhandled_messages);
+            if let Some(time) = link.round_trip {
+                scrape.set_for(&monitoring::LINK_ROUND_TRIP, [peer], time);
+            }
+        }
+    }
+
+    fn database(&self, scrape: &mut Scrape) {
+        let diagnostics = self.router.storage().diagnostics();
+        for (name, pool) in ["general", "cluster"].into_iter().zip(diagnostics.pools()) {
+            scrape.set_for(&monitoring::POOL_OPEN, [name], pool.open);
+            scrape.set_for(&monitoring::POOL_BUSY, [name], pool.open.saturating_sub(pool.idle));
+            scrape.set_for(&monitoring::POOL_MAX, [name], pool.max);
+            scrape.set_for(&monitoring::POOL_WAITING, [name], pool.waiting);
+        }
+        let queue = diagnostics.queue();
+        scrape.set(&monitoring::LOG_QUEUE_ROWS, queue.rows);
+        scrape.set(&monitoring::LOG_QUEUE_ROWS_MAX, queue.rows_max);
+    }
+
+    fn certificates(&self, scrape: &mut Scrape) {
+        let mut certificates = self.health.describe(&self.certificates);
+        // Of certificates with the same name, the one that ends first is set last.
+        certificates.sort_by_key(|certificate| Reverse(certificate.not_after));
+        for certificate in certificates {
+            let name = [certificate.names.first().map_or("", String::as_str)];
+            scrape.set_for(&monitoring::CERTIFICATE_EXPIRY, name, timestamp(certificate.not_after));
+            scrape.set_for(
+                &monitoring::CERTIFICATE_WARNING,
+                name,
+                timestamp(certificate.expiry().warns_at),
+            );
+        }
+    }
+
+    fn backups(&self, scrape: &mut Scrape) {
+        scrape.set(
+            &monitoring::BACKUP_INTERVAL,
+            DAY * self.backup_settings.load().every_days,
+        );
+        scrape.set(&monitoring::BACKUP_FAILED, self.last_backup.failure().is_some());
+        scrape.set(
+            &monitoring::BACKUP_LAST_SUCCESS,
+            timestamp(self.last_backup.made_at().unwrap_or(0)),
+        );
+    }
+
+    fn warnings(&self, scrape: &mut Scrape, summary: ClusterSummary) {
+        let list = WarningList::of(summary, self.health.warnings(), &[]);
+        let mut counts: BTreeMap<(&str, String, &str), u64> = BTreeMap::new();
+        for subject in monitoring::WARNING_SUBJECTS {
+            counts.extend(
+                ["warning", "error"].map(|severity| ((&*self.health.server, (*subject).to_owned(), severity), 0)),
+            );
+        }
+        for warning in &list.warnings {
+            let severity = if warning.is_serious() { "error" } else { "warning" };
+            for server in &warning.servers {
+                *counts.entry((server.as_str(), warning.topic(), severity)).or_default() += 1;
+            }
+        }
+        for ((server, subject, severity), count) in counts {
+            scrape.set_for(&monitoring::WARNINGS, [server, subject.as_str(), severity], count);
+        }
+    }
+}
+
+/// Whole seconds since 1970.
+fn timestamp(micros: i64) -> u64 {
+    u64::try_from(micros / 1_000_000).unwrap_or(0)
+}

@@ -1,0 +1,111 @@
+//! Every member shows the warnings of the whole cluster, and its metrics follow what happens.
+
+use anyhow::{Result, ensure};
+use testkit::databases::Kind;
+use tests::support::monitoring::{FAILING_BACKUP, certificate_settings, scrape, until, until_metric, until_warning};
+use tokio::task::block_in_place;
+
+use crate::{TIMEOUT, fleet::Fleet};
+
+/// Waits until all running servers have this value.
+fn everywhere(fleet: &Fleet, series: &str, expected: u32) -> Result<()> {
+    block_in_place(|| {
+        fleet
+            .active()
+            .try_for_each(|at| until_metric(fleet.server(at)?, series, expected))
+    })
+}
+
+/// Waits until all running servers list this warning.
+fn warned_everywhere(fleet: &Fleet, subject: &str, words: &str) -> Result<()> {
+    block_in_place(|| {
+        fleet
+            .active()
+            .try_for_each(|at| until_warning(fleet.server(at)?, subject, words))
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_every_member() -> Result<()> {
+    let (mut fleet, directory) = (Fleet::prepare(Kind::Postgres, 3).await?, tempfile::tempdir()?);
+    for (variable, value) in FAILING_BACKUP {
+        fleet.set(1, variable, value)?;
+    }
+    for (variable, value) in certificate_settings(directory.path(), 19)? {
+        fleet.set(2, variable, &value)?;
+    }
+    // The first member is the senior, and so goes on making the backups.
+    fleet.restart(1)?;
+    warned_everywhere(&fleet, "backup", "the last backup failed")?;
+    everywhere(&fleet, "hearth_cluster_enabled ", 0)?;
+    fleet.enable(1)?;
+    fleet.start_all()?;
+    fleet.wait_members(3, TIMEOUT).await?;
+
+    warned_everywhere(&fleet, "backup on n1", "the last backup failed")?;
+    warned_everywhere(&fleet, "certificate on n2", "expires on")?;
+    everywhere(
+        &fleet,
+        r#"hearth_warnings{server="n1",subject="backup",severity="error"}"#,
+        1,
+    )?;
+    everywhere(&fleet, "hearth_cluster_members ", 3)?;
+    everywhere(&fleet, "hearth_cluster_link_up{", 2)?;
+    for at in 1..=3 {
+        until_metric(fleet.server(at)?, "hearth_cluster_senior ", u32::from(at == 1))?;
+        until_metric(fleet.server(at)?, "hearth_backup_failed ", u32::from(at == 1))?;
+    }
+
+    fleet.kill(2);
+    warned_everywhere(&fleet, "server n2", "silent since")?;
+    everywhere(
+        &fleet,
+        r#"hearth_warnings{server="n2",subject="server",severity="error"}"#,
+        1,
+    )?;
+    everywhere(&fleet, "hearth_cluster_members ", 2)?;
+    everywhere(&fleet, "hearth_cluster_failed_servers ", 1)?;
+    // Nothing of the killed server stays but the warning that it has failed.
+    block_in_place(|| {
+        until(|| {
+            let page = scrape(fleet.server(3)?)?;
+            ensure!(page.matches("\"n2\"").count() == 1, "{page}");
+            Ok(())
+        })
+    })?;
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warning() -> Result<()> {
+    let mut fleet = Fleet::prepare(Kind::Sqlite, 1).await?;
+    fleet.set(1, "HEARTH_PROPERTIES__CONNECTIONS__MAX_PER_ADDRESS", "2")?;
+    fleet.set(1, "HEARTH_PROPERTIES__CONNECTIONS__UNLIMITED", "192.0.2.1")?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["juliet", "romeo"])?;
+    let mut juliet = fleet.go_online(1, "juliet").await?;
+    juliet
+        .send("<message to='romeo@localhost' type='chat'><body>offline</body></message>")
+        .await;
+    everywhere(&fleet, "hearth_offline_messages_stored_total ", 1)?;
+    let mut romeo = fleet.go_online(1, "romeo").await?;
+    juliet.send_message_to(&mut romeo).await?;
+    everywhere(&fleet, "hearth_sessions ", 2)?;
+    everywhere(&fleet, "hearth_auth_successes_total{", 2)?;
+    everywhere(&fleet, "hearth_messages_total ", 2)?;
+    // The offline message has waited for its recipient, not for the server.
+    everywhere(&fleet, "hearth_message_delivery_seconds_count ", 1)?;
+
+    romeo
+        .send("<presence to='garden@conference.localhost/romeo'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
+        .await;
+    everywhere(&fleet, "hearth_muc_rooms ", 1)?;
+    everywhere(&fleet, "hearth_muc_occupants ", 1)?;
+
+    let _third = tokio::net::TcpStream::connect(fleet.address(1)?).await?;
+    warned_everywhere(&fleet, "connections", "127.0.0.1 has reached the limit")?;
+    romeo.leave().await?;
+    everywhere(&fleet, "hearth_sessions ", 1)?;
+    everywhere(&fleet, "hearth_muc_rooms ", 0)?;
+    fleet.finish()
+}

@@ -1,0 +1,104 @@
+//! Metrics and warnings of running servers, and faults that cause warnings.
+
+use std::{
+    io::{Read as _, Write as _},
+    net::{SocketAddr, TcpStream},
+    path::Path,
+    process::Command,
+    thread,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::{
+    child,
+    process::{DOMAIN, Server},
+};
+
+/// Settings with which the automatic backup fails.
+pub const FAILING_BACKUP: [(&str, &str); 2] = [
+    ("HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "1"),
+    ("HEARTH_PROPERTIES__BACKUP__DIRECTORY", "/proc/none"),
+];
+
+/// Generous: some alerts fire only after a minute.
+const TIMEOUT: Duration = Duration::from_secs(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Makes a certificate that is valid for this many days. Returns the settings with which a server presents it.
+pub fn certificate_settings(directory: &Path, days: u32) -> Result<[(&'static str, String); 2]> {
+    let words = format!(
+        "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days {days} -subj /CN={DOMAIN} \
+         -addext subjectAltName=DNS:{DOMAIN} -addext basicConstraints=CA:FALSE -keyout key.pem -out chain.pem"
+    );
+    child::run(
+        Command::new("openssl").args(words.split(' ')).current_dir(directory),
+        "",
+    )?;
+    let file = |name| directory.join(name).display().to_string();
+    Ok([
+        ("HEARTH_TLS__CERTIFICATE", file("chain.pem")),
+        ("HEARTH_TLS__KEY", file("key.pem")),
+    ])
+}
+
+/// Waits until the series of a server add up to this value. `series` is the beginning of their lines in `/metrics`.
+pub fn until_metric(server: &Server, series: &str, expected: u32) -> Result<()> {
+    until(|| {
+        let page = scrape(server)?;
+        let lines: Vec<&str> = page.lines().filter(|line| line.starts_with(series)).collect();
+        let values = lines
+            .iter()
+            .filter_map(|line| line.rsplit(' ').next()?.parse::<u32>().ok());
+        ensure!(
+            !lines.is_empty() && values.sum::<u32>() == expected,
+            "{series} is not {expected}: {lines:?}"
+        );
+        Ok(())
+    })
+}
+
+/// Waits until `hearth warning list` has one warning with this subject and these words in its message.
+pub fn until_warning(server: &Server, subject: &str, words: &str) -> Result<()> {
+    until(|| {
+        let printed = server.home().hearth(&["warning", "list", "--json"], "")?;
+        let warnings: Vec<serde_json::Value> = serde_json::from_str(&printed)?;
+        let about = warnings.iter().filter(|warning| warning["subject"] == subject);
+        let found = about.filter(|warning| warning["message"].as_str().is_some_and(|text| text.contains(words)));
+        ensure!(
+            found.count() == 1,
+            "not one warning \"{subject}: {words}\" in {printed}"
+        );
+        Ok(())
+    })
+}
+
+/// Repeats a check until it succeeds. Returns its last error after the timeout.
+pub fn until<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match check() {
+            Err(_) if began.elapsed() < TIMEOUT => thread::sleep(POLL_INTERVAL),
+            outcome => return outcome,
+        }
+    }
+}
+
+/// The page `/metrics` of a server.
+pub fn scrape(server: &Server) -> Result<String> {
+    get(server.addresses().admin.context("admin.listen is empty")?, "/metrics")
+}
+
+/// The body of a successful HTTP response.
+pub fn get(address: SocketAddr, path: &str) -> Result<String> {
+    let mut connection = TcpStream::connect(address)?;
+    connection.set_read_timeout(Some(TIMEOUT))?;
+    // In HTTP/1.0 a body has no chunks, and ends with the connection.
+    connection.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
+    let mut response = String::new();
+    connection.read_to_string(&mut response)?;
+    let (head, body) = response.split_once("\r\n\r\n").context("the response has no body")?;
+    ensure!(head.split(' ').nth(1) == Some("200"), "{path}: {response}");
+    Ok(body.to_owned())
+}
