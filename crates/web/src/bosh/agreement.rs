@@ -96,8 +96,8 @@ impl Agreement {
     }
 }
 
-/// Media type for a client that wants `content`. Only types that no browser shows as a page: otherwise other sites
-/// could make this server say something in its own name.
+/// Media type for a client that wants `content`. Only XML and plain text are sent. Browsers run scripts in XML,
+/// too: `crate::sandbox` prevents that.
 fn content_type(content: Option<&str>) -> &'static str {
     const TYPES: [(&str, &str); 3] = [
         ("text/plain", "text/plain; charset=utf-8"),
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn only_types_without_scripts_are_sent() {
+    fn only_xml_and_plain_text_are_sent() {
         for (content, expected) in [
             ("", "text/xml; charset=utf-8"),
             ("content='text/xml; charset=utf-8'", "text/xml; charset=utf-8"),

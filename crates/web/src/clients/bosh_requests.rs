@@ -8,7 +8,7 @@ use axum::{
     extract::State,
     http::{
         HeaderMap, StatusCode,
-        header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+        header::{CACHE_CONTROL, CONTENT_TYPE, UPGRADE_INSECURE_REQUESTS},
     },
     response::{IntoResponse, Response},
     routing::{MethodRouter, post},
@@ -39,12 +39,16 @@ async fn answer(
     body: Body,
 ) -> Response {
     let settings = pages.settings.load_full();
+    if is_navigation(&headers) {
+        return (StatusCode::FORBIDDEN, explain().await).into_response();
+    }
     if !pages.may_connect(&headers) {
         return origins::refusal();
     }
     let client = BoshClient {
         address: client.address,
         is_encrypted: client.is_encrypted,
+        page_origin: origins::same_origin(&headers),
     };
     let response = match memory.read(body, client.address.ip()).await {
         Some(body) => pages.bosh.answer(body, &client, &settings.bosh).await,
@@ -58,8 +62,15 @@ async fn answer(
     let body = memory.count_response(body, client.address.ip(), &socket.closing);
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::OK);
     let cors = origins::response_headers(&headers, &settings.origins, METHODS);
-    let fixed = [(CACHE_CONTROL, "no-store"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    let fixed = [(CACHE_CONTROL, "no-store")];
     (status, cors, fixed, [(CONTENT_TYPE, content_type)], body).into_response()
+}
+
+/// Whether a browser sends a form, and would show the response as a page of this server. The author of the form decides
+/// which stanzas are in that response. Without TLS, browsers send only the second header.
+fn is_navigation(headers: &HeaderMap) -> bool {
+    let mode = headers.get("sec-fetch-mode");
+    mode.is_some_and(|mode| mode == "navigate") || headers.contains_key(UPGRADE_INSECURE_REQUESTS)
 }
 
 /// Answers browsers that ask whether a page of another site may send requests.

@@ -32,7 +32,7 @@ use super::{
     metered_io::{MeteredIo, ReadMeter},
     sendfile::FileQueue,
 };
-use crate::{forwarded, joined_body::JoinedBody};
+use crate::{forwarded, joined_body::JoinedBody, sandbox};
 
 /// Timeout for the head of a request. Also closes connections on which no next request comes.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -168,10 +168,11 @@ impl Server {
                 router.call(request.map(JoinedBody::new))
             });
             async move {
-                match response {
-                    Some(response) => response.await,
-                    None => Ok::<_, Infallible>(unknown_client()),
-                }
+                let response = match response {
+                    Some(response) => response.await?,
+                    None => unknown_client(),
+                };
+                Ok::<_, Infallible>(sandbox::by_default(response))
             }
         });
         let mut http = http1::Builder::new();

@@ -18,6 +18,8 @@ use super::host_meta;
 
 /// Time in seconds for which browsers remember the answer.
 const MAX_AGE: &str = "86400";
+/// Longest host name with a port, in bytes.
+const AUTHORITY_BYTES_MAX: usize = 253 + ":65535".len();
 
 /// Returns whether a request may connect a chat client. `allowed` are origins such as `https://chat.example.org`; if it
 /// is empty, every page may.
@@ -35,23 +37,42 @@ pub(super) fn is_allowed(headers: &HeaderMap, allowed: &[String]) -> bool {
 /// Returns whether the page is one of this server, as the chat page is. `is_served` knows its domains. Any other name
 /// could point here without the operator's knowledge (DNS rebinding), so its pages do not count.
 pub(super) fn is_own(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&str) -> bool) -> bool {
-    let text = |name: &HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-    let Some(origin) = text(&ORIGIN) else { return false };
+    let Some(origin) = text(headers, &ORIGIN) else {
+        return false;
+    };
     if !public_url.is_empty() && origin.eq_ignore_ascii_case(public_url.trim_end_matches('/')) {
         return true;
     }
-    let requested = text(&HOST);
-    let page = origin.split_once("://").map(|(_, authority)| authority);
-    let Some(authority) = page.filter(|page| Some(*page) == requested) else {
-        return false;
-    };
-    let Ok(authority) = authority.parse::<Authority>() else {
+    let Some(authority) = shared_authority(headers) else {
         return false;
     };
     let host = authority.host();
     host == "localhost"
         || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
         || host_meta::domain_of(&authority).is_some_and(|domain| is_served(&domain))
+}
+
+/// Returns the origin of the page if the request goes to that origin, too. The browser then reaches this server there,
+/// whatever tunnel or proxy is between them.
+///
+/// Other programs than browsers can claim any origin. So use it only in answers to the same client.
+pub(super) fn same_origin(headers: &HeaderMap) -> Option<Box<str>> {
+    shared_authority(headers).and(text(headers, &ORIGIN)).map(Box::from)
+}
+
+/// Host and port of the page, if they are those of the request, too.
+fn shared_authority(headers: &HeaderMap) -> Option<Authority> {
+    let (scheme, page) = text(headers, &ORIGIN)?.split_once("://")?;
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-.:[]".contains(&byte);
+    let is_valid =
+        ["http", "https"].contains(&scheme) && page.len() <= AUTHORITY_BYTES_MAX && page.bytes().all(is_plain);
+    page.parse()
+        .ok()
+        .filter(|_| is_valid && text(headers, &HOST) == Some(page))
+}
+
+fn text<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
 }
 
 /// Response to a page that may not connect.
@@ -112,6 +133,27 @@ mod tests {
                 .get(ACCESS_CONTROL_ALLOW_ORIGIN)
                 .and_then(|value| value.to_str().ok());
             assert_eq!(allowed_origin, header, "{origin:?}");
+        }
+    }
+
+    #[test]
+    fn an_origin_is_the_same_only_if_the_request_goes_there() {
+        let long = "x".repeat(AUTHORITY_BYTES_MAX + 1);
+        for (origin, host, is_same) in [
+            ("http://localhost:8080", "localhost:8080", true),
+            ("http://[::1]:7070", "[::1]:7070", true),
+            ("https://chat.example.org", "chat.example.org", true),
+            ("http://localhost:3000", "localhost:7070", false),
+            ("https://evil.example", "example.org", false),
+            ("javascript://example.org", "example.org", false),
+            ("https://example.org@evil.example", "example.org@evil.example", false),
+            ("https://example.org/'", "example.org/'", false),
+            (&format!("https://{long}"), &long, false),
+            ("null", "null", false),
+        ] {
+            let [origin_value, host] = [origin, host].map(|text| text.parse().expect("a valid header"));
+            let found = same_origin(&HeaderMap::from_iter([(ORIGIN, origin_value), (HOST, host)]));
+            assert_eq!(found.as_deref(), is_same.then_some(origin), "{origin}");
         }
     }
 

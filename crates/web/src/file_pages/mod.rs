@@ -22,7 +22,7 @@ use axum::{
         header::{
             ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
             ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE, ALLOW, CONTENT_LENGTH, CONTENT_SECURITY_POLICY,
-            CONTENT_TYPE, RETRY_AFTER, X_CONTENT_TYPE_OPTIONS,
+            CONTENT_TYPE, RETRY_AFTER,
         },
     },
     middleware::map_response,
@@ -51,16 +51,14 @@ const DOWNLOADS_OF_ADDRESS_MAX: usize = 200;
 /// Methods of these pages.
 const METHODS: &str = "GET, HEAD, PUT, OPTIONS";
 
-/// Headers of all responses. What a user has uploaded must not do anything in the name of this server: no script runs,
-/// and a browser does not guess another type. Web clients of other sites may upload and read; there are no cookies
-/// here.
-const HEADERS: [(HeaderName, &str); 5] = [
+/// Headers of all responses. What a user has uploaded must not do anything in the name of this server: no script runs.
+/// Web clients of other sites may upload and read; there are no cookies here.
+const HEADERS: [(HeaderName, &str); 4] = [
     (
         CONTENT_SECURITY_POLICY,
         "default-src 'none'; img-src 'self'; media-src 'self'; style-src 'unsafe-inline'; frame-ancestors 'none'; \
          sandbox",
     ),
-    (X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (HeaderName::from_static("cross-origin-resource-policy"), "cross-origin"),
     (ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
     (ACCESS_CONTROL_EXPOSE_HEADERS, "Content-Range, ETag"),

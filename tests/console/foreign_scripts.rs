@@ -1,0 +1,128 @@
+//! No user can run a script at the origin of the chat page. It could read the keys that the chat client stores there.
+
+use std::net::Ipv4Addr;
+
+use anyhow::{Context as _, Result, ensure};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+    net::TcpListener,
+    task::block_in_place,
+};
+
+use crate::{
+    bosh::BoshSession,
+    browser::{Answer, Browser},
+    chromium::Chromium,
+    fixture::Fixture,
+};
+
+const ATTACKER: &str = "https://evil.example";
+/// Browsers run this element in any XML document.
+const SCRIPT: &str = "<script xmlns='http://www.w3.org/1999/xhtml'>localStorage.hacked = 1</script>";
+const POLICY: &str = "content-security-policy";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_form_of_another_site_runs_no_script_by_way_of_bosh() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let server = format!("http://{}", fixture.guest()?.address);
+    let mut attacker = block_in_place(|| fixture.guest().map(|guest| BoshSession::log_in(guest, ATTACKER)))?;
+    let message = format!(
+        "<message xmlns='jabber:client' to='{}'>{SCRIPT}</message>",
+        BoshSession::JID
+    );
+    let request = attacker.next("", &message);
+    // The browser joins the name and the value of the field with `=`.
+    let (name, value) = request.split_once('=').context("an attribute")?;
+    let form = format!(
+        "<form method=post enctype=text/plain action='{server}/http-bind'>\
+         <input type=hidden name=\"{name}\" value=\"{value}\"><button>Win a prize</button></form>"
+    );
+    let victim = Chromium::start().await?;
+    victim.open(&serve("Content-Type: text/html\r\n", &form).await?).await?;
+    victim.click("button").await?;
+    let refused = victim.until("This address is for chat programs").await;
+    ensure!(!is_hacked(&victim, &server).await?, "the script has run");
+    refused?;
+
+    // A browser or a proxy may leave out the headers that mark a form. Then the policy alone must stop the script.
+    let response = block_in_place(|| attacker.post(&request));
+    response.says(200, "localStorage.hacked");
+    let media_type = format!("Content-Type: {}\r\n", response.header("content-type"));
+    let with_policy = format!("{media_type}{POLICY}: {}\r\n", response.header(POLICY));
+    for (headers, expected) in [(with_policy, false), (media_type, true)] {
+        let copy = serve(&headers, &response.body).await?;
+        victim.open(&copy).await?;
+        ensure!(is_hacked(&victim, &copy).await? == expected, "{headers}");
+    }
+    victim.end().await
+}
+
+/// Whether [`SCRIPT`] has run at this origin.
+async fn is_hacked(browser: &Chromium, origin: &str) -> Result<bool> {
+    browser.open(&format!("{origin}/other-page")).await?;
+    let found = browser.page.execute("return localStorage.hacked", Vec::new()).await?;
+    Ok(!found.is_null())
+}
+
+/// Starts a site with this document at `/`, and a short text at all other paths. Returns its origin.
+async fn serve(headers: &str, body: &str) -> Result<String> {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let origin = format!("http://{}", listener.local_addr()?);
+    let document = format!("HTTP/1.0 200 OK\r\n{headers}\r\n{body}");
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = listener.accept().await {
+            let document = document.clone();
+            // Browsers open connections before they need them.
+            tokio::spawn(async move {
+                let (mut reader, mut head) = (BufReader::new(&mut socket), String::new());
+                while reader.read_line(&mut head).await? > "\r\n".len() {}
+                let is_start = head.starts_with("GET / ");
+                let response = if is_start {
+                    &document
+                } else {
+                    "HTTP/1.0 200 OK\r\n\r\nNothing"
+                };
+                socket.write_all(response.as_bytes()).await
+            });
+        }
+    });
+    Ok(origin)
+}
+
+#[test]
+fn every_response_that_is_no_page_is_sandboxed() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let (mut guest, mut console) = (fixture.guest()?, Browser::new(fixture.console()));
+    let mut session = BoshSession::log_in(fixture.guest()?, ATTACKER);
+    let request = "<iq xmlns='jabber:client' type='get' id='s' to='upload.localhost'><request size='6' \
+                   xmlns='urn:xmpp:http:upload:0' filename='a.svg' content-type='image/svg+xml'/></iq>";
+    let slot = session.send(request);
+    let mut urls = slot.body.split(['\'', '"']).filter(|text| text.starts_with("https://"));
+    let put = urls.find(|url| url.contains('?')).context("an address")?;
+    let put = &put[put.find("/upload/").context("a path")?..];
+    let uploaded = guest.send("PUT", put, &[("Content-Type", "image/svg+xml")], "<svg/>");
+    let file = guest.get(put);
+    file.says(200, "<svg/>");
+    assert_eq!(file.header("content-type"), "application/octet-stream");
+
+    let check = |answer: &Answer| {
+        let is_sandboxed = answer.header(POLICY).split("; ").any(|part| part == "sandbox");
+        let is_typed = answer.header("x-content-type-options") == "nosniff";
+        assert!(is_sandboxed && is_typed, "{answer:?}");
+    };
+    [slot, uploaded, file].iter().for_each(check);
+    for path in ["/http-bind", "/ws", "/.well-known/host-meta", "/none"] {
+        check(&guest.get(path));
+        check(&guest.send("POST", path, &[], "nonsense"));
+    }
+    check(
+        guest
+            .send("GET", "/", &[("X-Forwarded-For", "192.0.2.1")], "")
+            .says(403, "proxy"),
+    );
+    check(&console.get("/healthz"));
+    for form in [("Sec-Fetch-Mode", "navigate"), ("Upgrade-Insecure-Requests", "1")] {
+        check(guest.send("POST", "/bosh", &[form], "").says(403, "for chat programs"));
+    }
+    Ok(())
+}
