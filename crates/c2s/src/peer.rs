@@ -11,6 +11,8 @@ pub struct Peer {
     pub address: SocketAddr,
     /// Encryption between the client and this server.
     pub encryption: Encryption,
+    /// Origin of the client's web page, if the page connects to that origin. See [`router::ClientInfo::page_origin`].
+    pub page_origin: Option<Box<str>>,
 }
 
 /// Encryption of a connection.
@@ -32,6 +34,7 @@ impl Peer {
         Self {
             address,
             encryption: Encryption::None,
+            page_origin: None,
         }
     }
 

@@ -70,6 +70,7 @@ impl UploadService {
             account: session.account.id,
             domain: session.account.jid.domain(),
             is_encrypted: session.client.is_encrypted,
+            page_origin: session.client.page_origin.as_deref(),
             name: &request.filename,
             bytes: request.size,
             media_type: &request.content_type,

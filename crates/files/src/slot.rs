@@ -18,6 +18,8 @@ pub struct SlotRequest<'a> {
     pub domain: &'a str,
     /// Whether the client's stream is encrypted. Then the addresses have TLS, too.
     pub is_encrypted: bool,
+    /// Origin at which the client's web page and this server both are. It takes precedence over `is_encrypted`.
+    pub page_origin: Option<&'a str>,
     /// Name of the file, as the client sent it.
     pub name: &'a str,
     /// Size of the file.
@@ -98,14 +100,16 @@ impl Files {
             media_type,
             expires_at: storage.now_micros() + SLOT_MICROS,
         };
-        let url = match request.is_encrypted {
-            true => self.inner.public_url.encrypted(request.domain),
-            false => self.inner.public_url.of(request.domain),
+        let (url, domain) = (&self.inner.public_url, request.domain);
+        let (put, get) = match request.page_origin {
+            Some(page) => (url.for_page(page), url.shared_by_page(page, domain)),
+            None if request.is_encrypted => (url.encrypted(domain), url.encrypted(domain)),
+            None => (url.of(domain), url.of(domain)),
         };
-        let get = format!("{url}{PATH}/{id}/{}", percent_encoded(&name));
+        let path = format!("{PATH}/{id}/{}", percent_encoded(&name));
         Ok(Slot {
-            put: format!("{get}?permission={}", permission.sign(&key, &id, &name)),
-            get,
+            put: format!("{put}{path}?permission={}", permission.sign(&key, &id, &name)),
+            get: format!("{get}{path}"),
         })
     }
 }

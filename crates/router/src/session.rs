@@ -87,6 +87,9 @@ pub struct ClientInfo {
     pub is_encrypted: bool,
     /// TLS version and cipher, if known.
     pub tls: Option<ClientTls>,
+    /// Origin at which the client's web page and this server both are, such as `http://localhost:7070`. `None` for other
+    /// clients. The client can claim any origin, so it is only for answers to this client.
+    pub page_origin: Option<Box<str>>,
     /// SASL mechanism of the login.
     pub mechanism: &'static str,
     /// Id that the client keeps: from its user agent (XEP-0388), or else the resource that it has asked for. Empty if it

@@ -259,6 +259,7 @@ impl Server {
         let peer = Peer {
             address: (Ipv4Addr::LOCALHOST, 0).into(),
             encryption: Encryption::Proxy,
+            page_origin: None,
         };
         self.clients.serve_connection(Box::new(connection), peer, None);
     }

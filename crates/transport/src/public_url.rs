@@ -1,5 +1,7 @@
 //! The address at which browsers and chat clients reach this server by HTTP.
 
+use std::net::IpAddr;
+
 use arc_swap::ArcSwap;
 
 /// Port that a URL does not need to name.
@@ -85,6 +87,33 @@ impl PublicUrl {
             port => format!("https://{domain}:{port}"),
         }
     }
+
+    /// The address for a web page that has reached this server at the origin `page`: the configured one, or else that
+    /// origin. Its browser may not reach any other port, or may not trust the certificate there.
+    #[must_use]
+    pub fn for_page(&self, page: &str) -> String {
+        let configured = self.configured.load();
+        if configured.is_empty() { page } else { &configured }.to_owned()
+    }
+
+    /// Same as [`PublicUrl::for_page`], for links that the page sends to other people. If they can reach this server from
+    /// other machines, they do not get a loopback address, such as the end of a tunnel.
+    #[must_use]
+    pub fn shared_by_page(&self, page: &str, domain: &str) -> String {
+        if has_loopback_host(page) && !self.is_local(domain) {
+            return self.encrypted(domain);
+        }
+        self.for_page(page)
+    }
+}
+
+fn has_loopback_host(origin: &str) -> bool {
+    let authority = origin.split_once("://").map_or(origin, |(_, authority)| authority);
+    let host = match authority.strip_prefix('[') {
+        Some(address) => address.split(']').next(),
+        None => authority.split(':').next(),
+    };
+    host.is_some_and(|host| host == LOCALHOST || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()))
 }
 
 #[cfg(test)]
@@ -116,6 +145,27 @@ mod tests {
             let url = PublicUrl::new(Some(7443)).with_loopback(is_loopback);
             url.set(address);
             assert_eq!(url.is_local(domain), expected, "{is_loopback} {address} {domain}");
+        }
+    }
+
+    #[test]
+    fn a_page_keeps_its_origin_but_shares_no_tunnel_to_a_public_server() {
+        const PUBLIC: &str = "https://example.org:7443";
+        const PROXY: &str = "https://chat.example";
+        const TUNNEL: &str = "http://localhost:8080";
+        for (is_loopback, address, page, own, shared) in [
+            (true, "", TUNNEL, TUNNEL, TUNNEL),
+            (false, "", TUNNEL, TUNNEL, PUBLIC),
+            (false, "", "http://127.0.0.1", "http://127.0.0.1", PUBLIC),
+            (false, "", "https://[::1]:8443", "https://[::1]:8443", PUBLIC),
+            (false, "", PROXY, PROXY, PROXY),
+            (true, PROXY, TUNNEL, PROXY, PROXY),
+            (false, PROXY, PUBLIC, PROXY, PROXY),
+        ] {
+            let url = PublicUrl::new(Some(7443)).with_loopback(is_loopback);
+            url.set(address);
+            let found = [url.for_page(page), url.shared_by_page(page, "example.org")];
+            assert_eq!(found, [own, shared], "{is_loopback} {address} {page}");
         }
     }
 

@@ -88,6 +88,7 @@ impl World {
             account: self.juliet,
             domain: "localhost",
             is_encrypted: true,
+            page_origin: None,
             name,
             bytes: CONTENT.len() as u64,
             media_type,

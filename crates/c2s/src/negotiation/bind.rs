@@ -69,6 +69,7 @@ impl Negotiation {
                 version: tls.version.name(),
                 cipher: tls.cipher,
             }),
+            page_origin: self.peer.page_origin.clone(),
             mechanism: authenticated.mechanism.as_str(),
             id: self.user_agent.id().unwrap_or_default().into(),
             software: self.user_agent.software.clone(),

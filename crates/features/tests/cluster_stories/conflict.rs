@@ -21,6 +21,7 @@ fn client_info() -> ClientInfo {
     ClientInfo {
         address: SocketAddr::from((Ipv4Addr::LOCALHOST, 5222)),
         is_encrypted: true,
+        page_origin: None,
         tls: None,
         mechanism: "SCRAM-SHA-256",
         id: Box::default(),

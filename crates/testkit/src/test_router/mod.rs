@@ -156,6 +156,7 @@ impl Harness {
         let client_info = ClientInfo {
             address: SocketAddr::from((Ipv4Addr::LOCALHOST, 5222)),
             is_encrypted: true,
+            page_origin: None,
             tls: None,
             mechanism: "SCRAM-SHA-256",
             id: jid(full).resource().unwrap_or_default().into(),

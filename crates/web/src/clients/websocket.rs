@@ -69,6 +69,7 @@ pub(super) async fn connect(
             None if client.is_encrypted => Encryption::Proxy,
             None => Encryption::None,
         },
+        page_origin: origins::same_origin(&headers),
     };
     let message_bytes = message_bytes(&pages.clients.settings().limits);
     let serve = move |websocket: WebSocket| async move {
