@@ -2,7 +2,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use hickory_resolver::{ResolverBuilder, TokioResolver};
+use hickory_resolver::{
+    ResolverBuilder, TokioResolver,
+    proto::rr::{RData, RecordType},
+};
 use text::{StaticText, text};
 use tokio::{net::TcpStream, time::timeout};
 
@@ -39,6 +42,8 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
     let Ok(resolver) = TokioResolver::builder_tokio().and_then(ResolverBuilder::build) else {
         return Vec::new();
     };
+    let announced = announced_server(&resolver, domain).await;
+    let (domain, port) = announced.unwrap_or_else(|| (domain.to_owned(), port));
     let found = timeout(TIMEOUT, resolver.lookup_ip(format!("{domain}."))).await;
     let Ok(Ok(found)) = found else {
         let message = text!("{domain} has no address (A, AAAA) that this machine can resolve");
@@ -64,4 +69,16 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
         });
     }
     findings
+}
+
+/// Name and port that clients try first if the domain has SRV records. The domain itself may then be another machine.
+async fn announced_server(resolver: &TokioResolver, domain: &str) -> Option<(String, u16)> {
+    let lookup = resolver.lookup(format!("_xmpp-client._tcp.{domain}."), RecordType::SRV);
+    let lookup = timeout(TIMEOUT, lookup).await.ok()?.ok()?;
+    let records = lookup.answers().iter().filter_map(|record| match &record.data {
+        RData::SRV(srv) if !srv.target.is_root() => Some(srv),
+        _ => None,
+    });
+    let first = records.min_by_key(|srv| srv.priority)?;
+    Some((first.target.to_utf8().trim_end_matches('.').to_owned(), first.port))
 }
