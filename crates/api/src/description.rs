@@ -37,8 +37,11 @@ pub fn description() -> OpenApi {
             }
         }
     }
-    for operation in api.paths.paths.values_mut().flat_map(operations) {
-        add_problem_response(operation);
+    for (path, item) in &mut api.paths.paths {
+        for (method, operation) in operations(item) {
+            operation.operation_id = Some(operation_id(method, path));
+            add_problem_response(operation);
+        }
     }
     api.components = Some(components.build());
     api.servers = Some(vec![ServerBuilder::new().url("/api/v1").build()]);
@@ -46,10 +49,24 @@ pub fn description() -> OpenApi {
     api
 }
 
-fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
-    [&mut item.get, &mut item.put, &mut item.post, &mut item.delete]
+/// The operations of a path, each with its method.
+fn operations(item: &mut PathItem) -> impl Iterator<Item = (&'static str, &mut Operation)> {
+    let methods = [
+        ("get", &mut item.get),
+        ("put", &mut item.put),
+        ("post", &mut item.post),
+        ("delete", &mut item.delete),
+    ];
+    methods
         .into_iter()
-        .flatten()
+        .filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
+}
+
+/// A name such as `get_accounts_jid`. OpenAPI requires unique names, and those of the handlers are not.
+fn operation_id(method: &str, path: &str) -> String {
+    let words = path.split(|sign: char| !sign.is_ascii_alphanumeric());
+    let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
+    format!("{method}_{}", words.join("_"))
 }
 
 /// Adds the response for errors, which has the same form for all routes.
@@ -99,10 +116,12 @@ mod tests {
     }
 
     #[test]
-    fn every_operation_has_a_summary_responses_and_described_parameters() {
+    fn every_operation_has_a_unique_id_a_summary_responses_and_described_parameters() {
         let mut api = description();
+        let mut ids = std::collections::HashSet::new();
         for (path, item) in &mut api.paths.paths {
-            for operation in operations(item) {
+            for (_, operation) in operations(item) {
+                assert!(ids.insert(operation.operation_id.clone()), "{path}");
                 let responses = &operation.responses.responses;
                 assert!(
                     operation.summary.as_ref().is_some_and(|text| text.ends_with('.')),
