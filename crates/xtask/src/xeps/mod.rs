@@ -1,4 +1,4 @@
-//! `cargo xtask xeps` lists the XEPs that the server implements: in a table in the README, and in a DOAP file. From that
+//! `cargo xtask xeps` lists the XEPs that the server implements: on a page of the manual, and in a DOAP file. From that
 //! file, xmpp.org makes its list of servers (XEP-0453).
 //!
 //! The source code declares each XEP as `Xep(number, "version")`: features in `Feature::xeps`, and crates for everything
@@ -15,7 +15,7 @@ use crate::command;
 use crate::sources;
 use names::{FOR_CLIENTS, NAMES, NOTES, Status};
 
-const README: &str = "README.md";
+const PAGE: &str = "web/manual/src/reference/xeps.md";
 const DOAP: &str = "crates/hearth/hearth.doap";
 
 /// A XEP in the list.
@@ -64,10 +64,9 @@ pub(crate) fn violations() -> Result<Vec<String>> {
 }
 
 fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
-    let read = |path: &str| std::fs::read_to_string(command::root().join(path));
-    let readme = read(README).with_context(|| format!("cannot read {README}"))?;
-    // Missing before the first run.
-    let doap = read(DOAP).unwrap_or_default();
+    // The files are missing before the first run.
+    let read = |path: &str| std::fs::read_to_string(command::root().join(path)).unwrap_or_default();
+    let doap = read(DOAP);
     let mut declared = Vec::new();
     for (file, source) in sources::rust_files("crates/*/src/*.rs")? {
         declared.extend(declarations(&source).map(|(number, version)| (number, version.to_owned(), file.clone())));
@@ -75,9 +74,9 @@ fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
     let (listed, mistakes) = list(&declared, &render::releases(&doap));
     let files = vec![
         Generated {
-            path: README,
-            wanted: render::readme(&readme, &listed).with_context(|| format!("{README} has no place for the table"))?,
-            current: readme,
+            path: PAGE,
+            wanted: render::page(&listed),
+            current: read(PAGE),
         },
         Generated {
             path: DOAP,

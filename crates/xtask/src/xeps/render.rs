@@ -1,13 +1,21 @@
-//! Formats of the list: a Markdown table, and a DOAP file.
+//! Formats of the list: a page of the manual, and a DOAP file.
 
 use std::collections::BTreeMap;
 
 use super::Listed;
 use super::names::{RFCS, Status};
 
-/// The table is between these lines of the README.
-const BEGIN: &str = "<!-- The table is written by `cargo xtask xeps`. -->\n\n";
-const END: &str = "\n<!-- End of the table. -->\n";
+const PAGE_BEGIN: &str = "\
+<!-- Written by `cargo xtask xeps`. -->
+
+# XMPP extensions
+
+Hearth implements XMPP (RFC 6120, RFC 6121 and RFC 7622), XMPP over WebSocket (RFC 7395), and the extensions below. The
+column *since* names the first version of Hearth that has an extension.
+
+| XEP | name | version | since | notes |
+|---|---|---|---|---|
+";
 
 const DOAP_BEGIN: &str = "\
 <?xml version=\"1.0\" encoding=\"UTF-8\"?>
@@ -27,19 +35,17 @@ const DOAP_END: &str = "  </Project>\n</rdf:RDF>\n";
 const XEP_BEGIN: &str = "<xmpp:xep rdf:resource=\"https://xmpp.org/extensions/xep-";
 const SINCE_BEGIN: &str = "<xmpp:since>";
 
-/// The README with the table; none if it does not have the two lines.
-pub(super) fn readme(readme: &str, listed: &[Listed]) -> Option<String> {
-    let (before, rest) = readme.split_once(BEGIN)?;
-    let (_, after) = rest.split_once(END)?;
-    let mut table = String::from("| XEP | name | version | since | notes |\n|---|---|---|---|---|\n");
+/// The page of the manual.
+pub(super) fn page(listed: &[Listed]) -> String {
+    let mut page = PAGE_BEGIN.to_owned();
     for xep in listed {
-        let version = xep.version.as_deref().unwrap_or("–");
-        table += &format!(
-            "| {:04} | {} | {version} | {} | {} |\n",
-            xep.number, xep.name, xep.since, xep.note
+        let (number, version) = (xep.number, xep.version.as_deref().unwrap_or("–"));
+        page += &format!(
+            "| [XEP-{number:04}](https://xmpp.org/extensions/xep-{number:04}.html) | {} | {version} | {} | {} |\n",
+            xep.name, xep.since, xep.note
         );
     }
-    Some(format!("{before}{BEGIN}{table}{END}{after}"))
+    page
 }
 
 /// The DOAP file.
@@ -110,15 +116,5 @@ mod tests {
         let expected = BTreeMap::from([(199, "0.1.0".to_owned()), (357, "0.2.0".to_owned())]);
         assert_eq!(releases(&doap(&[ping(), later])), expected);
         assert!(releases("").is_empty());
-    }
-
-    #[test]
-    fn only_the_table_in_the_readme_is_replaced() {
-        let text = |table: &str| format!("before\n{BEGIN}{table}{END}after\n");
-        let written = readme(&text("old\n"), &[ping()]);
-        let table = "| XEP | name | version | since | notes |\n|---|---|---|---|---|\n\
-                     | 0199 | XMPP Ping | 2.0.1 | 0.1.0 |  |\n";
-        assert_eq!(written.as_deref(), Some(text(table).as_str()));
-        assert_eq!(readme("no place", &[ping()]), None);
     }
 }

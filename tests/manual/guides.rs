@@ -1,0 +1,104 @@
+//! Runs the commands of each guide, as its reader would: in their order, in one shell, with the default ports.
+//!
+//! The shell has namespaces of its own for network, mounts and processes. So nothing is left when it ends. `machine.sh`
+//! prepares them, and has the functions for a guide's hidden commands.
+
+use std::{fmt::Write as _, fs, os::unix::fs::symlink, path::Path, time::Duration};
+
+use anyhow::{Result, bail, ensure};
+use tests::support::{
+    child,
+    markdown::{self, CHAPTERS, Kind, repository},
+    tools,
+};
+
+/// Timeout for all commands of a guide, on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(240);
+
+/// Kinds of blocks that are not run here. `cargo xtask package --test` runs the first one.
+const NOT_RUN: [&str; 7] = ["sh package", "sh untested", "ini", "json", "nginx", "text", "yaml"];
+
+/// Makes one test for each guide. Its name is that of the chapter.
+macro_rules! guides {
+    ($($name:ident)*) => {
+        const GUIDES: &[&str] = &[$(stringify!($name)),*];
+        $(
+            #[test]
+            fn $name() -> Result<()> {
+                run(&repository(CHAPTERS).join(stringify!($name).replace('_', "-") + ".md"))
+            }
+        )*
+    };
+}
+
+guides! {
+    accounts api backup certificates clients cluster configuration domain federation first_start ldap monitoring
+    moving_in production proxies rooms troubleshooting upgrade
+}
+
+#[test]
+fn every_chapter_with_commands_has_a_test() -> Result<()> {
+    for chapter in crate::documents_in(&repository(CHAPTERS))? {
+        let name = chapter.file_stem().unwrap_or_default().to_string_lossy();
+        let has_test = GUIDES.contains(&name.replace('-', "_").as_str());
+        ensure!(has_test || script(&chapter)?.is_empty(), "add {name} to the guides");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_guide_fails_at_its_first_wrong_command() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let guide = directory.path().join("wrong.md");
+    for (wrong, error) in [
+        ("```sh\nhearth room lst | cat\ntrue\n```", "'lst'"),
+        ("```toml\n[c2s]\nlisen = []\n```", "lisen"),
+        ("```bash\ntrue\n```", "unknown kind"),
+        ("<!-- test: grep absent $OUTPUT -->", "grep"),
+    ] {
+        fs::write(&guide, format!("```sh\nhearth --version\n```\n\n{wrong}\n"))?;
+        let failure = run(&guide).err().map(|failure| failure.to_string()).unwrap_or_default();
+        ensure!(
+            failure.contains("line 5") && failure.contains(error),
+            "{wrong}: {failure}"
+        );
+    }
+    Ok(())
+}
+
+fn run(chapter: &Path) -> Result<()> {
+    let steps = script(chapter)?;
+    ensure!(!steps.is_empty(), "{} has no commands to run", chapter.display());
+    let directory = tempfile::Builder::new().prefix("hearth-guide.").tempdir()?;
+    let (programs, file) = (directory.path().join("bin"), directory.path().join("guide.sh"));
+    fs::create_dir(&programs)?;
+    symlink(tools::hearth()?, programs.join("hearth"))?;
+    fs::write(&file, format!("source \"$SOURCES/machine.sh\"\n{steps}"))?;
+    let mut shell = child::bounded("unshare", TIMEOUT);
+    shell.args(["--net", "--pid", "--mount-proc", "--kill-child", "bash"]);
+    shell.arg(&file).current_dir(directory.path()).env_clear();
+    shell.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", programs.display()));
+    shell.env("SOURCES", tools::source("manual"));
+    println!("{}", child::run(&mut shell, "")?);
+    Ok(())
+}
+
+/// The commands of a chapter, as a shell script.
+fn script(chapter: &Path) -> Result<String> {
+    let mut script = String::new();
+    for part in markdown::read(chapter)? {
+        let (line, text) = (part.line, part.text);
+        let save = format!("cat >$BLOCK <<'END_OF_BLOCK'\n{text}END_OF_BLOCK");
+        let commands = match &part.kind {
+            Kind::Hidden => text,
+            Kind::Block(kind) if kind == "sh" => format!("{{\n{text}}} >$OUTPUT 2>&1\ncat $OUTPUT"),
+            Kind::Block(kind) if kind == "toml" => format!("{save}\nhearth config show --config $BLOCK >$OUTPUT 2>&1"),
+            Kind::Block(kind) if NOT_RUN.contains(&kind.as_str()) && script.is_empty() => continue,
+            Kind::Block(kind) if NOT_RUN.contains(&kind.as_str()) => save,
+            Kind::Block(kind) => bail!("{}, line {line}: unknown kind of block: {kind:?}", chapter.display()),
+            Kind::Code | Kind::Link | Kind::Heading => continue,
+        };
+        writeln!(script, "GUIDE_LINE={line}\n{commands}")?;
+    }
+    Ok(script)
+}

@@ -1,0 +1,209 @@
+# The machine on which the commands of a guide run, and the functions for its hidden commands. guides.rs starts this in
+# new namespaces, in an empty directory.
+
+set -eE -o pipefail
+TOP=$PWD
+# Output of the last block of commands, and contents of the last other block.
+OUTPUT=$TOP/output
+BLOCK=$TOP/block
+: >"$OUTPUT"
+exec 3>&2 </dev/null
+trap 'explain "$BASH_COMMAND" >&3' ERR
+
+explain() {
+    echo "line $GUIDE_LINE: this has failed: $1"
+    tail -v -n 30 "$OUTPUT" $(find "$TOP" -name '*.log')
+}
+
+# The guide may change /etc and write backups. Nobody else sees that.
+ip link set lo up
+mount -t tmpfs -o mode=755 tmpfs /run
+cp -a /etc /run/etc
+mount --bind /run/etc /etc
+mount -t tmpfs tmpfs /var/backups
+rm -rf /etc/hosts /etc/resolv.conf /etc/hearth /etc/postgresql/*
+mkdir /etc/hearth
+
+# Starts the name server, with these options. By default, all names that are not in /etc/hosts lead to this machine.
+name_server() { dnsmasq --conf-file=/dev/null --pid-file=/run/dns.pid --no-resolv --local=/#/ "$@"; }
+echo '127.0.0.1 localhost' >/etc/hosts
+echo 'nameserver 127.0.0.1' >/etc/resolv.conf
+name_server --address=/#/127.0.0.1
+
+# The server's directory.
+mkdir home
+cd home
+ENTER=()
+
+# --- Programs that behave a little differently here ---
+
+# Nobody is there to answer questions, so flags do that.
+hearth() {
+    case "$*" in
+    'account add '* | 'account password '*)
+        "${ENTER[@]}" env hearth "$@" --password-stdin <<<'Vom Eise befreit sind Strom' ;;
+    'room destroy '* | 'restore '*--replace*) "${ENTER[@]}" env hearth "$@" --yes ;;
+    *) "${ENTER[@]}" env hearth "$@" ;;
+    esac
+}
+
+# This shell is root's already.
+sudo() {
+    if [ "$1" = -u ]; then
+        setpriv --reuid "$2" --regid "$2" --init-groups env --chdir=/ "${@:3}"
+    else
+        "$@"
+    fi
+}
+
+systemctl() {
+    case "$*" in
+    'start hearth') serve ;;
+    'stop hearth' | 'restart hearth') "$1" ;;
+    'restart postgresql') pg_ctlcluster "$(ls /etc/postgresql)" main restart ;;
+    *) return 1 ;;
+    esac
+}
+
+# --- The server in the current directory ---
+
+serve() {
+    rm -f ready.json
+    "${ENTER[@]}" env hearth run --ready-file ready.json >>server.log 2>&1 &
+    echo $! >server.pid
+    until [ -s ready.json ]; do
+        kill -0 $!
+        sleep 0.05
+    done
+}
+
+stop() {
+    kill "$(<server.pid)"
+    wait "$(<server.pid)"
+}
+
+restart() {
+    stop
+    serve
+}
+
+# Starts it for example.org, with the accounts juliet, who is an owner, and romeo.
+start() {
+    if [ -e server.pid ]; then
+        serve
+        return
+    fi
+    HEARTH_DOMAIN=example.org serve
+    hearth account add juliet@example.org
+    hearth account add romeo@example.org
+    hearth admin grant juliet@example.org --role owner
+}
+
+# --- Checks ---
+
+# The last block of commands has printed this pattern.
+printed() { grep -E -q -- "$1" "$OUTPUT"; }
+
+# prints PATTERN COMMAND…
+prints() { "${@:2}" >"$OUTPUT" 2>&1 && printed "$1"; }
+
+# Repeats a command until it succeeds, for a minute at least.
+eventually() {
+    for _ in $(seq 300); do
+        if "$@"; then return; fi
+        sleep 0.2
+    done
+    false
+}
+
+listens() { ss -H -l -t -n "sport = :$1" | grep -q .; }
+
+# --- The world around the server ---
+
+NEW_KEY=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
+
+# Makes a certificate authority that all programs here trust.
+authority() {
+    openssl req -x509 "${NEW_KEY[@]}" -subj /CN=authority -keyout "$TOP/ca.key" -out "$TOP/ca.pem" 2>/dev/null
+    cat "$TOP/ca.pem" >>/etc/ssl/certs/ca-certificates.crt
+}
+
+# The authority signs the request on standard input.
+sign() { openssl x509 -req -days 90 -copy_extensions copy -CA "$TOP/ca.pem" -CAkey "$TOP/ca.key" 2>/dev/null; }
+
+# Writes NAME.pem and NAME.key, for this name and its subdomains.
+certificate() {
+    openssl req "${NEW_KEY[@]}" -subj "/CN=$1" -addext "subjectAltName=DNS:$1,DNS:*.$1" -keyout "$1.key" 2>/dev/null |
+        sign >"$1.pem"
+}
+
+# DNS has only the records in the last block. Their address is one of this machine.
+publish_records() {
+    kill "$(</run/dns.pid)"
+    eventually eval '! listens 53'
+    name_server $(sed -E 's/\.( |$)/\1/g' "$BLOCK" | awk '
+        $2 == "A" { print "--host-record=" $1 "," $3; system("ip address replace " $3 " dev lo") }
+        $2 == "CNAME" { print "--cname=" $1 "," $3 }
+        $2 == "SRV" { print "--srv-host=" $1 "," $6 "," $5 }')
+}
+
+# Makes machines with these names, at 10.0.0.11 and the following addresses. This one gets 10.0.0.5.
+machines() {
+    ip link add switch type bridge
+    ip address add 10.0.0.5/24 dev switch
+    ip link set switch up
+    echo 'nameserver 10.0.0.5' >/etc/resolv.conf
+    local name number=10
+    for name; do
+        number=$((number + 1))
+        mkdir "$TOP/$name"
+        ip netns add "$name"
+        ip link add "to$number" master switch up type veth peer eth0 netns "$name"
+        ip -n "$name" -batch - <<<"link set lo up
+            address add 10.0.0.$number/24 dev eth0
+            link set eth0 up"
+        echo "10.0.0.$number $name" >>/etc/hosts
+    done
+}
+
+# From now on, the server and the hearth commands are those of this machine.
+on() {
+    cd "$TOP/$1"
+    ENTER=(nsenter "--net=/run/netns/$1" env "HEARTH_NODE_NAME=$1")
+}
+
+# PostgreSQL as Debian's package leaves it.
+install_postgresql() {
+    mount -t tmpfs -o mode=755 tmpfs /var/lib/postgresql
+    mount -t tmpfs -o mode=755 tmpfs /var/log/postgresql
+    install -d -o postgres /run/postgresql
+    pg_createcluster --start "$(ls /usr/lib/postgresql | sort -n | tail -1)" main -- --no-sync
+}
+
+# An authority for ACME at https://localhost:14000/dir.
+acme_authority() {
+    certificate localhost
+    echo '{"pebble": {"listenAddress": "127.0.0.1:14000", "certificate": "localhost.pem",
+        "privateKey": "localhost.key", "httpPort": 80}}' >pebble.json
+    PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json -dnsserver 127.0.0.1:53 >pebble.log 2>&1 &
+    eventually listens 14000
+}
+
+# OpenLDAP at ldaps://ldap.example.org, with the entries of directory.ldif.
+directory_server() {
+    certificate ldap.example.org
+    mkdir entries
+    printf '%s\n' 'include /etc/ldap/schema/'{core,cosine,inetorgperson}.schema 'moduleload back_mdb' \
+        'TLSCertificateFile ldap.example.org.pem' 'TLSCertificateKeyFile ldap.example.org.key' \
+        'database mdb' 'suffix dc=example,dc=org' 'directory entries' >slapd.conf
+    slapadd -f slapd.conf -l "$SOURCES/directory.ldif"
+    slapd -f slapd.conf -d 0 -h ldaps://127.0.0.1 >slapd.log 2>&1 &
+    eventually listens 636
+}
+
+# A mail server at mail.example.org, which writes all that it gets to mail.log.
+mail_server() {
+    certificate mail.example.org
+    python3 -u "$SOURCES/mail_server.py" mail.example.org.pem mail.example.org.key >mail.log 2>&1 &
+    eventually listens 465
+}

@@ -1,0 +1,95 @@
+//! Commands, flags and settings that the documents name must exist, also where no test runs them. They are looked up in
+//! the reference, which `reference` compares with the program.
+
+use std::collections::HashMap;
+
+use anyhow::{Result, ensure};
+use tests::support::markdown::{self, CHAPTERS, Kind, repository};
+
+/// Ends of names that look like settings, but are files or domains.
+const NO_SETTINGS: [&str; 7] = [".example.org", ".gz", ".md", ".pem", ".rs", ".toml", ".yaml"];
+
+/// The headings of a page of the reference, each with the code below it.
+type Entries = HashMap<String, Vec<String>>;
+
+#[test]
+fn the_documents_name_only_commands_and_settings_that_exist() -> Result<()> {
+    let commands = entries("commands.md")?;
+    let mut settings = entries("properties.md")?;
+    settings.extend(entries("configuration.md")?);
+    let mut unknown = Vec::new();
+    for document in crate::documents()? {
+        for part in markdown::read(&document)? {
+            let mut found = match &part.kind {
+                Kind::Code => unknown_commands(&part.text, &commands),
+                Kind::Block(kind) if kind.starts_with("sh") => unknown_commands(&part.text, &commands),
+                _ => continue,
+            };
+            found.extend(is_unknown_setting(&part.text, &settings).then(|| part.text.clone()));
+            let place = |name| format!("{}:{}: {name}", document.display(), part.line);
+            unknown.extend(found.into_iter().map(place));
+        }
+    }
+    ensure!(unknown.is_empty(), "these do not exist:\n{}", unknown.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn wrong_names_are_noticed() -> Result<()> {
+    let (commands, properties) = (entries("commands.md")?, entries("properties.md")?);
+    let right = "sudo hearth account list --host a --json | grep --count b; hearth --data-dir c check # --d";
+    assert_eq!(unknown_commands(right, &commands), [""; 0]);
+    for wrong in ["hearth acount", "hearth account ad b", "A=$(hearth log \\\n --txt b)"] {
+        assert_eq!(unknown_commands(wrong, &commands).len(), 1, "{wrong}");
+    }
+    assert!(is_unknown_setting("muc.archive_day", &properties) && !is_unknown_setting("muc.archive_days", &properties));
+    Ok(())
+}
+
+fn entries(page: &str) -> Result<Entries> {
+    let (mut entries, mut heading) = (Entries::new(), String::new());
+    for part in markdown::read(&repository(CHAPTERS).join("reference").join(page))? {
+        if part.kind == Kind::Heading {
+            heading.clone_from(&part.text);
+        }
+        entries.entry(heading.clone()).or_default().push(part.text);
+    }
+    Ok(entries)
+}
+
+/// The `hearth` commands in shell code that have an unknown noun, verb or flag.
+fn unknown_commands(code: &str, commands: &Entries) -> Vec<String> {
+    let code = code.replace("\\\n", " ");
+    let lines = code.lines().filter_map(|line| line.split(" #").next());
+    let found = lines.flat_map(|line| line.split(['|', ';', '&', '(', ')']));
+    let found = found.map(|command| command.trim().trim_start_matches("sudo "));
+    let ours = found.filter(|command| command.starts_with("hearth "));
+    let unknown = ours.filter(|command| !is_known_command(command, commands));
+    unknown.map(str::to_owned).collect()
+}
+
+fn is_known_command(command: &str, commands: &Entries) -> bool {
+    let mut name = "hearth".to_owned();
+    let mut words = command.split_whitespace().skip(1).peekable();
+    while let Some(word) = words.next_if(|word| commands.contains_key(&format!("{name} {word}"))) {
+        name = format!("{name} {word}");
+    }
+    let needs_verb = commands.keys().any(|other| other.starts_with(&format!("{name} ")));
+    let is_verb = |word: &&str| word.starts_with(|sign: char| sign.is_ascii_lowercase());
+    let options = || commands[&name].iter().chain(&commands["hearth"]);
+    let is_known = |flag: &str| options().any(|option| option.split([' ', ',']).any(|word| word == flag));
+    !(needs_verb && words.peek().is_some_and(is_verb)) && words.filter(|word| word.starts_with("--")).all(is_known)
+}
+
+/// Whether code looks like a setting in one of our sections, but is none.
+fn is_unknown_setting(code: &str, settings: &Entries) -> bool {
+    let name = code.split(" = ").next().unwrap_or(code);
+    let Some((section, _)) = name.split_once('.').filter(|_| !name.ends_with('.')) else {
+        return false;
+    };
+    name.chars()
+        .all(|sign| matches!(sign, 'a'..='z' | '0'..='9' | '.' | '_'))
+        && settings.keys().any(|known| known.starts_with(&format!("{section}.")))
+        && !NO_SETTINGS.iter().any(|end| name.ends_with(end))
+        && !settings.contains_key(name)
+}

@@ -1,0 +1,45 @@
+//! The REST API, from its OpenAPI description.
+
+use std::fmt::Write as _;
+
+use anyhow::{Context as _, Result};
+use testkit::snapshot;
+use tests::support::markdown::CHAPTERS;
+
+use super::{check_page, prose};
+
+const INTRODUCTION: &str = "\
+# REST requests
+
+All paths begin with `/api/v1`. [REST API and scripts](../api.md) explains tokens, pages and errors. The
+[OpenAPI description](openapi.json) has the parameters, bodies and responses of each request. Every server has it, too, at
+`/api/v1/openapi.json`.
+";
+
+#[test]
+fn snapshot() -> Result<()> {
+    let mut description = serde_json::to_value(api::description())?;
+    description.sort_all_objects();
+    snapshot::check(
+        &format!("{CHAPTERS}/reference/openapi.json"),
+        &format!("{description:#}\n"),
+    );
+
+    let (mut page, mut section) = (INTRODUCTION.to_owned(), "");
+    for (path, operations) in description["paths"].as_object().context("there are no paths")? {
+        let resource = path.split('/').nth(1).unwrap_or_default();
+        if resource != section {
+            section = resource;
+            writeln!(page, "\n## /{section}\n\n| request | meaning |\n|---|---|")?;
+        }
+        for method in ["get", "post", "put", "delete"] {
+            let text = |field: &str| operations[method][field].as_str();
+            if let Some(summary) = text("summary") {
+                let meaning = prose(&format!("{summary} {}", text("description").unwrap_or_default()));
+                writeln!(page, "| `{} {path}` | {meaning} |", method.to_uppercase())?;
+            }
+        }
+    }
+    check_page("rest.md", &page);
+    Ok(())
+}

@@ -1,0 +1,77 @@
+//! The configuration keys, from the sample file, and the properties.
+
+use std::fmt::Write as _;
+
+use anyhow::{Context as _, Result};
+use serde_json::Value;
+use tests::support::process::Server;
+
+use super::{check_page, hearth, prose};
+
+const KEYS_INTRODUCTION: &str = "\
+# Configuration keys
+
+The server needs these settings before it can read its database. They come from the file `hearth.toml`, from the environment
+or from flags: see [Configuration](../configuration.md). In the file, the part of a name before its dot is the section.
+";
+
+const PROPERTIES_INTRODUCTION: &str = "\
+# Properties
+
+Properties are settings in the database. [Change them](../configuration.md#properties) in the console or with
+`hearth property set`. A change applies at once on all servers, unless its description says that it needs a restart.
+";
+
+#[test]
+fn snapshot_of_configuration_keys() -> Result<()> {
+    let defaults: Vec<Value> = serde_json::from_str(&hearth(&["config", "show", "--json"])?)?;
+    let (sample, help) = (hearth(&["config", "sample"])?, hearth(&["--help"])?);
+    let (mut page, mut section, mut description) = (KEYS_INTRODUCTION.to_owned(), String::new(), String::new());
+    for line in sample.lines().take_while(|line| *line != "[properties]") {
+        if let Some(text) = line.strip_prefix("# ") {
+            description += &format!(" {text}");
+        } else if let Some(name) = line.strip_prefix('[') {
+            section = name.replace(']', ".");
+        } else if let Some((name, value)) = line.trim_start_matches('#').split_once(" = ") {
+            let name = format!("{section}{name}");
+            let known = defaults.iter().find(|key| key["name"] == name);
+            let is_default = known.context("a key without a value")?["value"] == serde_json::from_str::<Value>(value)?;
+            writeln!(page, "\n## {name}\n\n{}\n", prose(&description))?;
+            writeln!(page, "- {}: `{value}`", if is_default { "Default" } else { "Example" })?;
+            writeln!(page, "- Variable: `HEARTH_{}`", name.replace('.', "__").to_uppercase())?;
+            let flag = format!("--{}", name.replace(['.', '_'], "-"));
+            if help.contains(&format!("{flag} <")) {
+                writeln!(page, "- Flag: `{flag}`")?;
+            }
+        } else {
+            description.clear();
+        }
+    }
+    check_page("configuration.md", &page);
+    Ok(())
+}
+
+#[test]
+fn snapshot_of_properties() -> Result<()> {
+    let listed = Server::start()?.home().hearth(&["property", "list", "--json"], "")?;
+    let properties: Vec<api::Property> = serde_json::from_str(&listed)?;
+    let (mut page, mut section) = (PROPERTIES_INTRODUCTION.to_owned(), "");
+    for property in &properties {
+        let first_word = property.name.split('.').next().unwrap_or_default();
+        if first_word != section {
+            section = first_word;
+            writeln!(page, "\n## {section}")?;
+        }
+        writeln!(page, "\n### {}\n\n{}\n", property.name, prose(&property.description))?;
+        let default = serde_json::to_string(&property.default)?.replace("\",\"", "\", \"");
+        writeln!(page, "- Default: `{default}`\n- Allowed: {}", prose(&property.allowed))?;
+        if property.needs_restart {
+            page.push_str("- A change needs a restart.\n");
+        }
+        if property.is_secret {
+            page.push_str("- The value is encrypted, and never shown.\n");
+        }
+    }
+    check_page("properties.md", &page);
+    Ok(())
+}
