@@ -7,6 +7,7 @@ use crate::{
     auth::CurrentUser,
     format,
     language::{t, t1, t2, translate_message},
+    manual,
     menu::{self, MenuGroup},
 };
 
@@ -17,6 +18,8 @@ pub(crate) struct Frame {
     /// Message about the change that the user has just made, if there was one.
     pub(crate) notice: Option<String>,
     pub(crate) menu: Vec<MenuGroup>,
+    /// Address of the chapter of the manual for this page.
+    pub(crate) chapter: String,
     pub(crate) banner: Banner,
     /// Address and role of the user.
     pub(crate) who: String,
@@ -49,6 +52,7 @@ impl Frame {
             title: title.to_owned(),
             notice: None,
             menu: menu::menu(role, path),
+            chapter: manual::chapter(path),
             banner: Banner::of(headline),
             who: user.actor.to_string(),
             role: translate_message(role),

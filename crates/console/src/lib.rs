@@ -14,6 +14,8 @@
 //! | fields of forms and query strings | `fields` |
 //! | forms whose login had ended | `kept_form` |
 //! | style sheet, scripts and icon | `assets` |
+//! | installed files: those of the chat page and of the manual | `static_files` |
+//! | the manual, and the chapter for each page | `manual` |
 //! | QR codes | `qr_code` |
 //! | translation, and the language of a request | `language/` |
 //! | live updates of pages | `event_stream` |
@@ -40,6 +42,7 @@ mod frame;
 mod invite;
 mod kept_form;
 mod language;
+mod manual;
 mod menu;
 mod page_request;
 mod pages;
@@ -53,9 +56,10 @@ mod setting_field;
 mod setting_labels;
 mod setting_units;
 mod start_page;
+mod static_files;
 mod topics;
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use axum::{Router, extract::FromRef, middleware::from_fn_with_state};
 use ops::{Services, Setup};
@@ -82,6 +86,8 @@ pub(crate) struct Console {
     services: Arc<Services>,
     /// Initial setup, which creates the first administrator.
     setup: Arc<Setup>,
+    /// Directory of the built manual, which may be missing.
+    manual: Arc<Path>,
     channel: Channel,
     stop: CancellationToken,
     /// Changes in progress.
@@ -106,9 +112,11 @@ const BANNERS_MAX: usize = 24;
 
 /// Builds the console's router for a listener. Live updates end when `stop` is cancelled. A change is a task of
 /// `changes`, because it goes on when its browser disconnects. Wait for these tasks before the database closes.
+/// `manual` is the directory of the built manual.
 pub fn pages(
     services: Services,
     setup: Setup,
+    manual: &Path,
     channel: Channel,
     stop: &CancellationToken,
     changes: &TaskTracker,
@@ -116,6 +124,7 @@ pub fn pages(
     let console = Console {
         services: Arc::new(services),
         setup: Arc::new(setup),
+        manual: manual.into(),
         channel,
         stop: stop.clone(),
         changes: changes.clone(),

@@ -9,7 +9,9 @@ use axum::{
 };
 use ops::Needs;
 
-use crate::{Console, assets, auth, error_page::PlainError, language::t, page_request::PageRequest, pages, reauth};
+use crate::{
+    Console, assets, auth, error_page::PlainError, language::t, manual, page_request::PageRequest, pages, reauth,
+};
 
 /// Method, path and required role of a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,6 +139,8 @@ pub(crate) fn public(console: &Console) -> Router {
             get(setup::account::page).post(setup::account::make_owner),
         )
         .route("/assets/{version}/{name}", get(assets::file))
+        .route("/manual", get(manual::first_page))
+        .route("/manual/{*path}", get(manual::file))
         .route("/favicon.ico", get(no_icon))
         .with_state(console.clone())
 }

@@ -1,7 +1,12 @@
 //! Links that users get from this server: to uploaded files and the chat page, and of invitations; and the mail that
 //! brings them. Commands without a server use them, too.
 
-use std::{env, net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{
+    env,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use arc_swap::ArcSwap;
 use files::{Files, KeyReply, SigningKey};
@@ -102,11 +107,15 @@ fn chat_page_directories(config: &Config) -> Vec<PathBuf> {
     if let Some(configured) = &config.http.chat_page_directory {
         return vec![configured.clone()];
     }
-    // `/usr/share/hearth` for `/usr/bin/hearth`, and `target/share/hearth` for `target/debug/hearth`.
-    let program = env::current_exe().ok();
-    let prefix = program.as_deref().and_then(|program| program.ancestors().nth(2));
-    let installed = prefix.map(|prefix| prefix.join("share/hearth").join(NAME));
-    [config.data_dir.join(NAME)].into_iter().chain(installed).collect()
+    vec![config.data_dir.join(NAME), installed_files().join(NAME)]
+}
+
+/// Directory of the files that come with the program: `/usr/share/hearth` for `/usr/bin/hearth`, and
+/// `target/share/hearth` for `target/debug/hearth`.
+pub(crate) fn installed_files() -> PathBuf {
+    let program = env::current_exe().unwrap_or_default();
+    let prefix = program.ancestors().nth(2).unwrap_or(Path::new("/usr"));
+    prefix.join("share/hearth")
 }
 
 impl SigningKey for UploadKey {

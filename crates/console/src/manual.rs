@@ -1,0 +1,142 @@
+//! The manual at `/manual/`, and the chapter for each page of the console. mdBook has built its files from
+//! `/web/manual`. It needs no login, because it also helps those who cannot log in.
+
+use axum::{
+    extract::{Path, State},
+    http::{
+        StatusCode,
+        header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, X_FRAME_OPTIONS},
+    },
+    response::{Html, IntoResponse, Redirect, Response},
+};
+use data_encoding::BASE64;
+use sha2::{Digest, Sha256};
+use tokio::fs;
+
+use crate::{Console, error_page, language::t, static_files};
+
+const FIRST_PAGE: &str = "index.html";
+
+/// Paths of the console, each with its place in the manual. A row also applies to the paths below it, and `*` stands
+/// for any name. The first row that fits decides.
+const CHAPTERS: &[(&str, &str)] = &[
+    ("/accounts/*/archive", "accounts.html#message-archive"),
+    ("/accounts/*/published", "clients.html#published-data"),
+    ("/accounts", "accounts.html#accounts"),
+    ("/administrators", "accounts.html#administrators"),
+    ("/audit", "accounts.html#audit-log"),
+    ("/certificates/acme", "certificates.html#automatic-certificates-acme"),
+    ("/certificates", "certificates.html"),
+    ("/cluster/nodes", "cluster.html#look-after-the-servers"),
+    ("/cluster", "cluster.html"),
+    ("/components", "federation.html#components"),
+    ("/database", "backup.html"),
+    ("/files", "clients.html#files"),
+    ("/groups", "accounts.html#groups"),
+    ("/history", "configuration.html#properties"),
+    ("/hosts/*/directory", "ldap.html"),
+    ("/hosts/*/published", "clients.html#published-data"),
+    ("/hosts", "domain.html#several-domains"),
+    ("/invitations", "accounts.html#invitations"),
+    ("/lockouts", "troubleshooting.html#an-address-is-blocked"),
+    ("/logs", "troubleshooting.html#read-the-log"),
+    ("/me", "accounts.html#administrators"),
+    ("/properties", "configuration.html#properties"),
+    ("/reports", "accounts.html#spam-reports"),
+    ("/rooms", "rooms.html"),
+    ("/s2s", "federation.html"),
+    ("/search", "first-start.html#the-console"),
+    ("/sessions/announce", "accounts.html#announcements"),
+    ("/sessions", "accounts.html#sessions-and-devices"),
+    ("/settings/acme", "certificates.html#automatic-certificates-acme"),
+    ("/settings/archive", "accounts.html#message-archive"),
+    ("/settings/backup", "backup.html#automatic-backups"),
+    ("/settings/calls", "clients.html#calls"),
+    ("/settings/cluster", "cluster.html"),
+    ("/settings/directories", "ldap.html"),
+    ("/settings/domains", "federation.html"),
+    ("/settings/files", "clients.html#files"),
+    ("/settings/guessing", "troubleshooting.html#an-address-is-blocked"),
+    ("/settings/mail", "accounts.html#mail"),
+    ("/settings/proxies", "proxies.html"),
+    ("/settings/rooms", "rooms.html"),
+    ("/settings", "configuration.html#properties"),
+    ("/statistics", "accounts.html#statistics"),
+    ("/tokens", "api.html"),
+    ("/welcome", "first-start.html#the-first-chat"),
+    ("/", "first-start.html#the-console"),
+];
+
+/// Content security policy of the manual's pages, without that for scripts. They have the console's origin, so they may
+/// send neither requests nor forms. mdBook uses style attributes, and a frame for browsers without scripts.
+const POLICY: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; font-src 'self'; \
+                      frame-src 'self'; form-action 'none'; frame-ancestors 'self'; base-uri 'none'";
+
+/// Address of the chapter for the console's page at this path.
+pub(crate) fn chapter(path: &str) -> String {
+    let fits = |pattern: &str| {
+        let mut names = path.split('/');
+        let is_next = |wanted: &str| names.next().is_some_and(|name| wanted == "*" || wanted == name);
+        pattern.split('/').all(is_next)
+    };
+    let found = CHAPTERS.iter().find(|(pattern, _)| fits(pattern));
+    format!("/manual/{}", found.map_or(FIRST_PAGE, |(_, chapter)| chapter))
+}
+
+/// Handler for `/manual`.
+pub(crate) async fn first_page() -> Redirect {
+    Redirect::to(&format!("/manual/{FIRST_PAGE}"))
+}
+
+/// Handler for `/manual/{*path}`.
+pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String>) -> Response {
+    let directory = &console.manual;
+    let found = if path.ends_with(".html") && static_files::is_inside(&path) {
+        fs::read_to_string(directory.join(&path)).await.ok().map(page)
+    } else {
+        static_files::send(directory, &path, "no-cache").await
+    };
+    match found {
+        Some(response) => response,
+        None if fs::metadata(directory.join(FIRST_PAGE)).await.is_ok() => {
+            error_page::bare(StatusCode::NOT_FOUND, t("There is no page at this address."))
+        }
+        None => error_page::bare(
+            StatusCode::NOT_FOUND,
+            t(
+                "The manual is not installed. The packages of Hearth contain it. If you run Hearth from its source \
+                 code, build it with: cargo xtask manual",
+            ),
+        ),
+    }
+}
+
+/// Sends a page. The policy allows the scripts in it by their hashes, so nothing from an address can become a script.
+fn page(html: String) -> Response {
+    let scripts = html.split("<script>").skip(1);
+    let scripts = scripts.filter_map(|rest| Some(rest.split_once("</script>")?.0));
+    let hashes: Vec<String> = scripts
+        .map(|script| format!("'sha256-{}'", BASE64.encode(&Sha256::digest(script))))
+        .collect();
+    let policy = format!("{POLICY}; script-src 'self' {}", hashes.join(" "));
+    let headers = [(X_FRAME_OPTIONS, "SAMEORIGIN"), (CACHE_CONTROL, "no-cache")];
+    (headers, [(CONTENT_SECURITY_POLICY, policy)], Html(html)).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::chapter;
+
+    #[test]
+    fn a_page_gets_the_chapter_of_the_first_row_that_fits() {
+        for (path, expected) in [
+            ("/", "first-start.html#the-console"),
+            ("/hosts", "domain.html#several-domains"),
+            ("/hosts/example.org", "domain.html#several-domains"),
+            ("/hosts/example.org/directory", "ldap.html"),
+            ("/hostsx", "index.html"),
+        ] {
+            assert_eq!(chapter(path), format!("/manual/{expected}"), "{path}");
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The manual in the console: every page leads to its chapter, and the search works in a browser.
+
+use std::{collections::BTreeSet, fs};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::json;
+use tests::support::{
+    process::{Home, Server},
+    tools,
+};
+
+use crate::{browser::Browser, chromium::Chromium, fixture::Fixture};
+
+/// The addresses on a page that begin with this text.
+fn links<'page>(page: &'page str, start: &'page str) -> impl Iterator<Item = &'page str> {
+    let addresses = page.split("href=\"").filter_map(|rest| rest.split('"').next());
+    addresses.filter(move |address| address.starts_with(start))
+}
+
+#[test]
+fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let (mut owner, mut stranger) = (fixture.logged_in("owner"), fixture.stranger());
+    // A page about something that does not exist has its link, too. Downloads and live updates are no pages.
+    let routes = console::table().into_iter().filter(|route| route.method == "GET");
+    let routes = routes.filter(|route| {
+        !["/events", "/export", "/download"]
+            .iter()
+            .any(|end| route.path.ends_with(end))
+    });
+    let mut paths: Vec<String> = routes.map(|route| route.path.replace(['{', '}'], "")).collect();
+    paths.extend(links(&owner.get("/settings").body, "/settings/").map(str::to_owned));
+    let mut pages: Vec<_> = paths.iter().map(|path| (path.as_str(), owner.get(path).body)).collect();
+    pages.push(("/login", stranger.get("/login").body));
+    let new = Server::start()?;
+    let setup = Browser::new(new.addresses().admin.unwrap()).get("/setup");
+    pages.push(("/setup", setup.body));
+
+    let mut chapters = BTreeSet::new();
+    for (path, page) in &pages {
+        let has_chapter = links(page, "/manual/").any(|link| link != "/manual/index.html");
+        ensure!(has_chapter, "{path} has no chapter: see crates/console/src/manual.rs");
+        chapters.extend(links(page, "/manual/"));
+    }
+    for link in chapters {
+        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let chapter = stranger.get(file);
+        ensure!(chapter.status == 200, "{link}: {}", chapter.body);
+        let has_anchor = anchor.is_empty() || chapter.body.contains(&format!("id=\"{anchor}\""));
+        ensure!(has_anchor, "{link}: there is no such heading");
+    }
+    Ok(())
+}
+
+#[test]
+fn only_files_of_the_manual_are_sent() -> Result<()> {
+    let server = Server::start()?;
+    let mut browser = Browser::new(server.addresses().admin.unwrap());
+    assert_eq!(browser.get("/manual/reference/openapi.json").status, 200);
+    for path in [
+        "../manual/index.html",
+        "%2e%2e/manual/index.html",
+        "..%2fweb-client%2fpackage.json",
+        "nothing.html",
+        "reference",
+    ] {
+        browser.get(&format!("/manual/{path}")).says(404, "There is no page");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_program_without_the_manual_says_how_to_get_it() -> Result<()> {
+    // The program looks for the manual beside its own directory. A symbolic link would not change that.
+    let prefix = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+    let alone = prefix.path().join("bin/hearth");
+    fs::create_dir(prefix.path().join("bin"))?;
+    let program = tools::hearth()?;
+    fs::hard_link(&program, &alone).or_else(|_| fs::copy(&program, &alone).map(drop))?;
+    let instead = format!("shift; exec {} \"$@\"", alone.display());
+    let wrapper = ["sh", "-c", &instead, "sh"].map(str::to_owned);
+    let server = Home::new()?.with_wrapper(wrapper.to_vec()).start()?;
+    let mut browser = Browser::new(server.addresses().admin.unwrap());
+    browser.get("/manual/cluster.html").says(404, "cargo xtask manual");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_browser_searches_the_manual_and_runs_no_other_script() -> Result<()> {
+    let server = Server::start()?;
+    let console = server.addresses().admin.context("the console listens")?;
+    let browser = Chromium::start().await?;
+    browser.open(&format!("http://{console}/manual/")).await?;
+    browser.click("#mdbook-search-toggle").await?;
+    browser.type_into("#mdbook-searchbar", "coturn").await?;
+    browser
+        .until_selector("#mdbook-searchresults a[href*='#calls']")
+        .await?;
+
+    let inject = "const script = document.createElement('script'); script.text = 'window.ran = true'; \
+                  document.body.append(script); return window.ran === true";
+    let has_run = browser.page.execute(inject, Vec::new()).await?;
+    ensure!(has_run == json!(false), "a script that is not in the page has run");
+    browser.end().await
+}
