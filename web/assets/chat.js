@@ -7,10 +7,53 @@ const [user, contact] = [query.get("user"), query.get("with")];
 const LAST_USER = "conversejs-session-jid";
 if (user && localStorage.getItem(LAST_USER) !== user) localStorage.removeItem(LAST_USER);
 
-// The only server whose pictures, sounds and films are shown. Others would learn the reader's address.
-const shown = [new URL(uploads).hostname];
+// Names of this server in the links to its files. A link has the name and the port at which its sender reaches the
+// server. This browser may not reach that port, or may not trust its certificate.
+const ownNames = [location.href, uploads, `https://${domain}`].map((url) => new URL(url).hostname);
+ownNames.push("localhost", "127.0.0.1", "[::1]");
+
+// Turns a link to a file of this server into one with the origin of this page. Other links stay as they are.
+function atThisOrigin(link) {
+  const [, name, path] = /^https?:\/\/([^/]+?)(?::\d+)?(\/upload\/[0-9a-f]{32}\/[^/]+)$/.exec(link) ?? [];
+  return ownNames.includes(name) ? location.origin + path : link;
+}
+
+// The client fetches encrypted files itself, and has no hook for their addresses.
+const plainFetch = window.fetch;
+window.fetch = (link, options) => plainFetch(atThisOrigin(link), options);
+
+converse.plugins.add("hearth", {
+  initialize() {
+    const { api, exports, session } = this._converse;
+    // The footer of the login page loads pictures from another site.
+    api.elements.define("converse-footer", class extends HTMLElement {});
+    api.listen.on("beforeMessageBodyTransformed", (text) => {
+      const show = text.addHyperlinkTemplate.bind(text);
+      text.addHyperlinkTemplate = (link) => show({ ...link, url: atThisOrigin(link.url) });
+    });
+    // COMPAT(Converse.js, 14): after a reload it resumes its stream (XEP-0198), but sends with a new resource. The server
+    // would end the stream for that.
+    api.listen.on("afterResourceBinding", () => session.save({ bound_jid: session.get("jid") }));
+    api.listen.on("setUserJID", () => {
+      if (session.get("smacks_stream_id") && session.get("bound_jid")) session.save({ jid: session.get("bound_jid") });
+    });
+    // COMPAT(Converse.js, 14): after accepting a contact, it calls the wrong method to ask for their presence in return.
+    const { subscribe } = exports.RosterContact.prototype;
+    exports.RosterContact.prototype.subscribe = function (...listeners) {
+      return listeners.length ? subscribe.apply(this, listeners) : this.subscribeToPresence();
+    };
+    // The field for a room suggests the public rooms of this server (XEP-0433).
+    // COMPAT(Converse.js, 14): it uses the namespace of a draft.
+    converse.env.Strophe.addNamespace("MUCSEARCH", "urn:xmpp:channel-search:0:search");
+    api.listen.on("connected", async () => {
+      const service = await converse.env.u.muc.getDefaultMUCService();
+      if (service) api.settings.set("muc_search_service", service);
+    });
+  },
+});
 
 converse.initialize({
+  whitelisted_plugins: ["hearth"],
   assets_path: files,
   websocket_url: `${location.protocol === "https:" ? "wss" : "ws"}://${location.host}/ws`,
   discover_connection_methods: false,
@@ -20,12 +63,15 @@ converse.initialize({
   i18n: language || undefined,
   // People get an account by an invitation.
   allow_registration: false,
-  render_media: shown,
-  allowed_audio_domains: shown,
-  allowed_image_domains: shown,
-  allowed_video_domains: shown,
+  muc_nickname_from_jid: true,
+  // Pictures, sounds and films of other servers are not shown. Those would learn the reader's address.
+  render_media: ownNames,
+  allowed_audio_domains: ownNames,
+  allowed_image_domains: ownNames,
+  allowed_video_domains: ownNames,
   embed_3rd_party_media_players: false,
-  // By default, the client asks other servers for these lists.
+  // By default, the client asks other servers for a list of providers, and for rooms.
   autocomplete_providers_url: "",
-  muc_search_service: "",
+  // COMPAT(Converse.js, 14): if this is empty, the dialog for rooms has no field.
+  muc_search_service: domain,
 });

@@ -39,7 +39,8 @@ fn affiliated(act: &Act<'_>, affiliation: Affiliation) -> Result<Vec<Item>, Stan
         let nick = entry.nick.as_ref().or(present.map(|occupant| &occupant.nick));
         Item {
             affiliation: Some(affiliation),
-            role: present.map(|occupant| occupant.role),
+            // COMPAT(Converse.js, 14): it misreads this optional attribute, and then treats no owner as a moderator.
+            role: None,
             jid: Some(address.clone()),
             nick: nick.map(|nick| nick.as_str().to_owned()),
             reason: entry.reason.clone(),

@@ -31,7 +31,7 @@ async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_t
         client.drop_connection().await;
     }
     wicca.skips();
-    let admins = "<item affiliation='admin' role='moderator' jid='wiccarocks@localhost' nick='secondwitch'/>";
+    let admins = "<item affiliation='admin' jid='wiccarocks@localhost' nick='secondwitch'/>";
     wicca
         .asks(&read_list("affiliation='admin'"), &list(WICCA, admins))
         .await;

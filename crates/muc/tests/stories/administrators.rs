@@ -122,7 +122,7 @@ async fn members_come_and_go() {
         wicca.receives(&presence(&format!("from='{THIRD}' to='{WICCA}'"), "", &item, &[]));
     }
     hag.skips();
-    let members = "<item affiliation='admin' role='moderator' jid='hag66@localhost' nick='thirdwitch'/>".to_string();
+    let members = "<item affiliation='admin' jid='hag66@localhost' nick='thirdwitch'/>".to_string();
     crone.skips();
     crone
         .asks(&read_list("affiliation='admin'"), &list(CRONE, &members))

@@ -84,7 +84,7 @@ async fn people_have_the_affiliation_of_a_group_as_long_as_they_are_members() {
     wicca.receives(&present(SECOND, WICCA, &item, &[110]));
 
     crone.skips();
-    let admins = "<item affiliation='admin' role='moderator' jid='wiccarocks@localhost' nick='secondwitch'/>";
+    let admins = "<item affiliation='admin' jid='wiccarocks@localhost' nick='secondwitch'/>";
     crone
         .asks(&read_list("affiliation='admin'"), &list(CRONE, admins))
         .await;

@@ -169,7 +169,7 @@ async fn ownership_is_shared_but_never_lost() {
         ]))
         .await;
     wicca.skips();
-    let admins = "<item affiliation='admin' role='moderator' jid='hag66@localhost' nick='thirdwitch'/>";
+    let admins = "<item affiliation='admin' jid='hag66@localhost' nick='thirdwitch'/>";
     wicca
         .asks(&read_list("affiliation='admin'"), &list(WICCA, admins))
         .await;

@@ -50,7 +50,8 @@ impl ChannelSearch {
         let Some(form) = Form::find_in(search) else {
             return Ok(None);
         };
-        if form.get("key").is_some_and(|key| key != BY_ADDRESS) {
+        // COMPAT(Converse.js, 14): it names the key without its namespace.
+        if form.get("key").is_some_and(|key| key != BY_ADDRESS && key != "address") {
             return Err(refusal(Condition::FeatureNotImplemented, "invalid-sort-key"));
         }
         let words = words(&form)?;
@@ -171,6 +172,7 @@ mod tests {
             ("q=witches;sindescription=0", false),
             ("q=dark;sinname=0", false),
             ("all=true", true),
+            ("q=dark;key=address", true),
         ] {
             let search = search(fields).unwrap().unwrap();
             assert_eq!(search.matches(&channel), expected, "{fields}");
