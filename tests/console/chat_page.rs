@@ -5,11 +5,9 @@ use std::{
     fs,
     net::{Ipv4Addr, SocketAddr},
     path::Path,
-    time::Instant,
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use fantoccini::key::Key;
 use protocol::{Element, Jid, ns};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -23,8 +21,10 @@ use tokio::{
 };
 
 use crate::{
-    chromium::{Chromium, TIMEOUT},
-    fixture::{Fixture, PASSWORD, POLL_INTERVAL, home},
+    bosh::BoshSession,
+    chat_client::{Chatter, become_contacts, exchange_pictures, meet_in_room},
+    chromium::{Chromium, https},
+    fixture::{Fixture, PASSWORD, home},
     invite_page::account,
 };
 
@@ -41,6 +41,7 @@ fn write_package(directory: &Path) -> Result<()> {
     )?;
     fs::create_dir_all(directory.join("dist/webfonts"))?;
     fs::write(directory.join("dist/converse.min.js"), "the client")?;
+    fs::write(directory.join("dist/demo.html"), "<script>alert(1)</script>")?;
     Ok(())
 }
 
@@ -92,6 +93,7 @@ fn the_page_appears_once_its_files_are_installed() -> Result<()> {
         "/chat/99.1.0/%2e%2e/package.json",
         "/chat/99.1.0/webfonts",
         "/chat/99.1.0/none.js",
+        "/chat/99.1.0/demo.html",
         "/chat/99.0.0/converse.min.js",
     ] {
         assert_eq!(guest.get(path).status, 404, "{path}");
@@ -140,44 +142,7 @@ pub(crate) fn require_client() -> Result<()> {
     tools::installed("../share/hearth/web-client/package.json").map(drop)
 }
 
-impl Chromium {
-    /// Logs in on the chat page, which has the user's address already.
-    pub(crate) async fn log_in_to_chat(&self, jid: &str) -> Result<()> {
-        self.until_selector("#converse-login-password").await?;
-        let field = "return document.getElementById('converse-login-jid').value";
-        let name = self.page.execute(field, Vec::new()).await?;
-        ensure!(name == json!(jid), "the name is {name}");
-        self.type_once_possible("#converse-login-password", PASSWORD).await?;
-        self.click("#converse-login [type=submit]").await
-    }
-
-    /// Sends a message in the chat with this user, which is open or about to open.
-    pub(crate) async fn say(&self, jid: &str, text: &str) -> Result<()> {
-        let field = format!("converse-chat[jid='{jid}'] .chat-textarea");
-        let enter = char::from(Key::Enter);
-        self.type_once_possible(&field, &format!("{text}{enter}")).await
-    }
-
-    /// Opens the chat with a contact.
-    pub(crate) async fn open_chat(&self, jid: &str) -> Result<()> {
-        self.click(&format!("#converse-roster .open-chat[data-jid='{jid}']"))
-            .await
-    }
-
-    /// Types into a field as soon as it is there and visible.
-    async fn type_once_possible(&self, field: &str, text: &str) -> Result<()> {
-        let began = Instant::now();
-        while let Err(error) = self.type_into(field, text).await {
-            if began.elapsed() > TIMEOUT {
-                return Err(error.context(field.to_owned()));
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    }
-}
-
-/// A way to the server that a test can cut.
+/// A way to the server by another port, like an ssh tunnel. A test can cut it.
 struct Network {
     address: SocketAddr,
     cut: watch::Sender<()>,
@@ -229,7 +194,7 @@ impl Fixture {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_client_resumes_its_session_after_a_cut() -> Result<()> {
+async fn the_client_resumes_its_session_after_a_cut_and_after_a_reload() -> Result<()> {
     require_client()?;
     let (alice, juliet) = (format!("alice@{DOMAIN}"), format!("juliet@{DOMAIN}"));
     let fixture = block_in_place(|| {
@@ -263,6 +228,9 @@ async fn the_client_resumes_its_session_after_a_cut() -> Result<()> {
     network.cut();
     other.send(message("During the cut")).await;
     browser.until("During the cut").await?;
+    browser.page.refresh().await?;
+    other.send(message("After the reload")).await;
+    browser.until("After the reload").await?;
     browser.say(&alice, "Good night").await?;
     let is_last = |message: &Element| {
         let body = message.find("body", ns::CLIENT);
@@ -272,4 +240,60 @@ async fn the_client_resumes_its_session_after_a_cut() -> Result<()> {
     let after = block_in_place(|| fixture.session_of("juliet"))?;
     ensure!(before == after, "there is a new session: {before:?}, then {after:?}");
     browser.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_at_different_origins_meet_in_a_room_and_see_each_others_pictures() -> Result<()> {
+    require_client()?;
+    let fixture = block_in_place(Fixture::start)?;
+    let addresses = fixture.server.addresses();
+    let tunnel = Network::to(addresses.http.context("a listener")?).await?;
+    let with_tls = https(addresses.http_tls.context("a listener with TLS")?);
+    let (alice, bob) = (format!("alice@{DOMAIN}"), format!("bob@{DOMAIN}"));
+
+    // Alice's browser cannot open the links that Bob sends.
+    let hers = Chromium::start().await?;
+    let refused = hers.open(&with_tls).await.and(hers.text().await);
+    let refused = refused.unwrap_or_else(|error| error.to_string());
+    ensure!(refused.contains("ERR_CERT_AUTHORITY_INVALID"), "{refused}");
+    let page = format!("http://{}/chat?user={alice}", tunnel.address);
+    hers.open(&page).await?;
+    hers.log_in_to_chat(&alice).await?;
+    let his = Chromium::start_trusting(&fixture.server).await?;
+    his.open(&format!("{with_tls}/chat?user={bob}")).await?;
+    his.log_in_to_chat(&bob).await?;
+
+    let people: [Chatter<'_>; 2] = [(&hers, &alice), (&his, &bob)];
+    become_contacts(people).await?;
+    exchange_pictures(people).await?;
+    meet_in_room(people).await?;
+    for browser in [hers, his] {
+        browser.check_policy().await?;
+        browser.end().await?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_slot_has_the_origin_of_the_page_unless_that_is_another_site_or_there_is_a_public_url() -> Result<()> {
+    const REQUEST: &str = "<iq xmlns='jabber:client' type='get' id='s' to='upload.localhost'>\
+                           <request xmlns='urn:xmpp:http:upload:0' filename='cat.png' size='5'/></iq>";
+    const PUBLIC: &str = "https://chat.example.org";
+    let check = |fixture: &Fixture, origin: &str, expected: &str| {
+        let slot = BoshSession::log_in(fixture.guest()?, origin).send(REQUEST);
+        for part in ["put", "get"] {
+            let url = slot.body.split_once(&format!("<{part} url="));
+            let is_right = url.is_some_and(|(_, url)| url[1..].starts_with(&format!("{expected}/upload/")));
+            ensure!(is_right, "{origin}: {}", slot.body);
+        }
+        Ok(())
+    };
+    let own_origin = |fixture: &Fixture| fixture.guest().map(|guest| format!("http://{}", guest.address));
+    let fixture = Fixture::start()?;
+    let own = own_origin(&fixture)?;
+    check(&fixture, &own, &own)?;
+    let with_tls = https(fixture.server.addresses().http_tls.context("a listener with TLS")?);
+    check(&fixture, "https://evil.example", &with_tls)?;
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__HTTP__PUBLIC_URL", PUBLIC)?;
+    check(&fixture, &own_origin(&fixture)?, PUBLIC)
 }

@@ -1,5 +1,5 @@
-//! A real Chromium. The test here covers the setup by token. `every_page` checks the layout and accessibility of all
-//! pages, and `keyboard` their use without a mouse.
+//! A real Chromium. `every_page` checks the layout and accessibility of all pages, and `keyboard` their use
+//! without a mouse.
 //!
 //! A page that fails a check is saved as a picture in `target/tmp/console`. With the environment variable
 //! `HEARTH_SCREENSHOTS`, every checked page is saved.
@@ -15,8 +15,9 @@ use fantoccini::{Client, ClientBuilder, Locator, wd::WebDriverCompatibleCommand}
 use hyper::Method;
 use hyper_util::client::legacy::connect::HttpConnector;
 use serde_json::{Map, Value, json};
+use tempfile::TempDir;
 use tests::support::{
-    child::Guarded,
+    child::{self, Guarded},
     ports,
     process::{DOMAIN, Server},
     tools,
@@ -24,7 +25,7 @@ use tests::support::{
 use tokio::task::block_in_place;
 use url::{ParseError, Url};
 
-use crate::fixture::{PASSWORD, setup_token};
+use crate::fixture::PASSWORD;
 
 /// Timeout for a page to show something. Generous, because the machine may be busy.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
@@ -59,12 +60,18 @@ const BROKEN_WORDS: &str = r"
 const TORN_LABELS: &str = "
     const labels = Array.from(document.querySelectorAll('.filter label'));
     return labels.filter((it) => !it.closest('.field')?.contains(it.control)).map((it) => it.textContent)";
+/// Returns everything that the content security policy of the page has blocked.
+const BLOCKED: &str = "
+    const observer = new ReportingObserver(() => {}, { types: ['csp-violation'], buffered: true });
+    observer.observe();
+    return observer.takeRecords().map((it) => `${it.body.effectiveDirective} ${it.body.blockedURL}`)";
 
 /// A chromedriver with one browser. Both end when this value is dropped.
 pub(crate) struct Chromium {
     pub(crate) page: Client,
     _driver: Guarded,
-    _directory: tempfile::TempDir,
+    /// Home directory of the browser.
+    pub(crate) directory: TempDir,
 }
 
 /// Size, kind and colour scheme of a screen.
@@ -94,13 +101,37 @@ pub(crate) const PHONE: Screen = screen("phone.light", 390, 844, true, false);
 pub(crate) const SCREENS: &[Screen] = &[PHONE, screen("phone.dark", 390, 844, true, true), DARK_DESKTOP, DESKTOP];
 
 impl Chromium {
-    /// Starts a browser with the screen [`DESKTOP`].
+    /// Starts a browser with the screen [`DESKTOP`]. Like that of a user, it refuses self-signed certificates.
     pub(crate) async fn start() -> Result<Self> {
-        let directory = tempfile::Builder::new().prefix("hearth-chromium.").tempdir()?;
+        Self::start_in(home_directory()?).await
+    }
+
+    /// Starts a browser that also trusts the self-signed certificate that this server has for [`DOMAIN`].
+    pub(crate) async fn start_trusting(server: &Server) -> Result<Self> {
+        let directory = home_directory()?;
+        let database = directory.path().join(".pki/nssdb");
+        fs::create_dir_all(&database)?;
+        let certutil = || {
+            let mut command = child::bounded("certutil", TIMEOUT);
+            command.arg("-d").arg(format!("sql:{}", database.display()));
+            command
+        };
+        let add = ["-A", "-n", DOMAIN, "-t", "P,,", "-i"];
+        let certificate = server.home().data().join(format!("certs/{DOMAIN}.crt"));
+        block_in_place(|| {
+            child::run(certutil().args(["-N", "--empty-password"]), "")?;
+            child::run(certutil().args(add).arg(certificate), "")
+        })?;
+        Self::start_in(directory).await
+    }
+
+    async fn start_in(directory: TempDir) -> Result<Self> {
         let log = directory.path().join("driver.log");
         // A browser has its own process group and would survive a killed driver. In a PID namespace it cannot.
         let mut command = Command::new("unshare");
         command.args(["--pid", "--fork", "--kill-child", "--mount-proc", "chromedriver"]);
+        // The browser finds its trusted certificates there.
+        command.env("HOME", directory.path());
         // If chromedriver chooses the port itself, another program may have it for IPv4.
         let port = ports::free()?;
         command.arg(format!("--port={port}"));
@@ -114,7 +145,7 @@ impl Chromium {
         Ok(Self {
             page,
             _driver: driver,
-            _directory: directory,
+            directory,
         })
     }
 
@@ -191,8 +222,15 @@ impl Chromium {
     }
 
     pub(crate) async fn text(&self) -> Result<String> {
-        let text = self.page.execute("return document.body.innerText", Vec::new()).await?;
+        let text = self.page.execute("return document.body?.innerText", Vec::new()).await?;
         Ok(text.as_str().unwrap_or_default().to_owned())
+    }
+
+    /// Asserts that the page has not violated its content security policy since it was opened.
+    pub(crate) async fn check_policy(&self) -> Result<()> {
+        let blocked = self.page.execute(BLOCKED, Vec::new()).await?;
+        ensure!(blocked == json!([]), "the policy has blocked {blocked}");
+        Ok(())
     }
 
     pub(crate) async fn log_in(&self, console: &str, address: &str) -> Result<()> {
@@ -305,6 +343,10 @@ impl WebDriverCompatibleCommand for DevtoolsCommand {
     }
 }
 
+fn home_directory() -> Result<TempDir> {
+    Ok(tempfile::Builder::new().prefix("hearth-chromium.").tempdir()?)
+}
+
 fn capabilities(profile: &Path) -> Map<String, Value> {
     let options = json!({
         "args": [
@@ -312,7 +354,6 @@ fn capabilities(profile: &Path) -> Map<String, Value> {
             "--no-sandbox",
             "--disable-gpu",
             "--disable-dev-shm-usage",
-            "--ignore-certificate-errors",
             "--no-first-run",
             format!("--user-data-dir={}", profile.display()),
             format!("--window-size={},{}", DESKTOP.width, DESKTOP.height),
@@ -323,7 +364,6 @@ fn capabilities(profile: &Path) -> Map<String, Value> {
     Map::from_iter([
         ("goog:chromeOptions".to_owned(), options),
         ("goog:loggingPrefs".to_owned(), json!({ "browser": "ALL" })),
-        ("acceptInsecureCerts".to_owned(), json!(true)),
     ])
 }
 
@@ -346,42 +386,4 @@ fn wait_until_ready(log: &Path, driver: &Guarded) -> Result<()> {
 pub(crate) fn https(address: SocketAddr) -> String {
     // The certificate is for this name, not for the address.
     format!("https://{DOMAIN}:{}", address.port())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()> {
-    let server = Server::start()?;
-    let console = https(server.addresses().admin_tls.context("the console listens with TLS")?);
-    let browser = Chromium::start().await?;
-    browser.open(&console).await?;
-    browser.until("has no administrator yet").await?;
-    browser.type_into("#token", &setup_token(server.home())?).await?;
-    browser.click(".panel button").await?;
-    browser.until("Step 1 of 2").await?;
-    browser.click("button[value=go]").await?;
-    browser.until("Step 2 of 2").await?;
-    browser.type_into("#name", "romeo").await?;
-    browser.type_into("#password", PASSWORD).await?;
-    browser.type_into("#again", PASSWORD).await?;
-    browser.click(".panel button").await?;
-    browser.until("The server is set up. Welcome.").await?;
-    let cookies = browser.page.get_all_cookies().await?;
-    let login = cookies.iter().find(|cookie| cookie.name() == "__Host-hearth");
-    let login = login.with_context(|| format!("no login among {cookies:?}"))?;
-    ensure!(
-        login.http_only() == Some(true) && login.secure() == Some(true),
-        "{login:?}"
-    );
-    let seen = browser.page.execute("return document.cookie", Vec::new()).await?;
-    ensure!(seen == json!(""), "scripts see {seen}");
-
-    browser.click(".side a[href='/accounts']").await?;
-    browser.until("1 account at localhost").await?;
-    browser.click(".title .button").await?;
-    browser.type_into("#name", "juliet").await?;
-    browser.type_into("#password", PASSWORD).await?;
-    browser.type_into("#again", PASSWORD).await?;
-    browser.click("main .form button").await?;
-    browser.until("The account was created.").await?;
-    browser.end().await
 }

@@ -92,7 +92,7 @@ const NOT_HERE: &[&str] = &[
 
 /// A server with an owner and a connected user.
 struct TestServer {
-    _server: Server,
+    process: Server,
     console: String,
     juliet: Client,
 }
@@ -118,7 +118,7 @@ impl TestServer {
         Ok(Self {
             console: https(server.addresses().admin_tls.context("the console listens with TLS")?),
             juliet,
-            _server: server,
+            process: server,
         })
     }
 }
@@ -144,7 +144,7 @@ fn is_at(page: &str, route: &str) -> bool {
 async fn english_pages_fit_every_screen() -> Result<()> {
     let mut server = TestServer::start().await?;
     let console = &server.console;
-    let browser = Chromium::start().await?;
+    let browser = Chromium::start_trusting(&server.process).await?;
     browser.open(&format!("{console}/login")).await?;
     browser.check_layout(SCREENS, "login.en").await?;
     browser.log_in(console, "romeo").await?;
@@ -165,7 +165,7 @@ async fn english_pages_fit_every_screen() -> Result<()> {
 async fn german_pages_fit_a_phone_and_a_desktop() -> Result<()> {
     let server = TestServer::start().await?;
     let console = &server.console;
-    let browser = Chromium::start().await?;
+    let browser = Chromium::start_trusting(&server.process).await?;
     browser.log_in(console, "romeo").await?;
     browser.click(".foot button[value=de]").await?;
     browser.until("Übersicht").await?;

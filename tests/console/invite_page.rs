@@ -128,7 +128,7 @@ async fn the_page_fits_every_screen_and_creates_an_account() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let path = block_in_place(|| fixture.link(&["invite", "--contact", &format!("alice@{DOMAIN}"), "--uses", "2"]))?;
     let address = https(fixture.server.addresses().http_tls.context("a listener with TLS")?);
-    let browser = Chromium::start().await?;
+    let browser = Chromium::start_trusting(&fixture.server).await?;
     browser.open(&format!("{address}{path}")).await?;
     browser.until("invites you to chat").await?;
     browser.check_layout(SCREENS, "invite.en").await?;

@@ -14,7 +14,8 @@
 //! | 202 | other methods, overrides | `login::other_http_methods_are_refused_and_method_overrides_ignored` |
 //! | 203 | changes by GET | `spoofing::following_every_link_changes_nothing`, `login::get_requests_change_nothing` |
 //! | 204 | CSRF | `login::forged_forms_are_refused`, `login::a_login_form_of_another_browser_is_refused` |
-//! | 205, 206 | stored and reflected XSS | `corpus`; in a browser: `stored_markup`; in log lines: `logs` |
+//! | 205, 206 | stored and reflected XSS | `corpus`; in a browser: `stored_markup`; in log lines: `logs`;
+//! by BOSH and uploaded files: `foreign_scripts` |
 //! | 207 | SQL injection, on each database | `corpus::injections_have_no_effect_on_…` |
 //! | 208, 209 | floods of HTTP/2 | HTTP/2 is not supported: `login::ambiguous_http_requests_are_refused` |
 //! | 210 | slow headers and bodies, large bodies | the tests of `http`; `login::ambiguous_http_requests_are_refused` |
@@ -48,8 +49,10 @@ mod acme;
 mod api;
 mod audit;
 mod authority;
+mod bosh;
 mod browser;
 mod certificates;
+mod chat_client;
 mod chat_page;
 mod chromium;
 mod cluster;
@@ -60,7 +63,9 @@ mod devices;
 mod ended_login;
 mod every_page;
 mod files;
+mod first_chat;
 mod fixture;
+mod foreign_scripts;
 mod groups;
 mod health_warnings;
 mod hosts;
@@ -70,6 +75,7 @@ mod keyboard;
 mod languages;
 mod login;
 mod logs;
+mod manual;
 mod matrix;
 mod pages;
 mod published;

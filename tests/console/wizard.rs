@@ -1,7 +1,7 @@
 //! The setup wizard in a real browser: from a new server to two people chatting, each in a browser.
 
 use anyhow::{Context as _, Result, ensure};
-use fantoccini::Locator;
+use serde_json::json;
 use testkit::{
     authenticator_app::AuthenticatorApp,
     databases::{self, Kind},
@@ -14,7 +14,8 @@ use tokio::task::block_in_place;
 
 use crate::{
     chat_page,
-    chromium::{Chromium, DESKTOP, PHONE, SCREENS},
+    chromium::{Chromium, DESKTOP, SCREENS, https},
+    first_chat::{create_administrator, invite_and_chat},
     fixture::{PASSWORD, setup_token},
 };
 
@@ -44,16 +45,6 @@ async fn open_link(browser: &Chromium, console: &str, server: &Server) -> Result
     browser.until("Step 1 of 2").await.map(drop)
 }
 
-/// Creates the administrator in the last step.
-async fn create_administrator(browser: &Chromium) -> Result<()> {
-    browser.until("Step 2 of 2").await?;
-    browser.type_into("#name", "romeo").await?;
-    browser.type_into("#password", PASSWORD).await?;
-    browser.type_into("#again", PASSWORD).await?;
-    browser.click(".panel button").await?;
-    browser.until("The server is set up. Welcome.").await.map(drop)
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_wizard_leads_from_a_new_server_to_two_people_chatting() -> Result<()> {
     chat_page::require_client()?;
@@ -77,40 +68,9 @@ async fn the_wizard_leads_from_a_new_server_to_two_people_chatting() -> Result<(
 
     create_administrator(&browser).await?;
     browser.check_layout(&[DESKTOP], "welcome").await?;
-    browser.click("#invite").await?;
-    browser.until("Send this link to the person it is for").await?;
-    let invitation = browser.page.find(Locator::Css("#link")).await?.text().await?;
     browser.open(&format!("{console}/setup")).await?;
     browser.until("Log in").await?;
-    browser.open(&format!("{console}/welcome")).await?;
-    browser.click("#chat").await?;
-    let (romeo, juliet) = (format!("romeo@{DOMAIN}"), format!("juliet@{DOMAIN}"));
-    browser.log_in_to_chat(&romeo).await?;
-
-    let phone = accept_on_phone(&invitation, "juliet").await?;
-    phone.log_in_to_chat(&juliet).await?;
-    phone.say(&romeo, "O Romeo").await?;
-    browser.open_chat(&juliet).await?;
-    browser.until("O Romeo").await?;
-    browser.say(&juliet, "She speaks").await?;
-    phone.until("She speaks").await?;
-    phone.end().await?;
-    browser.end().await
-}
-
-/// Opens an invitation in another browser, with the screen of a phone, and creates an account. Then opens the chat page.
-async fn accept_on_phone(invitation: &str, name: &str) -> Result<Chromium> {
-    let phone = Chromium::start().await?;
-    phone.open(invitation).await?;
-    phone.until("invites you to chat").await?;
-    phone.emulate(PHONE).await?;
-    phone.type_into("#name", name).await?;
-    phone.type_into("#password", PASSWORD).await?;
-    phone.type_into("#again", PASSWORD).await?;
-    phone.click("form button").await?;
-    phone.until("Your account is ready").await?;
-    phone.click("a[href^='/chat']").await?;
-    Ok(phone)
+    invite_and_chat(browser, &console).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -191,5 +151,38 @@ async fn a_second_factor_can_be_set_up_in_a_browser() -> Result<()> {
     browser.click(".panel button").await?;
     browser.until("One more step").await?;
     browser.check_layout(SCREENS, "code").await?;
+    browser.end().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()> {
+    let server = Server::start()?;
+    let console = https(server.addresses().admin_tls.context("the console listens with TLS")?);
+    let browser = Chromium::start_trusting(&server).await?;
+    browser.open(&console).await?;
+    browser.until("has no administrator yet").await?;
+    browser.type_into("#token", &setup_token(server.home())?).await?;
+    browser.click(".panel button").await?;
+    browser.until("Step 1 of 2").await?;
+    browser.click("button[value=go]").await?;
+    create_administrator(&browser).await?;
+    let cookies = browser.page.get_all_cookies().await?;
+    let login = cookies.iter().find(|cookie| cookie.name() == "__Host-hearth");
+    let login = login.with_context(|| format!("no login among {cookies:?}"))?;
+    ensure!(
+        login.http_only() == Some(true) && login.secure() == Some(true),
+        "{login:?}"
+    );
+    let seen = browser.page.execute("return document.cookie", Vec::new()).await?;
+    ensure!(seen == json!(""), "scripts see {seen}");
+
+    browser.click(".side a[href='/accounts']").await?;
+    browser.until("1 account at localhost").await?;
+    browser.click(".title .button").await?;
+    browser.type_into("#name", "juliet").await?;
+    browser.type_into("#password", PASSWORD).await?;
+    browser.type_into("#again", PASSWORD).await?;
+    browser.click("main .form button").await?;
+    browser.until("The account was created.").await?;
     browser.end().await
 }

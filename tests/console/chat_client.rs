@@ -1,0 +1,161 @@
+//! Steps of a user on the chat page, in a real browser.
+
+use std::{fs, time::Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use fantoccini::{Locator, key::Key};
+use serde_json::json;
+
+use crate::{
+    chromium::{Chromium, TIMEOUT},
+    fixture::{PASSWORD, POLL_INTERVAL},
+};
+
+/// A browser on the chat page, and the address of the user who is logged in there.
+pub(crate) type Chatter<'a> = (&'a Chromium, &'a str);
+
+const ROOM_FIELD: &str = "converse-add-muc-modal input[name=chatroom]";
+
+/// The first person adds the second one, who accepts. Then each sees the other online, and their chat is open.
+pub(crate) async fn become_contacts([(asker, asker_jid), (asked, asked_jid)]: [Chatter<'_>; 2]) -> Result<()> {
+    asker.click(".dropdown--contacts .dropdown-toggle").await?;
+    asker.click(".add-contact").await?;
+    let dialog = "converse-add-contact-modal";
+    asker
+        .type_once_possible(&format!("{dialog} input[name=jid]"), asked_jid)
+        .await?;
+    asker.click(&format!("{dialog} [type=submit]")).await?;
+    asked.open_chat(asker_jid).await?;
+    asked.click("converse-chat .alert .btn-success").await?;
+    asked
+        .click("converse-accept-contact-request-modal [type=submit]")
+        .await?;
+    for (browser, jid) in [(asker, asked_jid), (asked, asker_jid)] {
+        browser
+            .until_selector(&format!("li.both.online [data-jid='{jid}']"))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Each of two people sends a picture in their open chat. Both see both pictures.
+pub(crate) async fn exchange_pictures([first, second]: [Chatter<'_>; 2]) -> Result<()> {
+    for ((sender, _), (recipient, jid), name) in [(first, second, "rose.png"), (second, first, "moon.png")] {
+        sender.send_picture(jid, name).await?;
+        sender.until_picture(name).await.context("the sender")?;
+        recipient.until_picture(name).await.context("the recipient")?;
+    }
+    Ok(())
+}
+
+/// The first person creates a room by a plain name. The second one finds it, and enters it by its address. They write,
+/// and share a picture.
+pub(crate) async fn meet_in_room([(owner, jid), (guest, _)]: [Chatter<'_>; 2]) -> Result<()> {
+    let (_, domain) = jid.split_once('@').context("an account has a domain")?;
+    let room = format!("garden@conference.{domain}");
+    owner.name_room("Garden").await?;
+    owner.enter_room().await?;
+    owner.say(&room, "Who is there?").await?;
+    owner.until("Who is there?").await?;
+
+    guest.name_room("gard").await?;
+    guest.until(&room).await.context("the dialog suggests the room")?;
+    guest.type_once_possible(ROOM_FIELD, &room).await?;
+    guest.enter_room().await?;
+    guest.say(&room, "A friend").await?;
+    owner.until("A friend").await?;
+    owner
+        .until_selector("converse-muc-occupants [title*='is a moderator']")
+        .await?;
+    owner.send_picture(&room, "tree.png").await?;
+    guest.until_picture("tree.png").await
+}
+
+/// Selector for the chat with a user or a room.
+fn view(jid: &str) -> String {
+    format!(":is(converse-chat, converse-muc)[jid='{jid}']")
+}
+
+impl Chromium {
+    /// Logs in on the chat page, which has the user's address already.
+    pub(crate) async fn log_in_to_chat(&self, jid: &str) -> Result<()> {
+        self.until_selector("#converse-login-password").await?;
+        let field = "return document.getElementById('converse-login-jid').value";
+        let name = self.page.execute(field, Vec::new()).await?;
+        ensure!(name == json!(jid), "the name is {name}");
+        self.type_once_possible("#converse-login-password", PASSWORD).await?;
+        self.click("#converse-login [type=submit]").await
+    }
+
+    /// Sends a message in the chat with this user or room, which is open or about to open.
+    pub(crate) async fn say(&self, jid: &str, text: &str) -> Result<()> {
+        let field = format!("{} .chat-textarea", view(jid));
+        let enter = char::from(Key::Enter);
+        self.type_once_possible(&field, &format!("{text}{enter}")).await
+    }
+
+    /// Opens the chat with a contact.
+    pub(crate) async fn open_chat(&self, jid: &str) -> Result<()> {
+        self.click(&format!("#converse-roster .open-chat[data-jid='{jid}']"))
+            .await
+    }
+
+    /// Opens the dialog for rooms, and types a name or an address into it.
+    async fn name_room(&self, room: &str) -> Result<()> {
+        self.show_lists().await?;
+        self.click("converse-rooms-list .dropdown-toggle").await?;
+        self.click("converse-rooms-list .show-add-muc-modal").await?;
+        self.type_once_possible(ROOM_FIELD, room).await
+    }
+
+    /// Confirms the dialog for rooms, with the nickname that it offers.
+    async fn enter_room(&self) -> Result<()> {
+        self.click("converse-add-muc-modal [name=join]").await
+    }
+
+    /// Shows the lists of rooms and contacts. On a phone, an open chat covers them.
+    async fn show_lists(&self) -> Result<()> {
+        for back in self.page.find_all(Locator::Css("converse-controlbox-navback")).await? {
+            if back.is_displayed().await? {
+                back.click().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a picture with this file name in the open chat with this user or room.
+    async fn send_picture(&self, jid: &str, name: &str) -> Result<()> {
+        let file = self.directory.path().join(name);
+        fs::write(&file, self.page.screenshot().await?)?;
+        let field = format!("{} input[type=file]", view(jid));
+        self.until_selector(&field).await?;
+        let field = self.page.find(Locator::Css(&field)).await?;
+        Ok(field.send_keys(&file.display().to_string()).await?)
+    }
+
+    /// Waits until a message shows the picture with this file name, and the browser has loaded it.
+    async fn until_picture(&self, name: &str) -> Result<()> {
+        let is_loaded = "return document.querySelector(arguments[0])?.naturalWidth > 0";
+        let picture = json!(format!("img.chat-image[src$='/{name}']"));
+        let began = Instant::now();
+        while self.page.execute(is_loaded, vec![picture.clone()]).await? != json!(true) {
+            if began.elapsed() > TIMEOUT {
+                bail!("{name} is not shown; text of the page:\n{}", self.text().await?);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Types into a field as soon as it is there and visible.
+    async fn type_once_possible(&self, field: &str, text: &str) -> Result<()> {
+        let began = Instant::now();
+        while let Err(error) = self.type_into(field, text).await {
+            if began.elapsed() > TIMEOUT {
+                return Err(error.context(field.to_owned()));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
