@@ -21,7 +21,7 @@
 //! | 210 | slow headers and bodies, large bodies | the tests of `http`; `login::ambiguous_http_requests_are_refused` |
 //! | 211 | fixed, stale and copied sessions | `login::every_login_gets_a_new_token_and_logout_invalidates_it`,
 //! `login::losing_the_role_or_changing_the_password_ends_the_login`, the tests of `ops` |
-//! | 212 | cookie theft, TLS downgrade | `login::the_login_cookie_is_http_only_and_same_site`, `chromium`, the tests of
+//! | 212 | cookie theft, TLS downgrade | `login::the_login_cookie_is_http_only_and_same_site`, `wizard`, the tests of
 //! `console` |
 //! | 213 | password guessing, with spoofed addresses |
 //! `login::failed_logins_to_many_accounts_block_the_address_for_the_console_only`,
