@@ -1,11 +1,15 @@
 //! All listeners of the server. Every address is bound before anything is served.
 
-use std::{net::SocketAddr, path::Path, sync::Arc};
+use std::{
+    net::{Ipv6Addr, SocketAddr, UdpSocket},
+    path::Path,
+    sync::Arc,
+};
 
 use anyhow::Context;
 use serde::Serialize;
 use tokio::net::TcpListener;
-use transport::{ConnectionLimiter, Listener, ListenerSettings};
+use transport::{BindError, ConnectionLimiter, Listener, ListenerSettings, bind_unlimited};
 
 use crate::config::Config;
 
@@ -44,9 +48,10 @@ pub(crate) struct Addresses {
 
 impl Listeners {
     /// Binds all addresses, with default settings.
-    pub(crate) async fn bind(config: &Config, limiter: &Arc<ConnectionLimiter>) -> anyhow::Result<Self> {
+    pub(crate) fn bind(config: &Config, limiter: &Arc<ConnectionLimiter>) -> anyhow::Result<Self> {
         let mut binder = Binder {
             limiter,
+            has_ipv6: UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok(),
             errors: Vec::new(),
         };
         let c2s = binder.limited("c2s.listen", &config.c2s.listen);
@@ -57,9 +62,9 @@ impl Listeners {
         let proxy65 = binder.limited("proxy65.listen", &config.proxy65.listen);
         let http = binder.limited("http.listen", &config.http.listen);
         let http_tls = binder.limited("http.tls_listen", &config.http.tls_listen);
-        let admin = binder.unlimited("admin.listen", &config.admin.listen).await;
-        let admin_tls = binder.unlimited("admin.tls_listen", &config.admin.tls_listen).await;
-        let acme = binder.unlimited("acme.listen", &config.acme.listen).await;
+        let admin = binder.unlimited("admin.listen", &config.admin.listen);
+        let admin_tls = binder.unlimited("admin.tls_listen", &config.admin.tls_listen);
+        let acme = binder.unlimited("acme.listen", &config.acme.listen);
         anyhow::ensure!(binder.errors.is_empty(), "{}", binder.errors.join("\n"));
         let of = |listeners: &[Listener]| listeners.iter().map(Listener::local_addr).collect();
         let addresses = Addresses {
@@ -109,32 +114,46 @@ impl Listeners {
 /// Binds the addresses of one setting after another. Collects all errors, so that one start names every port in use.
 struct Binder<'a> {
     limiter: &'a Arc<ConnectionLimiter>,
+    has_ipv6: bool,
     errors: Vec<String>,
 }
 
 impl Binder<'_> {
     /// Binds addresses whose connections count for the limits.
     fn limited(&mut self, key: &str, addresses: &[SocketAddr]) -> Vec<Listener> {
+        let limiter = self.limiter;
+        self.bind(key, addresses, |address| {
+            Listener::bind(address, ListenerSettings::default(), Arc::clone(limiter))
+        })
+    }
+
+    fn unlimited(&mut self, key: &str, addresses: &[SocketAddr]) -> Vec<TcpListener> {
+        self.bind(key, addresses, bind_unlimited)
+    }
+
+    fn bind<T>(
+        &mut self,
+        key: &str,
+        addresses: &[SocketAddr],
+        bind: impl Fn(SocketAddr) -> Result<T, BindError>,
+    ) -> Vec<T> {
         let mut bound = Vec::new();
-        for address in addresses {
-            match Listener::bind(*address, ListenerSettings::default(), Arc::clone(self.limiter)) {
+        for address in usable(addresses, self.has_ipv6) {
+            match bind(address) {
                 Ok(listener) => bound.push(listener),
                 Err(error) => self.errors.push(format!("{key}: {error}")),
             }
         }
         bound
     }
+}
 
-    async fn unlimited(&mut self, key: &str, addresses: &[SocketAddr]) -> Vec<TcpListener> {
-        let mut bound = Vec::new();
-        for address in addresses {
-            match TcpListener::bind(address).await {
-                Ok(listener) => bound.push(listener),
-                Err(error) => self.errors.push(format!("{key}: cannot listen on {address}: {error}")),
-            }
-        }
-        bound
-    }
+/// Leaves out `[::]` on a kernel without IPv6, if an IPv4 address remains. So one list means "all addresses" on every
+/// machine, which the container image needs.
+fn usable(addresses: &[SocketAddr], has_ipv6: bool) -> impl Iterator<Item = SocketAddr> {
+    let keeps_all = has_ipv6 || !addresses.iter().any(SocketAddr::is_ipv4);
+    let is_kept = move |address: &SocketAddr| keeps_all || address.ip() != Ipv6Addr::UNSPECIFIED;
+    addresses.iter().copied().filter(is_kept)
 }
 
 fn local(listeners: &[TcpListener]) -> std::io::Result<Vec<SocketAddr>> {
@@ -169,5 +188,24 @@ impl Addresses {
         std::fs::write(&temporary, text + "\n")
             .and_then(|()| std::fs::rename(&temporary, path))
             .with_context(|| format!("the ready file {} cannot be written", path.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_addresses_means_ipv4_only_on_a_kernel_without_ipv6() {
+        for (listed, has_ipv6, expected) in [
+            ("0.0.0.0:80 [::]:80", true, "0.0.0.0:80 [::]:80"),
+            ("0.0.0.0:80 [::]:80", false, "0.0.0.0:80"),
+            ("0.0.0.0:80 [::1]:80", false, "0.0.0.0:80 [::1]:80"),
+            ("[::]:80", false, "[::]:80"),
+        ] {
+            let addresses: Vec<SocketAddr> = listed.split(' ').flat_map(str::parse).collect();
+            let usable: Vec<String> = usable(&addresses, has_ipv6).map(|it| it.to_string()).collect();
+            assert_eq!(usable.join(" "), expected);
+        }
     }
 }

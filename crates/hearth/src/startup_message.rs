@@ -11,7 +11,7 @@ use ops::ChatPage;
 
 use crate::{
     certificates::Origins,
-    config::{Configuration, Origin, absolute, mask_url},
+    config::{Configuration, Origin, SYSTEM_FILE, absolute, mask_url},
     listeners::Addresses,
 };
 
@@ -71,18 +71,28 @@ impl StartupMessage<'_> {
         let Some(address) = plain.chain(&self.addresses.admin_tls).next() else {
             return String::new();
         };
-        let port = address.port();
-        format!("If the browser is on another machine, run this there first:\n  ssh -N -L {port}:{address} {machine}\n")
+        let chat_page = self.addresses.http.iter().find(|address| address.ip().is_loopback());
+        let tunnels = std::iter::once(address).chain(chat_page);
+        let tunnels: Vec<_> = tunnels.map(|to| format!("-L {}:{to}", to.port())).collect();
+        let tunnels = tunnels.join(" ");
+        format!("If the browser is on another machine, run this there first:\n  ssh -N {tunnels} {machine}\n")
     }
 
     /// Addresses of the console.
     fn console(&self) -> Vec<String> {
         let plain = self.addresses.admin.iter().filter(|address| address.ip().is_loopback());
         let plain = plain.map(|address| format!("http://{address}"));
-        let encrypted = self.addresses.admin_tls.iter();
-        plain
-            .chain(encrypted.map(|address| format!("https://{address}")))
-            .collect()
+        // Browsers refuse the address 0.0.0.0.
+        let encrypted = self.addresses.admin_tls.iter().map(|address| {
+            if address.ip().is_unspecified() {
+                format!("https://localhost:{}", address.port())
+            } else {
+                format!("https://{address}")
+            }
+        });
+        let mut all: Vec<String> = plain.chain(encrypted).collect();
+        all.dedup();
+        all
     }
 
     fn lines(&self) -> [(&'static str, String); 8] {
@@ -151,7 +161,11 @@ impl StartupMessage<'_> {
         let path = |path: &Path| quoted(&absolute(path).display().to_string());
         let file = self.configuration.file.as_deref();
         let mut words = vec![program()];
-        words.extend(file.map(|file| format!("--config {}", path(file))));
+        if file == Some(Path::new(SYSTEM_FILE)) && words == ["hearth"] {
+            words.insert(0, "sudo".to_owned());
+        } else {
+            words.extend(file.map(|file| format!("--config {}", path(file))));
+        }
         let origin = self.configuration.origin("data_dir");
         if file.is_none() || matches!(origin, Origin::Environment(_) | Origin::Flag(_)) {
             words.push(format!("--data-dir {}", path(&self.configuration.config.data_dir)));

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use acme::{Account, BoxFuture, Challenges, ExternalAccountBinding, Failure, Issued, Kind, NewAccount};
 use cluster::Fence;
-use ops::{Acme, AcmeRefusal, AcmeSettings, AcmeWork, Clustering, DueHost, LocalCertificates, OpsError, Vault};
+use ops::{Acme, AcmeRefusal, AcmeSettings, AcmeWork, Actor, Clustering, DueHost, LocalCertificates, OpsError, Vault};
 use rustls::ClientConfig;
 use storage::{Changes, Clock, Host, SystemClock};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -24,6 +24,8 @@ pub(crate) struct AcmeJob {
     pub(crate) fence: Arc<Fence>,
     /// Name of this server in the cluster.
     pub(crate) node: String,
+    /// The configuration agrees to the terms of the authority.
+    pub(crate) agrees_to_terms: bool,
     pub(crate) changes: Changes,
 }
 
@@ -61,6 +63,12 @@ impl AcmeJob {
         let latest = Instant::now() + CHECK_INTERVAL_MAX;
         if !self.fence.is_open() || !maintenance::is_responsible(&self.clustering, &self.node).await {
             return latest;
+        }
+        if self.agrees_to_terms {
+            let user = "configuration".to_owned();
+            if let Err(error) = self.acme.agree_if_needed(&Actor::Local { user }).await {
+                tracing::warn!(target: "acme", %error, "could not agree to the terms of the authority; retrying");
+            }
         }
         let work = match self.acme.work().await {
             Ok(work) => work,

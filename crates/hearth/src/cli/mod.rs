@@ -18,6 +18,7 @@ mod device;
 mod directory;
 mod file;
 mod group;
+mod health;
 mod host;
 mod invite;
 mod lockout;
@@ -25,6 +26,7 @@ mod log;
 mod mail;
 mod openfire;
 mod output;
+mod owner_process;
 mod password;
 mod password_link;
 mod portable;
@@ -37,6 +39,7 @@ mod room_message;
 mod room_visits;
 mod s2s;
 mod session;
+mod shell;
 mod time;
 mod token;
 mod transfer;
@@ -80,6 +83,7 @@ pub(crate) use warning::WarningCommand;
 use crate::{
     check,
     config::{CONFIG_VARIABLE, Configuration, Problems, Sources, add_flags, flags_of},
+    data_dir::{DataDir, DataDirError},
     logs::Logs,
 };
 
@@ -99,7 +103,7 @@ pub(crate) struct Cli {
 /// Options of all commands.
 #[derive(Debug, Args)]
 pub(crate) struct Common {
-    /// The configuration file [default: hearth.toml, where it exists].
+    /// The configuration file [default: /etc/hearth/hearth.toml for an installed program, else hearth.toml].
     #[arg(long, global = true, value_name = "FILE", env = CONFIG_VARIABLE)]
     config: Option<PathBuf>,
     /// Print JSON.
@@ -113,6 +117,8 @@ pub(crate) enum Command {
     Run(RunOptions),
     /// Check configuration, database, certificates, ports, DNS and limits, and say what to do.
     Check,
+    /// Ask the running server whether it is ready for clients. The exit status is 0 if it is, and 1 if not.
+    Health,
     /// Show the configuration.
     #[command(subcommand)]
     Config(ConfigCommand),
@@ -192,6 +198,16 @@ pub(crate) enum Command {
     Backup(BackupOptions),
     /// Restore a backup while no server runs, also to another kind of database.
     Restore(RestoreOptions),
+    /// Print a script with which a shell completes these commands.
+    Completions {
+        /// The shell that reads the script.
+        shell: clap_complete::Shell,
+    },
+    /// Write the pages for `man`: one for the program, and one for each command.
+    ManPages {
+        /// Directory for the pages, such as /usr/local/share/man/man1.
+        directory: PathBuf,
+    },
 }
 
 /// Options of `hearth run`.
@@ -242,8 +258,11 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
     let output = Output {
         is_json: invocation.cli.common.json,
     };
-    if let Command::Config(command) = command {
-        return config::run(command, invocation, output);
+    match command {
+        Command::Config(command) => return config::run(command, invocation, output),
+        Command::Completions { shell } => return shell::completions(shell),
+        Command::ManPages { directory } => return shell::man_pages(&directory),
+        _ => {}
     }
     let configuration = match invocation.sources.load(&crate::properties::catalogue()) {
         Err(problems) if matches!(command, Command::Check) => {
@@ -260,8 +279,16 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
 }
 
 async fn run_on_backend(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
+    if owner_process::is_current() {
+        return Ok(owner_process::serve(configuration).await?);
+    }
     if matches!(command, Command::Check) {
+        // The check has to see what the server's user sees.
+        DataDir::new(&configuration.config.data_dir).become_owner()?;
         return check::run(configuration, output).await;
+    }
+    if matches!(command, Command::Health) {
+        return health::run(&configuration.config, output).await;
     }
     if let Command::Restore(options) = &command {
         return backup::restore(options, configuration, output).await;
@@ -293,7 +320,15 @@ async fn run_on_backend(command: Command, configuration: &Configuration, output:
         Command::Certificate(command) => certificate::run(command, &mut backend, output).await,
         Command::Cluster(command) => cluster::run(command, &mut backend, output).await,
         Command::Warning(command) => warning::run(command, &mut backend, output).await,
-        Command::Run(_) | Command::Check | Command::Config(_) | Command::Restore(_) => unreachable!("handled above"),
+        Command::Completions { .. }
+        | Command::ManPages { .. }
+        | Command::Run(_)
+        | Command::Check
+        | Command::Health
+        | Command::Config(_)
+        | Command::Restore(_) => {
+            unreachable!("handled above")
+        }
     };
     let closed = backend.close().await;
     done?;
@@ -317,6 +352,12 @@ impl Failure {
 impl From<Problems> for Failure {
     fn from(problems: Problems) -> Self {
         Self::Usage(problems.to_string())
+    }
+}
+
+impl From<DataDirError> for Failure {
+    fn from(error: DataDirError) -> Self {
+        Self::Operation(error.to_string())
     }
 }
 

@@ -1,9 +1,11 @@
-//! `HEARTH_…` variables: `HEARTH_DATABASE__URL` is `database.url`.
+//! `HEARTH_…` variables: `HEARTH_DATABASE__URL` is `database.url`. For a secret, `HEARTH_DATABASE__URL_FILE` can name a
+//! file with the value instead: containers get their secrets as files.
 
 use std::ffi::OsString;
 
 use super::{
     Origin, Problem, ProblemKind,
+    keys::KEYS,
     layers::{RawSetting, RawValue},
 };
 
@@ -15,8 +17,23 @@ const PREFIX: &str = "HEARTH_";
 /// Most unknown variables named in the warning.
 const NAMES_MAX: usize = 20;
 
-/// Reads all variables with the prefix, also those that are no settings.
-pub(super) fn read(variables: &[(OsString, OsString)]) -> Vec<RawSetting> {
+/// Reads all variables with the prefix, also those that are no settings, and the files with secrets that they name.
+pub(super) fn read(variables: &[(OsString, OsString)]) -> (Vec<RawSetting>, Vec<Problem>) {
+    let given = with_prefix(variables);
+    let (mut settings, mut problems) = (Vec::new(), Vec::new());
+    for setting in &given {
+        match read_secret_file(setting, &given) {
+            Ok(secret) => settings.push(secret.unwrap_or_else(|| setting.clone())),
+            Err(why) => problems.push(Problem {
+                origin: setting.origin.clone(),
+                kind: ProblemKind::Unreadable(why),
+            }),
+        }
+    }
+    (settings, problems)
+}
+
+fn with_prefix(variables: &[(OsString, OsString)]) -> Vec<RawSetting> {
     let is_setting = |variable: &&str| variable.starts_with(PREFIX) && *variable != CONFIG_VARIABLE;
     let named = variables
         .iter()
@@ -31,6 +48,33 @@ pub(super) fn read(variables: &[(OsString, OsString)]) -> Vec<RawSetting> {
             origin: Origin::Environment(variable.to_owned()),
         })
         .collect()
+}
+
+/// The secret in the file that this variable names; `None` if it is another kind of variable.
+fn read_secret_file(variable: &RawSetting, all: &[RawSetting]) -> Result<Option<RawSetting>, String> {
+    let (Some(name), RawValue::Text(path)) = (secret_of(&variable.name), &variable.value) else {
+        return Ok(None);
+    };
+    if let Some(other) = all.iter().find(|other| other.name == name) {
+        return Err(format!("{} is set, too: give only one of them", other.origin));
+    }
+    let text = std::fs::read_to_string(path).map_err(|error| format!("{path} cannot be read: {error}"))?;
+    Ok(Some(RawSetting {
+        name: name.to_owned(),
+        value: RawValue::Text(text.trim_end_matches(['\r', '\n']).to_owned()),
+        origin: variable.origin.clone(),
+    }))
+}
+
+/// Name of the secret setting or property, for its name with `_file`. `secret_key_file` is a key of its own.
+fn secret_of(name: &str) -> Option<&str> {
+    let key = |name: &str| KEYS.iter().find(|key| key.setting.name == name);
+    let secret = name.strip_suffix("_file").filter(|_| key(name).is_none())?;
+    let is_secret = match secret.strip_prefix("properties.") {
+        Some(property) => ops::is_secret_name(property),
+        None => key(secret)?.is_secret(),
+    };
+    is_secret.then_some(secret)
 }
 
 /// The variable of a setting.

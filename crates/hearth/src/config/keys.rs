@@ -65,6 +65,17 @@ pub(crate) static KEYS: &[Key] = &[
         )
     },
     Key {
+        example: Some("\"chat1\""),
+        ..key(
+            "server_id",
+            "Identifies this server in a cluster, so that after a crash it replaces its own entry in the list of \
+             servers. Set it only if the data directory is lost at a restart, as in Kubernetes. Two servers with the \
+             same ID must never run at the same time. Default: a random ID, kept in the data directory.",
+            Kind::Text(SERVER_ID),
+            |config| &mut config.server_id,
+        )
+    },
+    Key {
         // Empty on purpose: a key in a public sample would not be secret.
         example: Some("\"\""),
         mask: Some(mask_all),
@@ -87,6 +98,22 @@ pub(crate) static KEYS: &[Key] = &[
             |config| &mut config.secret.file,
         )
     },
+    key(
+        "first_admin.name",
+        "Name of the first administrator's account, at the first domain. Used only with first_admin.password.",
+        Kind::Text(NAME),
+        |config| &mut config.first_admin.name,
+    ),
+    Key {
+        mask: Some(mask_all),
+        ..key(
+            "first_admin.password",
+            "Password of the first administrator. A server that starts without any administrator creates this one, so \
+             that no setup in a browser is needed. Later starts ignore it, and never change a password.",
+            Kind::Text(SECRET),
+            |config| &mut config.first_admin.password,
+        )
+    },
     Key {
         example: Some("\"sqlite:data/hearth.db\""),
         mask: Some(mask_url),
@@ -105,6 +132,12 @@ pub(crate) static KEYS: &[Key] = &[
         "Maximum number of connections to PostgreSQL or MySQL. SQLite has a fixed number.",
         Kind::Int { min: 2, max: 1000 },
         |config| &mut config.database.max_connections,
+    ),
+    key(
+        "database.wait_secs",
+        "Time that a starting server waits for PostgreSQL or MySQL to answer. After that, the start fails.",
+        Kind::Int { min: 0, max: 86_400 },
+        |config| &mut config.database.wait,
     ),
     Key {
         example: Some("\"/etc/hearth/chain.pem\""),
@@ -230,6 +263,13 @@ pub(crate) static KEYS: &[Key] = &[
         |config| &mut config.acme.listen,
     ),
     key(
+        "acme.agree_to_terms",
+        "Whether you agree to the terms of service of the certificate authority. Then the property acme.enabled is \
+         enough to order certificates, without the console or a command.",
+        Kind::Bool,
+        |config| &mut config.acme.agree_to_terms,
+    ),
+    key(
         "cluster.ports",
         "Port for the other servers of the cluster, while clustering is on: one port, or a range of which the first \
          free port is used.",
@@ -311,6 +351,10 @@ const FILE_OR_NONE: Check = Check {
 const NAME: Check = Check {
     allowed: StaticText("names of 1 to 63 letters, digits, dots, hyphens and underscores"),
     is_allowed: |text| (1..=63).contains(&text.len()) && text.bytes().all(is_name_byte),
+};
+const SERVER_ID: Check = Check {
+    allowed: StaticText("texts of up to 200 letters, digits and signs"),
+    is_allowed: |text| text.len() <= 200 && text.bytes().all(|byte| byte.is_ascii_graphic()),
 };
 const DATABASE: Check = Check {
     allowed: StaticText(

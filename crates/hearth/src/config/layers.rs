@@ -16,7 +16,7 @@ use super::{Config, Problem, ProblemKind, Problems, environment, file, keys::KEY
 /// Sources of a configuration.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Sources {
-    /// File from `--config`; if `None`, [`super::DEFAULT_FILE`] if it exists.
+    /// File from `--config`; if `None`, [`super::SYSTEM_FILE`] or [`super::DEFAULT_FILE`] if one exists.
     pub(crate) file: Option<PathBuf>,
     /// Environment variables.
     pub(crate) environment: Vec<(OsString, OsString)>,
@@ -93,7 +93,7 @@ impl Sources {
             loader.layer(file::read(&path));
             loader.configuration.file = Some(path);
         }
-        loader.layer((environment::read(&self.environment), Vec::new()));
+        loader.layer(environment::read(&self.environment));
         loader.layer((self.flags.iter().map(flag).collect(), Vec::new()));
         loader.finish()
     }

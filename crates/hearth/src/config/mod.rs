@@ -25,12 +25,13 @@ use std::{
     fmt,
     net::SocketAddr,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use protocol::Jid;
 
 pub(crate) use environment::CONFIG_VARIABLE;
-pub(crate) use file::{DEFAULT_FILE, is_toml};
+pub(crate) use file::{DEFAULT_FILE, SYSTEM_FILE, is_toml};
 pub(crate) use flags::{add_flags, flags_of};
 pub(crate) use keys::mask_url;
 pub(crate) use layers::{Configuration, Origin, Pin, Sources, to_toml};
@@ -46,7 +47,9 @@ pub(crate) struct Config {
     pub(crate) domains: Vec<String>,
     pub(crate) data_dir: PathBuf,
     pub(crate) node_name: String,
+    pub(crate) server_id: Option<String>,
     pub(crate) secret: SecretKey,
+    pub(crate) first_admin: FirstAdmin,
     pub(crate) database: Database,
     pub(crate) tls: Tls,
     pub(crate) c2s: C2s,
@@ -69,11 +72,20 @@ pub(crate) struct SecretKey {
     pub(crate) file: Option<PathBuf>,
 }
 
+/// `[first_admin]`
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct FirstAdmin {
+    pub(crate) name: String,
+    pub(crate) password: Option<String>,
+}
+
 /// `[database]`
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Database {
     pub(crate) url: String,
     pub(crate) max_connections: u32,
+    /// Time that the start waits for a database that does not answer.
+    pub(crate) wait: Duration,
 }
 
 /// `[tls]`
@@ -130,6 +142,7 @@ pub(crate) struct Admin {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Acme {
     pub(crate) listen: Vec<SocketAddr>,
+    pub(crate) agree_to_terms: bool,
 }
 
 /// `[cluster]`
@@ -219,6 +232,15 @@ impl fmt::Debug for SecretKey {
     }
 }
 
+impl fmt::Debug for FirstAdmin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("FirstAdmin")
+            .field("name", &self.name)
+            .field("has_password", &self.password.is_some())
+            .finish()
+    }
+}
+
 impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cluster")
@@ -238,11 +260,17 @@ impl Default for Config {
             domains: vec!["localhost".into()],
             data_dir: "data".into(),
             node_name: host_name(),
+            server_id: None,
             secret: SecretKey::default(),
+            first_admin: FirstAdmin {
+                name: "admin".into(),
+                password: None,
+            },
             // `complete` sets it, because it depends on `data_dir`.
             database: Database {
                 url: String::new(),
                 max_connections: 10,
+                wait: Duration::ZERO,
             },
             tls: Tls::default(),
             c2s: C2s {

@@ -575,7 +575,7 @@ fn a_database_in_the_data_directory_is_recognised() {
     ] {
         let database = Database {
             url: url.clone(),
-            max_connections: 2,
+            ..Config::default().database
         };
         assert_eq!(database.is_in(data), is_in, "{url}");
     }
@@ -594,7 +594,7 @@ fn a_database_that_cannot_be_looked_for_is_not_missing() {
     ] {
         let database = Database {
             url: format!("sqlite:{}", path.display()),
-            max_connections: 2,
+            ..Config::default().database
         };
         assert_eq!(database.missing_file().is_some(), is_missing, "{}", path.display());
     }
@@ -615,8 +615,39 @@ fn only_a_database_server_has_a_host_and_port() {
     ] {
         let database = Database {
             url: url.to_owned(),
-            max_connections: 2,
+            ..Config::default().database
         };
         assert_eq!(database.host_and_port().as_deref(), place, "{url}");
     }
+}
+
+#[test]
+fn a_variable_can_name_a_file_with_its_secret() {
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("secret");
+    std::fs::write(&path, " a long secret \n").unwrap();
+    let file = path.to_str().unwrap();
+    let variables = [
+        ("HEARTH_CLUSTER__SECRET_FILE", file),
+        ("HEARTH_PROPERTIES__LDAP__PASSWORD_FILE", file),
+        ("HEARTH_SECRET_KEY_FILE", file),
+        ("HEARTH_NODE_NAME_FILE", file),
+    ];
+    let loaded = fixture("", &variables, &[]).load().unwrap();
+    assert_eq!(loaded.config.cluster.secret.as_deref(), Some(" a long secret "));
+    assert_eq!(loaded.pins[0].value, Value::Text(" a long secret ".into()));
+    assert_eq!(
+        (loaded.config.secret.key, loaded.config.secret.file),
+        (None, Some(path.clone()))
+    );
+    assert_eq!(loaded.unknown_variables.len(), 1, "the name of the node is no secret");
+
+    refused(
+        &fixture("", &[variables[0], ("HEARTH_CLUSTER__SECRET", "another secret")], &[]),
+        "HEARTH_CLUSTER__SECRET_FILE: HEARTH_CLUSTER__SECRET is set, too: give only one of them",
+    );
+    refused(
+        &fixture("", &[("HEARTH_DATABASE__URL_FILE", "/nowhere")], &[]),
+        "HEARTH_DATABASE__URL_FILE: /nowhere cannot be read: No such file or directory (os error 2)",
+    );
 }

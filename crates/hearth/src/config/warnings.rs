@@ -12,6 +12,7 @@ pub(crate) fn warnings(configuration: &Configuration) -> Vec<String> {
         (has_password, "the database password"),
         (config.cluster.secret.is_some(), "the cluster's secret"),
         (config.secret.key.is_some(), "the key for secrets"),
+        (config.first_admin.password.is_some(), "an administrator's password"),
     ];
     let file = configuration.file.as_deref();
     let in_file = secrets.into_iter().filter(|(is_set, _)| *is_set);

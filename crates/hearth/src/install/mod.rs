@@ -4,13 +4,14 @@ mod write;
 
 use std::{path::PathBuf, sync::Arc};
 
-use ops::{CheckResults, Configured, Install, Written};
+use anyhow::Context;
+use ops::{CheckResults, Configured, Install, Password, Setup, Written};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::{
     check::{self, Level, RunningServer},
-    config::{Configuration, DEFAULT_FILE, Origin, mask_url},
+    config::{Configuration, DEFAULT_FILE, FirstAdmin, Origin, mask_url},
     listeners::Addresses,
 };
 
@@ -107,6 +108,18 @@ impl Install for Installation {
     fn restart(&self, token: &str) {
         self.restart.request(token);
     }
+}
+
+/// Creates the first administrator if the configuration has a password for it, and no administrator exists.
+pub(crate) async fn create_first_admin(setup: &Setup, admin: &FirstAdmin) -> anyhow::Result<()> {
+    let Some(password) = admin.password.clone().map(Password::new) else {
+        return Ok(());
+    };
+    let created = setup.make_configured_owner(&admin.name, &password).await;
+    if let Some(account) = created.context("first_admin: the first administrator cannot be created")? {
+        tracing::info!(account, "created the first administrator");
+    }
+    Ok(())
 }
 
 /// Converts a finding for the console's pages.

@@ -1,7 +1,10 @@
 //! Creating, changing and deleting accounts. The database changes first and live sessions are notified after it, so
 //! nobody can log in with the old data in between.
 
+use std::net::Ipv4Addr;
+
 use auth::PasswordError;
+use protocol::Jid;
 use storage::NewAccount;
 
 use super::{Accounts, Found, require_account_change, require_account_opening};
@@ -41,6 +44,15 @@ impl Accounts {
             ..AuditAction::new("account.add", address)
         };
         self.audit.record(actor, action, work).await
+    }
+
+    /// Returns whether somebody on this machine can log in to the account with this password.
+    pub(crate) async fn has_password(&self, account: &Jid, password: &Password) -> bool {
+        let (name, from) = (account.local().unwrap_or_default(), Ipv4Addr::LOCALHOST.into());
+        let login = self
+            .authenticator
+            .check_password(account.domain(), name, password.reveal(), from);
+        login.await.is_ok()
     }
 
     /// Changes the password of an account and ends its sessions and tokens, which were based on the old one. Returns

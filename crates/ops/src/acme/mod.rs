@@ -180,6 +180,21 @@ impl Acme {
         }
     }
 
+    /// Agrees to the present terms of the authority, if orders are enabled and nobody has agreed to its terms yet.
+    ///
+    /// # Errors
+    /// If the actor is not an owner, the authority does not answer, or the database fails.
+    #[crate::boxed]
+    pub async fn agree_if_needed(&self, actor: &Actor) -> Result<(), OpsError> {
+        actor.require_owner()?;
+        let settings = Box::pin(self.settings()).await?;
+        if !settings.is_enabled || self.storage.acme().account(&settings.directory).await?.is_some() {
+            return Ok(());
+        }
+        let terms = self.requirements(actor, &settings.directory).await?.terms;
+        self.agree(actor, &settings.directory, &terms, Some(&terms)).await
+    }
+
     /// Agrees to the terms, unless somebody has done so before.
     async fn agree(&self, actor: &Actor, directory: &str, terms: &str, agreed: Option<&str>) -> Result<(), OpsError> {
         let before = self.storage.acme().account(directory).await?;

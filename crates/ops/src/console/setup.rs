@@ -272,13 +272,40 @@ impl Setup {
     pub async fn make_owner(&self, token: &str, address: &str, password: &Password) -> Result<(), OpsError> {
         self.check(token)?;
         let actor = actor();
-        let action = AuditAction {
-            after: Some("owner".to_owned()),
-            ..AuditAction::new("admin.setup", address)
-        };
         self.audit
-            .record(&actor, action, self.make(&actor, address, password))
+            .record(&actor, owner_action(address), self.make(&actor, address, password))
             .await
+    }
+
+    /// Creates the first owner, as the configuration asks, with this name at the first host. Returns its address, or
+    /// `None` if there is an administrator. Of several servers that start at once, one creates it.
+    ///
+    /// # Errors
+    /// If the name or the password cannot be used, the account exists with another password, or the database fails.
+    #[crate::boxed]
+    pub async fn make_configured_owner(&self, name: &str, password: &Password) -> Result<Option<String>, OpsError> {
+        if !self.is_open().await? {
+            return Ok(None);
+        }
+        let domain = self.domains().await?.into_iter().next().unwrap_or_default();
+        let (actor, address) = (actor(), format!("{name}@{domain}"));
+        let (jid, _) = account_address(&address)?;
+        let added = Box::pin(self.accounts.add_for(&actor, &address, password, true)).await;
+        let account = find_account(&self.storage, &jid).await?;
+        // Another server may have added the account, and then failed. With another password, it is somebody else's.
+        if let Err(error) = added
+            && (account.is_none() || !self.accounts.has_password(&jid, password).await)
+        {
+            return if self.is_open().await? { Err(error) } else { Ok(None) };
+        }
+        let account = account.ok_or(OpsError::NoAccount(jid))?;
+        let administrators = self.storage.administrators();
+        if administrators.grant_first(account.id, &actor.to_string()).await? != RoleChange::Done {
+            return Ok(None);
+        }
+        let action = owner_action(&address);
+        self.audit.record(&actor, action, async { Ok(()) }).await?;
+        Ok(Some(address))
     }
 
     async fn make(&self, actor: &Actor, address: &str, password: &Password) -> Result<(), OpsError> {
@@ -305,6 +332,13 @@ impl Setup {
 
 fn actor() -> Actor {
     Actor::Local { user: "set-up".into() }
+}
+
+fn owner_action(address: &str) -> AuditAction<'_> {
+    AuditAction {
+        after: Some("owner".to_owned()),
+        ..AuditAction::new("admin.setup", address)
+    }
 }
 
 fn new_token() -> String {

@@ -105,6 +105,14 @@ impl Listener {
     }
 }
 
+/// Binds a socket whose connections count for no limits. As with [`Listener::bind`], an IPv6 address accepts IPv6 only.
+///
+/// # Errors
+/// If the address cannot be bound.
+pub fn bind_unlimited(address: SocketAddr) -> Result<tokio::net::TcpListener, BindError> {
+    listening(address, ListenerSettings::default().backlog).map_err(|error| BindError::new(address, error))
+}
+
 fn listening(address: SocketAddr, backlog: u16) -> io::Result<tokio::net::TcpListener> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     if address.is_ipv6() {

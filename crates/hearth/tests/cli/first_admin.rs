@@ -1,0 +1,62 @@
+use crate::{check::PORTS, cluster::postgres, home::Home};
+
+const PASSWORD: (&str, &str) = ("HEARTH_FIRST_ADMIN__PASSWORD", "a rose by any other");
+
+fn administrators(home: &Home) -> String {
+    home.hearth(&["admin", "list"]).done()
+}
+
+#[test]
+fn the_first_administrator_is_created_once() {
+    let home = Home::new();
+    home.start_with(&[PASSWORD]).stop();
+    let (first, accounts) = (administrators(&home), home.hearth(&["account", "export"]).done());
+    assert!(first.contains("admin@localhost") && first.contains("owner"), "{first}");
+
+    home.start_with(&[(PASSWORD.0, "a second long password")]).stop();
+    home.start_with(&[PASSWORD, ("HEARTH_FIRST_ADMIN__NAME", "other")])
+        .stop();
+    assert_eq!(administrators(&home), first);
+    assert_eq!(
+        home.hearth(&["account", "export"]).done(),
+        accounts,
+        "with the same keys"
+    );
+}
+
+#[test]
+fn one_of_three_servers_that_start_at_once_creates_it() {
+    let (database, homes) = (postgres(), [Home::new(), Home::new(), Home::new()]);
+    let url = database.url();
+    std::thread::scope(|scope| {
+        for home in &homes {
+            home.write("hearth.toml", &format!("database.url = \"{url}\"\n"));
+            scope.spawn(|| home.start_with(&[PASSWORD]).stop());
+        }
+    });
+    let logs = homes.each_ref().map(|home| home.read("log")).concat();
+    assert_eq!(logs.matches("created the first administrator").count(), 1, "{logs}");
+    assert!(administrators(&homes[0]).contains("admin@localhost"));
+}
+
+#[test]
+fn an_existing_account_becomes_the_first_administrator_only_with_its_own_password() {
+    let home = Home::with_database();
+    let add = ["account", "add", "admin@localhost", "--password-stdin"];
+    home.hearth_with(&add, &[], PASSWORD.1).done();
+    let run = [&["run"], &PORTS[..]].concat();
+    home.hearth_with(&run, &[(PASSWORD.0, "a second long password")], "")
+        .failed(1, "first_admin: the first administrator cannot be created");
+    assert!(!administrators(&home).contains("admin@localhost"));
+
+    home.start_with(&[PASSWORD]).stop();
+    assert!(administrators(&home).contains("admin@localhost"));
+}
+
+#[test]
+fn a_short_password_stops_the_start() {
+    let run = [&["run"], &PORTS[..]].concat();
+    Home::new()
+        .hearth_with(&run, &[(PASSWORD.0, "only nine")], "")
+        .failed(1, "12 characters");
+}
