@@ -2,6 +2,10 @@
 # new namespaces, in an empty directory.
 
 set -eE -o pipefail
+if [ $$ != 1 ]; then
+    echo 'This script replaces /etc and /run. Only guides.rs may run it.' >&2
+    exit 1
+fi
 TOP=$PWD
 # Output of the last block of commands, and contents of the last other block.
 OUTPUT=$TOP/output
