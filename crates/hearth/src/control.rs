@@ -65,7 +65,12 @@ impl ControlServer {
     }
 }
 
-async fn serve_connection(stream: UnixStream, api: LocalApi, stop: &CancellationToken) -> Result<(), hyper::Error> {
+/// Answers the requests of one command, until it closes the connection or until `stop`.
+pub(crate) async fn serve_connection(
+    stream: UnixStream,
+    api: LocalApi,
+    stop: &CancellationToken,
+) -> Result<(), hyper::Error> {
     let Some(actor) = actor(&stream) else { return Ok(()) };
     let api = service_fn(move |request: Request<Incoming>| {
         let (api, actor) = (api.clone(), actor.clone());

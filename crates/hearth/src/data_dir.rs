@@ -1,6 +1,7 @@
 //! The data directory. A file lock allows one server at a time, and is released when its process ends.
 
 use std::{
+    ffi::CString,
     fs::{self, File, OpenOptions, TryLockError},
     io::{self, Read, Seek, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
@@ -8,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use nix::unistd::{Uid, User};
+use nix::unistd::{Gid, Uid, User, initgroups, setgid, setgroups, setuid};
 
 /// A data directory.
 #[derive(Debug, Clone)]
@@ -27,10 +28,8 @@ pub(crate) struct DataDirLock {
 pub(crate) enum DataDirError {
     #[error("the data directory {path} cannot be used: {error}")]
     Unusable { path: String, error: io::Error },
-    #[error(
-        "no server runs, and {path} belongs to the user {owner}: run this command as that user, because its server could not read files written by root"
-    )]
-    OtherOwner { path: String, owner: String },
+    #[error("root cannot act as the owner of the data directory {path} ({error}): run this command as that user")]
+    OtherOwner { path: String, error: io::Error },
     #[error(
         "another server ({holder}) runs on the data directory {path}: stop it, or set another data_dir for this one"
     )]
@@ -53,6 +52,25 @@ impl DataDir {
             .mode(0o700)
             .create(&self.path)
             .map_err(|error| self.unusable(error))
+    }
+
+    /// User and group of the directory, if this process is root and the directory belongs to somebody else. That
+    /// user's server could not read files that root writes there.
+    pub(crate) fn other_owner(&self) -> Option<(Uid, Gid)> {
+        let metadata = fs::metadata(&self.path).ok()?;
+        let owner = Uid::from_raw(metadata.uid());
+        (Uid::effective().is_root() && !owner.is_root()).then(|| (owner, Gid::from_raw(metadata.gid())))
+    }
+
+    /// Changes the user of this process for good to the [other owner](Self::other_owner), if there is one.
+    pub(crate) fn become_owner(&self) -> Result<(), DataDirError> {
+        let Some((user, group)) = self.other_owner() else {
+            return Ok(());
+        };
+        change_user(user, group).map_err(|error| DataDirError::OtherOwner {
+            path: self.path.display().to_string(),
+            error,
+        })
     }
 
     /// Path of the control socket.
@@ -111,15 +129,6 @@ impl DataDir {
     /// Locks the directory for a command, shared with other commands; `None` if a server has it.
     pub(crate) fn lock_for_command(&self) -> Result<Option<DataDirLock>, DataDirError> {
         let file = self.lock_file()?;
-        let owner = file.metadata().map_err(|error| self.unusable(error))?.uid();
-        if would_write_unreadable_files(Uid::effective(), Uid::from_raw(owner)) {
-            let user = User::from_uid(Uid::from_raw(owner)).ok().flatten();
-            let owner = user.map_or_else(|| owner.to_string(), |user| user.name);
-            return Err(DataDirError::OtherOwner {
-                path: self.path.display().to_string(),
-                owner,
-            });
-        }
         match file.try_lock_shared() {
             Ok(()) => {
                 // No server runs, so this text was left by one that was killed.
@@ -163,9 +172,16 @@ impl DataDir {
     }
 }
 
-/// Returns whether files written by `me` would be unreadable for the server of `owner`.
-fn would_write_unreadable_files(me: Uid, owner: Uid) -> bool {
-    me.is_root() && !owner.is_root()
+/// Takes this user and its groups. `group` is for a user whom the system does not know, as in a container.
+fn change_user(user: Uid, group: Gid) -> io::Result<()> {
+    if let Some(known) = User::from_uid(user).ok().flatten() {
+        initgroups(&CString::new(known.name)?, known.gid)?;
+        setgid(known.gid)?;
+    } else {
+        setgroups(&[])?;
+        setgid(group)?;
+    }
+    Ok(setuid(user)?)
 }
 
 fn holder(file: &mut File) -> Option<String> {
@@ -173,17 +189,4 @@ fn holder(file: &mut File) -> Option<String> {
     file.rewind().ok()?;
     file.take(64).read_to_string(&mut text).ok()?;
     Some(text).filter(|text| !text.is_empty())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn root_does_not_write_into_another_users_data_directory() {
-        for (me, owner, expected) in [(0, 0, false), (0, 1000, true), (1000, 1000, false), (1000, 0, false)] {
-            let would_write_unreadable_files = would_write_unreadable_files(Uid::from_raw(me), Uid::from_raw(owner));
-            assert_eq!(would_write_unreadable_files, expected, "{me} {owner}");
-        }
-    }
 }

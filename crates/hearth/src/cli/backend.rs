@@ -21,7 +21,7 @@ use storage::Storage;
 use tokio::net::UnixStream;
 use tokio_util::task::TaskTracker;
 
-use super::{Failure, Output};
+use super::{Failure, Output, owner_process::OwnerProcess};
 use crate::{
     backup::LocalFiles,
     certificates::{CertificateManager, Origins},
@@ -49,6 +49,8 @@ pub(crate) struct ApiRequest {
 pub(crate) enum AdminBackend {
     /// Through the control socket.
     Running(SendRequest<String>),
+    /// Through a process that works on the database as the owner of the data directory.
+    Owner(SendRequest<String>, OwnerProcess),
     /// On the database directly. The lock prevents a server from starting meanwhile.
     Database {
         api: LocalApi,
@@ -99,7 +101,12 @@ impl AdminBackend {
         data_dir.create()?;
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
-            if let Some(lock) = data_dir.lock_for_command()? {
+            if data_dir.other_owner().is_some() {
+                if data_dir.holder().is_none() {
+                    let (process, stream) = OwnerProcess::start().await?;
+                    return Ok(Self::Owner(handshake(stream).await?, process));
+                }
+            } else if let Some(lock) = data_dir.lock_for_command()? {
                 return Self::database(configuration, lock).await;
             }
             if let Some(running) = Self::connect(&data_dir.control_socket()).await {
@@ -116,10 +123,7 @@ impl AdminBackend {
     /// Connects to the control socket; `None` if no server listens.
     pub(crate) async fn connect(socket: &Path) -> Option<Self> {
         let stream = UnixStream::connect(socket).await.ok()?;
-        let (requests, connection) = http1::handshake(TokioIo::new(stream)).await.ok()?;
-        // An error of the connection is also an error of the request.
-        tokio::spawn(connection);
-        Some(Self::Running(requests))
+        handshake(stream).await.ok().map(Self::Running)
     }
 
     async fn database(configuration: &Configuration, lock: DataDirLock) -> anyhow::Result<Self> {
@@ -181,7 +185,7 @@ impl AdminBackend {
     pub(crate) fn require_running(&self) -> Result<(), Failure> {
         match self {
             Self::Running(_) => Ok(()),
-            Self::Database { .. } => Err(Failure::Operation(OpsError::NoServer.to_string())),
+            Self::Owner(..) | Self::Database { .. } => Err(Failure::Operation(OpsError::NoServer.to_string())),
         }
     }
 
@@ -203,7 +207,7 @@ impl AdminBackend {
         let timeout = match self {
             Self::Running(_) => RESPONSE_TIMEOUT,
             // The work would end with this process.
-            Self::Database { .. } => Duration::MAX,
+            Self::Owner(..) | Self::Database { .. } => Duration::MAX,
         };
         let too_late = |_| Failure::Operation(format!("the server took longer than {} s", timeout.as_secs()));
         let response = async { read_body(self.exchange(request).await?).await };
@@ -291,6 +295,10 @@ impl AdminBackend {
     pub(crate) async fn close(self) -> anyhow::Result<()> {
         match self {
             Self::Running(_) => Ok(()),
+            Self::Owner(requests, process) => {
+                drop(requests);
+                process.wait().await
+            }
             Self::Database { storage, .. } => storage.close().await.context("the database did not close cleanly"),
         }
     }
@@ -309,7 +317,7 @@ impl AdminBackend {
             .body(content)
             .context("this request cannot be sent")?;
         match self {
-            Self::Running(server) => {
+            Self::Running(server) | Self::Owner(server, _) => {
                 let sent = match server.ready().await {
                     Ok(()) => server.send_request(request).await,
                     Err(error) => Err(error),
@@ -324,6 +332,14 @@ impl AdminBackend {
             Self::Database { api, actor, .. } => Ok(api.respond(actor.clone(), request).await.map(boxed)),
         }
     }
+}
+
+/// Starts HTTP on a connection.
+async fn handshake(stream: UnixStream) -> hyper::Result<SendRequest<String>> {
+    let (requests, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    // An error of the connection is also an error of the request.
+    tokio::spawn(connection);
+    Ok(requests)
 }
 
 fn boxed<B>(body: B) -> ResponseBody

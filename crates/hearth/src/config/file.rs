@@ -1,6 +1,7 @@
 //! The configuration file.
 
 use std::{
+    env, io,
     ops::Range,
     path::{Path, PathBuf},
 };
@@ -19,13 +20,27 @@ use super::{
 /// File to read if `--config` is not given and this file exists.
 pub(crate) const DEFAULT_FILE: &str = "hearth.toml";
 
+/// File that an installed program reads instead, if it exists. A build in the source code never does, so that it cannot
+/// work on the data of the machine's real server by accident.
+pub(crate) const SYSTEM_FILE: &str = "/etc/hearth/hearth.toml";
+/// Directories of an installed program.
+const PROGRAM_DIRECTORIES: [&str; 2] = ["/usr/bin", "/usr/local/bin"];
+
 /// Size limit, far above any configuration: a larger file is not one.
 const BYTES_MAX: u64 = 1024 * 1024;
 
 /// Path of the file to read. A file from `--config` must exist; otherwise reading it reports an error.
 pub(super) fn find(requested: Option<&Path>) -> Option<PathBuf> {
-    let default = || Some(PathBuf::from(DEFAULT_FILE)).filter(|path| path.exists());
-    requested.map(Path::to_path_buf).or_else(default)
+    // Also a file in a directory that this user may not read: the error then says so.
+    let system = || Some(Path::new(SYSTEM_FILE)).filter(|path| is_installed() && path.try_exists().unwrap_or(true));
+    let local = || Some(Path::new(DEFAULT_FILE)).filter(|path| path.exists());
+    requested.or_else(system).or_else(local).map(Path::to_path_buf)
+}
+
+fn is_installed() -> bool {
+    let program = env::current_exe().unwrap_or_default();
+    let mut directories = PROGRAM_DIRECTORIES.iter().map(Path::new);
+    directories.any(|directory| program.parent() == Some(directory))
 }
 
 pub(super) fn read(path: &Path) -> (Vec<RawSetting>, Vec<Problem>) {
@@ -47,14 +62,20 @@ pub(crate) fn is_toml(text: &str) -> bool {
 }
 
 fn text_of(path: &Path) -> Result<String, String> {
-    let metadata = std::fs::metadata(path).map_err(|error| format!("the file cannot be read: {error}"))?;
+    let unreadable = |error: io::Error| match error.kind() {
+        io::ErrorKind::PermissionDenied => {
+            format!("the file cannot be read: {error}; use sudo, or name another file with --config")
+        }
+        _ => format!("the file cannot be read: {error}"),
+    };
+    let metadata = std::fs::metadata(path).map_err(unreadable)?;
     if metadata.len() > BYTES_MAX {
         return Err(format!(
             "the file has {} bytes, a configuration at most {BYTES_MAX}",
             metadata.len()
         ));
     }
-    std::fs::read_to_string(path).map_err(|error| format!("the file cannot be read: {error}"))
+    std::fs::read_to_string(path).map_err(unreadable)
 }
 
 fn parse(path: &Path, text: &str) -> (Vec<RawSetting>, Vec<Problem>) {

@@ -6,7 +6,6 @@
 use std::{
     fs::File,
     io::{self, Read, Write},
-    path::Path,
 };
 
 use data_encoding::HEXLOWER;
@@ -112,8 +111,10 @@ fn compressed(bytes: &[u8]) -> Vec<u8> {
 }
 
 impl ArchiveReader {
-    pub(super) fn open(path: &Path) -> Result<Self, ArchiveError> {
-        let file = File::open(path).map_err(ArchiveError::Io)?;
+    /// Reads the file from its beginning.
+    pub(super) fn new(file: &File) -> Result<Self, ArchiveError> {
+        let mut file = file.try_clone().map_err(ArchiveError::Io)?;
+        io::Seek::rewind(&mut file).map_err(ArchiveError::Io)?;
         Ok(Self {
             source: MultiGzDecoder::new(file),
             hash: Sha256::new(),
@@ -186,7 +187,7 @@ mod tests {
     fn read(bytes: &[u8]) -> Result<Vec<(String, usize)>, ArchiveError> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(bytes).unwrap();
-        let (mut reader, mut entries) = (ArchiveReader::open(file.path())?, Vec::new());
+        let (mut reader, mut entries) = (ArchiveReader::new(file.as_file())?, Vec::new());
         while let Some(entry) = reader.next_entry()? {
             entries.push((entry.name, entry.content.len()));
         }

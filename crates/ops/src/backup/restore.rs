@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fs::File,
     path::{Path, PathBuf},
 };
 
@@ -18,6 +19,8 @@ use crate::{Actor, Audit, OpsError, audit::AuditAction};
 /// A backup that is complete and undamaged.
 pub struct BackupFile {
     path: PathBuf,
+    /// Stays open, because the process may become a user who cannot open it.
+    file: File,
     info: BackupInfo,
     server: BTreeMap<String, String>,
 }
@@ -39,7 +42,8 @@ impl BackupFile {
     /// # Errors
     /// If it is not.
     pub fn open(path: &Path) -> Result<Self, BackupError> {
-        let mut reader = ArchiveReader::open(path)?;
+        let file = File::open(path).map_err(ArchiveError::Io)?;
+        let mut reader = ArchiveReader::new(&file)?;
         let first = reader.next_entry().map_err(|error| match error {
             ArchiveError::Damaged => ArchiveError::Other,
             error => error,
@@ -54,6 +58,7 @@ impl BackupFile {
         }
         Ok(Self {
             path: path.to_owned(),
+            file,
             info,
             server,
         })
@@ -79,7 +84,7 @@ impl BackupFile {
     #[crate::boxed]
     pub async fn restore_tables(&self, options: &Options, replace: bool) -> Result<(), BackupError> {
         let mut restore = Restore::begin(options, &self.info.tables, replace).await?;
-        let mut reader = ArchiveReader::open(&self.path)?;
+        let mut reader = ArchiveReader::new(&self.file)?;
         while let Some(Entry { name, content }) = reader.next_entry()? {
             if let Some((table, _)) = name.strip_prefix(TABLES).and_then(|rest| rest.split_once('/')) {
                 restore.add(table, &content).await?;
@@ -110,7 +115,7 @@ pub async fn restore_files(
     let work = async {
         // Contents of files that the database does not have any more.
         files.clear_directory().map_err(refused)?;
-        let mut reader = ArchiveReader::open(&backup.path).map_err(refused)?;
+        let mut reader = ArchiveReader::new(&backup.file).map_err(refused)?;
         let mut open: Option<RestoredContent> = None;
         while let Some(Entry { name, content }) = reader.next_entry().map_err(refused)? {
             let Some((id, _)) = name.strip_prefix(FILES).and_then(|rest| rest.split_once('/')) else {
