@@ -158,6 +158,8 @@ impl Account {
                 refused.push((authorization.identifier().to_string(), problem));
             }
         }
+        // The domain before its services: a long reason is cut off.
+        refused.sort_by_key(|(name, _)| name.len());
         self.client.failure(Failure::of_names(&refused))
     }
 }

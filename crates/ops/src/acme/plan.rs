@@ -12,9 +12,11 @@ pub(super) struct Present {
 
 const MINUTE: i64 = 60_000_000;
 const DAY: i64 = 24 * 60 * MINUTE;
-/// Pause after the first failure; each further failure doubles it. No authority then counts more than four failures in
+/// Pause after the first failure. It is short, because a new server may order before its load balancer is up.
+const FIRST_RETRY_DELAY: i64 = 2 * MINUTE;
+/// Pause after the second failure; each further failure doubles it. No authority then counts more than four failures in
 /// an hour.
-const FIRST_RETRY_DELAY: i64 = 10 * MINUTE;
+const SECOND_RETRY_DELAY: i64 = 10 * MINUTE;
 const MAX_RETRY_DELAY: i64 = DAY;
 
 /// Time of the next order; in the past if it is due now. A request by an operator waits only for a pause that the
@@ -42,8 +44,10 @@ fn renewal_at(present: Option<Present>) -> i64 {
 
 /// Pause after this number of failures. `chance`, from 0 to 999, adds up to a tenth.
 pub(super) fn retry_delay(failures: u32, chance: i64) -> i64 {
-    let doubled = FIRST_RETRY_DELAY.saturating_mul(1 << failures.saturating_sub(1).min(20));
-    let delay = doubled.min(MAX_RETRY_DELAY);
+    let delay = match failures.checked_sub(2) {
+        Some(doublings) => (SECOND_RETRY_DELAY << doublings.min(20)).min(MAX_RETRY_DELAY),
+        None => FIRST_RETRY_DELAY,
+    };
     delay + delay / 10 * chance.clamp(0, 999) / 1000
 }
 
@@ -112,9 +116,9 @@ mod tests {
 
     #[test]
     fn retry_delays_grow_up_to_a_day() {
-        for (failures, minutes) in [(1, 10), (2, 20), (3, 40), (8, 1280), (9, 1440), (1000, 1440)] {
+        for (failures, minutes) in [(1, 2), (2, 10), (3, 20), (9, 1280), (10, 1440), (1000, 1440)] {
             assert_eq!(retry_delay(failures, 0), minutes * MINUTE, "{failures}");
         }
-        assert!(retry_delay(1, 999) < 11 * MINUTE && retry_delay(1, 500) > 10 * MINUTE);
+        assert!(retry_delay(2, 999) < 11 * MINUTE && retry_delay(2, 500) > 10 * MINUTE);
     }
 }
