@@ -9,7 +9,10 @@ use crate::{config::Config, data_dir::DataDir, wiring};
 /// Creates the options from the configuration and the data directory.
 pub(crate) fn options(config: &Config, data_dir: &DataDir) -> anyhow::Result<Options> {
     Ok(Options {
-        server_key: config.server_id.clone().map_or_else(|| data_dir.server_key(), Ok)?,
+        server_key: match &config.cluster.server_id {
+            Some(id) => id.clone(),
+            None => data_dir.server_key()?,
+        },
         name: config.node_name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         links: wiring::link_settings(config),

@@ -65,17 +65,6 @@ pub(crate) static KEYS: &[Key] = &[
         )
     },
     Key {
-        example: Some("\"chat1\""),
-        ..key(
-            "server_id",
-            "Identifies this server in a cluster, so that after a crash it replaces its own entry in the list of \
-             servers. Set it only if the data directory is lost at a restart, as in Kubernetes. Two servers with the \
-             same ID must never run at the same time. Default: a random ID, kept in the data directory.",
-            Kind::Text(SERVER_ID),
-            |config| &mut config.server_id,
-        )
-    },
-    Key {
         // Empty on purpose: a key in a public sample would not be secret.
         example: Some("\"\""),
         mask: Some(mask_all),
@@ -304,6 +293,14 @@ pub(crate) static KEYS: &[Key] = &[
             |config| &mut config.cluster.secret,
         )
     },
+    key(
+        "cluster.server_id",
+        "Identifies this server in a cluster, so that after a crash it replaces its own entry in the list of servers. \
+         Set it only if the data directory is lost at a restart, as in Kubernetes. Two servers with the same ID must \
+         never run at the same time. Default: a random ID, kept in the data directory.",
+        Kind::Text(SERVER_ID),
+        |config| &mut config.cluster.server_id,
+    ),
     key(
         "log.format",
         "Format of log lines on standard error.",

@@ -47,7 +47,6 @@ pub(crate) struct Config {
     pub(crate) domains: Vec<String>,
     pub(crate) data_dir: PathBuf,
     pub(crate) node_name: String,
-    pub(crate) server_id: Option<String>,
     pub(crate) secret: SecretKey,
     pub(crate) first_admin: FirstAdmin,
     pub(crate) database: Database,
@@ -154,6 +153,8 @@ pub(crate) struct Cluster {
     /// `host:port`
     pub(crate) advertise: Option<String>,
     pub(crate) secret: Option<String>,
+    /// Replaces the key in the data directory.
+    pub(crate) server_id: Option<String>,
 }
 
 /// `[log]`
@@ -248,6 +249,7 @@ impl fmt::Debug for Cluster {
             .field("interfaces", &self.interfaces)
             .field("advertise", &self.advertise)
             .field("has_secret", &self.secret.is_some())
+            .field("server_id", &self.server_id)
             .finish()
     }
 }
@@ -260,7 +262,6 @@ impl Default for Config {
             domains: vec!["localhost".into()],
             data_dir: "data".into(),
             node_name: host_name(),
-            server_id: None,
             secret: SecretKey::default(),
             first_admin: FirstAdmin {
                 name: "admin".into(),
