@@ -101,17 +101,29 @@ pub(crate) struct Balancer {
 }
 
 impl Balancer {
-    /// Starts HAProxy with the shipped file. Only addresses and the connection limit are changed.
+    /// Starts HAProxy with the shipped file. Only addresses are changed, and unused ports are left out.
     pub(crate) async fn start(fleet: &Fleet) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("haproxy.").tempdir()?;
         let mut text = fs::read_to_string(tools::source("../docker/haproxy.cfg"))?;
         let free_ports = [ports::free()?, ports::free()?, ports::free()?];
         let [starttls, direct_tls, web] = free_ports.map(|port| (Ipv4Addr::LOCALHOST, port).into());
-        replace_once(&mut text, "maxconn 100000", "maxconn 1000")?;
         replace_once(&mut text, "mode tcp", &format!("mode tcp\n    source {SOURCE}"))?;
         replace_once(&mut text, "bind :5222", &format!("bind {starttls}"))?;
         replace_once(&mut text, "bind :5223", &format!("bind {direct_tls}"))?;
         replace_once(&mut text, "bind :443", &format!("bind {web}"))?;
+        // These servers listen neither for other domains nor for certificate authorities.
+        for section in [
+            "frontend federation",
+            "frontend acme",
+            "backend federation",
+            "backend acme",
+        ] {
+            let start = text.find(&format!("\n{section}\n")).context(section)?;
+            let end = text[start + 1..]
+                .find("\n\n")
+                .map_or(text.len() - 1, |length| start + 1 + length);
+            text.replace_range(start..end, "");
+        }
         for number in fleet.active() {
             let addresses = fleet.server(number)?.addresses();
             let admin = addresses.admin.context("the server has a monitoring address")?.port();
