@@ -1,11 +1,16 @@
-//! Development tasks: `cargo xtask verify`, `fix`, `xeps`, `test`, `soak`, `cluster` and `web-client`.
+//! Development tasks: `cargo xtask run`, `verify`, `fix`, `xeps`, `manual`, `test`, `soak`, `cluster`, `web-client`
+//! and `package`.
 
 mod audited;
 mod cluster;
 mod command;
+mod install;
 mod layers;
+mod manual;
 mod metadata;
 mod names;
+mod package;
+mod run;
 mod sources;
 mod test;
 mod verify;
@@ -17,14 +22,17 @@ use std::process::ExitCode;
 use anyhow::Result;
 
 const HELP: &str = "\
+cargo xtask run [ARGUMENT]…  install what is missing, build the server and start it; the arguments are those of hearth
 cargo xtask verify           check formatting, lints, documentation, dependencies between crates, function names, the
                              list of XEPs and, if cargo-deny is installed, external dependencies; changes nothing
 cargo xtask fix              apply automatic fixes of lints, and format the code
-cargo xtask xeps             update the list of XEPs in the README and in the DOAP file
+cargo xtask xeps             update the list of XEPs in the manual and in the DOAP file
+cargo xtask manual           build the manual, which the console then shows at /manual/
 cargo xtask test [FILTER]…   run all tests, or those whose name, file or crate contains a FILTER; first installs what
                              they need: database servers and a terminal client from Debian (apt, as root or with
                              sudo), everything else in target/tools
 cargo xtask soak [FILTER]…   run the long form of the tests for faults and load, against the release build; takes hours
+    --from COMMIT            before the filters: build this commit, too; the test `rolling` upgrades a cluster from it
 cargo xtask cluster          run three servers on this machine as a cluster, with PostgreSQL and two accounts, until
                              Ctrl-C; their data is in target/cluster
     --nodes N                number of servers, 1 to 9
@@ -33,12 +41,16 @@ cargo xtask cluster          run three servers on this machine as a cluster, wit
 cargo xtask web-client [DIRECTORY]
                              download the chat client of the page /chat, which is Converse.js, by npm; without a
                              DIRECTORY, for the servers in this source code's target directory
+cargo xtask package          build a Debian package, a container image and a tarball in target/package
+    --binary FILE            pack this program instead of making a release build
+    --image-files DIRECTORY  only write the files of the container image, for docker/Dockerfile
+    --test [PART]…           test them, too (as root); parts: deb, containers, chart, monitoring, workflows
 
 Exit status: 0 success, 1 failure, 2 wrong usage.
 ";
 
 /// Names of all tasks.
-const TASKS: [&str; 7] = ["verify", "fix", "xeps", "test", "soak", "cluster", "web-client"];
+const TASKS: &[&str] = &["run", "verify", "fix", "xeps", "manual", "test", "soak", "cluster", "web-client", "package"];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -52,17 +64,24 @@ fn main() -> ExitCode {
             print!("{HELP}");
             ExitCode::SUCCESS
         }
+        ["run", arguments @ ..] => status(run::run(arguments)),
         ["verify"] => status(verify::verify()),
         ["fix"] => status(verify::fix()),
         ["xeps"] => status(xeps::write()),
+        ["manual"] => status(manual::manual()),
         ["test", filters @ ..] => status(test::test(filters)),
-        ["soak", filters @ ..] => status(test::soak(filters)),
+        ["soak", "--from", commit, filters @ ..] => status(test::soak(Some(commit), filters)),
+        ["soak", filters @ ..] if !filters.contains(&"--from") => status(test::soak(None, filters)),
         ["cluster", options @ ..] => match cluster::Options::parse(options) {
             Some(options) => status(cluster::cluster(&options)),
             None => unknown(&words),
         },
         ["web-client"] => status(web_client::web_client(None)),
         ["web-client", directory] if !directory.starts_with('-') => status(web_client::web_client(Some(directory))),
+        ["package", options @ ..] => match package::Options::parse(options) {
+            Some(options) => status(package::package(&options)),
+            None => unknown(&words),
+        },
         _ => unknown(&words),
     }
 }

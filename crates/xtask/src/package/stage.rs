@@ -1,0 +1,112 @@
+//! The directory tree from which all artefacts are made.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Result, bail, ensure};
+
+use super::{copy, create_empty, licenses};
+use crate::command::{self, cargo};
+use crate::{manual, web_client};
+
+/// Options of `strip`, as Debian's tools use it.
+const STRIP: [&str; 2] = ["--remove-section=.comment", "--remove-section=.note"];
+/// Shells, each with the directory below `share` and the file in which it looks for the completions.
+const COMPLETIONS: [(&str, &str, &str); 3] = [
+    ("bash", "bash-completion/completions", "hearth"),
+    ("fish", "fish/vendor_completions.d", "hearth.fish"),
+    ("zsh", "zsh/site-functions", "_hearth"),
+];
+
+/// The program with everything that belongs to it, laid out as below `/usr`.
+pub(super) struct Stage {
+    /// Root of the tree, with `bin` and `share`.
+    pub(super) directory: PathBuf,
+    /// Version of Hearth.
+    pub(super) version: &'static str,
+    /// Processor architecture, as Debian and OCI name it.
+    pub(super) architecture: &'static str,
+    /// Cargo's target directory.
+    pub(super) target: PathBuf,
+    /// Directory for the artefacts.
+    pub(super) output: PathBuf,
+}
+
+impl Stage {
+    /// Builds the tree with this program, or with a new release build.
+    pub(super) fn build(target: &Path, program: Option<&Path>) -> Result<Self> {
+        let stage = Self {
+            directory: target.join("packaging/stage"),
+            version: env!("CARGO_PKG_VERSION"),
+            architecture: architecture()?,
+            target: target.to_owned(),
+            output: target.join("package"),
+        };
+        create_empty(&stage.directory)?;
+        stage.add_chat_client_and_documents()?;
+        match program {
+            Some(program) => stage.add_program(program)?,
+            None => stage.add_program(&release_build(target)?)?,
+        }
+        // The umask of who builds must not decide who can run it.
+        command::output(Command::new("chmod").args(["-R", "a+rX,go-w"]).arg(&stage.directory))?;
+        Ok(stage)
+    }
+
+    /// Path of the program in the tree.
+    pub(super) fn program(&self) -> PathBuf {
+        self.directory.join("bin/hearth")
+    }
+
+    fn add_chat_client_and_documents(&self) -> Result<()> {
+        let (share, documents) = (self.directory.join("share"), self.directory.join("share/doc/hearth"));
+        web_client::install(&self.target)?;
+        let chat_client = "hearth/web-client";
+        copy(&self.target.join("share").join(chat_client), &share.join(chat_client))?;
+        let manual = manual::build(&self.target)?;
+        copy(&manual, &share.join("hearth/manual"))?;
+        for name in ["LICENSE", "CHANGELOG.md"] {
+            copy(&command::root().join(name), &documents.join(name))?;
+        }
+        for name in ["grafana", "haproxy.cfg", "nginx.conf", "prometheus"] {
+            let example = command::root().join("docker").join(name);
+            copy(&example, &documents.join("examples").join(name))?;
+        }
+        let mut rustc = Command::new("rustc");
+        let rust = command::output(rustc.args(["--print", "sysroot"]).current_dir(command::root()))?;
+        let library = Path::new(rust.trim_end()).join("share/doc/rust/COPYRIGHT-library.html");
+        copy(&library, &documents.join("rust-library-licenses.html"))?;
+        let licenses = licenses::text(&self.target, &manual)?;
+        Ok(fs::write(documents.join("third-party-licenses.txt"), licenses)?)
+    }
+
+    /// Adds the program, and the manual pages and completions that it generates.
+    fn add_program(&self, program: &Path) -> Result<()> {
+        copy(program, &self.program())?;
+        command::output(Command::new("strip").args(STRIP).arg(self.program()))?;
+        let pages = self.directory.join("share/man/man1");
+        command::output(Command::new(self.program()).arg("man-pages").arg(pages))?;
+        for (shell, directory, name) in COMPLETIONS {
+            let script = command::output(Command::new(self.program()).args(["completions", shell]))?;
+            let directory = self.directory.join("share").join(directory);
+            fs::create_dir_all(&directory)?;
+            fs::write(directory.join(name), script)?;
+        }
+        Ok(())
+    }
+}
+
+fn architecture() -> Result<&'static str> {
+    match std::env::consts::ARCH {
+        "x86_64" => Ok("amd64"),
+        "aarch64" => Ok("arm64"),
+        other => bail!("packages can be built on amd64 and arm64, but this machine is {other}"),
+    }
+}
+
+fn release_build(target: &Path) -> Result<PathBuf> {
+    let mut build = cargo(["build", "--release", "--locked", "-p", "hearth"]);
+    ensure!(command::succeeds(&mut build)?, "the release build failed");
+    Ok(target.join("release/hearth"))
+}

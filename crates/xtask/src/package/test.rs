@@ -1,0 +1,109 @@
+//! `cargo xtask package --test`: installs the tools for the tests in `/tests/package`, and runs them.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use crate::command::{self, cargo};
+use crate::{install, run};
+
+/// Tests that can be run by themselves.
+pub(super) struct Part {
+    /// Name on the command line, and of the module with the tests.
+    name: &'static str,
+    /// Whether the tests use the files in `target/package`.
+    pub(super) needs_artefacts: bool,
+    /// Programs from Debian, each with its package.
+    apt: &'static [(&'static str, &'static str)],
+    /// Programs from conda-forge, each with its package and version.
+    conda: &'static [(&'static str, &'static str)],
+}
+
+/// Programs for the tests that run containers.
+const CONTAINER_TOOLS: &[(&str, &str)] = &[
+    ("/usr/lib/podman/aardvark-dns", "aardvark-dns"),
+    ("/usr/lib/podman/netavark", "netavark"),
+    ("curl", "curl"),
+    ("ip", "iproute2"),
+    ("iptables", "iptables"),
+    ("mmdebstrap", "mmdebstrap"),
+    ("openssl", "openssl"),
+    ("pebble", "pebble"),
+    ("podman", "podman"),
+    ("runc", "runc"),
+];
+
+const PARTS: &[Part] = &[
+    Part {
+        name: "deb",
+        needs_artefacts: true,
+        apt: &[
+            ("chromedriver", "chromium-driver"),
+            ("chromium", "chromium"),
+            ("ip", "iproute2"),
+            ("lintian", "lintian"),
+            ("mmdebstrap", "mmdebstrap"),
+            ("systemd-nspawn", "systemd-container"),
+        ],
+        conda: &[],
+    },
+    Part {
+        name: "containers",
+        needs_artefacts: true,
+        apt: CONTAINER_TOOLS,
+        conda: &[("docker-compose", "docker-compose=5.5.1")],
+    },
+    Part {
+        name: "chart",
+        needs_artefacts: true,
+        apt: CONTAINER_TOOLS,
+        conda: &[
+            ("helm", "kubernetes-helm=4.2.0"),
+            ("etcd", "etcd=3.4.16"),
+            ("kube-apiserver", "kubernetes-server=1.34.3"),
+            ("kubectl", "kubernetes-client=1.34.3"),
+        ],
+    },
+    Part {
+        name: "monitoring",
+        needs_artefacts: false,
+        apt: &[("openssl", "openssl"), ("promtool", "prometheus")],
+        conda: &[],
+    },
+    Part {
+        name: "workflows",
+        needs_artefacts: false,
+        apt: &[("shellcheck", "shellcheck")],
+        conda: &[("actionlint", "actionlint=1.7.12")],
+    },
+];
+
+/// The parts with these names, or all parts if there are no names; `None` if a name is unknown.
+pub(super) fn select(names: &[&str]) -> Option<Vec<&'static Part>> {
+    if names.is_empty() {
+        return Some(PARTS.iter().collect());
+    }
+    let find = |name: &&str| PARTS.iter().find(|part| part.name == *name);
+    names.iter().map(find).collect()
+}
+
+/// Runs the tests of these parts with this program, or with the debug build; true if none fails.
+pub(super) fn run(parts: &[&Part], target: &Path, program: Option<&Path>) -> Result<bool> {
+    let mut path: Vec<_> = std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
+    for part in parts {
+        install::apt(part.apt);
+        if !part.conda.is_empty() {
+            path.insert(0, install::conda(target, part.conda)?);
+        }
+    }
+    if program.is_none() && !command::succeeds(&mut run::build(&["hearth"]))? {
+        return Ok(false);
+    }
+    // With `--workspace`, all crates have the features of `cargo xtask test`, and its build is reused.
+    let mut tests = cargo(["test", "--workspace", "--test", "package", "--", "--test-threads=1"]);
+    tests
+        .args(parts.iter().map(|part| format!("{}::", part.name)))
+        .env("PATH", std::env::join_paths(path)?)
+        .envs(program.map(|program| ("HEARTH_BIN", program)));
+    command::succeeds(&mut tests)
+}
