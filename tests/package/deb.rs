@@ -1,0 +1,257 @@
+//! The Debian package and the tarball on a clean system, with the commands of the manual's chapter `install.md`.
+
+use std::process::Command;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use tests::support::{child, markdown};
+
+use crate::chromium::Chromium;
+use crate::first_chat;
+use crate::machine::Machine;
+use crate::support::{artefact, block_on};
+
+const DEB: &str = ".deb";
+const TARBALL: &str = ".tar.gz";
+/// Prints what the people of the test have stored, and the checksums of the key and their files.
+const DATA: &str = "
+    sudo hearth account list | cut -d ' ' -f 1
+    sudo hearth archive search juliet@localhost --text speaks
+    sudo hearth file list
+    find /var/lib/hearth/secret.key /var/lib/hearth/files -type f | sort | xargs sha256sum";
+/// Installs the package again, with a higher version.
+const UPGRADE: &str = "
+    dpkg-deb --raw-extract hearth_*.deb /tmp/newer
+    sed -i 's/^Version: .*/Version: 999.0.0-1/' /tmp/newer/DEBIAN/control
+    dpkg-deb -Znone --build /tmp/newer /tmp/newer.deb
+    sudo apt install /tmp/newer.deb";
+/// PostgreSQL accepts this only from a process of the user `hearth`.
+const LOCAL_DATABASE: &str = "postgres://hearth@localhost/hearth?host=/run/postgresql";
+const MAIN_PID: &str = "systemctl is-active hearth; systemctl show --property MainPID hearth";
+
+/// The chapter's blocks of commands.
+struct Guide {
+    checksums: String,
+    install: String,
+    /// Commands for the daily work.
+    operate: String,
+    remove: String,
+    purge: String,
+    run_tarball: String,
+    install_tarball: String,
+}
+
+impl Guide {
+    fn read() -> Result<Self> {
+        let blocks: Result<[String; 10], _> = markdown::blocks("install.md", "sh package")?.try_into();
+        let [
+            checksums,
+            install,
+            operate @ ..,
+            remove,
+            purge,
+            run_tarball,
+            install_tarball,
+        ] = blocks.map_err(|_| anyhow!("install.md has other blocks than these tests run"))?;
+        Ok(Self {
+            checksums,
+            install,
+            operate: operate.concat(),
+            remove,
+            purge,
+            run_tarball,
+            install_tarball,
+        })
+    }
+}
+
+#[test]
+fn the_package_leads_to_two_people_chatting_and_keeps_their_data() -> Result<()> {
+    Machine::test(DEB, |machine| {
+        let guide = Guide::read()?;
+        machine.prints(&guide.checksums, ".deb: OK")?;
+        machine.prints(&guide.install, "Hearth is running. This command shows the link")?;
+        machine.until("journalctl -u hearth | grep -e '-L 9090:127.0.0.1:9090 -L 7070:127.0.0.1:7070'")?;
+        let link = setup_link(machine)?;
+        block_on(async {
+            let browser = Chromium::start().await?;
+            browser.open(&link).await?;
+            browser.click("button[value=go]").await?;
+            first_chat::create_administrator(&browser).await?;
+            first_chat::invite_and_chat(browser, "http://127.0.0.1:9090").await
+        })?;
+        let data = machine.prints(DATA, "She speaks")?;
+        ensure!(data.contains("/var/lib/hearth/files/"), "{data}");
+        machine.prints(&guide.operate, "juliet@localhost")?;
+
+        let old_process = machine.run(MAIN_PID)?;
+        machine.run("echo '# A note.' >> /etc/hearth/hearth.toml")?;
+        machine.prints(UPGRADE, "Setting up hearth (999.0.0-1)")?;
+        ensure!(machine.run(MAIN_PID)? != old_process, "the server was not restarted");
+        machine.prints(DATA, &data)?;
+
+        machine.run(&guide.remove)?;
+        ensure!(!machine.has("/usr/bin/hearth") && machine.run(MAIN_PID).is_err());
+        machine.run(&guide.install)?;
+        machine.run(MAIN_PID)?;
+        machine.prints(DATA, &data)?;
+        machine.prints("cat /etc/hearth/hearth.toml", "# A note.")?;
+        machine.prints("stat -c '%a %U:%G' /etc/hearth/hearth.toml", "640 root:hearth")?;
+
+        // Nobody can answer here.
+        machine.prints(&guide.purge, "The data of Hearth stays")?;
+        ensure!(!machine.has("/etc/hearth"));
+        machine.run(&guide.install)?;
+        machine.prints(DATA, &data).map(drop)
+    })
+}
+
+#[test]
+fn a_purge_deletes_the_data_only_after_a_yes() -> Result<()> {
+    Machine::test(DEB, |machine| {
+        for (answer, is_kept) in [("", true), ("no", true), ("yes", false)] {
+            machine.run(&Guide::read()?.install)?;
+            let purge = format!("echo {answer} | DEBIAN_FRONTEND=teletype dpkg --purge hearth");
+            machine.prints(&purge, "Delete all data of Hearth?")?;
+            ensure!(machine.has("/var/lib/hearth/hearth.db") == is_kept, "{answer:?}");
+        }
+        Ok(())
+    })
+}
+
+#[test]
+fn sudo_hearth_works_in_any_directory_whether_the_server_runs_or_not() -> Result<()> {
+    Machine::test(DEB, |machine| {
+        machine.run(&Guide::read()?.install)?;
+        machine.run("cd /root; umask 077; echo 'a long password' > password; echo 'not this one' > hearth.toml")?;
+        let add = |name: &str| format!("cd /root; sudo hearth account add {name}@localhost --password-file password");
+        machine.run(&add("alice"))?;
+        machine.run("systemctl stop hearth")?;
+        machine.run(&add("bob"))?;
+        machine.run("cd /root; sudo hearth backup backup.tar.gz; sudo hearth restore backup.tar.gz --replace --yes")?;
+        machine.prints("sudo hearth check || true", "read from /etc/hearth/hearth.toml")?;
+        // A server that root starts by hand.
+        machine.run(
+            "hearth run --ready-file /tmp/ready & until [ -e /tmp/ready ]; do sleep 0.1; done; kill $!; wait $!",
+        )?;
+        let of_root = machine.run("find /var/lib/hearth ! -user hearth -o ! -group hearth")?;
+        ensure!(of_root.is_empty() && !machine.has("/root/data"), "{of_root}");
+        machine.prints("systemctl start hearth; sudo hearth account list", "bob@localhost")?;
+        machine
+            .prints("! sudo -u nobody hearth account list", "use sudo")
+            .map(drop)
+    })
+}
+
+#[test]
+fn the_wizard_can_choose_postgresql_and_a_cluster_starts_in_the_sandbox() -> Result<()> {
+    Machine::test_with(&["postgresql"], DEB, |machine| {
+        machine.run("sudo -u postgres createuser hearth; sudo -u postgres createdb --owner hearth hearth")?;
+        machine.run(&Guide::read()?.install)?;
+        let link = setup_link(machine)?;
+        block_on(async {
+            let browser = Chromium::start().await?;
+            browser.open(&link).await?;
+            browser.click("button[value=database]").await?;
+            browser.click("#kind option[value=postgres]").await?;
+            browser.type_into("#server", LOCAL_DATABASE).await?;
+            browser.click("button[value=go]").await?;
+            first_chat::create_administrator(&browser).await?;
+            browser.end().await
+        })?;
+        machine.prints("stat -c '%a %U:%G' /etc/hearth/hearth.toml", "660 root:hearth")?;
+        machine.run("systemctl stop hearth")?;
+        machine.prints("sudo hearth config show", "postgres")?;
+        machine.prints("sudo hearth admin list", "romeo@localhost")?;
+        machine.run("systemctl start hearth; systemctl reload hearth; sudo hearth cluster enable")?;
+        machine.until("sudo hearth cluster status | grep -i senior").map(drop)
+    })
+}
+
+#[test]
+fn the_service_is_confined_and_opens_only_the_ports_for_chat() -> Result<()> {
+    Machine::test(DEB, |machine| {
+        machine.run(&Guide::read()?.install)?;
+        machine.run("systemd-analyze security --threshold=20 hearth")?;
+        ensure!(machine.run("systemd-analyze verify hearth.service")?.is_empty());
+        let inside = "nsenter --mount --target $(systemctl show -P MainPID hearth)";
+        machine.prints(&format!("! {inside} touch /srv/file"), "Read-only file system")?;
+        machine.prints("grep Seccomp: /proc/$(systemctl show -P MainPID hearth)/status", "2")?;
+        // The port for automatic certificates.
+        machine.run(r#"printf '[acme]\nlisten = "127.0.0.1:80"\n' >> /etc/hearth/hearth.toml"#)?;
+        machine.run("systemctl restart hearth; : </dev/tcp/127.0.0.1/80")?;
+        let listening = child::run(Command::new("ss").args(["--listening", "--tcp", "-nH"]), "")?;
+        let addresses = listening.lines().filter_map(|line| line.split_whitespace().nth(3));
+        let public = addresses.filter(|address| !address.starts_with("127.0.0.1:"));
+        let mut ports: Vec<&str> = public.filter_map(|address| address.rsplit(':').next()).collect();
+        ports.sort_unstable();
+        ports.dedup();
+        ensure!(ports == ["5222", "5223", "5269", "7443"], "{listening}");
+        Ok(())
+    })
+}
+
+#[test]
+fn the_package_has_manuals_completions_and_licences() -> Result<()> {
+    Machine::test(DEB, |machine| {
+        machine.run(&Guide::read()?.install)?;
+        machine.prints("man hearth", "hearth-account(1)")?;
+        machine.prints("man hearth account", "hearth-account-add(1)")?;
+        ensure!(machine.has("/usr/share/hearth/manual/install.html"));
+        let complete = "
+            . /usr/share/bash-completion/completions/hearth
+            COMP_WORDS=(hearth account passw) COMP_CWORD=2
+            _hearth hearth passw account
+            echo ${COMPREPLY[@]}";
+        machine.prints(complete, "password-link")?;
+        let licences = machine.run("zcat /usr/share/doc/hearth/third-party-licenses.txt.gz")?;
+        for words in [
+            "\nrustls v",
+            "Copyright (c) Tokio Contributors",
+            // A notice that the Apache License requires, and the licence of a C library inside a crate.
+            "Apache Arrow Object Store",
+            "Microsoft Corporation, Daan Leijen",
+            "Mozilla Public License Version 2.0",
+            "GNU GENERAL PUBLIC LICENSE",
+            "Ivan Sagalaev",
+        ] {
+            ensure!(licences.contains(words), "the licences lack {words:?}");
+        }
+        ensure!(!licences.contains("\nfantoccini v"), "a crate of the tests is listed");
+        Ok(())
+    })
+}
+
+#[test]
+fn lintian_finds_no_fault() -> Result<()> {
+    let mut lintian = Command::new("lintian");
+    lintian.args(["--allow-root", "--fail-on", "error,warning"]);
+    child::run(lintian.arg(artefact(DEB)?), "").map(drop)
+}
+
+#[test]
+fn the_tarball_runs_where_it_is_unpacked_and_as_a_service() -> Result<()> {
+    Machine::test(TARBALL, |machine| {
+        let guide = Guide::read()?;
+        machine.prints(&guide.checksums, ".tar.gz: OK")?;
+        let by_hand = "systemd-run --unit by-hand --uid nobody --same-dir sh -e run.sh";
+        let script = &guide.run_tarball;
+        machine.run(&format!("chown nobody .; cat > run.sh <<'END'\n{script}END\n{by_hand}"))?;
+        machine.until("journalctl -u by-hand | grep 'chat page *http://localhost:7070/chat'")?;
+        let get_manual = r"exec 3<>/dev/tcp/127.0.0.1/9090
+            printf 'GET /manual/install.html HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n' >&3; cat <&3";
+        machine.prints(get_manual, "Debian package")?;
+        machine.run("systemctl stop by-hand")?;
+
+        machine.run(&guide.install_tarball)?;
+        setup_link(machine)?;
+        machine.run("echo 'a long password' | sudo hearth account add alice@localhost --password-stdin")?;
+        machine.prints(&guide.operate, "alice@localhost").map(drop)
+    })
+}
+
+/// The link to the wizard, from the lines of the journal that the package tells the operator to read.
+fn setup_link(machine: &Machine) -> Result<String> {
+    let line = machine.until("sudo journalctl -u hearth -o cat -n 30 | grep '/setup?token='")?;
+    let link = line.split_whitespace().find(|word| word.starts_with("http://"));
+    Ok(link.context("the journal has no link")?.to_owned())
+}
