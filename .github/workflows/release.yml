@@ -1,0 +1,72 @@
+# A tag such as v0.1.0 makes the draft of a release. A run by hand only builds and tests the packages.
+name: Release
+
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
+  package:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 180
+    # A program needs a glibc at least as new as that of its build, so this is the oldest system that is supported.
+    container:
+      image: rust:1-bookworm
+      options: --privileged --init --shm-size=2g
+      # Containers cannot be stored on the overlay file system of another container.
+      volumes:
+        - /var/lib/containers
+    env:
+      DEBEMAIL: ${{ vars.DEBEMAIL }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: Let root use the repository
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup toolchain install
+      - name: Check that the tag names the version
+        if: github.ref_type == 'tag'
+        run: test "v$(cargo pkgid -p hearth | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
+      - uses: mamba-org/setup-micromamba@v2
+      - run: cargo xtask package --test
+      - uses: actions/upload-artifact@v4
+        with:
+          name: package-${{ matrix.runner }}
+          path: target/package
+          if-no-files-found: error
+
+  release:
+    if: github.event_name == 'push'
+    needs: [test, package]
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          pattern: package-*
+      - name: Join the checksums of both architectures
+        run: |
+          mkdir release
+          mv package-*/hearth* release
+          cat package-*/SHA256SUMS > release/SHA256SUMS
+          cd release
+          sha256sum --check --strict SHA256SUMS
+      - name: Create the draft
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: >
+          gh release create "$GITHUB_REF_NAME" release/* --draft --verify-tag
+          --title "Hearth ${GITHUB_REF_NAME#v}" --notes "CHANGELOG.md lists the changes."
