@@ -1,0 +1,76 @@
+//! Commands and chat clients for a cluster of containers.
+
+use std::net::SocketAddr;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use protocol::{Jid, ns};
+use serde_json::Value;
+use testkit::client::{Client, Connect, Unbound};
+use testkit::sm_client::{SmClient, chat};
+
+use crate::podman::{DOMAIN, Machine, eventually};
+
+const PASSWORD: &str = "star-crossed";
+
+/// Runs a command of Hearth in a container, and returns the list that it prints.
+pub(crate) fn list(machine: &Machine, container: &str, command: &str) -> Result<Vec<Value>> {
+    let printed = machine.json(&format!("podman exec {container} hearth {command} --json"))?;
+    Ok(serde_json::from_value(printed)?)
+}
+
+/// Waits until the list of servers has exactly three, and all are in this state.
+pub(crate) fn wait_for_three_servers(machine: &Machine, container: &str, state: &str) -> Result<()> {
+    eventually(|| {
+        let nodes = list(machine, container, "cluster nodes")?;
+        let is_complete = nodes.len() == 3 && nodes.iter().all(|node| node["state"] == state);
+        ensure!(is_complete, "expected three servers in the state {state}: {nodes:?}");
+        Ok(())
+    })
+}
+
+/// Adds the accounts romeo and juliet.
+pub(crate) fn add_accounts(machine: &Machine, container: &str) -> Result<()> {
+    let add = format!("podman exec --interactive {container} hearth account add --password-stdin");
+    let script = format!("for name in romeo juliet; do echo {PASSWORD} | {add} $name@{DOMAIN}; done");
+    machine.sh(&script).map(drop)
+}
+
+/// Logs in, and sends presence.
+pub(crate) async fn go_online(address: SocketAddr, name: &str, resource: &str) -> Result<Client> {
+    let unbound = log_in(address, &format!("{name}@{DOMAIN}").parse()?).await?;
+    let bound = unbound.bind(resource).await;
+    let mut client = bound.map_err(|refusal| anyhow!("{name} cannot bind: {}", refusal.to_xml()))?;
+    client.available().await;
+    Ok(client)
+}
+
+/// Sends a message, and checks that it arrives.
+pub(crate) async fn expect_delivery(from: &mut Client, to: &mut SmClient, number: u32) -> Result<()> {
+    from.send(chat(&to.jid, number)).await;
+    let answers = from.all().await;
+    let error = answers.iter().find(|stanza| stanza.get("type") == Some("error"));
+    ensure!(error.is_none(), "message {number} is refused: {error:?}");
+    let received = to.bodies(1).await;
+    ensure!(received == [number], "expected message {number}, not {received:?}");
+    to.acknowledge().await;
+    to.settle().await;
+    Ok(())
+}
+
+/// Waits until the client's server ends its stream, and resumes the stream at this address.
+pub(crate) async fn move_to(mut client: SmClient, address: SocketAddr) -> Result<SmClient> {
+    let error = client.end().await;
+    ensure!(error.is_none(), "the server has not drained, but sent {error:?}");
+    let lost = client.cut();
+    let mut wire = log_in(address, &lost.jid.to_bare()).await?.wire;
+    let reply = lost.ask_on(&mut wire).await;
+    ensure!(reply.is("resumed", ns::STREAM_MANAGEMENT), "{}", reply.to_xml());
+    Ok(lost.on(wire))
+}
+
+async fn log_in(address: SocketAddr, account: &Jid) -> Result<Unbound> {
+    let login = Connect::DirectTls(address).log_in(account, PASSWORD).await;
+    login
+        .map_err(|refusal| anyhow!(refusal.to_xml()))
+        .with_context(|| format!("{account} cannot log in"))
+}

@@ -1,0 +1,270 @@
+//! The image and both compose files, by the commands of the chapter "Containers".
+
+use std::fs;
+use std::net::SocketAddr;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use protocol::Jid;
+use serde_json::json;
+use testkit::client::Client;
+use testkit::sm_client::{SmClient, body, chat};
+use tests::support::child;
+use tests::support::markdown::repository;
+
+use crate::container_clients::{add_accounts, expect_delivery, go_online, list, move_to, wait_for_three_servers};
+use crate::podman::{DOMAIN, Guide, IMAGE, Machine, PUBLIC};
+use crate::support::{artefact, block_on, debian_root};
+
+/// The containers of the cluster's servers.
+const SERVERS: [&str; 3] = [
+    "hearth-cluster-hearth1-1",
+    "hearth-cluster-hearth2-1",
+    "hearth-cluster-hearth3-1",
+];
+/// curl as a browser of the operator, who accepts the console's certificate.
+const BROWSER: &str = "curl --silent --show-error --fail --insecure --location --cookie cookies --cookie-jar cookies";
+
+#[test]
+fn the_guide_leads_from_the_image_to_a_cluster_that_survives_failures() -> Result<()> {
+    Machine::run(|machine| {
+        let mut guide = Guide::of("containers.md")?;
+        machine.sh(&guide.next("docker load")?)?;
+        try_the_image(machine, &mut guide)?;
+        start_authority(machine)?;
+        run_one_server(machine, &mut guide)?;
+        start_cluster(machine, &mut guide)?;
+        block_on(chat_through_failures(machine))?;
+        upgrade_cluster(machine, &mut guide)?;
+        guide.finish()
+    })
+}
+
+/// It needs the machine's network, for the tools that the build installs. Nothing listens.
+#[test]
+fn the_dockerfile_builds_the_released_image_from_the_sources() -> Result<()> {
+    let (directory, debian) = (
+        tempfile::tempdir()?,
+        debian_root(&["build-essential", "ca-certificates"])?,
+    );
+    let mut build = Command::new("unshare");
+    build.args(["--mount", "sh"]).current_dir(directory.path());
+    build.arg(repository("tests/package/stand_ins/build_from_source.sh"));
+    child::run(build.args([repository(""), debian, artefact(".image.tar")?]), "").map(drop)
+}
+
+fn try_the_image(machine: &Machine, guide: &mut Guide) -> Result<()> {
+    machine.sh(&guide.next("docker run")?)?;
+    machine.wait_for("podman healthcheck run hearth")?;
+    let log = machine.sh(&guide.next("docker logs")?)?;
+    let mut words = log.split_whitespace();
+    let link = words.find(|word| word.starts_with("https://localhost:9091/setup"));
+    machine.sh(&format!("{BROWSER} '{}'", link.context(log.clone())?))?;
+    machine.sh(&format!("{BROWSER} https://localhost:7443/chat"))?;
+    machine.sh(&format!("{BROWSER} https://localhost:9091/manual/containers.html"))?;
+    machine.sh(&guide.next("docker exec")?)?;
+
+    let process = machine.sh("podman top hearth user,pid,comm")?;
+    let process: Vec<_> = process.split_whitespace().skip(3).take(3).collect();
+    ensure!(process == ["hearth", "1", "hearth"], "user, ID and name: {process:?}");
+    let files = machine.sh("podman export hearth | tar --list")?;
+    let programs: Vec<_> = files.lines().filter(|path| path.contains("bin/")).collect();
+    ensure!(programs == ["usr/bin/", "usr/bin/hearth"], "{programs:?}");
+    machine.sh("podman cp hearth:/etc/ssl/certs/ca-certificates.crt roots.pem
+                openssl storeutl -noout -text -certs roots.pem | grep 'ISRG Root X1'")?;
+
+    machine.sh("podman stop hearth; test $(podman inspect --format '{{.State.ExitCode}}' hearth) = 0")?;
+    machine.sh(&guide.next("docker volume rm")?).map(drop)
+}
+
+/// Starts Pebble, which takes the place of Let's Encrypt in all containers, and writes its root to `authority.pem`.
+fn start_authority(machine: &mut Machine) -> Result<()> {
+    machine.sh(&format!(
+        "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=pebble -addext subjectAltName=IP:{PUBLIC} \
+             -addext basicConstraints=CA:FALSE -keyout pebble.key -out pebble.pem"
+    ))?;
+    let settings = json!({ "pebble": {
+        "listenAddress": format!("{PUBLIC}:14000"),
+        "managementListenAddress": format!("{PUBLIC}:15000"),
+        "certificate": "pebble.pem",
+        "privateKey": "pebble.key",
+        "httpPort": 80,
+        "tlsPort": 443,
+    }});
+    fs::write(machine.path("pebble.json"), settings.to_string())?;
+    machine.spawn("pebble", "PEBBLE_VA_NOSLEEP=1 exec pebble -config pebble.json")?;
+    machine.wait_for(&format!("{BROWSER} https://{PUBLIC}:15000/roots/0 > authority.pem"))?;
+    // The compose files stay as they are, and name this image.
+    let recipe = format!(
+        "FROM {IMAGE}\nCOPY pebble.pem /\n\
+         ENV HEARTH_TLS__TRUST=/pebble.pem HEARTH_PROPERTIES__ACME__DIRECTORY_URL=https://{PUBLIC}:14000/dir"
+    );
+    let docker = repository("docker");
+    machine.sh(&format!(
+        "mkdir context; cp pebble.pem context; echo '{recipe}' > context/Containerfile
+         podman build --format docker --tag {IMAGE} context
+         cp {docker:?}/{{compose.yaml,compose.cluster.yaml,haproxy.cfg}} ."
+    ))?;
+    Ok(())
+}
+
+fn run_one_server(machine: &Machine, guide: &mut Guide) -> Result<()> {
+    const SERVER: &str = "hearth-hearth-1";
+    expect_refusal(machine, "compose.yaml", "HEARTH_ACME__AGREE_TO_TERMS")?;
+    machine.sh(&guide.next("docker compose up")?)?;
+    expect_public_ports(machine)?;
+    machine.sh(&guide.next("acme status")?)?;
+    log_in_to_console(machine)?;
+
+    machine.sh(&guide.next("hearth backup")?)?;
+    add_accounts(machine, SERVER)?;
+    machine.sh(&guide.next("restore")?)?;
+    let accounts = list(machine, SERVER, "account list")?;
+    ensure!(
+        accounts.len() == 1,
+        "the backup has only the administrator: {accounts:?}"
+    );
+    expect_public_ports(machine)?;
+    machine.sh("docker compose down --volumes").map(drop)
+}
+
+fn start_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
+    expect_refusal(machine, "compose.cluster.yaml", "POSTGRES_PASSWORD")?;
+    expect_refusal(machine, "compose.cluster.yaml", "HEARTH_SECRET_KEY")?;
+    machine.sh(&guide.next("compose.cluster.yaml")?)?;
+    let restarts = machine.sh("podman inspect --format '{{.RestartCount}}' $(podman ps --all --quiet) | sort -u")?;
+    ensure!(restarts.trim() == "0", "the servers wait for the database: {restarts}");
+    wait_for_three_servers(machine, SERVERS[0], "alone")?;
+    let administrators = list(machine, SERVERS[1], "admin list")?;
+    ensure!(administrators.len() == 1, "{administrators:?}");
+
+    log_in_to_console(machine)?;
+    submit(machine, "/cluster", "/cluster/switch", "--data to=on")?;
+    wait_for_three_servers(machine, SERVERS[0], "member")?;
+    machine.sh(&guide.next("cluster nodes")?)?;
+    expect_public_ports(machine)
+}
+
+/// Clients behind HAProxy go on when their server is killed, and when it is stopped.
+async fn chat_through_failures(machine: &Machine) -> Result<()> {
+    let balancer: SocketAddr = format!("{PUBLIC}:5223").parse()?;
+    add_accounts(machine, SERVERS[0])?;
+    let mut romeo = SmClient::enable(go_online(balancer, "romeo", "orchard").await?).await;
+    let killed = server_of(machine, &romeo.jid)?;
+    let mut juliet = go_online_elsewhere(machine, balancer, killed).await?;
+    expect_delivery(&mut juliet, &mut romeo, 1).await?;
+
+    machine.sh(&format!("podman kill {killed}"))?;
+    romeo.end().await;
+    juliet.send(chat(&romeo.jid.to_bare(), 2)).await;
+    let mut romeo = go_online(balancer, "romeo", "street").await?;
+    romeo.receive(|stanza| body(stanza) == Some(2)).await;
+    let mut romeo = SmClient::enable(romeo).await;
+    expect_delivery(&mut juliet, &mut romeo, 3).await?;
+    machine.sh("docker compose start")?;
+    wait_for_three_servers(machine, killed, "member")?;
+
+    let stopped = server_of(machine, &romeo.jid)?;
+    let mut juliet = go_online_elsewhere(machine, balancer, stopped).await?;
+    machine.sh(&format!("podman stop {stopped} > stop.log 2>&1 &"))?;
+    let mut romeo = move_to(romeo, balancer).await?;
+    let status = machine.sh(&format!("podman wait {stopped}"))?;
+    ensure!(status.trim() == "0", "{stopped} has ended with {status}");
+    expect_delivery(&mut juliet, &mut romeo, 4).await?;
+    machine.sh("docker compose start")?;
+    wait_for_three_servers(machine, stopped, "member")
+}
+
+/// Logs Juliet in through HAProxy, at another server than this one.
+async fn go_online_elsewhere(machine: &Machine, balancer: SocketAddr, server: &str) -> Result<Client> {
+    // HAProxy prefers servers with few connections.
+    let mut others = Vec::new();
+    while others.len() < 50 {
+        let client = go_online(balancer, "juliet", &format!("apart-from-{server}-{}", others.len())).await?;
+        if server_of(machine, &client.jid)? != server {
+            return Ok(client);
+        }
+        others.push(client);
+    }
+    bail!("HAProxy takes all clients to {server}")
+}
+
+/// The container with this session. Checks that it knows the address of the client, and not that of HAProxy.
+fn server_of(machine: &Machine, client: &Jid) -> Result<&'static str> {
+    for server in SERVERS {
+        let sessions = list(machine, server, "session list").unwrap_or_default();
+        if let Some(session) = sessions.iter().find(|session| session["jid"] == client.as_str()) {
+            let address = session["address"].as_str().unwrap_or_default();
+            ensure!(address.starts_with(PUBLIC), "{session}");
+            return Ok(server);
+        }
+    }
+    bail!("no server has {client}")
+}
+
+fn upgrade_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
+    machine.sh(&format!(
+        "podman tag {IMAGE} localhost/hearth:next
+         cp .env first.env
+         sed -i 's/^HEARTH_FIRST_ADMIN__PASSWORD=/&another/' .env
+         echo IMAGE=localhost/hearth:next >> .env"
+    ))?;
+    machine.sh(&guide.next("--no-deps")?)?;
+    let images = machine.sh("podman inspect --format '{{.ImageName}}' $(podman ps --quiet)")?;
+    ensure!(images.matches("hearth:next").count() == 3, "{images}");
+    wait_for_three_servers(machine, SERVERS[0], "member")?;
+    // The password is still the first one.
+    machine.sh("mv first.env .env")?;
+    log_in_to_console(machine)
+}
+
+/// Checks that a compose file has no default for this variable.
+fn expect_refusal(machine: &Machine, file: &str, variable: &str) -> Result<()> {
+    let checked = machine.sh(&format!(
+        "printf '%s=x\\n' HEARTH_DOMAIN HEARTH_ACME__AGREE_TO_TERMS HEARTH_SECRET_KEY POSTGRES_PASSWORD > .env
+         docker compose --file {file} config --quiet
+         sed -i /{variable}/d .env
+         if docker compose --file {file} config --quiet 2>&1; then exit 1; fi"
+    ))?;
+    ensure!(checked.contains(variable), "{checked}");
+    Ok(())
+}
+
+/// Checks what others can reach: each public port with the authority's certificate, but no console.
+fn expect_public_ports(machine: &Machine) -> Result<()> {
+    machine.wait_for(&format!(
+        "curl --silent --show-error --fail --cacert authority.pem https://{DOMAIN}/chat"
+    ))?;
+    for (port, options) in [(5222, "-starttls xmpp"), (5223, ""), (5269, "-starttls xmpp-server")] {
+        machine.wait_for(&format!(
+            "openssl s_client -connect {DOMAIN}:{port} {options} -CAfile authority.pem -verify_return_error"
+        ))?;
+    }
+    for port in 9090..=9093 {
+        let connection = std::net::TcpStream::connect((PUBLIC, port));
+        ensure!(connection.is_err(), "others can reach the port {port}");
+    }
+    Ok(())
+}
+
+/// Logs in as the first administrator, with the password in `.env`.
+fn log_in_to_console(machine: &Machine) -> Result<()> {
+    machine.sh("rm -f cookies")?;
+    let password = "$(sed -n s/^HEARTH_FIRST_ADMIN__PASSWORD=//p .env)";
+    let fields = format!("--data address=admin@{DOMAIN} --data password={password}");
+    let page = submit(machine, "/login", "/login", &fields)?;
+    ensure!(page.contains("/logout"), "not logged in: {page}");
+    Ok(())
+}
+
+/// Opens a page of the console, and submits its form with these fields. Returns the next page.
+fn submit(machine: &Machine, page: &str, action: &str, fields: &str) -> Result<String> {
+    const CONSOLE: &str = "https://localhost:9091";
+    let page = machine.sh(&format!("{BROWSER} {CONSOLE}{page}"))?;
+    let form = page.split_once(&format!("method=\"post\" action=\"{action}\""));
+    let token = form.and_then(|(_, form)| form.split_once("name=\"csrf\" value=\"")?.1.split('"').next());
+    let token = token.with_context(|| format!("no form for {action}: {page}"))?;
+    machine.sh(&format!(
+        "{BROWSER} --data-urlencode 'csrf={token}' {fields} {CONSOLE}{action}"
+    ))
+}

@@ -1,0 +1,191 @@
+//! Podman in the namespaces of one test, with a storage of its own. Guides call it as `docker`, and Docker Compose uses
+//! its API.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use serde_json::Value;
+use tempfile::TempDir;
+use tests::support::child::{self, Guarded};
+use tests::support::markdown;
+
+use crate::support::{artefact, debian_root, in_own_machine};
+
+/// Domain of the servers, as in the guides.
+pub(crate) const DOMAIN: &str = "example.org";
+/// The public address of this machine. The domain points to it.
+pub(crate) const PUBLIC: &str = "192.0.2.1";
+/// Name of the released image.
+pub(crate) const IMAGE: &str = concat!("localhost/hearth:", env!("CARGO_PKG_VERSION"));
+/// Timeout for a script, and for a state to come about.
+const TIMEOUT: Duration = Duration::from_secs(200);
+
+/// Settings that work without systemd, and on a machine with low limits.
+const SETTINGS: &str = r#"
+[containers]
+default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
+log_driver = "k8s-file"
+[engine]
+runtime = "runc"
+cgroup_manager = "cgroupfs"
+events_logger = "file"
+[network]
+network_backend = "netavark"
+network_config_dir = "/run/networks"
+"#;
+const DOCKER: &str = r#"#!/bin/sh
+if [ "$1" = compose ]; then shift; exec docker-compose "$@"; fi
+exec podman "$@"
+"#;
+/// Podman leaves health checks to the timers of systemd.
+const HEALTH_TIMER: &str = "while sleep 3; do \
+    podman ps --quiet --filter label=org.opencontainers.image.title=Hearth | \
+    xargs -r -n1 podman healthcheck run || true; done";
+
+/// A machine with Podman and stand-ins for the public images.
+pub(crate) struct Machine {
+    /// Programs that run until the test ends.
+    services: Vec<Guarded>,
+    directory: TempDir,
+}
+
+impl Machine {
+    /// Runs a test on a new machine. If it fails, the error has the logs of all containers.
+    pub(crate) fn run(test: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let debian = debian_root(&["haproxy", "postgresql"])?;
+        in_own_machine(|| {
+            let mut machine = Self {
+                services: Vec::new(),
+                directory: tempfile::tempdir()?,
+            };
+            machine.start(&debian.display().to_string())?;
+            // The clients of testkit panic.
+            let result = catch_unwind(AssertUnwindSafe(|| test(&mut machine)));
+            let result = result.unwrap_or_else(|_| Err(anyhow!("a client has failed")));
+            result.with_context(|| machine.logs())
+        })
+    }
+
+    fn start(&mut self, debian: &str) -> Result<()> {
+        let storage = self.path("storage");
+        let storage = format!("[storage]\ndriver = 'overlay'\nrunroot = '/run/storage'\ngraphroot = {storage:?}\n");
+        fs::write(self.path("storage.conf"), storage)?;
+        fs::write(self.path("containers.conf"), SETTINGS)?;
+        fs::write(self.path("hosts"), format!("127.0.0.1 localhost\n{PUBLIC} {DOMAIN}\n"))?;
+        fs::create_dir(self.path("bin"))?;
+        fs::write(self.path("bin/docker"), DOCKER)?;
+        fs::set_permissions(self.path("bin/docker"), fs::Permissions::from_mode(0o755))?;
+        let (sources, image) = (markdown::repository(""), artefact(".image.tar")?);
+        self.sh(&format!(
+            "mount -t tmpfs tmpfs /run
+             mount -t tmpfs tmpfs /dev/shm
+             mount --bind hosts /etc/hosts
+             ip address add {PUBLIC}/32 dev lo
+             # A bridge may get another hardware address when a container comes or goes. The others must learn it.
+             echo 1 > /proc/sys/net/ipv4/conf/all/arp_notify
+             ln -s {image:?} .
+             podman import {debian:?} localhost/debian
+             cd {sources:?}
+             for service in postgres haproxy; do
+                 name=$(grep -o \"docker.io/library/$service:.*\" docker/compose.cluster.yaml)
+                 podman build --format docker --target $service --tag $name tests/package/stand_ins
+             done"
+        ))?;
+        self.spawn("podman", "exec podman system service --time 0 $DOCKER_HOST")?;
+        self.spawn("health", HEALTH_TIMER)?;
+        self.wait_for("podman --url $DOCKER_HOST version").map(drop)
+    }
+
+    /// A file in the working directory of all scripts.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Runs a script, and returns its output.
+    pub(crate) fn sh(&self, script: &str) -> Result<String> {
+        child::run(self.bash(&mut child::bounded("bash", TIMEOUT), script), "")
+    }
+
+    /// Runs a script that prints JSON.
+    pub(crate) fn json(&self, script: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.sh(script)?)?)
+    }
+
+    /// Runs a script again and again, until it succeeds.
+    pub(crate) fn wait_for(&self, script: &str) -> Result<String> {
+        eventually(|| self.sh(script))
+    }
+
+    /// Runs a script until the test ends.
+    pub(crate) fn spawn(&mut self, name: &str, script: &str) -> Result<()> {
+        let log = self.path(&format!("{name}.log"));
+        let service = Guarded::spawn(self.bash(&mut Command::new("bash"), script), &log)?;
+        self.services.push(service);
+        Ok(())
+    }
+
+    fn bash<'a>(&self, bash: &'a mut Command, script: &str) -> &'a mut Command {
+        let path = std::env::var("PATH").unwrap_or_default();
+        bash.args(["-e", "-o", "pipefail", "-c", script])
+            .current_dir(self.directory.path())
+            .env_clear()
+            .env("PATH", format!("{}:{path}", self.path("bin").display()))
+            .env("HOME", self.directory.path())
+            .env("CONTAINERS_CONF", self.path("containers.conf"))
+            .env("CONTAINERS_STORAGE_CONF", self.path("storage.conf"))
+            .env("DOCKER_HOST", "unix:///run/podman.sock")
+    }
+
+    fn logs(&self) -> String {
+        let script = "tail -n 10 *.log; podman ps --all
+                      for name in $(podman ps --all --format '{{.Names}}'); do podman logs --names --tail 30 $name; done 2>&1";
+        self.sh(script).unwrap_or_else(|error| error.to_string())
+    }
+}
+
+impl Drop for Machine {
+    /// Processes, mounts and networks end with the namespaces. But control groups and files would stay.
+    fn drop(&mut self) {
+        self.services.clear();
+        let _ = self.sh("podman rm --all --force --time 0; umount --recursive storage/overlay");
+    }
+}
+
+/// The commands of a chapter of the manual, which a test runs in their order.
+pub(crate) struct Guide(std::vec::IntoIter<String>);
+
+impl Guide {
+    pub(crate) fn of(chapter: &str) -> Result<Self> {
+        Ok(Self(markdown::blocks(chapter, "sh package")?.into_iter()))
+    }
+
+    /// The next block of commands, which must have these words.
+    pub(crate) fn next(&mut self, words: &str) -> Result<String> {
+        let block = self.0.next().unwrap_or_default();
+        ensure!(block.contains(words), "expected a block with {words:?}, not: {block}");
+        Ok(block)
+    }
+
+    /// Checks that no block is left.
+    pub(crate) fn finish(mut self) -> Result<()> {
+        let left = self.0.next();
+        ensure!(left.is_none(), "no test runs {left:?}");
+        Ok(())
+    }
+}
+
+/// Repeats an attempt until it succeeds.
+pub(crate) fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        match attempt() {
+            Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(500)),
+            result => return result,
+        }
+    }
+}
