@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use fantoccini::Locator;
 use tests::support::{child, markdown};
 
 use crate::chromium::Chromium;
@@ -42,7 +43,7 @@ struct Guide {
 
 impl Guide {
     fn read() -> Result<Self> {
-        let blocks: Result<[String; 10], _> = markdown::blocks("install.md", "sh package")?.try_into();
+        let blocks: Result<[String; 9], _> = markdown::blocks("install.md", "sh package")?.try_into();
         let [
             checksums,
             install,
@@ -148,17 +149,32 @@ fn the_wizard_can_choose_postgresql_and_a_cluster_starts_in_the_sandbox() -> Res
         machine.run("sudo -u postgres createuser hearth; sudo -u postgres createdb --owner hearth hearth")?;
         machine.run(&Guide::read()?.install)?;
         let link = setup_link(machine)?;
-        block_on(async {
+        let lines = block_on(async {
             let browser = Chromium::start().await?;
             browser.open(&link).await?;
             browser.click("button[value=database]").await?;
             browser.click("#kind option[value=postgres]").await?;
             browser.type_into("#server", LOCAL_DATABASE).await?;
             browser.click("button[value=go]").await?;
+            browser.until("Add these lines at its beginning").await?;
+            let lines = browser.page.find(Locator::Css("pre")).await?.text().await?;
+            browser.end().await.map(|()| lines)
+        })?;
+        machine.run(&format!(
+            "echo '{lines}' >/tmp/lines; sed -i '0r /tmp/lines' /etc/hearth/hearth.toml"
+        ))?;
+        machine.run("systemctl restart hearth")?;
+        machine.until(&format!(
+            "journalctl -u hearth | grep '/setup?token=' | grep -vF '{link}'"
+        ))?;
+        let link = setup_link(machine)?;
+        block_on(async {
+            let browser = Chromium::start().await?;
+            browser.open(&link).await?;
+            browser.click("button[value=go]").await?;
             first_chat::create_administrator(&browser).await?;
             browser.end().await
         })?;
-        machine.prints("stat -c '%a %U:%G' /etc/hearth/hearth.toml", "660 root:hearth")?;
         machine.run("systemctl stop hearth")?;
         machine.prints("sudo hearth config show", "postgres")?;
         machine.prints("sudo hearth admin list", "romeo@localhost")?;
@@ -175,6 +191,11 @@ fn the_service_is_confined_and_opens_only_the_ports_for_chat() -> Result<()> {
         ensure!(machine.run("systemd-analyze verify hearth.service")?.is_empty());
         let inside = "nsenter --mount --target $(systemctl show -P MainPID hearth)";
         machine.prints(&format!("! {inside} touch /srv/file"), "Read-only file system")?;
+        // `sudo hearth` follows this file as root.
+        machine.prints(
+            "! sudo -u hearth tee -a /etc/hearth/hearth.toml </dev/null",
+            "Permission denied",
+        )?;
         machine.prints("grep Seccomp: /proc/$(systemctl show -P MainPID hearth)/status", "2")?;
         // The port for automatic certificates.
         machine.run(r#"printf '[acme]\nlisten = "127.0.0.1:80"\n' >> /etc/hearth/hearth.toml"#)?;
@@ -252,6 +273,6 @@ fn the_tarball_runs_where_it_is_unpacked_and_as_a_service() -> Result<()> {
 /// The link to the wizard, from the lines of the journal that the package tells the operator to read.
 fn setup_link(machine: &Machine) -> Result<String> {
     let line = machine.until("sudo journalctl -u hearth -o cat -n 30 | grep '/setup?token='")?;
-    let link = line.split_whitespace().find(|word| word.starts_with("http://"));
+    let link = line.split_whitespace().rfind(|word| word.starts_with("http://"));
     Ok(link.context("the journal has no link")?.to_owned())
 }

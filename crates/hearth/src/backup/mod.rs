@@ -70,8 +70,10 @@ where
     P: AsRef<[u8]> + Send,
     E: Display + Send,
 {
+    // Never an existing file: it could be a link that another user has put there.
+    let _ = fs::remove_file(path);
     let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(0o600);
+    options.write(true).create_new(true).mode(0o600);
     let mut file = options.open(path).await?;
     let bytes = copy(parts, &mut file).await?;
     file.sync_all().await?;

@@ -3,7 +3,6 @@
 use std::{
     fs,
     io::{self, Write as _},
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
@@ -43,23 +42,7 @@ fn add_lines(path: &Path, lines: &str) -> Result<(), Text> {
             "it already has a section [database]: add the address there, as url = …"
         ));
     }
-    let written = replace(path, &text).or_else(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied if is_private(path) => overwrite(path, &text),
-        _ => Err(error),
-    });
-    written.map_err(|error| text!("it cannot be written: {error}"))
-}
-
-/// Returns whether only the owner and the group of the file can read it.
-fn is_private(path: &Path) -> bool {
-    fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o004 == 0)
-}
-
-/// Writes a longer text into the file itself. The Debian package lets the server write the file, but not its directory.
-fn overwrite(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = fs::OpenOptions::new().write(true).open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
+    replace(path, &text).map_err(|error| text!("it cannot be written: {error}"))
 }
 
 /// Replaces the file atomically. Only its owner can read it, because it contains a password.
@@ -75,6 +58,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
 }
 
 fn tempfile_in(directory: &Path) -> io::Result<(PathBuf, fs::File)> {
+    use std::os::unix::fs::OpenOptionsExt as _;
     let path = directory.join(format!(".hearth.toml.{}", std::process::id()));
     let file = fs::OpenOptions::new()
         .write(true)

@@ -43,6 +43,8 @@ fn root_uses_its_own_files_and_leaves_none_in_the_data_directory() {
 #[test]
 fn root_does_not_follow_links_that_the_servers_user_has_made() {
     let home = home_of_nobody();
+    home.shell("ln -s ../private/password data/backup.part", "").done();
+    home.hearth(&["backup", "data/backup"]).done();
     home.shell("ln -sf ../private/password data/lock", "").done();
     home.hearth(&["account", "list"]).failed(1, "Permission denied");
     assert_eq!(home.read("private/password"), "secret\n");
