@@ -410,7 +410,12 @@ fn mask_all(secret: &str) -> String {
 /// Masks the password in a database URL: `postgres://hearth:****@db/hearth`.
 pub(crate) fn mask_url(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else {
-        return url.to_owned();
+        // What is no URL may be a password that was put here by mistake.
+        return if url.starts_with("sqlite:") {
+            url.to_owned()
+        } else {
+            mask_all(url)
+        };
     };
     let address_end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     // A password may contain unescaped delimiters: everything up to the last @ belongs to it.

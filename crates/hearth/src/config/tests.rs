@@ -452,6 +452,9 @@ fn a_password_in_an_invalid_database_url_is_not_printed() {
         .unwrap_err()
         .to_string();
     assert!(text.contains("hearth:****@db") && !text.contains("secret"), "{text}");
+    let no_url = fixture("database.url = \"host=db password=Calliope\"", &[], &[]).load();
+    let text = no_url.unwrap_err().to_string();
+    assert!(!text.contains("Calliope"), "{text}");
 }
 
 #[test]
