@@ -49,6 +49,20 @@ async fn backups_of_earlier_versions_are_restored() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_server_that_is_too_old_for_its_database_says_so_and_is_not_restarted() -> Result<()> {
+    let database = databases::fresh(Kind::Sqlite).await?;
+    let home = home(&database)?.with_database()?;
+    let upgrade = "INSERT INTO schema_versions VALUES (900, 0); \
+                   INSERT INTO schema_checksums VALUES (900, 'a', 900, '77.0.0')";
+    database.execute(upgrade).await?;
+    let refusal = format!("{:#}", home.hearth(&["run"], "").err().context("it has run")?);
+    // The systemd unit does not restart after this status.
+    ensure!(refusal.contains("exit status: 2"), "{refusal}");
+    ensure!(refusal.contains("Run Hearth 77.0.0 or newer"), "{refusal}");
+    Ok(())
+}
+
 /// Keeps `contents::fill` working for the next release.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn todays_contents_outlive_a_restart() -> Result<()> {

@@ -96,6 +96,7 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
 pub(crate) async fn opened<T>(config: &Config, result: Result<T, StorageError>) -> anyhow::Result<T> {
     let error = match result {
         Ok(database) => return Ok(database),
+        Err(StorageError::Schema(why)) => return Err(anyhow::Error::new(why).context("the database cannot be opened")),
         Err(error) => error,
     };
     let unreachable = match config.database.host_and_port() {

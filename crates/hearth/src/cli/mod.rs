@@ -49,6 +49,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use anyhow::Context;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use storage::SchemaError;
 
 pub(crate) use account::AccountCommand;
 pub(crate) use admin::AdminCommand;
@@ -223,7 +224,7 @@ pub(crate) struct RunOptions {
 pub(crate) enum Failure {
     /// The operation failed: exit status 1.
     Operation(String),
-    /// The command line or the configuration is wrong: exit status 2.
+    /// The command line or the configuration is wrong, or the database does not fit: exit status 2.
     Usage(String),
 }
 
@@ -363,6 +364,11 @@ impl From<DataDirError> for Failure {
 
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Self {
-        Self::Operation(format!("{error:#}"))
+        let text = format!("{error:#}");
+        match error.downcast_ref() {
+            None | Some(SchemaError::OldServerRuns { .. }) => Self::Operation(text),
+            // Another try does not help, so systemd must not restart the server.
+            Some(_) => Self::Usage(text),
+        }
     }
 }
