@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::command::{self, cargo};
 use crate::metadata::Metadata;
-use crate::{run, web_client};
+use crate::run;
 
 /// Options of the command.
 #[derive(Debug, PartialEq)]
@@ -46,7 +46,7 @@ impl Options {
 /// Runs the cluster until it is interrupted; false if the build failed.
 pub(crate) fn cluster(options: &Options) -> Result<bool> {
     let target = Metadata::read(&[])?.target_directory;
-    web_client::install_if_possible(&target);
+    run::install_pages(&target);
     let mut build = if options.is_release {
         cargo(["build", "--release", "-p", "hearth", "-p", "testkit"])
     } else {

@@ -50,7 +50,18 @@ Exit status: 0 success, 1 failure, 2 wrong usage.
 ";
 
 /// Names of all tasks.
-const TASKS: &[&str] = &["run", "verify", "fix", "xeps", "manual", "test", "soak", "cluster", "web-client", "package"];
+const TASKS: &[&str] = &[
+    "run",
+    "verify",
+    "fix",
+    "xeps",
+    "manual",
+    "test",
+    "soak",
+    "cluster",
+    "web-client",
+    "package",
+];
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();

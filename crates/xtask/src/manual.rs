@@ -32,7 +32,10 @@ pub(crate) fn build(target: &Path) -> Result<PathBuf> {
 /// Installs mdBook: prebuilt if micromamba is there. Otherwise Cargo compiles it, which takes some minutes.
 fn mdbook(target: &Path) -> Result<PathBuf> {
     if command::on_path("micromamba").is_some() {
-        return Ok(install::conda(target, &[("mdbook", &format!("mdbook={MDBOOK}"))])?.join("mdbook"));
+        match install::conda(target, &[("mdbook", &format!("mdbook={MDBOOK}"))]) {
+            Ok(programs) => return Ok(programs.join("mdbook")),
+            Err(error) => println!("{error:#}"),
+        }
     }
     let (directory, package) = (target.join("tools/mdbook"), format!("mdbook@{MDBOOK}"));
     install::install_once(&directory, &[&package], || {

@@ -37,13 +37,6 @@ pub(crate) fn install(target: &Path) -> Result<()> {
     install_in(&target.join(DIRECTORY), target)
 }
 
-/// Like [`install`], but only prints an error. A server runs without the client, too.
-pub(crate) fn install_if_possible(target: &Path) {
-    if let Err(error) = install(target) {
-        println!("the server will have no chat page: {error:#}");
-    }
-}
-
 fn install_in(directory: &Path, target: &Path) -> Result<()> {
     let (package, hash) = parse(PACKAGE)?;
     let wanted = format!("{package} {hash}\n");

@@ -61,6 +61,8 @@ pub(crate) fn package(options: &Options) -> Result<bool> {
         image::collect_files(&Stage::build(&target, program.as_deref())?, directory)?;
         return Ok(true);
     }
+    // First, so that a missing tool does not show only after the long build.
+    let path = test::install_tools(&options.parts, &target)?;
     if options.parts.is_empty() || options.parts.iter().any(|part| part.needs_artefacts) {
         let stage = Stage::build(&target, program.as_deref())?;
         pack(&stage)?;
@@ -69,7 +71,7 @@ pub(crate) fn package(options: &Options) -> Result<bool> {
     if options.parts.is_empty() {
         return Ok(true);
     }
-    test::run(&options.parts, &target, program.as_deref())
+    test::run(&options.parts, &path, program.as_deref())
 }
 
 /// Writes all artefacts, and `SHA256SUMS` with their checksums.

@@ -1,5 +1,6 @@
 //! `cargo xtask package --test`: installs the tools for the tests in `/tests/package`, and runs them.
 
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use anyhow::Result;
@@ -87,8 +88,8 @@ pub(super) fn select(names: &[&str]) -> Option<Vec<&'static Part>> {
     names.iter().map(find).collect()
 }
 
-/// Runs the tests of these parts with this program, or with the debug build; true if none fails.
-pub(super) fn run(parts: &[&Part], target: &Path, program: Option<&Path>) -> Result<bool> {
+/// Installs the programs that these parts need. Returns a value of `PATH` that has them.
+pub(super) fn install_tools(parts: &[&Part], target: &Path) -> Result<OsString> {
     let mut path: Vec<_> = std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).collect();
     for part in parts {
         install::apt(part.apt);
@@ -96,6 +97,11 @@ pub(super) fn run(parts: &[&Part], target: &Path, program: Option<&Path>) -> Res
             path.insert(0, install::conda(target, part.conda)?);
         }
     }
+    Ok(std::env::join_paths(path)?)
+}
+
+/// Runs the tests of these parts with this program, or with the debug build; true if none fails.
+pub(super) fn run(parts: &[&Part], path: &OsStr, program: Option<&Path>) -> Result<bool> {
     if program.is_none() && !command::succeeds(&mut run::build(&["hearth"]))? {
         return Ok(false);
     }
@@ -103,7 +109,7 @@ pub(super) fn run(parts: &[&Part], target: &Path, program: Option<&Path>) -> Res
     let mut tests = cargo(["test", "--workspace", "--test", "package", "--", "--test-threads=1"]);
     tests
         .args(parts.iter().map(|part| format!("{}::", part.name)))
-        .env("PATH", std::env::join_paths(path)?)
+        .env("PATH", path)
         .envs(program.map(|program| ("HEARTH_BIN", program)));
     command::succeeds(&mut tests)
 }
