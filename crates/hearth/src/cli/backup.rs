@@ -110,6 +110,8 @@ pub(super) async fn restore(
         ))?;
     }
     let storage_options = wiring::storage_options(config);
+    // Says where nothing answers. The restore would only report a timeout.
+    check::opened(config, Storage::inspect(&storage_options).await).await?;
     let restored = backup.restore_tables(&storage_options, options.replace).await;
     restored.map_err(|error| describe(&error))?;
     let key = KeyFile::new(config);

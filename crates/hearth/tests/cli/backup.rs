@@ -80,6 +80,18 @@ fn a_broken_backup_changes_nothing() {
 }
 
 #[test]
+fn a_restore_says_where_no_database_answers() {
+    let home = Home::with_database();
+    home.hearth(&["backup", "backup.tar.gz"]).done();
+    home.write(
+        "hearth.toml",
+        "database.url = \"postgres://hearth@127.0.0.1:1/hearth\"\n",
+    );
+    let restored = home.hearth(&["restore", "backup.tar.gz"]);
+    restored.failed(1, "nothing answers at 127.0.0.1:1");
+}
+
+#[test]
 fn the_key_of_the_configuration_must_be_that_of_the_backup() {
     let home = Home::with_database();
     home.hearth(&["property", "set", "files.s3_secret", "Calliope"]).done();
