@@ -90,6 +90,11 @@ fn the_package_leads_to_two_people_chatting_and_keeps_their_data() -> Result<()>
         ensure!(machine.run(MAIN_PID)? != old_process, "the server was not restarted");
         machine.prints(DATA, &data)?;
 
+        // The manual says that this keeps a drained server stopped.
+        machine.run("systemctl disable --now hearth; apt-get install --reinstall /tmp/newer.deb")?;
+        ensure!(machine.run(MAIN_PID).is_err(), "apt has started a disabled server");
+        machine.run("systemctl enable --now hearth")?;
+
         machine.run(&guide.remove)?;
         ensure!(!machine.has("/usr/bin/hearth") && machine.run(MAIN_PID).is_err());
         machine.run(&guide.install)?;

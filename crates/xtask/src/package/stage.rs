@@ -19,6 +19,17 @@ const COMPLETIONS: [(&str, &str, &str); 3] = [
     ("zsh", "zsh/site-functions", "_hearth"),
 ];
 
+/// Files and directories of `docker/` that operators need.
+const EXAMPLES: [&str; 7] = [
+    "compose.cluster.yaml",
+    "compose.yaml",
+    "grafana",
+    "haproxy.cfg",
+    "helm",
+    "nginx.conf",
+    "prometheus",
+];
+
 /// The program with everything that belongs to it, laid out as below `/usr`.
 pub(super) struct Stage {
     /// Root of the tree, with `bin` and `share`.
@@ -69,7 +80,7 @@ impl Stage {
         for name in ["LICENSE", "CHANGELOG.md"] {
             copy(&command::root().join(name), &documents.join(name))?;
         }
-        for name in ["grafana", "haproxy.cfg", "nginx.conf", "prometheus"] {
+        for name in EXAMPLES {
             let example = command::root().join("docker").join(name);
             copy(&example, &documents.join("examples").join(name))?;
         }
