@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use acme::{Account, BoxFuture, Challenges, ExternalAccountBinding, Failure, Issued, Kind, NewAccount};
 use cluster::Fence;
-use ops::{Acme, AcmeRefusal, AcmeSettings, AcmeWork, Actor, Clustering, DueHost, LocalCertificates, OpsError, Vault};
+use ops::{Acme, AcmeRefusal, AcmeSettings, AcmeWork, Clustering, DueHost, LocalCertificates, OpsError, Vault};
 use rustls::ClientConfig;
 use storage::{Changes, Clock, Host, SystemClock};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -64,11 +64,10 @@ impl AcmeJob {
         if !self.fence.is_open() || !maintenance::is_responsible(&self.clustering, &self.node).await {
             return latest;
         }
-        if self.agrees_to_terms {
-            let user = "configuration".to_owned();
-            if let Err(error) = self.acme.agree_if_needed(&Actor::Local { user }).await {
-                tracing::warn!(target: "acme", %error, "could not agree to the terms of the authority; retrying");
-            }
+        if self.agrees_to_terms
+            && let Err(error) = self.acme.agree_as_configured().await
+        {
+            tracing::warn!(target: "acme", %error, "could not agree to the terms of the authority; retrying");
         }
         let work = match self.acme.work().await {
             Ok(work) => work,

@@ -180,13 +180,15 @@ impl Acme {
         }
     }
 
-    /// Agrees to the present terms of the authority, if orders are enabled and nobody has agreed to its terms yet.
+    /// Agrees to the present terms of the authority, if orders are enabled and nobody has agreed to its terms yet. The
+    /// server does this by itself for the setting `acme.agree_to_terms`, so the audit log names the configuration.
     ///
     /// # Errors
-    /// If the actor is not an owner, the authority does not answer, or the database fails.
+    /// If the authority does not answer, or the database fails.
     #[crate::boxed]
-    pub async fn agree_if_needed(&self, actor: &Actor) -> Result<(), OpsError> {
-        actor.require_owner()?;
+    pub async fn agree_as_configured(&self) -> Result<(), OpsError> {
+        let user = "configuration".to_owned();
+        let actor = &Actor::Local { user };
         let settings = Box::pin(self.settings()).await?;
         if !settings.is_enabled || self.storage.acme().account(&settings.directory).await?.is_some() {
             return Ok(());
