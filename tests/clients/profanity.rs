@@ -114,6 +114,9 @@ fn offline(romeo: &mut Profanity, juliet: &mut Profanity) -> Result<()> {
     leave(romeo, juliet)?;
     juliet.type_line("/msg romeo@localhost Good night, good night!")?;
     juliet.expect("me: Good night, good night!")?;
+    // The server has handled her message when it answers her next stanza.
+    juliet.type_line("/ping localhost")?;
+    juliet.expect_reply(&["urn:xmpp:ping", r#"to="localhost""#])?;
     romeo.log_in(ROMEO_PASSWORD)?;
     romeo.expect("<< chat message: Juliet")?;
     romeo.type_line("/win 2")?;
@@ -227,8 +230,20 @@ impl Profanity {
         let log = self.log_file();
         self.terminal.wait_until(&format!("a stanza with {texts:?}"), |_| {
             let log = fs::read_to_string(&log).unwrap_or_default();
-            log.lines()
-                .any(|line| line.contains("RECV: ") && texts.iter().all(|text| line.contains(text)))
+            find_stanza(&log, "RECV: ", texts).is_some()
+        })
+    }
+
+    /// Waits for the reply to a sent stanza that contains all of these texts. A room's copy of a message is a reply, too.
+    ///
+    /// The screen is no proof: profanity shows a message or "Room unlocked." before it has sent anything.
+    fn expect_reply(&mut self, texts: &[&str]) -> Result<()> {
+        let log = self.log_file();
+        self.terminal.wait_until(&format!("the reply to {texts:?}"), |_| {
+            let log = fs::read_to_string(&log).unwrap_or_default();
+            find_stanza(&log, "SENT: ", texts)
+                .and_then(|sent| sent.split_once(" id=\"")?.1.split_once('"'))
+                .is_some_and(|(id, _)| find_stanza(&log, "RECV: ", &[&format!(" id=\"{id}\"")]).is_some())
         })
     }
 
@@ -245,7 +260,7 @@ impl Profanity {
     }
 
     fn expect(&mut self, text: &str) -> Result<()> {
-        self.terminal.expect(text)
+        self.terminal.expect(text).with_context(|| self.end_of_log())
     }
 
     fn count(&mut self, text: &str) -> Result<usize> {
@@ -253,6 +268,23 @@ impl Profanity {
     }
 
     fn expect_more(&mut self, text: &str, before: usize) -> Result<()> {
-        self.terminal.expect_more(text, before)
+        self.terminal
+            .expect_more(text, before)
+            .with_context(|| self.end_of_log())
     }
+
+    /// The last lines of the log, for an error. The screen shows only one window, and no stanzas.
+    fn end_of_log(&self) -> String {
+        const LINES: usize = 30;
+        let log = self.log();
+        let lines: Vec<&str> = log.lines().collect();
+        let end = lines[lines.len().saturating_sub(LINES)..].join("\n");
+        format!("end of profanity's log:\n{end}")
+    }
+}
+
+/// The last line of profanity's log that has this direction (`SENT: ` or `RECV: `) and all of these texts.
+fn find_stanza<'a>(log: &'a str, direction: &str, texts: &[&str]) -> Option<&'a str> {
+    log.lines()
+        .rfind(|line| line.contains(direction) && texts.iter().all(|text| line.contains(text)))
 }

@@ -10,7 +10,7 @@ pub(super) const ROOM: &str = "garden@conference.localhost";
 pub(super) fn check(juliet: &mut Profanity, romeo: &mut Profanity) -> Result<()> {
     create(juliet)?;
     juliet.type_line("What is in a name?")?;
-    juliet.expect("juliet: What is in a name?")?;
+    juliet.expect_reply(&["What is in a name?"])?;
     romeo.type_line(&format!("/join {ROOM}"))?;
     romeo.expect("You have joined the room as romeo, role: participant")?;
     romeo.expect("juliet: What is in a name?")?;
@@ -27,5 +27,6 @@ pub(super) fn create(owner: &mut Profanity) -> Result<()> {
     owner.type_line(&format!("/join {ROOM}"))?;
     owner.expect("Room locked, requires configuration.")?;
     owner.type_line("/room accept")?;
-    owner.expect("Room unlocked.")
+    owner.expect("Room unlocked.")?;
+    owner.expect_reply(&["muc#owner"])
 }

@@ -19,7 +19,7 @@ async fn a_room_outlives_one_of_its_two_servers() -> Result<()> {
     here.log_in(ROMEO_PASSWORD)?;
     room::create(&mut here)?;
     here.type_line("It is the east.")?;
-    here.expect("romeo: It is the east.")?;
+    here.expect_reply(&["It is the east."])?;
     thread::scope(|scope| {
         let script = scope.spawn(|| second.run_script(slixmpp::script("room.py")?));
         let romeo = step("talk in a room of two servers", || talk(&mut here))
@@ -53,5 +53,5 @@ fn come_back(romeo: &mut Profanity) -> Result<()> {
     romeo.type_line(&format!("/join {}", room::ROOM))?;
     romeo.expect("juliet: Wherefore art thou?")?;
     romeo.type_line("I take thee at thy word.")?;
-    romeo.expect("romeo: I take thee at thy word.")
+    romeo.expect_reply(&["I take thee at thy word."])
 }
