@@ -295,7 +295,7 @@ async fn a_client_that_does_not_read_is_disconnected() {
         let mut fixture = Fixture::start_with(*transport, |setup| {
             setup.c2s.write_timeout_secs = 1;
             setup.c2s.rate.burst = 64 << 20;
-            setup.c2s.rate.per_second = 64 << 20;
+            setup.c2s.rate.amount = 64 << 20;
         })
         .await;
         let mut attacker = fixture.attacker_in(Bound).await;

@@ -1,9 +1,9 @@
 //! Items 128, 129 and 133: small stanzas that cause much work, and rosters of maximum size.
 
+use limits::Rate;
 use protocol::{Jid, StreamCondition, StreamError};
 use storage::{RosterEdit, RosterItem, Subscription};
 use testkit::server::Server;
-use transport::Rate;
 
 use crate::fixture::{Attacker, Fixture, Phase::*, Transport, until};
 
@@ -12,7 +12,7 @@ const CONTACTS: usize = 500;
 
 /// A rate limit with this burst, after which the stream is hardly read for the rest of the test.
 fn burst_only(burst: u32) -> Rate {
-    Rate { per_second: 1, burst }
+    Rate::per_second(1, burst)
 }
 
 /// Adds a contact with mutual subscription to one account's roster. The contact needs no account.

@@ -143,7 +143,7 @@ async fn a_stream_that_ends_because_of_a_long_element_can_be_resumed() {
 #[tokio::test]
 async fn a_client_that_connects_again_gets_no_new_burst() {
     let mut setup = Setup::default();
-    setup.c2s.rate.per_second = 100;
+    setup.c2s.rate.amount = 100;
     setup.c2s.rate.burst = 1_000_000;
     let server = Server::with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;

@@ -5,14 +5,15 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use limits::Batcher;
 use parking_lot::RwLock;
 use protocol::sasl::scram::Hash;
 use protocol::sasl::{ChannelBinding, Failure, FailureCondition, Mechanism};
-use storage::{Clock, HostId, Storage, StorageError};
+use storage::{AccountId, Clock, FailedLogin, HostId, Storage, StorageError};
 use tokio::sync::Notify;
 
 use crate::exchange::Exchange;
-use crate::failure_report::FailureReports;
+use crate::failure_report;
 use crate::fake_credentials::FakeCredentials;
 use crate::key_derivation::KeyDerivationPool;
 use crate::lockout::{Attempt, Guess, LimitedSource, Lockout, LoginKind, LoginSource};
@@ -44,7 +45,7 @@ pub(crate) struct Inner {
     pub(crate) token_pepper: Option<Arc<dyn TokenPepper>>,
     pub(crate) key_derivation: KeyDerivationPool,
     pub(crate) lockout: Lockout,
-    pub(crate) failure_reports: FailureReports,
+    pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
     /// Directories with the accounts of some hosts.
     pub(crate) directories: OnceLock<Arc<dyn Directories>>,
     /// Cache of host ids. The id of a host never changes; the cache is cleared when hosts are added or deleted.
@@ -76,7 +77,7 @@ impl Authenticator {
             clock,
             random,
             lockout: Lockout::new(secret.clone()),
-            failure_reports: FailureReports::default(),
+            failure_reports: Batcher::new(&failure_report::UNWRITTEN, failure_report::UNWRITTEN_MAX),
             directories: OnceLock::new(),
             fake_credentials: FakeCredentials::new(secret),
             iterations_changed: Notify::new(),

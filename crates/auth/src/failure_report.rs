@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use limits::{Batches, Bound, Limit, Unit};
 use protocol::Jid;
 use storage::{AccountId, FailedLogin, LoginFailure};
 
@@ -19,17 +19,16 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Accounts whose failures are written at a time. Failures at further ones are only in the log.
 const ACCOUNTS_MAX: usize = 256;
 
-/// Failures that are not written yet.
-#[derive(Default)]
-pub(crate) struct FailureReports(Mutex<Reports>);
+/// Failures that wait for a write.
+pub(crate) const UNWRITTEN_MAX: usize = 10_000;
 
-#[derive(Default)]
-struct Reports {
-    /// The last failure of each account, and the number of failures.
-    unwritten: HashMap<AccountId, (FailedLogin, u32)>,
-    /// Whether a task writes them.
-    has_writer: bool,
-}
+pub(crate) const UNWRITTEN: Limit = Limit {
+    name: "auth_unwritten_failures",
+    subject: "Failed logins that wait to be stored for their accounts",
+    unit: Unit::Count,
+    bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
+    excess: "They are only in the log.",
+};
 
 impl Exchange {
     /// Reports why this login failed.
@@ -56,8 +55,8 @@ impl Inner {
             address: connection.address.to_canonical().to_string(),
             client: connection.software.clone(),
         };
-        if self.failure_reports.add(account, login) {
-            tokio::spawn(write(Arc::clone(self)));
+        if let Some(batches) = self.failure_reports.add((account, login), 1) {
+            tokio::spawn(write(Arc::clone(self), batches));
         }
     }
 
@@ -79,30 +78,9 @@ impl Inner {
     }
 }
 
-impl FailureReports {
-    /// Adds a failure. Returns `true` if the caller has to start the task that writes.
-    fn add(&self, account: AccountId, login: FailedLogin) -> bool {
-        let mut reports = self.0.lock();
-        let count = match reports.unwritten.get(&account) {
-            Some((_, count)) => count.saturating_add(1),
-            None if reports.unwritten.len() >= ACCOUNTS_MAX => return false,
-            None => 1,
-        };
-        reports.unwritten.insert(account, (login, count));
-        !std::mem::replace(&mut reports.has_writer, true)
-    }
-
-    /// Takes all failures for writing. If there are none, the task that writes ends.
-    fn take(&self) -> Option<HashMap<AccountId, (FailedLogin, u32)>> {
-        let mut reports = self.0.lock();
-        reports.has_writer = !reports.unwritten.is_empty();
-        reports.has_writer.then(|| std::mem::take(&mut reports.unwritten))
-    }
-}
-
-async fn write(inner: Arc<Inner>) {
-    while let Some(failures) = inner.failure_reports.take() {
-        for (account, (login, count)) in failures {
+async fn write(inner: Arc<Inner>, batches: Batches<(AccountId, FailedLogin)>) {
+    for failures in batches {
+        for (account, (login, count)) in by_account(failures) {
             // The account may have been deleted meanwhile.
             if let Err(error) = inner.storage.failed_logins().add(account, &login, count).await {
                 tracing::debug!(target: "auth", %error, "could not store a failed login");
@@ -112,9 +90,20 @@ async fn write(inner: Arc<Inner>) {
     }
 }
 
+/// The last failure of each account, and the number of its failures.
+fn by_account(failures: Vec<(AccountId, FailedLogin)>) -> HashMap<AccountId, (FailedLogin, u32)> {
+    let mut accounts = HashMap::new();
+    for (account, login) in failures {
+        let before = accounts.remove(&account).map_or(0, |(_, count)| count);
+        if accounts.len() < ACCOUNTS_MAX {
+            accounts.insert(account, (login, before + 1));
+        }
+    }
+    accounts
+}
+
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
     use super::*;
 
     fn login(at: i64) -> FailedLogin {
@@ -127,24 +116,10 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_collected_for_one_writer() {
-        let reports = FailureReports::default();
-        let account = AccountId::new(1);
-        assert!(reports.add(account, login(1)));
-        assert!(!reports.add(account, login(2)), "the task runs already");
-        assert_eq!(reports.take().unwrap()[&account], (login(2), 2));
-        assert!(!reports.add(account, login(3)), "it has not ended yet");
-        assert_eq!(reports.take().unwrap()[&account], (login(3), 1));
-        assert!(reports.take().is_none());
-        assert!(reports.add(account, login(4)), "it has ended");
-    }
-
-    #[test]
-    fn the_number_of_unwritten_failures_is_limited() {
-        let reports = FailureReports::default();
-        for account in 0..10_000 {
-            reports.add(AccountId::new(account), login(account));
-        }
-        assert_eq!(reports.take().unwrap().len(), ACCOUNTS_MAX);
+    fn failures_are_written_for_a_limited_number_of_accounts_with_their_count() {
+        let accounts = (0..1000).chain([0]).map(AccountId::new);
+        let failures = by_account(accounts.zip((0..).map(login)).collect());
+        assert_eq!(failures.len(), ACCOUNTS_MAX);
+        assert_eq!(failures[&AccountId::new(0)], (login(1000), 2));
     }
 }

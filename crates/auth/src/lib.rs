@@ -77,6 +77,9 @@ pub use upgrade::{UnknownUpgrade, Upgrade, UpgradeTask};
 
 use protocol::xep::Xep;
 
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[&failure_report::UNWRITTEN];
+
 /// XEPs about logins.
 pub const XEPS: &[Xep] = &[
     Xep(175, "1.2"),

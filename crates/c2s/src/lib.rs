@@ -9,12 +9,10 @@
 //! | state that outlives a connection, and the end of a session | `bound_stream` |
 //! | resumption (XEP-0198) | `stream_management`, `resume` |
 //! | resumption on another node of the cluster | `remote_resume` |
-//! | byte rate that outlives a connection | `account_rates` |
 //! | inactive clients (XEP-0352) | `client_state` |
 //! | pause while the node is fenced | `fence` |
 //! | shutdown of the server | `shutdown` |
 
-mod account_rates;
 mod bound_stream;
 mod client_state;
 mod fence;
@@ -32,6 +30,7 @@ use std::sync::{Arc, Weak, atomic::AtomicBool};
 
 use arc_swap::ArcSwap;
 use auth::Authenticator;
+use limits::KeyedRate;
 use protocol::{StreamError, ns, stream::Limits, xep::Xep};
 use router::{Router, Session};
 use storage::LogId;
@@ -43,10 +42,12 @@ pub use peer::{Encryption, Peer};
 pub use pending_logins::PendingLogin;
 pub use settings::Settings;
 
-use account_rates::AccountRates;
 use negotiation::Negotiation;
 use pending_logins::PendingLogins;
 use resume::Resumptions;
+
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[&session::BYTES];
 
 /// XEPs about client streams.
 pub const XEPS: &[Xep] = &[
@@ -75,7 +76,8 @@ pub struct Server {
     tls: TlsServer,
     settings: Arc<ArcSwap<Settings>>,
     resumptions: Resumptions,
-    account_rates: AccountRates,
+    /// Byte rates of accounts whose connections have ended. A client that connects again gets no new burst.
+    account_rates: KeyedRate<storage::AccountId>,
     pending_logins: Arc<PendingLogins>,
     streams: TaskTracker,
     stopping: CancellationToken,
@@ -99,7 +101,7 @@ impl Server {
             tls,
             settings,
             resumptions: Resumptions::default(),
-            account_rates: AccountRates::default(),
+            account_rates: KeyedRate::new(&session::BYTES),
             pending_logins: Arc::default(),
             streams: TaskTracker::new(),
             stopping: CancellationToken::new(),

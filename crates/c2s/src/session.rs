@@ -21,6 +21,7 @@ use std::{
     time::Instant,
 };
 
+use limits::{Bound, Limit, Unit};
 use protocol::{Element, IqType, Stanza, StreamCondition, StreamError, ns, stream::Frame};
 use router::{Delivery, InboxEvent, slow_reader};
 use storage::{Clock, SystemClock};
@@ -34,6 +35,14 @@ use crate::{
 };
 use answers::WaitingAnswers;
 use postponed::{PostponedFrames, can_be_postponed};
+
+pub(crate) const BYTES: Limit = Limit {
+    name: "c2s_bytes",
+    subject: "Data of a client each second",
+    unit: Unit::Bytes,
+    bounds: &[("connection", Bound::Property("c2s.bytes_per_second"))],
+    excess: "The server reads more slowly. A new connection of the account gets no new burst.",
+};
 
 /// Reason why a stream leaves its connection.
 enum Disconnect {
@@ -77,10 +86,10 @@ pub(crate) async fn run(server: Arc<Server>, bound: BoundStream, connection: Box
 async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
     let account = &stream.bound.session.account;
     // Before the client can go on with another connection.
-    stream
-        .server
-        .account_rates
-        .keep(account, stream.timers.rate(), Instant::now());
+    if !account.is_anonymous {
+        let rates = &stream.server.account_rates;
+        rates.merge(&account.id, stream.timers.rate(), Instant::now());
+    }
     stream.flush_once().await;
     let ConnectedStream {
         server,
@@ -128,7 +137,7 @@ struct ConnectedStream {
 impl ConnectedStream {
     fn new(server: Arc<Server>, bound: BoundStream, connection: Box<dyn Connection>) -> Self {
         let settings = server.settings();
-        let rate = server.account_rates.resume(&bound.session.account, settings.rate);
+        let rate = server.account_rates.bucket(&bound.session.account.id, settings.rate);
         let timers = StreamTimers::new(settings.timeouts(), rate);
         bound.record_state();
         bound.session.set_connected();

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use limits::Rate;
 use protocol::stream::Limits;
 use router::ConflictPolicy;
 use stream::Timeouts;
-use transport::{Network, Rate};
+use transport::Network;
 
 /// Bytes to read past when a stanza is too large. Its sender gets an error, and the stream continues.
 const SKIPPED_BYTES: usize = 16 << 20;
@@ -83,10 +84,7 @@ impl Default for Settings {
                 skipped_bytes: SKIPPED_BYTES,
                 ..Limits::client()
             },
-            rate: Rate {
-                per_second: 64 * 1024,
-                burst: 512 * 1024,
-            },
+            rate: Rate::per_second(64 * 1024, 512 * 1024),
             // Some clients fail with all SCRAM mechanisms, because they know only `tls-unique`, and then try PLAIN.
             sasl_tries: 5,
             conflict_policy: ConflictPolicy::Kick,

@@ -3,6 +3,7 @@
 use std::{future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
 use cluster::Claim;
+use limits::Rate;
 use protocol::{
     Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
     stream::{Frame, Limits, Malformed},
@@ -13,7 +14,6 @@ use stream::{
     random_id,
 };
 use tokio_util::sync::CancellationToken;
-use transport::Rate;
 
 use crate::{Server, negotiation::shutting_down, service::not_connected};
 
@@ -23,10 +23,7 @@ const QUEUE: QueueLimits = QueueLimits {
     bytes: 16 << 20,
 };
 /// Bytes that a component may send.
-const RATE: Rate = Rate {
-    per_second: 10 << 20,
-    burst: 50 << 20,
-};
+const RATE: Rate = Rate::per_second(10 << 20, 50 << 20);
 /// Timeouts of the connection.
 const TIMEOUTS: Timeouts = Timeouts {
     idle: Duration::from_secs(120),

@@ -32,6 +32,9 @@ pub use settings::{ComponentSecret, LiveSettings, NoComponentSecret, Settings};
 use connection::Component;
 use service::ComponentService;
 
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[];
+
 /// XEPs about components.
 pub const XEPS: &[Xep] = &[Xep(114, "1.6")];
 

@@ -1,14 +1,14 @@
 //! XEP-0494: Client Access Management. Users see which clients can log in to their account, and log them out.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
+use limits::{Batcher, Batches, Bound, Limit, Unit};
 use protocol::{
     Condition, Jid, StanzaError, StreamCondition, StreamError, ns,
     xep::client_access::{Client, clients, password_reset_required},
 };
 use router::{Account, Answer, Context, Feature, IqPayload, Request, Session, To, Xep, async_trait};
-use storage::{AccountId, Device, DeviceId, DeviceUse};
+use storage::{AccountId, Device, DeviceId, DeviceUse, StorageError};
 
 use crate::{LiveSettings, errors};
 
@@ -21,28 +21,26 @@ const BATCH: usize = 100;
 /// Maximum length of the URL of a client's software, in characters.
 const SOFTWARE_MAX_CHARS: usize = 200;
 
+pub(crate) const UNWRITTEN: Limit = Limit {
+    name: "devices_unwritten",
+    subject: "Logins and logouts that wait to be stored in the lists of devices",
+    unit: Unit::Count,
+    bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
+    excess: "They are not stored.",
+};
+
 /// Stores which clients log in, and lists them.
 pub(crate) struct Devices {
     settings: LiveSettings,
-    unwritten: Arc<Unwritten>,
-}
-
-/// Logins and logouts that are not stored yet.
-#[derive(Default)]
-struct Unwritten(Mutex<Uses>);
-
-#[derive(Default)]
-struct Uses {
-    waiting: Vec<(AccountId, DeviceUse)>,
-    /// Whether a task writes them.
-    has_writer: bool,
+    /// Logins and logouts that are not stored yet.
+    unwritten: Batcher<(AccountId, DeviceUse)>,
 }
 
 impl Devices {
     pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
-            unwritten: Arc::default(),
+            unwritten: Batcher::new(&UNWRITTEN, UNWRITTEN_MAX),
         })
     }
 }
@@ -102,37 +100,19 @@ impl Devices {
         if session.account.is_anonymous || !self.is_announced() {
             return;
         }
-        if self.unwritten.add(session.account.id, device_use(cx, session)) {
-            tokio::spawn(write(self.unwritten.clone(), cx.clone()));
+        if let Some(batches) = self.unwritten.add((session.account.id, device_use(cx, session)), 1) {
+            tokio::spawn(write(batches, cx.clone()));
         }
     }
 }
 
-impl Unwritten {
-    /// Adds a login or logout. Returns `true` if the caller has to start the task that writes.
-    fn add(&self, account: AccountId, used: DeviceUse) -> bool {
-        let mut uses = self.0.lock();
-        if uses.waiting.len() >= UNWRITTEN_MAX {
-            monitoring::DEVICES_NOT_RECORDED.increment();
-            return false;
-        }
-        uses.waiting.push((account, used));
-        !mem::replace(&mut uses.has_writer, true)
-    }
-
-    /// Takes everything for writing. If there is nothing, the task that writes ends.
-    fn take(&self) -> Option<Vec<(AccountId, DeviceUse)>> {
-        let mut uses = self.0.lock();
-        uses.has_writer = !uses.waiting.is_empty();
-        uses.has_writer.then(|| mem::take(&mut uses.waiting))
-    }
-}
-
-async fn write(unwritten: Arc<Unwritten>, cx: Context) {
-    while let Some(uses) = unwritten.take() {
+async fn write(batches: Batches<(AccountId, DeviceUse)>, cx: Context) {
+    for uses in batches {
         for batch in uses.chunks(BATCH) {
-            if let Err(error) = cx.storage().devices().record(batch).await {
-                tracing::warn!(target: "devices", %error, "could not store the logins of devices");
+            match cx.storage().devices().record(batch).await {
+                Ok(()) => {}
+                Err(StorageError::Closed) => return,
+                Err(error) => tracing::warn!(target: "devices", %error, "could not store the logins of devices"),
             }
         }
         tokio::time::sleep(WRITE_INTERVAL).await;
@@ -218,37 +198,4 @@ async fn revoke(request: &Request, account: &Account) -> Answer {
         cx.close_sessions(&full, &reason, own);
     }
     Ok(None)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn used(at: i64) -> DeviceUse {
-        DeviceUse {
-            client: String::new(),
-            resource: String::new(),
-            software: None,
-            name: None,
-            credentials_version: None,
-            at,
-        }
-    }
-
-    #[test]
-    fn logins_are_collected_for_one_writer() {
-        let unwritten = Unwritten::default();
-        let account = AccountId::new(1);
-        assert!(unwritten.add(account, used(1)));
-        assert!(!unwritten.add(account, used(2)), "the task runs already");
-        assert_eq!(unwritten.take(), Some(vec![(account, used(1)), (account, used(2))]));
-        assert!(!unwritten.add(account, used(3)), "it has not ended yet");
-        assert_eq!(unwritten.take().map(|uses| uses.len()), Some(1));
-        assert_eq!(unwritten.take(), None);
-        assert!(unwritten.add(account, used(4)), "it has ended");
-        for at in 0..2 * UNWRITTEN_MAX as i64 {
-            unwritten.add(account, used(at));
-        }
-        assert_eq!(unwritten.take().map(|uses| uses.len()), Some(UNWRITTEN_MAX));
-    }
 }

@@ -58,6 +58,9 @@ pub use settings::{
     VcardAudience, VcardSettings, VersionSettings,
 };
 
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[&devices::UNWRITTEN];
+
 /// Nodes of accounts, and the services of hosts. They have a crate of their own.
 fn publish_subscribe(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
     let settings = settings.clone();

@@ -28,9 +28,10 @@ mod upload;
 use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc};
 
 use arc_swap::ArcSwap;
+use limits::{Bound, Budget, Limit, Unit};
 use rustls::ClientConfig;
 use storage::Storage;
-use transport::{FairSemaphore, PublicUrl};
+use transport::PublicUrl;
 
 // Public async functions return boxed futures, except those with generic or borrowed parameters. Otherwise every crate
 // that calls one compiles it again.
@@ -47,6 +48,9 @@ pub use upload::{UploadError, UploadRequest};
 
 use store::Stores;
 
+/// Limits that this crate enforces.
+pub const LIMITS: &[&Limit] = &[&UPLOADS, &store::PARTS];
+
 /// Path of all files, on every server that serves them.
 pub const PATH: &str = "/upload";
 
@@ -54,6 +58,17 @@ pub const PATH: &str = "/upload";
 const UPLOADS_MAX: usize = 32;
 /// Uploads of one account among them. Otherwise one with slow uploads could keep all others waiting.
 const UPLOADS_OF_ACCOUNT_MAX: usize = 8;
+
+const UPLOADS: Limit = Limit {
+    name: "files_uploads",
+    subject: "Uploads at the same time",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(UPLOADS_MAX)),
+        ("account", Bound::Fixed(UPLOADS_OF_ACCOUNT_MAX)),
+    ],
+    excess: "The upload waits, and is refused if that takes long.",
+};
 
 /// The files of all accounts. Clones share everything.
 #[derive(Clone)]
@@ -68,7 +83,7 @@ struct Inner {
     public_url: Arc<PublicUrl>,
     stores: Stores,
     /// Permits for uploads, by account number.
-    uploads: FairSemaphore<i64>,
+    uploads: Budget<i64>,
 }
 
 /// Dependencies of [`Files`].
@@ -119,7 +134,7 @@ impl Files {
                 signing_key,
                 public_url,
                 stores,
-                uploads: FairSemaphore::new(UPLOADS_MAX, UPLOADS_OF_ACCOUNT_MAX),
+                uploads: Budget::new(&UPLOADS, UPLOADS_MAX, UPLOADS_OF_ACCOUNT_MAX),
             }),
         }
     }

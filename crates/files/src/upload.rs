@@ -86,7 +86,7 @@ impl Files {
         E: Send,
     {
         let permission = self.check(&request).await?;
-        let queued = timeout(QUEUE_TIMEOUT, self.inner.uploads.acquire(permission.account)).await;
+        let queued = timeout(QUEUE_TIMEOUT, self.inner.uploads.take(permission.account, 1)).await;
         let _permit = queued.map_err(|_| UploadError::Busy)?;
         let (settings, files) = (self.settings(), self.inner.storage.files());
         let place = self.inner.stores.place(settings.store);

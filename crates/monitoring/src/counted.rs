@@ -1,6 +1,6 @@
 //! Metrics that the code records when something happens.
 
-use crate::metric::{Counter, Gauge, Histogram, Label, LabelledCounter, declare, label};
+use crate::metric::{Counter, Gauge, Histogram, Label, LabelledCounter, LabelledGauge, declare, label};
 
 declare! {
     COUNTED;
@@ -24,6 +24,14 @@ declare! {
     /// Open BOSH sessions.
     BOSH_SESSIONS: Gauge = Gauge "hearth_bosh_sessions";
 
+    // Limits
+
+    /// Use of a limit on this server, in its unit. For a rate: senders that are remembered. 0 for a quota that is counted
+    /// in the database.
+    LIMIT_USED: LabelledGauge = Gauge "hearth_limit_used" [LIMIT];
+    /// Times that a limit has refused or delayed something.
+    LIMIT_REFUSALS: LabelledCounter = Counter "hearth_limit_refusals_total" [LIMIT];
+
     // Logins
 
     /// Successful logins.
@@ -40,8 +48,6 @@ declare! {
     AUTH_LOGINS_NOT_SHARED: Counter = Counter "hearth_auth_logins_not_shared_total";
     /// Accounts that clients have registered.
     REGISTRATIONS: Counter = Counter "hearth_registrations_total";
-    /// Logins and logouts that are missing in the lists of devices, because too many were waiting for the database.
-    DEVICES_NOT_RECORDED: Counter = Counter "hearth_devices_not_recorded_total";
 
     // Clients
 
@@ -183,6 +189,7 @@ declare! {
 const ACCEPT_ERROR: Label = label("kind", &["descriptors", "gone", "other"]);
 const BEACON_REFUSAL: Label = label("reason", &["garbage", "version", "signature"]);
 pub(crate) const DIRECTION: Label = label("direction", &["in", "out"]);
+const LIMIT: Label = label("limit", &[]);
 const MECHANISM: Label = label(
     "mechanism",
     &[

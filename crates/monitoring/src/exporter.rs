@@ -114,7 +114,8 @@ fn register(recorder: &PrometheusRecorder, metric: &Declaration) {
                 let _ = recorder.register_counter(&key(name, Some((label.name, value))), &METADATA);
             }
         }
-        (Kind::Gauge, _) => {
+        (Kind::Gauge, Some(_)) => recorder.describe_gauge(name.into(), None, help),
+        (Kind::Gauge, None) => {
             recorder.describe_gauge(name.into(), None, help);
             let _ = recorder.register_gauge(&key(name, None), &METADATA);
         }

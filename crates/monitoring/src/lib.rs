@@ -16,7 +16,10 @@ mod metric;
 pub use counted::*;
 pub use exporter::{Exporter, ExporterError, Scrape};
 pub use measured::*;
-pub use metric::{Counter, Declaration, Gauge, Histogram, Kind, Label, LabelledCounter, Measured, Number};
+pub use metric::{
+    Counter, CounterSeries, Declaration, Gauge, GaugeSeries, Histogram, Kind, Label, LabelledCounter, LabelledGauge,
+    Measured, Number,
+};
 
 /// Declarations of all metrics, sorted by name.
 #[must_use]

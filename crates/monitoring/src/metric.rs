@@ -54,6 +54,16 @@ pub struct LabelledCounter(Declaration);
 #[derive(Debug)]
 pub struct Gauge(Declaration);
 
+/// A gauge with one label, which the code keeps up to date.
+#[derive(Debug)]
+pub struct LabelledGauge(Declaration);
+
+/// One series of a [`LabelledCounter`], looked up once.
+pub struct CounterSeries(metrics::Counter);
+
+/// One series of a [`LabelledGauge`], looked up once.
+pub struct GaugeSeries(metrics::Gauge);
+
 /// A histogram of durations.
 #[derive(Debug)]
 pub struct Histogram(Declaration);
@@ -160,6 +170,45 @@ impl LabelledCounter {
             name,
             label: Some((label.name, value)),
         }
+    }
+
+    /// The series with this name as the value of the label. It is created if it does not exist.
+    #[must_use]
+    pub fn series(&self, name: &'static str) -> CounterSeries {
+        let key = key(self.0.name, Some((self.0.labels[0].name, name)));
+        CounterSeries(with_recorder(|recorder| recorder.register_counter(&key, &METADATA)))
+    }
+}
+
+impl CounterSeries {
+    /// Adds 1.
+    pub fn increment(&self) {
+        self.0.increment(1);
+    }
+}
+
+impl LabelledGauge {
+    pub(crate) const fn new(declaration: Declaration) -> Self {
+        Self(declaration.checked(Kind::Gauge, 1))
+    }
+
+    /// The series with this name as the value of the label. It is created if it does not exist.
+    #[must_use]
+    pub fn series(&self, name: &'static str) -> GaugeSeries {
+        let key = key(self.0.name, Some((self.0.labels[0].name, name)));
+        GaugeSeries(with_recorder(|recorder| recorder.register_gauge(&key, &METADATA)))
+    }
+}
+
+impl GaugeSeries {
+    /// Adds a number.
+    pub fn add(&self, more: usize) {
+        self.0.increment(more.to_f64());
+    }
+
+    /// Subtracts a number.
+    pub fn subtract(&self, less: usize) {
+        self.0.decrement(less.to_f64());
     }
 }
 

@@ -82,3 +82,6 @@ pub use occupant_counts::OccupantCounts;
 pub use ownership::{Claimed, ClusterOwnership, Ownership, RoomClaim};
 pub use service::Rooms;
 pub use settings::{Creation, LiveSettings, RoomDefaults, Settings};
+
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[];

@@ -163,5 +163,8 @@ pub use warnings::{Warning, WarningList, Warnings};
 
 use protocol::xep::Xep;
 
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[];
+
 /// XEPs about operations.
 pub const XEPS: &[Xep] = &[Xep(227, "1.1")];

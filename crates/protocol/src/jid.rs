@@ -123,6 +123,12 @@ impl Jid {
         &self.text[usize::from(self.domain_start)..usize::from(self.domain_end)]
     }
 
+    /// The [`registrable_domain`] of the domainpart.
+    #[must_use]
+    pub fn registrable_domain(&self) -> &str {
+        registrable_domain(self.domain())
+    }
+
     /// Resourcepart, normalised.
     #[must_use]
     pub fn resource(&self) -> Option<&str> {
@@ -283,6 +289,17 @@ impl fmt::Debug for Jid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Jid({})", self.text)
     }
+}
+
+/// The part of a normalised domain that somebody had to register, by the Public Suffix List: `example.co.uk` for
+/// `chat.example.co.uk`. Its owner can invent any number of subdomains. An IP address, and a name that is a public
+/// suffix itself, are returned whole.
+#[must_use]
+pub fn registrable_domain(domain: &str) -> &str {
+    if domain.starts_with('[') || domain.parse::<std::net::Ipv4Addr>().is_ok() {
+        return domain;
+    }
+    psl::domain_str(domain).unwrap_or(domain)
 }
 
 #[cfg(test)]

@@ -27,6 +27,9 @@ pub use settings::Settings;
 
 use waiting::{Client, WaitingClients};
 
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[];
+
 /// XEPs about the proxy.
 pub const XEPS: &[Xep] = &[Xep(65, "1.8.2")];
 

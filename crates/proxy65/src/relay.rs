@@ -5,12 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use limits::{Rate, RateLimit};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::tcp::{OwnedReadHalf, OwnedWriteHalf},
     time::{sleep, timeout},
 };
-use transport::{Rate, RateLimit, limit_unsent_bytes};
+use transport::limit_unsent_bytes;
 
 use crate::waiting::Client;
 

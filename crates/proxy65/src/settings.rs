@@ -1,6 +1,6 @@
 //! Settings of the proxy.
 
-use transport::Rate;
+use limits::Rate;
 
 /// Settings of the proxy.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,10 +15,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             address: String::new(),
-            rate: Rate {
-                per_second: 0,
-                burst: 1 << 20,
-            },
+            rate: Rate::per_second(0, 1 << 20),
         }
     }
 }

@@ -42,3 +42,6 @@ pub use pep::Pubsub;
 pub use settings::Settings;
 
 use secure_random::hex_id as random_id;
+
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[];

@@ -10,6 +10,7 @@
 //! | choosing the service of the recipient's domain | `service`, `hosts` |
 //! | streams with many senders: order of their stanzas, and errors for them | `sender_queues`, `undeliverable` |
 //! | messages: filters of the recipient, and the choice of sessions | `deliver`; copies for other clients: `carbons` |
+//! | contacts and strangers; senders that hit limits | `trust`, `senders` |
 //! | queries of archives | `archive` |
 //! | which messages are stored, archived and copied | `message_rules` |
 //! | IQs, and requests sent by the server itself | `iq`, `pending_requests` |
@@ -66,6 +67,7 @@ mod recent_recipients;
 mod removal;
 mod route;
 mod sender_queues;
+mod senders;
 mod service;
 mod session;
 mod session_counts;
@@ -76,6 +78,7 @@ mod sharing;
 mod slow_stanzas;
 mod stanza_capture;
 mod suspended;
+mod trust;
 mod undeliverable;
 
 use std::sync::{
@@ -125,7 +128,11 @@ pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, SharingChange, SharingIn
 pub use stanza_capture::{
     CAPTURED_BYTES_MAX, CAPTURED_STANZAS_MAX, CaptureBatch, CapturedStanza, Direction, StanzaCapture,
 };
+pub use trust::Trust;
 pub use undeliverable::expects_answer;
+
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[&senders::LOG_LINES];
 
 /// XEPs that routing follows.
 pub const XEPS: &[Xep] = &[Xep(334, "1.0.0")];
@@ -142,6 +149,7 @@ pub struct Router {
     services: Services,
     features: Features,
     pending_requests: PendingRequests,
+    senders: senders::Senders,
     settings: Settings,
     generations: AtomicU64,
     /// Whether the message log could be read at the last attempt.
@@ -173,6 +181,7 @@ impl Router {
             directory,
             features: Features::new(features),
             pending_requests: PendingRequests::default(),
+            senders: senders::Senders::default(),
             settings,
             generations: AtomicU64::new(1),
             is_log_readable: AtomicBool::new(true),

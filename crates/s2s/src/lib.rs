@@ -48,6 +48,9 @@ use incoming::Peers;
 use links::Links;
 use service::RemoteService;
 
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[];
+
 /// XEPs about streams between servers.
 pub const XEPS: &[Xep] = &[Xep(178, "1.2"), Xep(185, "1.0"), Xep(220, "1.1.1"), Xep(368, "1.1.0")];
 

@@ -3,9 +3,9 @@
 use std::{fmt, str::FromStr, sync::Arc};
 
 use arc_swap::ArcSwap;
+use limits::Rate;
 use protocol::{Jid, stream::Limits};
 use stream::QueueLimits;
-use transport::Rate;
 
 /// Bytes to read past when a stanza is too large. Its sender gets an error, and the stream continues.
 const SKIPPED_BYTES: usize = 16 << 20;
@@ -96,10 +96,7 @@ impl Default for Settings {
             account_bytes: 4 << 20,
             account_links: 200,
             stanza_bytes: Limits::server().stanza_bytes,
-            rate: Rate {
-                per_second: 1 << 20,
-                burst: 8 << 20,
-            },
+            rate: Rate::per_second(1 << 20, 8 << 20),
         }
     }
 }

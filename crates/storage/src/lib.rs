@@ -153,3 +153,6 @@ pub use storage::Storage;
 pub use tokens::{NewToken, Token, TokenId, Tokens};
 pub use vcard_search::{FoundPerson, PersonNames};
 pub use vcards::Vcards;
+
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[];

@@ -2,8 +2,8 @@
 
 use std::task::{Context, Poll};
 
+use limits::{Rate, RateLimit};
 use protocol::{StreamError, stream::Frame};
-use transport::{Rate, RateLimit};
 
 use crate::{Connection, ConnectionError, StanzaQueue, StreamTimers, Timeouts, TimerEvent};
 

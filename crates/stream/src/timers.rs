@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
+use limits::RateLimit;
 use tokio::time::{Instant, Sleep, sleep_until};
-use transport::RateLimit;
 
 use crate::Connection;
 

@@ -1,18 +1,15 @@
 //! Connection limits: open connections in total and per address, and accepted connections per second.
 
-use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use limits::{Bound, Budget, KeyedRate, Limit, Permit, Rate, RateLimit, UNLIMITED, Unit};
 use nix::sys::resource::{Resource, getrlimit};
 use parking_lot::Mutex;
 
-use crate::client_rates::ClientRates;
 use crate::network::client_network;
-use crate::rate::{Rate, RateLimit};
 use crate::settings::ConnectionLimits;
 
 /// File descriptors reserved for the database, the logs and the operator.
@@ -21,10 +18,51 @@ const RESERVED_DESCRIPTORS: u64 = 64;
 const ACCEPT_SHARES: u32 = 5;
 /// Smallest burst of one address, so that low limits do not refuse a client with several connections.
 const ADDRESS_BURST_MIN: u32 = 20;
-/// Addresses whose last logged refusal is remembered. Refusals from more addresses are counted, but not logged.
-const LOGGED_ADDRESSES_MAX: usize = 1024;
-/// Refusals of one address are logged once in this interval.
-const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// Refusals of one address are logged once a minute.
+const ADDRESS_LOG_RATE: Rate = Rate::per(1, 60, 1);
+/// Lines for all addresses together.
+const LOG_RATE: Rate = Rate::per(1000, 60, 1000);
+
+pub(crate) const OPEN: Limit = Limit {
+    name: "connections_open",
+    subject: "Open connections",
+    unit: Unit::Count,
+    bounds: &[("server", Bound::Property("connections.max"))],
+    excess: "The connection is closed.",
+};
+
+pub(crate) const OPEN_OF_ADDRESS: Limit = Limit {
+    name: "connections_of_address",
+    subject: "Open connections",
+    unit: Unit::Count,
+    bounds: &[("IP address", Bound::Property("connections.max_per_address"))],
+    excess: "The connection is closed.",
+};
+
+pub(crate) const ACCEPTS: Limit = Limit {
+    name: "connections_accepts",
+    subject: "New connections each second",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Property("connections.accepts_per_second")),
+        (
+            "IP address",
+            Bound::PartOf("connections.accepts_per_second", ACCEPT_SHARES as usize),
+        ),
+    ],
+    excess: "Connections of that address are closed. At the limit of the server, all new ones wait.",
+};
+
+pub(crate) const LOG_LINES: Limit = Limit {
+    name: "connections_log_lines",
+    subject: "Log lines about refused connections",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Rate(LOG_RATE)),
+        ("IP address", Bound::Rate(ADDRESS_LOG_RATE)),
+    ],
+    excess: "The line is left out.",
+};
 
 /// Reason for a refused connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -66,47 +104,48 @@ impl Refusal {
 #[derive(Debug)]
 pub struct ConnectionLimiter {
     settings: ArcSwap<ConnectionLimits>,
-    open: AtomicUsize,
-    by_client: Mutex<HashMap<IpAddr, usize, foldhash::fast::RandomState>>,
+    open: Budget<()>,
+    by_client: Budget<IpAddr>,
     accept_limit: Mutex<RateLimit>,
-    client_rates: ClientRates,
-    refusals_logged: Mutex<HashMap<IpAddr, Instant, foldhash::fast::RandomState>>,
+    client_rates: KeyedRate<IpAddr>,
+    logged: Mutex<RateLimit>,
+    logged_clients: KeyedRate<IpAddr>,
     last_at_limit: Mutex<Option<(IpAddr, Instant)>>,
 }
 
 impl ConnectionLimiter {
     /// Starts with no open connection.
     pub fn new(settings: ConnectionLimits) -> Arc<Self> {
-        let accept_limit = RateLimit::new(accept_rate(&settings));
+        let settings = within_descriptors(settings);
         Arc::new(Self {
-            settings: ArcSwap::from_pointee(within_descriptors(settings)),
-            open: AtomicUsize::new(0),
-            by_client: Mutex::default(),
-            accept_limit: Mutex::new(accept_limit),
-            client_rates: ClientRates::default(),
-            refusals_logged: Mutex::default(),
+            open: Budget::new(&OPEN, settings.connections, UNLIMITED),
+            by_client: Budget::new(&OPEN_OF_ADDRESS, UNLIMITED, settings.connections_per_address),
+            accept_limit: Mutex::new(RateLimit::new(accept_rate(&settings))),
+            client_rates: KeyedRate::new(&ACCEPTS),
+            logged: Mutex::new(RateLimit::new(LOG_RATE)),
+            logged_clients: KeyedRate::new(&LOG_LINES),
+            settings: ArcSwap::from_pointee(settings),
             last_at_limit: Mutex::default(),
         })
     }
 
     /// Changes the limits. Open connections stay, even if there are now too many.
     pub fn set_limits(&self, settings: ConnectionLimits) {
+        let settings = within_descriptors(settings);
+        self.open.resize(settings.connections, UNLIMITED);
+        self.by_client.resize(UNLIMITED, settings.connections_per_address);
         self.accept_limit.lock().set_rate(accept_rate(&settings));
-        self.settings.store(Arc::new(within_descriptors(settings)));
+        self.settings.store(Arc::new(settings));
     }
 
     /// Number of connections that hold a permit or are about to get one.
     pub fn open(&self) -> usize {
-        self.open.load(Ordering::Relaxed)
+        self.open.used()
     }
 
     /// Number of connections from this address, or from its /64 network for IPv6.
     pub fn open_from(&self, address: IpAddr) -> usize {
-        self.by_client
-            .lock()
-            .get(&client_network(address))
-            .copied()
-            .unwrap_or(0)
+        self.by_client.used_by(&client_network(address))
     }
 
     /// The last address that was refused because of [`ConnectionLimits::connections_per_address`], and when.
@@ -121,14 +160,11 @@ impl ConnectionLimiter {
 
     /// Reserves one of [`ConnectionLimits::connections`] slots.
     pub(crate) fn reserve(self: &Arc<Self>) -> Result<Slot, Refusal> {
-        let limit = self.settings.load().connections;
-        let taken = self.open.try_update(Ordering::Relaxed, Ordering::Relaxed, |open| {
-            (open < limit).then_some(open + 1)
-        });
-        taken.map_err(|_| Refusal::Full)?;
+        let permit = self.open.try_take((), 1).map_err(|_| Refusal::Full)?;
         monitoring::CONNECTIONS_OPEN.increment();
         Ok(Slot {
             limiter: Arc::clone(self),
+            _permit: permit,
         })
     }
 
@@ -142,7 +178,7 @@ impl ConnectionLimiter {
         admitted.inspect_err(|refusal| self.refuse(address, *refusal, now))
     }
 
-    /// Counts a refusal and logs it, at most once per address and [`REFUSAL_LOG_INTERVAL`]. The administrator knows which
+    /// Counts a refusal and logs it, at most once a minute for each address. The administrator knows which
     /// networks are blocked.
     pub(crate) fn refuse(&self, address: IpAddr, refusal: Refusal, now: Instant) {
         monitoring::CONNECTIONS_REFUSED.with(refusal.label()).increment();
@@ -155,64 +191,32 @@ impl ConnectionLimiter {
     }
 
     fn should_log_refusal(&self, client: IpAddr, now: Instant) -> bool {
-        let mut refusals_logged = self.refusals_logged.lock();
-        if refusals_logged
-            .get(&client)
-            .is_some_and(|last| now.saturating_duration_since(*last) < REFUSAL_LOG_INTERVAL)
-        {
-            return false;
-        }
-        if refusals_logged.len() >= LOGGED_ADDRESSES_MAX {
-            refusals_logged.retain(|_, last| now.saturating_duration_since(*last) < REFUSAL_LOG_INTERVAL);
-        }
-        if refusals_logged.len() >= LOGGED_ADDRESSES_MAX {
-            return false;
-        }
-        refusals_logged.insert(client, now);
-        true
+        let is_due = self.logged_clients.try_spend(&client, ADDRESS_LOG_RATE, now, 1).is_ok();
+        is_due && self.logged.lock().try_spend(now, 1).is_ok()
     }
 
-    /// Counts an admitted connection. Returns the client to release later, unless its network has no limits.
-    fn admit(&self, address: IpAddr, now: Instant) -> Result<Option<IpAddr>, Refusal> {
+    /// Counts an admitted connection. Returns its part of the share of its address, unless its network has no limits.
+    fn admit(&self, address: IpAddr, now: Instant) -> Result<Option<Permit<IpAddr>>, Refusal> {
         let client = self.count_client(address, now)?;
         self.accept_limit.lock().spend(now, 1);
         Ok(client)
     }
 
-    fn count_client(&self, address: IpAddr, now: Instant) -> Result<Option<IpAddr>, Refusal> {
+    fn count_client(&self, address: IpAddr, now: Instant) -> Result<Option<Permit<IpAddr>>, Refusal> {
         let settings = self.settings.load();
         if settings.blocked.iter().any(|network| network.contains(address)) {
             return Err(Refusal::Blocked);
         }
-        let is_unlimited = settings.unlimited.iter().any(|network| network.contains(address));
-        let client = (!is_unlimited).then(|| client_network(address));
-        if let Some(client) = client {
-            if !self.client_rates.try_spend(client, client_rate(&settings), now) {
-                return Err(Refusal::Rate);
-            }
-            self.count_open(client, settings.connections_per_address)?;
+        if settings.unlimited.iter().any(|network| network.contains(address)) {
+            return Ok(None);
         }
-        Ok(client)
-    }
-
-    fn count_open(&self, client: IpAddr, limit: usize) -> Result<(), Refusal> {
-        let mut by_client = self.by_client.lock();
-        let open = by_client.entry(client).or_insert(0);
-        if *open >= limit {
-            return Err(Refusal::Address);
-        }
-        *open += 1;
-        Ok(())
-    }
-
-    fn release(&self, client: IpAddr) {
-        let mut by_client = self.by_client.lock();
-        if let Some(open) = by_client.get_mut(&client) {
-            *open -= 1;
-            if *open == 0 {
-                by_client.remove(&client);
-            }
-        }
+        let client = client_network(address);
+        let spent = self.client_rates.try_spend(&client, client_rate(&settings), now, 1);
+        spent.map_err(|_| Refusal::Rate)?;
+        self.by_client
+            .try_take(client, 1)
+            .map(Some)
+            .map_err(|_| Refusal::Address)
     }
 }
 
@@ -220,6 +224,7 @@ impl ConnectionLimiter {
 #[derive(Debug)]
 pub(crate) struct Slot {
     limiter: Arc<ConnectionLimiter>,
+    _permit: Permit<()>,
 }
 
 impl Slot {
@@ -233,7 +238,6 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.limiter.open.fetch_sub(1, Ordering::Relaxed);
         monitoring::CONNECTIONS_OPEN.decrement();
     }
 }
@@ -242,7 +246,7 @@ impl Drop for Slot {
 #[derive(Debug)]
 pub struct ConnectionPermit {
     slot: Slot,
-    client: Option<IpAddr>,
+    client: Option<Permit<IpAddr>>,
 }
 
 impl ConnectionPermit {
@@ -253,35 +257,21 @@ impl ConnectionPermit {
     pub fn set_client(&mut self, address: IpAddr) -> Result<(), Refusal> {
         let (limiter, now) = (&self.slot.limiter, Instant::now());
         let client = limiter.count_client(address, now);
-        let client = client.inspect_err(|refusal| limiter.refuse(address, *refusal, now))?;
-        if let Some(before) = std::mem::replace(&mut self.client, client) {
-            self.slot.limiter.release(before);
-        }
+        self.client = client.inspect_err(|refusal| limiter.refuse(address, *refusal, now))?;
         Ok(())
     }
 }
 
-impl Drop for ConnectionPermit {
-    fn drop(&mut self) {
-        if let Some(client) = self.client {
-            self.slot.limiter.release(client);
-        }
-    }
-}
-
 fn accept_rate(settings: &ConnectionLimits) -> Rate {
-    Rate {
-        per_second: settings.accepts_per_second,
-        burst: settings.accept_burst,
-    }
+    Rate::per_second(settings.accepts_per_second, settings.accept_burst)
 }
 
 /// Accept rate of one address.
 fn client_rate(settings: &ConnectionLimits) -> Rate {
-    Rate {
-        per_second: settings.accepts_per_second.div_ceil(ACCEPT_SHARES),
-        burst: (settings.accept_burst / ACCEPT_SHARES).max(ADDRESS_BURST_MIN),
-    }
+    Rate::per_second(
+        settings.accepts_per_second.div_ceil(ACCEPT_SHARES),
+        (settings.accept_burst / ACCEPT_SHARES).max(ADDRESS_BURST_MIN),
+    )
 }
 
 /// Lowers the connection limit to the process's limit of file descriptors, less the reserved ones.
@@ -457,7 +447,7 @@ mod tests {
 
         let logged =
             (0..5000_u32).filter(|n| limiter.should_log_refusal(std::net::Ipv4Addr::from_bits(*n).into(), after(61)));
-        assert_eq!(logged.count(), LOGGED_ADDRESSES_MAX - 2);
+        assert_eq!(logged.count(), LOG_RATE.burst as usize);
         assert!(limiter.should_log_refusal(std::net::Ipv4Addr::from_bits(5000).into(), after(121)));
     }
 }

@@ -1,4 +1,4 @@
-//! Network connections: listeners, TLS, the PROXY protocol, limits on connections and on bytes. Never knows a stanza.
+//! Network connections: listeners, TLS, the PROXY protocol, limits on connections. Never knows a stanza.
 //!
 //! ```text
 //! ConnectionLimiter ── limits on open connections, per address and per second
@@ -8,20 +8,15 @@
 //! TlsServer ────────── TLS handshake with a timeout, on a new socket or after STARTTLS
 //! TlsClient ────────── TLS handshake with another server, which must have a valid certificate
 //! Io ───────────────── a connection with or without TLS, as sessions use it
-//! RateLimit ────────── token bucket; returns the delay before the next read
-//! FairSemaphore ────── permits for costly work, with a share for each client
 //! PublicUrl ────────── address of this server in links
 //! ```
 
-mod client_rates;
 mod connection_limiter;
-mod fair_semaphore;
 mod io;
 mod listener;
 mod network;
 mod plain;
 mod public_url;
-mod rate;
 mod settings;
 mod thread_buffers;
 mod tls;
@@ -29,13 +24,11 @@ mod unsent_bytes;
 mod write_buffer;
 
 pub use connection_limiter::{ConnectionLimiter, ConnectionPermit, Refusal};
-pub use fair_semaphore::{FairPermit, FairSemaphore};
 pub use io::Io;
 pub use listener::{Accepted, BindError, Listener, bind_unlimited};
 pub use network::{Network, NetworkError, client_network};
 pub use plain::PlainStream;
 pub use public_url::PublicUrl;
-pub use rate::{LONGEST_WAIT, Rate, RateLimit};
 pub use settings::{ConnectionLimits, ListenerSettings, TlsSettings, TlsVersion};
 pub use tls::{
     CertificateAndKey, CertificateDetails, CertificateError, CertificateFiles, CertificateFolder, CertificateInfo,
@@ -45,3 +38,11 @@ pub use tls::{
     check_chain, end_of_chain, key_in, parse_pair, read_chain, tls_client_config, tls_server_config,
 };
 pub use unsent_bytes::limit_unsent_bytes;
+
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[
+    &connection_limiter::OPEN,
+    &connection_limiter::OPEN_OF_ADDRESS,
+    &connection_limiter::ACCEPTS,
+    &connection_limiter::LOG_LINES,
+];

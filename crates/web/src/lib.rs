@@ -44,6 +44,9 @@ use std::sync::Arc;
 use axum::{Router, extract::State, http::header::CONTENT_TYPE, response::IntoResponse, routing::get};
 use protocol::xep::Xep;
 
+/// Limits that this crate enforces.
+pub const LIMITS: &[&limits::Limit] = &[&clients::LARGE_REQUESTS, &clients::UNREAD, &file_pages::DOWNLOADS];
+
 /// XEPs about HTTP.
 pub const XEPS: &[Xep] = &[
     Xep(124, "1.11.2"),

@@ -27,6 +27,7 @@ use crate::{Content, S3Settings, Settings, StoreChoice, TlsSource};
 use directory::Directory;
 use file_writer::FileWriter;
 use http::Connector;
+pub(crate) use object_writer::PARTS;
 use object_writer::{ObjectWriter, PartPermits};
 use pieces::{PieceReader, PieceWriter};
 

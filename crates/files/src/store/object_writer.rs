@@ -5,6 +5,7 @@
 
 use std::{io, mem, sync::Arc, time::Duration};
 
+use limits::{Bound, Budget, Limit, Permit, Unit};
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, PutPayload, path::Path};
 use storage::AccountId;
 use tokio::{
@@ -12,7 +13,6 @@ use tokio::{
     io::{AsyncReadExt, AsyncSeekExt, AsyncWriteExt},
     time::timeout,
 };
-use transport::{FairPermit, FairSemaphore};
 
 use super::StoreError;
 
@@ -27,19 +27,30 @@ const PARTS_OF_ACCOUNT_MAX: usize = 1;
 /// Time that a part may wait until others are sent.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(120);
 
+pub(crate) const PARTS: Limit = Limit {
+    name: "files_s3_parts",
+    subject: "Parts of uploads that are being sent to S3",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(PARTS_MAX)),
+        ("account", Bound::Fixed(PARTS_OF_ACCOUNT_MAX)),
+    ],
+    excess: "The upload waits, and fails if that takes long.",
+};
+
 /// Permits to have a part in memory, by account.
 #[derive(Clone)]
-pub(super) struct PartPermits(Arc<FairSemaphore<Option<AccountId>>>);
+pub(super) struct PartPermits(Budget<Option<AccountId>>);
 
 impl Default for PartPermits {
     fn default() -> Self {
-        Self(Arc::new(FairSemaphore::new(PARTS_MAX, PARTS_OF_ACCOUNT_MAX)))
+        Self(Budget::new(&PARTS, PARTS_MAX, PARTS_OF_ACCOUNT_MAX))
     }
 }
 
 impl PartPermits {
-    async fn acquire(&self, account: Option<AccountId>) -> Result<FairPermit, StoreError> {
-        let permit = timeout(PERMIT_TIMEOUT, self.0.acquire(account)).await;
+    async fn acquire(&self, account: Option<AccountId>) -> Result<Permit<Option<AccountId>>, StoreError> {
+        let permit = timeout(PERMIT_TIMEOUT, self.0.take(account, 1)).await;
         permit.map_err(|_| StoreError::TooSlow)
     }
 }

@@ -300,6 +300,25 @@ fn any_jid() -> impl Strategy<Value = String> {
     })
 }
 
+#[test]
+fn subdomains_count_as_the_domain_that_was_registered() {
+    for (address, expected) in [
+        ("a@example.org/b", "example.org"),
+        ("a.b.c.EXAMPLE.org.", "example.org"),
+        ("rooms.example.co.uk", "example.co.uk"),
+        ("a.junk.example", "junk.example"),
+        ("a.xn--bcher-kva.xn--55qx5d.cn", "bücher.公司.cn"),
+        ("rooms.somebody.duckdns.org", "somebody.duckdns.org"),
+        ("localhost", "localhost"),
+        ("co.uk", "co.uk"),
+        ("192.0.2.1", "192.0.2.1"),
+        ("[::ffff:192.0.2.1]", "[::ffff:192.0.2.1]"),
+    ] {
+        let jid: Jid = address.parse().unwrap();
+        assert_eq!(jid.registrable_domain(), expected);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(4_000))]
 

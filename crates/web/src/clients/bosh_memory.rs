@@ -9,9 +9,10 @@ use std::{
 };
 
 use axum::body::{Body, Bytes, HttpBody, to_bytes};
+use limits::{Bound, Budget, Limit, Unit};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use transport::{FairSemaphore, client_network};
+use transport::client_network;
 
 use crate::BOSH_REQUEST_BYTES;
 
@@ -26,10 +27,29 @@ const LARGE_REQUESTS_OF_ADDRESS_MAX: usize = 8;
 /// Maximum size of the large responses that wait for one address, in bytes. A single response may exceed it.
 const UNREAD_BYTES_MAX: usize = 8 << 20;
 
+pub(crate) const LARGE_REQUESTS: Limit = Limit {
+    name: "bosh_large_requests",
+    subject: "Large BOSH requests in memory",
+    unit: Unit::Count,
+    bounds: &[
+        ("port", Bound::Fixed(LARGE_REQUESTS_MAX)),
+        ("IP address", Bound::Fixed(LARGE_REQUESTS_OF_ADDRESS_MAX)),
+    ],
+    excess: "The request waits, and is refused if that takes long.",
+};
+
+pub(crate) const UNREAD: Limit = Limit {
+    name: "bosh_unread_responses",
+    subject: "Large BOSH responses that are not read yet",
+    unit: Unit::Bytes,
+    bounds: &[("IP address", Bound::Fixed(UNREAD_BYTES_MAX))],
+    excess: "The connections of the oldest are closed. Their clients can ask again.",
+};
+
 /// Memory of one listener. Clones share it.
 #[derive(Clone)]
 pub(super) struct BodyMemory {
-    requests: Arc<FairSemaphore<IpAddr>>,
+    requests: Budget<IpAddr>,
     unread: Arc<Mutex<UnreadResponses>>,
 }
 
@@ -56,7 +76,7 @@ struct Unread(BodyMemory, ResponseId);
 impl Default for BodyMemory {
     fn default() -> Self {
         Self {
-            requests: Arc::new(FairSemaphore::new(LARGE_REQUESTS_MAX, LARGE_REQUESTS_OF_ADDRESS_MAX)),
+            requests: Budget::new(&LARGE_REQUESTS, LARGE_REQUESTS_MAX, LARGE_REQUESTS_OF_ADDRESS_MAX),
             unread: Arc::default(),
         }
     }
@@ -71,7 +91,7 @@ impl BodyMemory {
         let reading = async {
             let permit = match is_small {
                 true => None,
-                false => Some(self.requests.acquire(client_network(from)).await),
+                false => Some(self.requests.take(client_network(from), 1).await),
             };
             let body = to_bytes(body, BOSH_REQUEST_BYTES).await.ok()?;
             Some(Bytes::from_owner(WithPermit { body, _permit: permit }))
@@ -91,6 +111,7 @@ impl BodyMemory {
         for (_, (bytes, closing)) in unread.responses.range((client, 0)..id).rev() {
             total += bytes;
             if total > UNREAD_BYTES_MAX {
+                UNREAD.count_refusal();
                 closing.cancel();
             }
         }

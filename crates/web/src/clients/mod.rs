@@ -40,6 +40,7 @@ use bosh_memory::BodyMemory;
 use host_meta::HostMeta;
 use listener::HttpClient;
 
+pub(crate) use bosh_memory::{LARGE_REQUESTS, UNREAD};
 pub use host_meta::DirectTlsPorts;
 pub use listener::{ClientListener, serve_clients};
 pub(crate) use sendfile::FileQueue;

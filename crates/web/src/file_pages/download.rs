@@ -17,8 +17,9 @@ use axum::{
 };
 use files::{Files, StoreError, StoredFile};
 use futures_util::StreamExt;
+use limits::Permit;
 use tokio::time::timeout;
-use transport::{FairPermit, client_network};
+use transport::client_network;
 
 use super::{FilePages, media_type, range::Part, text, unavailable};
 use crate::clients::FileQueue;
@@ -78,7 +79,7 @@ pub(super) async fn send(
     let content = if method == Method::HEAD {
         Body::empty()
     } else {
-        let Ok(permit) = timeout(WAIT_TIMEOUT, pages.downloads.acquire(client_network(client))).await else {
+        let Ok(permit) = timeout(WAIT_TIMEOUT, pages.downloads.take(client_network(client), 1)).await else {
             let text = "Your address has too many downloads at the same time. Try again later.\n";
             return (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "30")], text).into_response();
         };
@@ -114,7 +115,7 @@ async fn body(
 }
 
 /// Keeps the permit until the body is sent, or its connection ends.
-fn with_permit(body: Body, permit: FairPermit) -> Body {
+fn with_permit(body: Body, permit: Permit<IpAddr>) -> Body {
     Body::from_stream(body.into_data_stream().inspect(move |_| {
         let _kept = &permit;
     }))

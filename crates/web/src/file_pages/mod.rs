@@ -12,7 +12,7 @@ mod download;
 mod media_type;
 mod range;
 
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
 
 use axum::{
     Router,
@@ -30,9 +30,8 @@ use axum::{
     routing::get,
 };
 use files::{Files, UploadError, UploadRequest};
-use tokio::sync::Semaphore;
+use limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use tokio_util::task::TaskTracker;
-use transport::FairSemaphore;
 
 /// State shared by the handlers.
 #[derive(Clone)]
@@ -41,12 +40,20 @@ struct FilePages {
     /// Uploads in progress.
     uploads: TaskTracker,
     /// Permits for downloads, by the client's address.
-    downloads: Arc<FairSemaphore<IpAddr>>,
+    downloads: Budget<IpAddr>,
 }
 
 /// Maximum number of downloads for one address at the same time. Further ones wait. Each download has buffers, and an
 /// open file or a connection to S3, for as long as its client does not read.
 const DOWNLOADS_OF_ADDRESS_MAX: usize = 200;
+
+pub(crate) const DOWNLOADS: Limit = Limit {
+    name: "files_downloads",
+    subject: "Downloads at the same time",
+    unit: Unit::Count,
+    bounds: &[("IP address", Bound::Fixed(DOWNLOADS_OF_ADDRESS_MAX))],
+    excess: "The download waits, and is refused if that takes long.",
+};
 
 /// Methods of these pages.
 const METHODS: &str = "GET, HEAD, PUT, OPTIONS";
@@ -70,7 +77,7 @@ pub fn file_routes(files: Files, uploads: &TaskTracker) -> Router {
     let pages = FilePages {
         files,
         uploads: uploads.clone(),
-        downloads: Arc::new(FairSemaphore::new(Semaphore::MAX_PERMITS, DOWNLOADS_OF_ADDRESS_MAX)),
+        downloads: Budget::new(&DOWNLOADS, UNLIMITED, DOWNLOADS_OF_ADDRESS_MAX),
     };
     let path = format!("{}/{{id}}/{{name}}", files::PATH);
     Router::new()

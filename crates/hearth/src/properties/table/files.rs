@@ -108,7 +108,7 @@ pub(super) static ROWS: &[Property] = &[
     live(
         "proxy65.bytes_per_second",
         number(0..=1_073_741_824),
-        |s| &mut s.proxy65.rate.per_second,
+        |s| &mut s.proxy65.rate.amount,
         StaticText("Bytes per second of one file that the proxy passes on. 0 means no limit."),
     ),
     live(

@@ -123,7 +123,7 @@ pub(super) static ROWS: &[Property] = &[
     live(
         "s2s.bytes_per_second",
         number(0..=1_073_741_824),
-        |s| &mut s.s2s.rate.per_second,
+        |s| &mut s.s2s.rate.amount,
         StaticText(
             "Bytes that the server of another domain may send on one connection; more wait in the network. 0 means no \
              limit.",

@@ -79,7 +79,7 @@ pub(super) static ROWS: &[Property] = &[
     live(
         "c2s.bytes_per_second",
         number(0..=1_000_000_000),
-        |s| &mut s.c2s.rate.per_second,
+        |s| &mut s.c2s.rate.amount,
         StaticText("Bytes per second that a client may send on average; further data waits. 0 means no limit."),
     ),
     live(

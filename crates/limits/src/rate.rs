@@ -1,7 +1,4 @@
-//! Token bucket: a steady rate per second, plus a burst after a quiet time.
-//!
-//! It returns a delay instead of a refusal, because it limits reading. Bytes that are not read yet stay with the sender
-//! by TCP's flow control.
+//! Token bucket: a steady rate, plus a burst after a quiet time.
 
 use std::time::{Duration, Instant};
 
@@ -10,34 +7,53 @@ pub const LONGEST_WAIT: Duration = Duration::from_secs(60);
 
 const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
-/// Rate and burst size. `per_second` 0 means no limit.
+/// Rate and burst size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rate {
-    /// Units added per second.
-    pub per_second: u32,
+    /// Units added in each period. 0 means no limit.
+    pub amount: u32,
+    /// Length of the period in seconds.
+    pub period_secs: u32,
     /// Capacity of the full bucket.
     pub burst: u32,
 }
 
 impl Rate {
     /// No limit.
-    pub const UNLIMITED: Self = Self {
-        per_second: 0,
-        burst: 0,
-    };
+    pub const UNLIMITED: Self = Self::per_second(0, 0);
 
-    fn time_for(self, amount: u64) -> Duration {
-        let nanos = u128::from(amount) * NANOS_PER_SECOND / u128::from(self.per_second.max(1));
-        u64::try_from(nanos).map_or(Duration::MAX, Duration::from_nanos)
+    /// So many units each second.
+    #[must_use]
+    pub const fn per_second(amount: u32, burst: u32) -> Self {
+        Self::per(amount, 1, burst)
+    }
+
+    /// So many units in each period.
+    #[must_use]
+    pub const fn per(amount: u32, period_secs: u32, burst: u32) -> Self {
+        Self {
+            amount,
+            period_secs,
+            burst,
+        }
+    }
+
+    fn time_for(self, amount: usize) -> Duration {
+        let nanos = amount as u128 * u128::from(self.period_secs) * NANOS_PER_SECOND / u128::from(self.amount.max(1));
+        Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
+    }
+
+    fn burst_time(self) -> Duration {
+        self.time_for(self.burst as usize)
     }
 }
 
 /// State of one token bucket. Small, because every connection has one.
 #[derive(Debug, Clone, Copy)]
 pub struct RateLimit {
-    rate: Rate,
+    pub(crate) rate: Rate,
     /// Time at which the bucket is full again; `None` if nothing was ever taken.
-    full_at: Option<Instant>,
+    pub(crate) full_at: Option<Instant>,
 }
 
 impl RateLimit {
@@ -56,19 +72,35 @@ impl RateLimit {
         self.full_at = self.full_at.max(other.full_at);
     }
 
-    /// Takes `amount`, even if the bucket has less, and returns the delay before taking again.
+    /// Takes `amount`, even if the bucket has less, and returns the delay before taking again. Use it to slow a reader
+    /// down: bytes that are not read yet stay with the sender, by TCP's flow control.
     pub fn spend(&mut self, now: Instant, amount: usize) -> Duration {
-        if self.rate.per_second == 0 {
+        if self.rate.amount == 0 {
             return Duration::ZERO;
         }
-        let burst = self.rate.time_for(u64::from(self.rate.burst));
-        let debt = self
-            .full_at
-            .map_or(Duration::ZERO, |at| at.saturating_duration_since(now));
-        let cost = self.rate.time_for(u64::try_from(amount).unwrap_or(u64::MAX));
-        let debt = debt.saturating_add(cost).min(burst.saturating_add(LONGEST_WAIT));
+        let burst = self.rate.burst_time();
+        let debt = self.debt(now).saturating_add(self.rate.time_for(amount));
+        let debt = debt.min(burst.saturating_add(LONGEST_WAIT));
         self.full_at = now.checked_add(debt);
         debt.saturating_sub(burst)
+    }
+
+    /// Takes `amount` if the bucket has it. A full bucket gives any amount, so that nothing is too large for ever.
+    ///
+    /// # Errors
+    /// The time until the amount is free. Nothing is taken.
+    pub fn try_spend(&mut self, now: Instant, amount: usize) -> Result<(), Duration> {
+        if self.rate.amount == 0 {
+            return Ok(());
+        }
+        let before = self.debt(now);
+        let debt = before.saturating_add(self.rate.time_for(amount));
+        let missing = debt.saturating_sub(self.rate.burst_time()).min(before);
+        if !missing.is_zero() {
+            return Err(missing);
+        }
+        self.full_at = now.checked_add(debt);
+        Ok(())
     }
 
     /// Delay before something may pass, without taking anything.
@@ -81,6 +113,10 @@ impl RateLimit {
     pub fn is_full(&self, now: Instant) -> bool {
         self.full_at.is_none_or(|at| at <= now)
     }
+
+    fn debt(&self, now: Instant) -> Duration {
+        (self.full_at).map_or(Duration::ZERO, |at| at.saturating_duration_since(now))
+    }
 }
 
 #[cfg(test)]
@@ -90,10 +126,7 @@ mod tests {
 
     use super::*;
 
-    const RATE: Rate = Rate {
-        per_second: 1000,
-        burst: 500,
-    };
+    const RATE: Rate = Rate::per_second(1000, 500);
 
     fn at(start: Instant, millis: u64) -> Instant {
         start + Duration::from_millis(millis)
@@ -123,14 +156,26 @@ mod tests {
             ],
         );
         check(RATE, &[(0, 1500, 1000), (999, 0, 1), (1000, 0, 0), (1500, 500, 0)]);
-        check(
-            Rate {
-                per_second: 10,
-                burst: 0,
-            },
-            &[(0, 1, 100), (100, 1, 100)],
-        );
+        check(Rate::per_second(10, 0), &[(0, 1, 100), (100, 1, 100)]);
         check(Rate::UNLIMITED, &[(0, usize::MAX, 0), (0, usize::MAX, 0)]);
+    }
+
+    #[test]
+    fn a_refusal_takes_nothing_and_says_how_long_to_wait() {
+        let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per(1, 600, 2)));
+        for (secs, amount, expected) in [
+            (0, 1, Ok(())),
+            (0, 2, Err(600)),
+            (0, 1, Ok(())),
+            (100, 1, Err(500)),
+            (600, 1, Ok(())),
+            (600, 9, Err(1200)),
+            (1800, 9, Ok(())),
+            (1800, 1, Err(4800)),
+        ] {
+            let spent = limit.try_spend(at(start, secs * 1000), amount);
+            assert_eq!(spent, expected.map_err(Duration::from_secs), "{amount} at {secs}");
+        }
     }
 
     #[test]
@@ -140,20 +185,8 @@ mod tests {
             RATE,
             &[(0, usize::MAX, longest), (0, usize::MAX, longest), (longest, 0, 0)],
         );
-        check(
-            Rate {
-                per_second: 1,
-                burst: u32::MAX,
-            },
-            &[(0, 1 << 32, 1000)],
-        );
-        check(
-            Rate {
-                per_second: u32::MAX,
-                burst: u32::MAX,
-            },
-            &[(0, 1 << 31, 0)],
-        );
+        check(Rate::per_second(1, u32::MAX), &[(0, 1 << 32, 1000)]);
+        check(Rate::per_second(u32::MAX, u32::MAX), &[(0, 1 << 31, 0)]);
     }
 
     #[test]
@@ -171,10 +204,7 @@ mod tests {
         let start = Instant::now();
         let mut limit = RateLimit::new(RATE);
         limit.spend(start, 1500);
-        limit.set_rate(Rate {
-            per_second: 1000,
-            burst: 0,
-        });
+        limit.set_rate(Rate::per_second(1000, 0));
         assert_eq!(limit.wait(start), Duration::from_millis(1500));
         limit.set_rate(Rate::UNLIMITED);
         assert_eq!(limit.spend(start, 1), Duration::ZERO);
@@ -188,7 +218,7 @@ mod tests {
             burst in 0_u32..100_000,
             reads in proptest::collection::vec((1_usize..10_000, 0_u64..5_000), 1..100),
         ) {
-            let (start, mut limit) = (Instant::now(), RateLimit::new(Rate { per_second, burst }));
+            let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per_second(per_second, burst)));
             let (mut now, mut passed) = (start, 0_u128);
             for (amount, pause) in reads {
                 // A single read worth more than the longest delay would exceed the rate.
@@ -207,7 +237,7 @@ mod tests {
         fn no_input_panics(
             per_second: u32, burst: u32, spent in proptest::collection::vec((any::<usize>(), any::<u32>()), 0..50),
         ) {
-            let (start, mut limit) = (Instant::now(), RateLimit::new(Rate { per_second, burst }));
+            let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per_second(per_second, burst)));
             for (amount, millis) in spent {
                 prop_assert!(limit.spend(at(start, millis.into()), amount) <= LONGEST_WAIT);
             }
