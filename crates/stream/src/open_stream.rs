@@ -1,9 +1,13 @@
 //! An open stream of another server or of a component: one task reads its frames, and writes the stanzas of a queue.
 
-use std::task::{Context, Poll};
+use std::{
+    borrow::Borrow,
+    task::{Context, Poll},
+    time::Duration,
+};
 
 use limits::{Rate, RateLimit};
-use protocol::{StreamError, stream::Frame};
+use protocol::{Stanza, StreamError, stream::Frame};
 
 use crate::{Connection, ConnectionError, StanzaQueue, StreamTimers, Timeouts, TimerEvent};
 
@@ -13,6 +17,8 @@ use crate::{Connection, ConnectionError, StanzaQueue, StreamTimers, Timeouts, Ti
 pub enum StreamEvent {
     /// The peer has sent something.
     Frame(Frame),
+    /// This many bytes were read. Their frames follow.
+    Read(usize),
     /// The connection has ended, or the peer has violated the protocol.
     Failed(ConnectionError),
     /// A timeout.
@@ -40,25 +46,34 @@ impl OpenStream {
         &mut *self.connection
     }
 
+    /// Pauses reading, for a rate that several streams share.
+    pub fn pause_reading(&mut self, pause: Duration) {
+        self.timers.pause_reading(pause);
+    }
+
     /// Waits for the next event. Meanwhile it writes the stanzas of the queue, as fast as the peer reads them.
-    pub fn poll_event(&mut self, cx: &mut Context<'_>, queue: Option<&StanzaQueue>) -> Poll<StreamEvent> {
+    pub fn poll_event<T: Borrow<Stanza>>(
+        &mut self,
+        cx: &mut Context<'_>,
+        queue: Option<&StanzaQueue<T>>,
+    ) -> Poll<StreamEvent> {
         loop {
             if self.timers.may_read()
                 && let Some(frame) = self.connection.next_parsed()
             {
+                self.timers.record_frame(&*self.connection);
                 return Poll::Ready(frame.map_or_else(|error| StreamEvent::Failed(error.into()), StreamEvent::Frame));
             }
             while let Some(queue) = queue.filter(|_| !self.connection.is_congested())
                 && let Poll::Ready(stanza) = queue.poll_next(cx)
             {
-                self.connection.write_stanza(&stanza);
+                self.connection.write_stanza(stanza.borrow());
             }
             let was_congested = self.connection.is_congested();
             if self.timers.may_read() && !was_congested {
                 match self.connection.poll_read(cx) {
                     Poll::Ready(Ok(())) => {
-                        self.timers.record_read(&mut *self.connection);
-                        continue;
+                        return Poll::Ready(StreamEvent::Read(self.timers.record_read(&mut *self.connection)));
                     }
                     Poll::Ready(Err(error)) => return Poll::Ready(StreamEvent::Failed(error.into())),
                     Poll::Pending => {}

@@ -2,6 +2,7 @@
 //! them.
 
 use std::{
+    borrow::Borrow,
     collections::VecDeque,
     mem,
     task::{Context, Poll, Waker},
@@ -26,29 +27,40 @@ pub struct QueueLimits {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueFull;
 
-/// Stanzas for one stream, oldest first.
-#[derive(Default)]
-pub struct StanzaQueue {
-    state: Mutex<State>,
+/// Stanzas for one stream, oldest first. `T` may add something to each, such as a permit.
+pub struct StanzaQueue<T = Stanza> {
+    state: Mutex<State<T>>,
     /// Notified when stanzas leave the queue.
     taken: Notify,
 }
 
-#[derive(Default)]
-struct State {
-    stanzas: VecDeque<Stanza>,
+struct State<T> {
+    stanzas: VecDeque<T>,
     bytes: usize,
     /// The stream's task, while it waits for a stanza.
     reader: Option<Waker>,
 }
 
-impl StanzaQueue {
+impl<T> Default for StanzaQueue<T> {
+    fn default() -> Self {
+        Self {
+            state: Mutex::new(State {
+                stanzas: VecDeque::new(),
+                bytes: 0,
+                reader: None,
+            }),
+            taken: Notify::new(),
+        }
+    }
+}
+
+impl<T: Borrow<Stanza>> StanzaQueue<T> {
     /// Adds a stanza.
     ///
     /// # Errors
     /// If a limit is reached.
-    pub fn push(&self, stanza: Stanza, limits: QueueLimits) -> Result<(), QueueFull> {
-        let size = stanza.size();
+    pub fn push(&self, stanza: T, limits: QueueLimits) -> Result<(), QueueFull> {
+        let size = stanza.borrow().size();
         let mut state = self.state.lock();
         let is_over = state.stanzas.len() >= limits.stanzas || state.bytes + size > limits.bytes;
         if is_over && !state.stanzas.is_empty() {
@@ -63,11 +75,11 @@ impl StanzaQueue {
     }
 
     /// Takes the oldest stanza. Waits if there is none; only one task may do that.
-    pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Stanza> {
+    pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<T> {
         let mut state = self.state.lock();
         match state.stanzas.pop_front() {
             Some(stanza) => {
-                state.bytes -= stanza.size();
+                state.bytes -= stanza.borrow().size();
                 shrink_if_sparse(&mut state.stanzas);
                 drop(state);
                 self.taken.notify_waiters();
@@ -80,8 +92,17 @@ impl StanzaQueue {
         }
     }
 
+    /// Puts stanzas that were taken back to the front, in their order. Only the task that takes stanzas may do that.
+    pub fn put_back(&self, stanzas: Vec<T>) {
+        let mut state = self.state.lock();
+        for stanza in stanzas.into_iter().rev() {
+            state.bytes += stanza.borrow().size();
+            state.stanzas.push_front(stanza);
+        }
+    }
+
     /// Takes all stanzas.
-    pub fn take_all(&self) -> VecDeque<Stanza> {
+    pub fn take_all(&self) -> VecDeque<T> {
         let mut state = self.state.lock();
         state.bytes = 0;
         let stanzas = mem::take(&mut state.stanzas);

@@ -107,6 +107,11 @@ impl StreamTimers {
         bytes
     }
 
+    /// Records a complete element. On a busy stream each read ends inside another one, which has its own time.
+    pub fn record_frame(&mut self, connection: &dyn Connection) {
+        self.element_since = self.element_since.map(|since| since.max(connection.last_read()));
+    }
+
     /// Records work that the peer's stanzas have caused, as a number of bytes that would cost as much.
     pub fn record_work(&mut self, bytes: usize) {
         if bytes > 0 {
@@ -118,6 +123,8 @@ impl StreamTimers {
     pub fn pause_reading(&mut self, pause: Duration) {
         if !pause.is_zero() {
             let until = Instant::now() + pause;
+            // The peer cannot complete an element meanwhile.
+            self.element_since = self.element_since.map(|since| (since + pause).min(until));
             self.paused_until = Some(self.paused_until.map_or(until, |other| other.max(until)));
         }
     }

@@ -1,7 +1,8 @@
-//! Tests of this crate without sockets.
+//! Tests of this crate.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod header;
 mod message_connection;
+mod open_stream;
 mod outbox;
 mod stanza_queue;

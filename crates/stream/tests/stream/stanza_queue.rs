@@ -22,7 +22,7 @@ fn next_id(queue: &StanzaQueue) -> Option<String> {
 
 #[test]
 fn number_and_size_are_limited_but_one_stanza_always_fits() {
-    let queue = StanzaQueue::default();
+    let queue = <StanzaQueue>::default();
     let limits = QueueLimits {
         stanzas: 3,
         bytes: 2_000,
@@ -57,7 +57,7 @@ fn a_long_answer_waits_until_the_queue_is_half_empty() {
             bytes: 6_000,
         },
     ] {
-        let queue = StanzaQueue::default();
+        let queue = <StanzaQueue>::default();
         for _ in 0..4 {
             queue.push(message("1", 1_000), limits).unwrap();
         }
@@ -78,7 +78,7 @@ fn a_long_answer_waits_until_the_queue_is_half_empty() {
 
 #[tokio::test]
 async fn the_task_of_the_stream_is_woken() {
-    let queue = std::sync::Arc::new(StanzaQueue::default());
+    let queue = std::sync::Arc::new(<StanzaQueue>::default());
     let reader = tokio::spawn({
         let queue = queue.clone();
         async move { std::future::poll_fn(|cx| queue.poll_next(cx)).await.id }
