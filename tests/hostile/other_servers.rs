@@ -55,7 +55,7 @@ async fn a_user_with_too_many_connections_causes_no_further_one_and_others_do() 
     until(|| connections().matches(".romeo.test").count() == WAYS.len()).await;
     assert!(!connections().contains(".mallory.test"), "{}", connections());
     let log = server.home().log();
-    assert!(log.contains("property=\"s2s.user_max_connections\""), "{log}");
+    assert!(log.contains("s2s_account_links"), "{log}");
 }
 
 fn domain(way: &str, group: &str) -> String {

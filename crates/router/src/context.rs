@@ -342,11 +342,23 @@ impl Context {
 /// Sending.
 impl Context {
     /// A handle for stanzas that are sent because of an action of `user`: see [`Flow::initiator`](crate::Flow::initiator).
-    /// They have no initiator if `user` is on another server.
     #[must_use]
     pub fn on_behalf_of(&self, user: &Jid) -> Self {
-        let is_local = self.router.services().is_local(user.domain());
-        self.router.context_for(is_local.then(|| user.to_bare()))
+        self.router.context_for(Some(user.to_bare()))
+    }
+
+    /// Whether a guest has sent the stanza, or is its [initiator](crate::Flow::initiator). The guest may have left since.
+    pub async fn is_caused_by_guest(&self, flow: &crate::Flow<'_>) -> bool {
+        if let Some(sender) = flow.sender {
+            return sender.account.is_anonymous;
+        }
+        // The names of guests are 32 hexadecimal digits. An account may have such a name, too.
+        let is_name = |name: &str| name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let may_be_guest = |user: &&Jid| user.local().is_some_and(is_name) && self.hosts().contains(user.domain());
+        let Some(user) = flow.initiator().filter(may_be_guest) else {
+            return false;
+        };
+        !matches!(self.find_account(user).await, Ok(Some(account)) if !account.is_anonymous)
     }
 
     /// A handle for stanzas that have no [initiator](crate::Flow::initiator), because their recipients have asked for them.

@@ -8,11 +8,14 @@ use futures_util::{
     stream::FuturesUnordered,
 };
 use socket2::{SockRef, TcpKeepalive};
-use tokio::{net::TcpStream, time::sleep};
+use tokio::{
+    net::TcpStream,
+    time::{Instant, sleep_until},
+};
 
 use crate::dns::Address;
 
-/// Delay before the next address is tried as well.
+/// Delay before the next address is tried. It holds after a refusal, too, so it does not show which ports are closed.
 const NEXT_DELAY: Duration = Duration::from_millis(250);
 /// Time after which the kernel ends a connection whose other end confirms nothing.
 const DEAD_AFTER: Duration = Duration::from_secs(60);
@@ -24,6 +27,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);
 pub(crate) struct Dialer {
     left: VecDeque<Address>,
     attempts: FuturesUnordered<BoxFuture<'static, (Address, io::Result<TcpStream>)>>,
+    /// Time from which the next address may be tried.
+    next_at: Instant,
     error: Option<String>,
 }
 
@@ -33,6 +38,7 @@ impl Dialer {
         Self {
             left: addresses.into(),
             attempts: FuturesUnordered::new(),
+            next_at: Instant::now(),
             error: None,
         }
     }
@@ -40,20 +46,14 @@ impl Dialer {
     /// Returns the next connection. `None` if no other address answers.
     pub(crate) async fn next(&mut self) -> Option<(Address, TcpStream)> {
         loop {
-            if self.attempts.is_empty() {
-                self.begin(self.left.front().copied()?);
-            }
-            let next = self.left.front().copied();
             tokio::select! {
-                finished = self.attempts.next() => match finished {
-                    Some((address, Ok(socket))) => return Some((address, socket)),
-                    Some((address, Err(error))) => {
-                        self.error = Some(format!("{}: {error}", address.socket));
-                        next.into_iter().for_each(|next| self.begin(next));
-                    }
-                    None => {}
+                biased;
+                Some((address, connected)) = self.attempts.next() => match connected {
+                    Ok(socket) => return Some((address, socket)),
+                    Err(error) => self.error = Some(format!("{}: {error}", address.socket)),
                 },
-                () = sleep(NEXT_DELAY), if next.is_some() => next.into_iter().for_each(|next| self.begin(next)),
+                () = sleep_until(self.next_at), if !self.left.is_empty() => self.begin(),
+                else => return None,
             }
         }
     }
@@ -63,8 +63,9 @@ impl Dialer {
         self.error.as_deref().unwrap_or("no address answers")
     }
 
-    fn begin(&mut self, address: Address) {
-        self.left.pop_front();
+    fn begin(&mut self) {
+        let Some(address) = self.left.pop_front() else { return };
+        self.next_at = Instant::now() + NEXT_DELAY;
         self.attempts
             .push(connect(address).map(move |socket| (address, socket)).boxed());
     }

@@ -4,11 +4,12 @@
 //! |---|---|
 //! | stanzas for other servers, from the router | `service` |
 //! | one queue and one task for each pair of domains; limits on their number | `links` |
-//! | memory that all queues share | `stanza_memory` |
+//! | shares of accounts and of remote domains in the links and their memory | `shares` |
 //! | addresses of a server, and connections to them | `dns`, `dialer` |
 //! | streams to other servers | `outgoing/` |
 //! | streams from other servers | `incoming/` |
-//! | verification of dialback keys (XEP-0220) | `verification` |
+//! | verification of dialback keys (XEP-0220), and their secret | `verification`, `secret` |
+//! | limits for peers that have proved no domain | `sources` |
 //! | list of connections, and a test of them, for operators | `report`, `connection_test` |
 //! | rules and limits; reasons of failures | `settings`, `failure` |
 //!
@@ -23,9 +24,11 @@ mod incoming;
 mod links;
 mod outgoing;
 mod report;
+mod secret;
 mod service;
 mod settings;
-mod stanza_memory;
+mod shares;
+mod sources;
 mod verification;
 
 use std::{sync::Arc, time::Duration};
@@ -35,32 +38,43 @@ use router::Router;
 use serde::{Deserialize, Serialize};
 use storage::StorageError;
 use stream::SocketConnection;
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{Accepted, Certificates, Io, Listener, TlsClient, TlsServer, TrustAnchors};
 
 pub use connection_test::NoAnswer;
 pub use report::{ConnectionState, Direction, RemoteConnection, RemoteConnections, StreamCounts};
+pub use secret::SecretSource;
 pub use settings::{DomainName, LiveSettings, NoDomain, NoRoute, Route, Settings};
 
 use dns::Resolver;
-use incoming::Peers;
+use incoming::{IncomingLimits, Peers, StreamBudget};
 use links::Links;
+use secret::Secret;
 use service::RemoteService;
+use verification::CheckLimits;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[];
+pub const LIMITS: &[&limits::Limit] = &[
+    &incoming::budget::BYTES,
+    &incoming::budget::STREAMS,
+    &incoming::budget::NETWORK_UNPROVED,
+    &incoming::budget::ADDRESS_UNPROVED,
+    &verification::CLAIMS,
+    &verification::CHECKS,
+    &verification::ADDRESS_CHECKS,
+    &verification::STREAM_CHECKS,
+    &verification::DOMAIN_CHECKS,
+    &shares::LINKS,
+    &shares::ACCOUNT_LINKS,
+    &shares::DOMAIN_LINKS,
+    &shares::ACCOUNT_BYTES,
+    &shares::DOMAIN_BYTES,
+    &links::QUEUE,
+];
 
 /// XEPs about streams between servers.
 pub const XEPS: &[Xep] = &[Xep(178, "1.2"), Xep(185, "1.0"), Xep(220, "1.1.1"), Xep(368, "1.1.0")];
-
-/// Name of the secret for dialback keys.
-const SECRET: &str = "dialback";
-/// Maximum number of attempts to connect for stanzas at the same time. Each one takes a socket.
-const ATTEMPTS_MAX: usize = 500;
-/// Maximum number of dialback keys that are verified at the same time. They have their own limit: a server that makes
-/// many claims must not keep this one from connecting to others.
-const VERIFICATIONS_MAX: usize = 500;
 
 /// Proof of a server's domain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,14 +120,11 @@ pub struct Server {
     certificates: Arc<Certificates>,
     settings: LiveSettings,
     resolver: Resolver,
-    /// Secret of the deployment, for dialback keys.
-    secret: Vec<u8>,
+    secret: Secret,
     links: Links,
     peers: Peers,
-    /// Permits to connect, for stanzas.
-    attempts: Semaphore,
-    /// Permits to connect, to verify dialback keys.
-    verifications: Semaphore,
+    incoming: IncomingLimits,
+    checks: CheckLimits,
     tasks: TaskTracker,
     stopping: CancellationToken,
 }
@@ -125,34 +136,32 @@ impl Server {
     /// If the database does not answer.
     ///
     /// # Panics
-    /// If the router has such a service already, or the system has no random numbers.
+    /// If the router has such a service already.
     pub async fn new(
         router: &Arc<Router>,
         tls: Tls,
         certificates: Arc<Certificates>,
         settings: LiveSettings,
+        secret: SecretSource,
     ) -> Result<Arc<Self>, StorageError> {
-        let secrets = router.storage().secrets();
-        let secret = secrets
-            .get_or_create(SECRET, || secure_random::bytes::<32>().to_vec())
-            .await?;
         let server = Arc::new(Self {
             router: router.clone(),
             tls,
             certificates,
             settings,
             resolver: Resolver::of_system(),
-            secret,
+            secret: Secret::new(secret),
             links: Links::default(),
             peers: Peers::default(),
-            attempts: Semaphore::new(ATTEMPTS_MAX),
-            verifications: Semaphore::new(VERIFICATIONS_MAX),
+            incoming: IncomingLimits::default(),
+            checks: CheckLimits::default(),
             tasks: TaskTracker::new(),
             stopping: CancellationToken::new(),
         });
         let service = Arc::new(RemoteService(Arc::downgrade(&server)));
         router.services().connect(service.clone());
         router.services().set_remote(service);
+        server.stored_secret().await?;
         Ok(server)
     }
 
@@ -169,8 +178,12 @@ impl Server {
             if !server.settings.load().is_enabled {
                 return;
             }
+            let Some(budget) = StreamBudget::admit(&server, peer.ip()) else {
+                tracing::debug!(target: "s2s", address = %peer, "refused a connection: too many have proved no domain");
+                return;
+            };
             let connection = SocketConnection::new(Io::from(socket), ns::SERVER, Limits::before_authentication());
-            let stream = incoming::run(server.clone(), Box::new(connection), peer, is_direct_tls);
+            let stream = incoming::run(server.clone(), Box::new(connection), peer, is_direct_tls, budget);
             server.tasks.spawn(async move {
                 stream.await;
                 drop(permit);
@@ -187,6 +200,11 @@ impl Server {
             let streams = self.tasks.len();
             tracing::warn!(target: "s2s", streams, "some connections with other servers did not close in time");
         }
+    }
+
+    /// Whether this server talks to the servers of a domain.
+    fn allows(&self, domain: &str) -> bool {
+        self.settings.load().allows(domain) && !self.router.blocklist().refuses_domain(domain)
     }
 
     /// Current time, in microseconds since 1970.

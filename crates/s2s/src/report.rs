@@ -87,6 +87,8 @@ enum NodeRequest {
     List,
     /// Closes its connections with a domain and its subdomains. The answer is their number.
     Close(String),
+    /// Asks whether it derives its dialback secret. An earlier version cannot decode this.
+    DerivesSecret,
 }
 
 impl Server {
@@ -123,11 +125,18 @@ impl Server {
         self.close_own(domain) + answers.into_iter().flatten().sum::<usize>()
     }
 
+    /// Number of other nodes that derive their dialback secret.
+    pub(crate) async fn count_deriving_nodes(self: &Arc<Self>) -> usize {
+        let answers = self.ask_all::<bool>(&NodeRequest::DerivesSecret).await;
+        answers.into_iter().flatten().count()
+    }
+
     /// Answers the request of another node; `None` if it cannot be decoded.
     pub(crate) fn answer(&self, request: &[u8]) -> Option<Bytes> {
         let answer = match postcard::from_bytes::<NodeRequest>(request).ok()? {
             NodeRequest::List => postcard::to_allocvec(&self.own_connections()),
             NodeRequest::Close(domain) => postcard::to_allocvec(&self.close_own(&domain.parse().ok()?)),
+            NodeRequest::DerivesSecret => postcard::to_allocvec(&true),
         };
         answer.ok().map(Bytes::from)
     }

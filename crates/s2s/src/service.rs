@@ -3,10 +3,10 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use protocol::{Condition, Jid, Stanza, StanzaError};
+use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
 use router::{AnswerPermit, Context, Flow, Service, async_trait, expects_answer};
 
-use crate::{Server, failure::Failure, links::Pair, outgoing};
+use crate::{Server, failure::Failure, links::Pair, outgoing, shares::Party};
 
 /// Name of the service among all that talk to other nodes.
 pub(crate) const NAME: &str = "s2s";
@@ -16,8 +16,13 @@ pub(crate) struct RemoteService(pub(crate) Weak<Server>);
 
 #[async_trait]
 impl Service for RemoteService {
-    async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        let is_of_guest = cx.is_caused_by_guest(flow).await;
         let sent = match self.0.upgrade() {
+            Some(server) if is_of_guest && !server.settings.load().allows_guests => {
+                let text = "guests cannot write to other servers; log in with an account";
+                Err(StanzaError::with_text(Condition::NotAllowed, text))
+            }
             Some(server) => server.send(&flow.stanza, flow.initiator()),
             None => Err(disabled()),
         };
@@ -41,12 +46,18 @@ impl Service for RemoteService {
     async fn node_request(&self, _cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
         self.0.upgrade()?.answer(&request)
     }
+
+    async fn nodes_changed(&self, _cx: &Context) {
+        let Some(server) = self.0.upgrade() else { return };
+        // The last node of an earlier version may be gone. After an error, the next dialback tries again.
+        server.tasks.clone().spawn(async move { server.stored_secret().await });
+    }
 }
 
 impl Server {
     /// Sends a stanza to the server of its recipient. If that fails later, the sender gets an error then.
-    /// `account`: see [`Flow::initiator`].
-    fn send(self: &Arc<Self>, stanza: &Stanza, account: Option<&Jid>) -> Result<(), StanzaError> {
+    /// `initiator`: see [`Flow::initiator`].
+    fn send(self: &Arc<Self>, stanza: &Stanza, initiator: Option<&Jid>) -> Result<(), StanzaError> {
         let (Some(from), Some(to)) = (&stanza.from, &stanza.to) else {
             return Ok(());
         };
@@ -54,7 +65,7 @@ impl Server {
         if !settings.is_enabled {
             return Err(disabled());
         }
-        if !settings.allows(to.domain()) {
+        if !self.allows(to.domain()) {
             return Err(Failure::not_allowed().error());
         }
         if !self.router.services().is_local(from.domain()) {
@@ -64,7 +75,20 @@ impl Server {
         }
         let pair = Pair::of(from, to);
         monitoring::S2S_STANZAS_SENT.increment();
-        if let Some(link) = self.links.push(pair, stanza.clone(), account, &settings)? {
+        let cause = initiator.unwrap_or(to);
+        let pushed = self
+            .links
+            .push(pair, stanza.clone(), Party::of(&self.router, cause), &settings);
+        let started = pushed.map_err(|refusal| {
+            // A domain is not to blame for presence and messages that wait because its server is slow.
+            if let Some(limit) = refusal.limit
+                && (initiator.is_some() || matches!(stanza.kind, Kind::Iq(_)))
+            {
+                self.router.note_excess(cause, limit);
+            }
+            refusal.error
+        })?;
+        if let Some(link) = started {
             self.tasks.spawn(outgoing::run(self.clone(), link));
         }
         Ok(())

@@ -1,11 +1,12 @@
 //! Settings of connections with other servers.
 
-use std::{fmt, str::FromStr, sync::Arc};
+use std::{fmt, net::IpAddr, str::FromStr, sync::Arc};
 
 use arc_swap::ArcSwap;
 use limits::Rate;
 use protocol::{Jid, stream::Limits};
 use stream::QueueLimits;
+use transport::Network;
 
 /// Bytes to read past when a stanza is too large. Its sender gets an error, and the stream continues.
 const SKIPPED_BYTES: usize = 16 << 20;
@@ -15,6 +16,7 @@ pub type LiveSettings = Arc<ArcSwap<Settings>>;
 
 /// Rules and limits of connections with other servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(clippy::struct_excessive_bools, reason = "each is a property")]
 pub struct Settings {
     /// Whether this server talks to others. Default yes.
     pub is_enabled: bool,
@@ -26,10 +28,14 @@ pub struct Settings {
     pub certificate_exceptions: Vec<DomainName>,
     /// Domains that this server talks to, with their subdomains; empty: all.
     pub allowed: Vec<DomainName>,
-    /// Domains that this server does not talk to, with their subdomains.
-    pub blocked: Vec<DomainName>,
     /// Addresses of servers that are not looked up in DNS.
     pub routes: Vec<Route>,
+    /// Networks that DNS may lead to although they are not public. Default none.
+    pub private_networks: Vec<Network>,
+    /// Networks without limits by address. Default none.
+    pub trusted_networks: Vec<Network>,
+    /// Whether guests may write to other servers. Default no.
+    pub allows_guests: bool,
     /// Seconds until a stream to another server must be open. Then waiting stanzas return to their senders (1 to 300).
     pub timeout_secs: u64,
     /// Seconds after a failed attempt in which no other is made, and stanzas return at once (0 to 3,600).
@@ -44,7 +50,7 @@ pub struct Settings {
     pub account_links: usize,
     /// Maximum size of a stanza of another server, in bytes.
     pub stanza_bytes: usize,
-    /// Bytes per second accepted on one stream.
+    /// Bytes per second accepted from one domain and its subdomains, on all of their streams.
     pub rate: Rate,
 }
 
@@ -55,10 +61,14 @@ impl Settings {
         Arc::new(ArcSwap::from_pointee(self))
     }
 
-    /// Whether this server talks to the servers of a domain.
+    /// Whether the settings allow streams with a domain. The block list may still refuse them.
     pub(crate) fn allows(&self, domain: &str) -> bool {
-        let is_listed = |list: &[DomainName]| list.iter().any(|name| name.covers(domain));
-        self.is_enabled && !is_listed(&self.blocked) && (self.allowed.is_empty() || is_listed(&self.allowed))
+        self.is_enabled && (self.allowed.is_empty() || self.allowed.iter().any(|name| name.covers(domain)))
+    }
+
+    /// Whether an address is exempt from the limits by address.
+    pub(crate) fn is_trusted(&self, address: IpAddr) -> bool {
+        self.trusted_networks.iter().any(|network| network.contains(address))
     }
 
     /// Whether the server of a domain needs a valid certificate.
@@ -84,19 +94,21 @@ impl Default for Settings {
             needs_certificates: true,
             certificate_exceptions: Vec::new(),
             allowed: Vec::new(),
-            blocked: Vec::new(),
             routes: Vec::new(),
+            private_networks: Vec::new(),
+            trusted_networks: Vec::new(),
+            allows_guests: false,
             timeout_secs: 30,
             retry_secs: 10,
             idle_secs: 1800,
             queue: QueueLimits {
-                stanzas: 1000,
-                bytes: 4 << 20,
+                stanzas: 10_000,
+                bytes: 8 << 20,
             },
             account_bytes: 4 << 20,
             account_links: 200,
             stanza_bytes: Limits::server().stanza_bytes,
-            rate: Rate::per_second(1 << 20, 8 << 20),
+            rate: Rate::per_second(2 << 20, 16 << 20),
         }
     }
 }
@@ -201,23 +213,19 @@ mod tests {
 
     #[test]
     fn a_rule_for_a_domain_holds_for_its_subdomains() {
-        let cases: [(&[&str], &[&str], &str, bool); 8] = [
-            (&[], &[], "example.org", true),
-            (&["Example.org"], &[], "example.org", true),
-            (&["example.org"], &[], "chat.example.org", true),
-            (&["example.org"], &[], "badexample.org", false),
-            (&["example.org"], &[], "org", false),
-            (&[], &["example.org"], "conference.example.org", false),
-            (&["example.org"], &["chat.example.org"], "chat.example.org", false),
-            (&["example.org"], &["chat.example.org"], "example.org", true),
+        let cases: [(&[&str], &str, bool); 5] = [
+            (&[], "example.org", true),
+            (&["Example.org"], "example.org", true),
+            (&["example.org"], "chat.example.org", true),
+            (&["example.org"], "badexample.org", false),
+            (&["example.org"], "org", false),
         ];
-        for (allowed, blocked, domain, expected) in cases {
+        for (allowed, domain, expected) in cases {
             let settings = Settings {
                 allowed: names(allowed),
-                blocked: names(blocked),
                 ..Settings::default()
             };
-            assert_eq!(settings.allows(domain), expected, "{allowed:?} {blocked:?} {domain}");
+            assert_eq!(settings.allows(domain), expected, "{allowed:?} {domain}");
             let disabled = Settings {
                 is_enabled: false,
                 ..settings

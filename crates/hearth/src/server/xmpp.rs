@@ -97,21 +97,35 @@ impl Xmpp {
         );
         certificate_manager.router = Some(Arc::clone(&router));
         router.refresh_sharing().await.context("the groups cannot be read")?;
+        router
+            .blocklist()
+            .set_configured(settings.blocked_domains.iter().map(ToString::to_string));
+        router
+            .refresh_blocklist()
+            .await
+            .context("the block list cannot be read")?;
         router.services().connect(Arc::new(rooms.clone()));
         rooms.serve(&router);
         let remote_tls = remote_tls(authorities.for_servers, settings, &certificates)?;
-        let remote_settings = settings.s2s.clone().live();
+        let remote_settings = settings.remote_servers().live();
         let remote_servers = s2s::Server::new(
             &router,
             remote_tls.clone(),
             Arc::clone(&certificates),
             Arc::clone(&remote_settings),
+            dialback_secret(store.sealing.clone()),
         );
         let remote_servers = remote_servers
             .await
             .context("connections with other servers cannot be started")?;
         let component_settings = settings.components.clone().live();
-        let components = component::Server::new(&router, &caches, cluster::COMPONENTS, Arc::clone(&component_settings));
+        let components = component::Server::new(
+            &router,
+            authenticator.clone(),
+            &caches,
+            cluster::COMPONENTS,
+            Arc::clone(&component_settings),
+        );
         // Features start their services.
         router.announce_settings().await;
 
@@ -147,6 +161,18 @@ impl Xmpp {
             component_settings,
         })
     }
+}
+
+/// Derives the secret of dialback keys from the key for secrets. So a copy of the database cannot speak for this server.
+fn dialback_secret(sealing: ops::Sealing) -> s2s::SecretSource {
+    Box::new(move || {
+        let sealing = sealing.clone();
+        Box::pin(async move {
+            let key = sealing.find_or_create().await;
+            let key = key.inspect_err(|error| tracing::debug!(target: "s2s", %error, "dialback cannot be used now"));
+            key.ok().map(|key| key.derive("dialback"))
+        })
+    })
 }
 
 /// TLS for streams of other servers and to them. Public authorities are trusted there: they check who has a domain.

@@ -1,6 +1,7 @@
 //! Finds the addresses of the server of a domain: from the settings, SRV records (RFC 6120 §3.2, XEP-0368), or the
 //! addresses of the domain itself.
 
+mod public;
 mod targets;
 
 use std::net::{IpAddr, SocketAddr};
@@ -13,14 +14,15 @@ use hickory_resolver::{
 };
 
 use crate::{Settings, failure::Failure};
+use public::is_public;
 use targets::{SrvRecord, Target, in_order};
 
 /// Port of servers without an SRV record (RFC 6120 §3.2.2).
 const DEFAULT_PORT: u16 = 5269;
-/// Maximum number of SRV records that are used.
-const TARGETS_MAX: usize = 16;
-/// Maximum number of addresses of one host that are used, of each kind.
-const ADDRESSES_MAX: usize = 4;
+/// Maximum number of SRV records of one service that are read.
+const RECORDS_MAX: usize = 16;
+/// Maximum number of hosts that are looked up, and of addresses that are tried. Strangers can name any domain.
+const ADDRESSES_MAX: usize = 6;
 
 /// Address of a server, and what to say first there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,12 +51,19 @@ impl Resolver {
             true => routes,
             false => self.targets(domain).await?,
         };
-        let found = join_all(targets.iter().map(|target| self.addresses(target))).await;
-        let mut addresses: Vec<Address> = found.into_iter().flatten().collect();
-        // The owner of a domain must not lead this server to services that only this machine can reach.
-        addresses.retain(|address| is_fixed || is_reachable_for_others(address.socket.ip()));
+        let hosts = targets.iter().take(if is_fixed { usize::MAX } else { ADDRESSES_MAX });
+        let found = join_all(hosts.map(|target| self.addresses(target))).await;
+        if found.iter().all(Vec::is_empty) {
+            return Err(Failure::not_found("DNS has no address for it"));
+        }
+        let addresses = match is_fixed {
+            true => found.concat(),
+            false => choose(&found, settings),
+        };
         match addresses.is_empty() {
-            true => Err(Failure::not_found("DNS has no usable address for it")),
+            true => Err(Failure::not_found(
+                "its addresses are not public; add their network to s2s.private_networks, or the server to s2s.routes",
+            )),
             false => Ok(addresses),
         }
     }
@@ -116,20 +125,21 @@ impl Resolver {
             }
             _ => None,
         });
-        let records = records.take(TARGETS_MAX).collect();
+        let records = records.take(RECORDS_MAX).collect();
         Ok(has_records.then_some(records))
     }
 
-    /// Addresses of one host; none if it cannot be found.
+    /// Addresses of one host, IPv6 first; none if it cannot be found.
     async fn addresses(&self, target: &Target) -> Vec<Address> {
-        let ips: Vec<IpAddr> = match (target.host.parse::<IpAddr>(), &self.0) {
+        let mut ips: Vec<IpAddr> = match (target.host.parse::<IpAddr>(), &self.0) {
             (Ok(ip), _) => vec![ip],
             (Err(_), Err(_)) => Vec::new(),
             (Err(_), Ok(resolver)) => {
                 let found: Result<_, NetError> = resolver.lookup_ip(target.host.as_str()).await;
-                found.map(|found| limited(found.iter())).unwrap_or_default()
+                found.map(|found| found.iter().collect()).unwrap_or_default()
             }
         };
+        ips.sort_by_key(IpAddr::is_ipv4);
         let address = |ip| Address {
             socket: SocketAddr::new(ip, target.port),
             is_direct_tls: target.is_direct_tls,
@@ -138,23 +148,26 @@ impl Resolver {
     }
 }
 
-/// The first addresses of each kind, IPv6 first.
-fn limited(addresses: impl Iterator<Item = IpAddr>) -> Vec<IpAddr> {
-    let (mut ipv6, mut ipv4): (Vec<IpAddr>, Vec<IpAddr>) = addresses.partition(IpAddr::is_ipv6);
-    ipv6.truncate(ADDRESSES_MAX);
-    ipv4.truncate(ADDRESSES_MAX);
-    ipv6.append(&mut ipv4);
-    ipv6
-}
-
-/// Whether other machines could have this address, too. Private networks are allowed: companies have servers there.
-fn is_reachable_for_others(ip: IpAddr) -> bool {
-    match ip.to_canonical() {
-        IpAddr::V4(ip) => {
-            !(ip.is_loopback() || ip.is_unspecified() || ip.is_link_local() || ip.is_multicast() || ip.is_broadcast())
+/// Chooses among the addresses of several hosts, and keeps their order. Each host gets one address of each IP version
+/// before any gets a second one.
+fn choose(hosts: &[Vec<Address>], settings: &Settings) -> Vec<Address> {
+    let is_allowed = |ip| settings.private_networks.iter().any(|network| network.contains(ip)) || is_public(ip);
+    let mut ranked = Vec::new();
+    for host in hosts {
+        for is_ipv4 in [false, true] {
+            let of_version = host.iter().filter(|address| address.socket.is_ipv4() == is_ipv4);
+            let first = of_version
+                .take(ADDRESSES_MAX)
+                .filter(|address| is_allowed(address.socket.ip()));
+            for (rank, address) in first.enumerate() {
+                ranked.push((rank, ranked.len(), *address));
+            }
         }
-        IpAddr::V6(ip) => !(ip.is_loopback() || ip.is_unspecified() || ip.is_unicast_link_local() || ip.is_multicast()),
     }
+    ranked.sort_by_key(|(rank, ..)| *rank);
+    ranked.truncate(ADDRESSES_MAX);
+    ranked.sort_by_key(|(_, position, _)| *position);
+    ranked.into_iter().map(|(.., address)| address).collect()
 }
 
 /// A random number from 0 to `max`.
@@ -168,24 +181,35 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    #[tokio::test]
+    async fn private_addresses_are_reached_only_if_their_network_is_listed() {
+        let resolver = Resolver(Err("no name server".to_owned()));
+        let failure = resolver.find("10.0.0.7", &Settings::default()).await.unwrap_err();
+        assert!(failure.to_string().contains("s2s.private_networks"), "{failure}");
+        let settings = Settings {
+            private_networks: vec!["10.0.0.0/24".parse().unwrap()],
+            ..Settings::default()
+        };
+        assert!(resolver.find("10.0.0.7", &settings).await.is_ok());
+        assert!(resolver.find("10.0.1.7", &settings).await.is_err());
+    }
+
     #[test]
-    fn dns_cannot_lead_to_this_machine() {
-        for (ip, expected) in [
-            ("192.0.2.7", true),
-            ("10.0.0.7", true),
-            ("2001:db8::7", true),
-            ("fd00::7", true),
-            ("127.0.0.1", false),
-            ("0.0.0.0", false),
-            ("169.254.169.254", false),
-            ("::1", false),
-            ("::", false),
-            ("fe80::1", false),
-            ("::ffff:127.0.0.1", false),
-            ("224.0.0.1", false),
-        ] {
-            assert_eq!(is_reachable_for_others(ip.parse().unwrap()), expected, "{ip}");
-        }
+    fn one_domain_causes_few_connections_and_each_of_its_hosts_gets_a_chance() {
+        let address = |ip: String| Address {
+            socket: SocketAddr::new(ip.parse().unwrap(), DEFAULT_PORT),
+            is_direct_tls: false,
+        };
+        let host = |host: u8| -> Vec<Address> {
+            let pairs = (1..9).map(|last| [format!("2001:db8::{host}{last}"), format!("203.0.113.{host}{last}")]);
+            pairs.flatten().map(address).collect()
+        };
+        let chosen = choose(&[host(1), host(2)], &Settings::default());
+        let ips: Vec<String> = chosen.iter().map(|address| address.socket.ip().to_string()).collect();
+        assert_eq!(
+            ips.join(" "),
+            "2001:db8::11 2001:db8::12 203.0.113.11 203.0.113.12 2001:db8::21 203.0.113.21"
+        );
     }
 
     #[tokio::test]

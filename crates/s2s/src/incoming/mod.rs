@@ -5,7 +5,9 @@
 //! | headers, TLS, and authentication by certificate | `negotiation` |
 //! | dialback, stanzas, acknowledgements | `open` |
 //! | domains that a peer has proved | `peers` |
+//! | limits on streams and bytes | `budget` |
 
+pub(crate) mod budget;
 mod negotiation;
 mod open;
 mod peers;
@@ -16,6 +18,7 @@ use protocol::{Element, StreamCondition, StreamError};
 use stream::Connection;
 
 use crate::Server;
+pub(crate) use budget::{IncomingLimits, StreamBudget};
 use negotiation::Negotiation;
 use open::IncomingStream;
 pub(crate) use peers::Peers;
@@ -39,10 +42,11 @@ pub(crate) async fn run(
     connection: Box<dyn Connection>,
     address: SocketAddr,
     is_direct_tls: bool,
+    budget: StreamBudget,
 ) {
     let negotiation = Negotiation::new(server.clone(), connection, address);
     if let Some(stream) = Box::pin(negotiation.run(is_direct_tls)).await {
-        IncomingStream::serve(server, stream).await;
+        IncomingStream::serve(server, stream, budget).await;
     }
 }
 

@@ -163,7 +163,7 @@ impl Negotiation {
             let text = "this server has that domain itself";
             return Err(StreamError::with_text(StreamCondition::InvalidFrom, text));
         }
-        if !self.server.settings.load().allows(domain) {
+        if !self.server.allows(domain) {
             let text = "this server does not talk to your domain";
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }

@@ -3,23 +3,25 @@
 
 use std::{
     future::poll_fn,
+    net::IpAddr,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
+use limits::{Budget, Rate};
 use protocol::{
     Condition, Element, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
     stream::{Frame, Malformed},
-    xep::dialback::{self, Dialback, Domains, Outcome},
+    xep::dialback::{Dialback, Domains, Outcome},
 };
 use router::SenderQueues;
-use stream::{ConnectionError, OpenStream, StreamEvent, Timeouts, TimerEvent};
+use stream::{ConnectionError, OpenStream, StanzaQueue, StreamEvent, Timeouts, TimerEvent};
 use tokio::time::{Instant, sleep_until};
 
 use super::{
-    NegotiatedStream,
+    NegotiatedStream, StreamBudget,
     negotiation::not_authorized,
     peers::{Peer, ProvedDomain},
     shutting_down,
@@ -31,8 +33,6 @@ use crate::{
 
 /// Maximum number of domains that one peer may prove, or try to.
 const DOMAINS_MAX: usize = 100;
-/// Maximum number of streams of one domain.
-const STREAMS_MAX: usize = 200;
 /// Timeouts of the connection. Servers are silent for hours; the kernel finds out if one is gone.
 const TIMEOUTS: Timeouts = Timeouts {
     idle: Duration::from_secs(24 * 60 * 60),
@@ -47,10 +47,13 @@ pub(super) struct IncomingStream {
     server: Arc<Server>,
     stream: OpenStream,
     id: String,
+    source: IpAddr,
     peer: Arc<Peer>,
+    budget: StreamBudget,
     queues: Option<SenderQueues>,
     /// Claims that are being checked.
     checks: FuturesUnordered<BoxFuture<'static, (Domains, Outcome)>>,
+    check_budget: Budget<()>,
     /// Number of claims so far.
     claims: usize,
     /// Number of received stanzas, if the peer wants acknowledgements.
@@ -68,7 +71,7 @@ type End = Option<StreamError>;
 
 impl IncomingStream {
     /// Serves a stream until it ends.
-    pub(super) async fn serve(server: Arc<Server>, negotiated: NegotiatedStream) {
+    pub(super) async fn serve(server: Arc<Server>, negotiated: NegotiatedStream, budget: StreamBudget) {
         let NegotiatedStream {
             connection,
             id,
@@ -79,8 +82,11 @@ impl IncomingStream {
         } = negotiated;
         let peer = server.peers.add(address, is_encrypted, server.now_micros());
         let mut this = Self {
-            stream: OpenStream::new(connection, TIMEOUTS, server.settings.load().rate),
+            stream: OpenStream::new(connection, TIMEOUTS, Rate::UNLIMITED),
             id,
+            source: address.ip(),
+            budget,
+            check_budget: verification::stream_budget(),
             peer: peer.clone(),
             queues: None,
             checks: FuturesUnordered::new(),
@@ -92,7 +98,10 @@ impl IncomingStream {
             Some(domain) => this.accept(domain, None, Proof::Certificate),
             None => Ok(()),
         };
-        let begun = begun.and_then(|()| next.map_or(Ok(()), |element| this.element(&element)));
+        let begun = match (begun, next) {
+            (Ok(()), Some(element)) => this.element(&element).await,
+            (begun, _) => begun,
+        };
         let end = match begun {
             Ok(()) => this.run().await,
             Err(error) => Some(error),
@@ -122,6 +131,10 @@ impl IncomingStream {
             let handled = match event {
                 Event::Stream(StreamEvent::Frame(Frame::Close)) => return None,
                 Event::Stream(StreamEvent::Frame(frame)) => self.frame(frame).await,
+                Event::Stream(StreamEvent::Read(bytes)) => {
+                    self.stream.pause_reading(self.budget.spend(&self.server, bytes));
+                    Ok(())
+                }
                 Event::Stream(StreamEvent::Failed(ConnectionError::Stream(error))) => Err(error),
                 Event::Stream(StreamEvent::Failed(ConnectionError::Lost(error))) => {
                     tracing::debug!(target: "s2s", %error, "a connection of another server was lost");
@@ -143,7 +156,7 @@ impl IncomingStream {
         if let Poll::Ready(Some((domains, outcome))) = self.checks.poll_next_unpin(cx) {
             return Poll::Ready(Event::Checked(domains, outcome));
         }
-        self.stream.poll_event(cx, None).map(Event::Stream)
+        self.stream.poll_event(cx, None::<&StanzaQueue>).map(Event::Stream)
     }
 
     async fn close(mut self, end: End) {
@@ -163,11 +176,11 @@ impl IncomingStream {
             Frame::Stanza(stanza) => self.stanza(stanza).await,
             Frame::Malformed(Malformed { stanza, error }) => {
                 self.check_addresses(&stanza)?;
-                self.count_stanza();
+                self.count_stanza(&stanza);
                 self.server.router.return_to_sender(&stanza, &error).await;
                 Ok(())
             }
-            Frame::Element(element) => self.element(&element),
+            Frame::Element(element) => self.element(&element).await,
             Frame::Open(_) | Frame::Close => Err(StreamError::with_text(
                 StreamCondition::BadFormat,
                 "no new stream header is allowed now",
@@ -177,7 +190,7 @@ impl IncomingStream {
 
     async fn stanza(&mut self, stanza: Stanza) -> Result<(), StreamError> {
         self.check_addresses(&stanza)?;
-        self.count_stanza();
+        self.count_stanza(&stanza);
         let server = &self.server;
         let to = stanza.to.as_ref().map_or("", Jid::domain);
         if !server.router.services().is_local(to) {
@@ -209,23 +222,26 @@ impl IncomingStream {
             return Err(StreamError::with_text(StreamCondition::InvalidFrom, text));
         }
         // The rules may have changed since the stream was opened.
-        if !self.server.settings.load().allows(from.domain()) {
+        if !self.server.allows(from.domain()) {
             let text = "this server does not talk to your domain";
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }
         Ok(())
     }
 
-    fn count_stanza(&mut self) {
+    fn count_stanza(&mut self, stanza: &Stanza) {
+        if let Some(sender) = &stanza.from {
+            self.budget.set_sender(sender);
+        }
         monitoring::S2S_STANZAS_RECEIVED.increment();
         if let Some(received) = &mut self.received {
             *received = received.wrapping_add(1);
         }
     }
 
-    fn element(&mut self, element: &Element) -> Result<(), StreamError> {
+    async fn element(&mut self, element: &Element) -> Result<(), StreamError> {
         match (element.ns.as_str(), element.name.as_str()) {
-            (ns::DIALBACK, _) => self.dialback(element),
+            (ns::DIALBACK, _) => self.dialback(element).await,
             (ns::STREAM_MANAGEMENT, "enable") if self.peer.domains() > 0 => {
                 self.received = Some(0);
                 let enabled = Element::new("enabled", ns::STREAM_MANAGEMENT);
@@ -254,11 +270,11 @@ impl IncomingStream {
         }
     }
 
-    fn dialback(&mut self, element: &Element) -> Result<(), StreamError> {
+    async fn dialback(&mut self, element: &Element) -> Result<(), StreamError> {
         match Dialback::parse(element) {
             Some(Dialback::Claim { domains, key }) => self.claim(domains, key),
             Some(Dialback::Verify { domains, id, key }) => {
-                self.answer_verify(&domains, id, &key);
+                self.answer_verify(&domains, id, &key).await;
                 Ok(())
             }
             // Nobody has asked on this stream. Some servers have believed such answers (CVE-2012-3525).
@@ -285,7 +301,7 @@ impl IncomingStream {
             Some(Condition::ItemNotFound)
         } else if services.is_local(&domains.from) {
             Some(Condition::NotAllowed)
-        } else if !self.server.settings.load().allows(&domains.from) {
+        } else if !self.server.allows(&domains.from) {
             Some(Condition::PolicyViolation)
         } else {
             None
@@ -295,9 +311,15 @@ impl IncomingStream {
             return Ok(());
         }
         let (server, stream) = (self.server.clone(), self.id.clone());
+        let (source, budget) = (self.source, self.check_budget.clone());
         self.checks.push(Box::pin(async move {
-            let claim = Claim { domains, stream, key };
-            let outcome = verification::check(&server, &claim).await;
+            let claim = Claim {
+                domains,
+                stream,
+                key,
+                source,
+            };
+            let outcome = verification::check(&server, &claim, &budget).await;
             (claim.domains, outcome)
         }));
         Ok(())
@@ -318,7 +340,8 @@ impl IncomingStream {
 
     /// The peer may send stanzas of this domain from now on.
     fn accept(&mut self, remote: String, local: Option<String>, proof: Proof) -> Result<(), StreamError> {
-        if self.server.peers.count(&remote) >= STREAMS_MAX {
+        let is_counted = |domain| self.budget.add_domain(&self.server, domain);
+        if !remote.parse().is_ok_and(is_counted) {
             let text = "your domain has too many connections to this server";
             return Err(StreamError::with_text(StreamCondition::ResourceConstraint, text));
         }
@@ -331,11 +354,10 @@ impl IncomingStream {
     }
 
     /// Another server asks whether this one has made a key (XEP-0220 §2.2.2).
-    fn answer_verify(&mut self, domains: &Domains, id: String, key: &str) {
-        let Domains { from, to } = domains;
-        let outcome = if !self.server.router.services().is_local(to) {
+    async fn answer_verify(&mut self, domains: &Domains, id: String, key: &str) {
+        let outcome = if !self.server.router.services().is_local(&domains.to) {
             Outcome::Error(Condition::ItemNotFound.into())
-        } else if dialback::is_key(key, &self.server.secret, from, to, &id) {
+        } else if self.server.is_own_key(key, domains, &id).await {
             Outcome::Valid
         } else {
             Outcome::Invalid

@@ -58,11 +58,6 @@ impl Peers {
         self.0.lock().retain(|other| !Arc::ptr_eq(other, peer));
     }
 
-    /// Number of streams whose peers have proved this domain.
-    pub(super) fn count(&self, remote: &str) -> usize {
-        self.0.lock().iter().filter(|peer| peer.has_proved(remote)).count()
-    }
-
     /// Closes the streams of a domain and its subdomains. Returns their number.
     pub(crate) fn close(&self, domain: &DomainName) -> usize {
         let peers = self.0.lock();
@@ -108,10 +103,6 @@ impl Peer {
         };
         self.proved.lock().iter().any(allows)
     }
-
-    fn has_proved(&self, remote: &str) -> bool {
-        self.proved.lock().iter().any(|domain| domain.remote == remote)
-    }
 }
 
 #[cfg(test)]
@@ -143,8 +134,7 @@ mod tests {
         ] {
             assert_eq!(peer.may_send(remote, local), expected, "{remote} to {local}");
         }
-        assert_eq!((peers.count("a.example"), peers.count("c.example")), (1, 0));
         peers.remove(&peer);
-        assert_eq!(peers.count("a.example"), 0);
+        assert!(peers.report().is_empty());
     }
 }

@@ -6,13 +6,15 @@
 //! | addresses, and a connection to one of them | `dns`, `dialer` |
 //! | headers, features and TLS; proof of this server's domain | `negotiation` |
 //! | stanzas, acknowledgements (XEP-0198), end | `open` |
+//! | stanzas of a stream that breaks | `sent` |
 
 mod negotiation;
 mod open;
+mod sent;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use protocol::{Condition, Element, StanzaError};
+use protocol::{Condition, Element, IqType, Kind, Stanza, StanzaError};
 use tokio::time::timeout;
 
 use crate::{
@@ -33,7 +35,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
             () = closing.cancelled() => Err(Failure::unreachable("an administrator has closed the connection")),
         };
         // The domain may have been blocked since the stanzas came.
-        let is_allowed = server.settings.load().allows(&link.pair.remote);
+        let is_allowed = server.allows(&link.pair.remote);
         let outcome = if is_allowed {
             outcome
         } else {
@@ -48,9 +50,8 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
                     "could not connect to another server"
                 );
                 let error = failure.error();
-                for stanza in link.fail(failure) {
-                    server.router.return_to_sender(&stanza, &error).await;
-                    link.release_oldest();
+                for waiting in link.fail(failure) {
+                    server.router.return_to_sender(&waiting.stanza, &error).await;
                 }
                 return;
             }
@@ -60,18 +61,22 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
             target: "s2s", local = link.pair.local, remote = link.pair.remote, %address,
             proof = stream.proof().as_str(), "connected to another server"
         );
-        link.set_open(OpenLink {
+        let open = OpenLink {
             address,
             proof: stream.proof(),
             is_encrypted: stream.is_encrypted(),
             since: server.now_micros(),
-        });
-        let unacknowledged = stream.serve(&server, &link, &closing).await;
+        };
+        server.links.set_open(&link, open, &server.settings.load());
+        let unconfirmed = stream.serve(&server, &link, &closing).await;
+        link.queue.put_back(unconfirmed.not_sent);
         let text = "the connection to the other server broke, and it did not confirm this stanza";
         let error = StanzaError::with_text(Condition::RemoteServerTimeout, text);
-        for stanza in unacknowledged {
-            server.router.return_to_sender(&stanza, &error).await;
-            link.release_oldest();
+        for waiting in unconfirmed.in_doubt {
+            server.router.return_to_sender(&waiting.stanza, &error).await;
+        }
+        if let Some(waiting) = unconfirmed.too_large {
+            refuse_too_large(&server, &link.pair, &waiting.stanza).await;
         }
         if link.rest() {
             return;
@@ -79,12 +84,29 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
     }
 }
 
+/// Answers a stanza that the other server does not take (XEP-0478 §4).
+async fn refuse_too_large(server: &Server, pair: &Pair, stanza: &Stanza) {
+    tracing::info!(
+        target: "s2s", local = pair.local, remote = pair.remote, id = stanza.id.as_deref(), bytes = stanza.size(),
+        "a stanza is too large for another server"
+    );
+    let text = "the stanza is larger than the server of its recipient allows";
+    let error = StanzaError::with_text(Condition::PolicyViolation, text);
+    if stanza.kind != Kind::Iq(IqType::Result) {
+        return server.router.return_to_sender(stanza, &error).await;
+    }
+    // The recipient waits for an answer.
+    let mut answer = Stanza::iq(IqType::Error).child(&error.to_element());
+    (answer.from, answer.to, answer.id) = (stanza.from.clone(), stanza.to.clone(), stanza.id.clone());
+    server.router.route(answer).await;
+}
+
 /// Opens a stream within the time limit, and proves this server's domain. Returns the address of the other server, too.
 async fn connect(server: &Arc<Server>, pair: &Pair) -> Result<(SocketAddr, OutgoingStream), Failure> {
     let limit = Duration::from_secs(server.settings.load().timeout_secs);
     let connecting = async {
-        let _permit = server.attempts.acquire().await;
-        let mut dialer = find(server, pair).await?;
+        let settings = server.settings.load_full();
+        let mut dialer = Dialer::new(server.resolver.find(&pair.remote, &settings).await?);
         let mut last = None;
         while let Some((address, socket)) = dialer.next().await {
             let mut negotiation = Negotiation::new(server, pair);
@@ -105,12 +127,6 @@ async fn connect(server: &Arc<Server>, pair: &Pair) -> Result<(SocketAddr, Outgo
     };
     let too_late = || Failure::unreachable(format!("there was no open stream after {} s", limit.as_secs()));
     timeout(limit, connecting).await.unwrap_or_else(|_| Err(too_late()))
-}
-
-/// Looks up the addresses of the other server.
-pub(crate) async fn find(server: &Server, pair: &Pair) -> Result<Dialer, Failure> {
-    let settings = server.settings.load_full();
-    Ok(Dialer::new(server.resolver.find(&pair.remote, &settings).await?))
 }
 
 /// Whether a stream feature is offered.

@@ -6,13 +6,13 @@ use protocol::{
     Element, StreamError, ns,
     sasl::payload,
     stream::{Frame, Limits, StreamHeader},
-    xep::dialback::{self, Dialback, Domains, Outcome},
+    xep::dialback::{Dialback, Domains, Outcome},
 };
 use stream::{Connection, ConnectionError, SocketConnection};
 use tokio::net::TcpStream;
 use transport::{Io, TlsTarget};
 
-use super::{is_offered, open::OutgoingStream};
+use super::{is_offered, open::OutgoingStream, sent::SAFE_BYTES};
 use crate::{Proof, Server, failure::Failure, links::Pair};
 
 /// Limits before authentication. Servers announce more features than clients do.
@@ -85,6 +85,7 @@ impl<'a> Negotiation<'a> {
             proof,
             stream.is_encrypted,
             has_acks,
+            announced_bytes(&stream.features),
         ))
     }
 
@@ -209,7 +210,10 @@ impl<'a> Negotiation<'a> {
             to: remote.clone(),
         };
         let (connection, answered) = (&mut *stream.connection, domains.clone().reversed());
-        let key = dialback::key(&self.server.secret, remote, local, &stream.id);
+        let Some(key) = self.server.dialback_key(remote, local, &stream.id).await else {
+            let reason = "dialback needs the key for secrets; copy secret.key from a server that has it";
+            return Err(Failure::unreachable(reason));
+        };
         connection.write_xml(&Dialback::Claim { domains, key }.to_xml());
         loop {
             let Frame::Element(element) = next_frame(connection).await? else {
@@ -231,6 +235,14 @@ impl<'a> Negotiation<'a> {
             };
         }
     }
+}
+
+/// Size of the largest stanza that the other server takes, if it says so (XEP-0478 §3). A size that no server may have
+/// can only be for the time before authentication.
+fn announced_bytes(features: &Element) -> Option<usize> {
+    let limits = features.find("limits", ns::STREAM_LIMITS)?;
+    let bytes = limits.find("max-bytes", ns::STREAM_LIMITS)?.own_text().trim().parse();
+    bytes.ok().filter(|bytes| *bytes >= SAFE_BYTES)
 }
 
 /// Turns acknowledgements on, if the other server offers them (XEP-0198 §3).

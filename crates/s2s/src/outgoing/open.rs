@@ -1,19 +1,25 @@
 //! An open outgoing stream: sends the stanzas of its link.
 
 use std::{
-    collections::VecDeque,
     future::poll_fn,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
-use protocol::{Element, Stanza, ns, stream::Frame};
-use stream::{Connection, ConnectionError, Outbox, shrink_if_sparse};
+use protocol::{Element, Stanza, StreamCondition, StreamError, ns, stream::Frame};
+use stream::{Connection, ConnectionError, Outbox};
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Proof, Server, links::Link};
+use super::{
+    refuse_too_large,
+    sent::{Finished, SAFE_BYTES, Sent, Unconfirmed, find_too_large},
+};
+use crate::{
+    Proof, Server,
+    links::{Link, Waiting},
+};
 
 /// Interval of the check for timeouts.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -22,12 +28,16 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number and size of stanzas without an acknowledgement.
 const UNACKED_MAX: usize = 1000;
 const UNACKED_BYTES_MAX: usize = 1 << 20;
+/// Most bytes of XML for one byte of [`Stanza::size`]: `&apos;` in an attribute.
+const ESCAPED_BYTES_MAX: usize = 6;
 
 /// A stream on which the other server accepts stanzas.
 pub(super) struct OutgoingStream {
     connection: Box<dyn Connection>,
     proof: Proof,
     is_encrypted: bool,
+    /// Size of the largest stanza that the other server takes, if it has announced one.
+    announced_bytes: Option<usize>,
     /// Sent stanzas, if the other server acknowledges them.
     outbox: Option<Outbox<Sent>>,
     finished: Finished,
@@ -49,48 +59,40 @@ enum Phase {
     Ending,
 }
 
-/// A sent stanza.
-struct Sent(Stanza);
-
-impl AsRef<Stanza> for Sent {
-    fn as_ref(&self) -> &Stanza {
-        &self.0
-    }
+/// Event of a stream.
+#[allow(clippy::large_enum_variant, reason = "no event is stored")]
+enum Event {
+    Frame(Frame),
+    /// This stanza was not written.
+    TooLarge(Waiting),
+    /// The server stops, and all stanzas are written.
+    Drained,
 }
 
-/// Sizes of the stanzas that are written, and acknowledged if the other server does that, but whose memory is not released.
-/// Their XML stays in the output until the other server reads it.
-#[derive(Default)]
-struct Finished {
-    /// In bytes, oldest first.
-    sizes: VecDeque<usize>,
-    total: usize,
-}
-
-impl Finished {
-    fn push(&mut self, stanza: &Stanza) {
-        let size = stanza.size();
-        self.sizes.push_back(size);
-        self.total += size;
-    }
-
-    /// Releases the memory of the oldest stanzas. Keeps enough of the newest ones to cover `unsent_bytes`.
-    fn release(&mut self, link: &Link, unsent_bytes: usize) {
-        while let Some(size) = self.sizes.pop_front_if(|size| self.total - *size >= unsent_bytes) {
-            self.total -= size;
-            link.release_oldest();
-        }
-        shrink_if_sparse(&mut self.sizes);
-    }
+/// Way in which a stream ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// The other server still reads what was written.
+    Closed,
+    /// The other server has sent this stream error.
+    Refused(StreamCondition),
+    Lost,
 }
 
 impl OutgoingStream {
-    pub(super) fn new(connection: Box<dyn Connection>, proof: Proof, is_encrypted: bool, has_acks: bool) -> Self {
+    pub(super) fn new(
+        connection: Box<dyn Connection>,
+        proof: Proof,
+        is_encrypted: bool,
+        has_acks: bool,
+        announced_bytes: Option<usize>,
+    ) -> Self {
         let now = Instant::now();
         Self {
             connection,
             proof,
             is_encrypted,
+            announced_bytes,
             outbox: has_acks.then(Outbox::default),
             finished: Finished::default(),
             progress_at: now,
@@ -106,32 +108,35 @@ impl OutgoingStream {
         self.is_encrypted
     }
 
-    /// Sends stanzas until the stream ends. Returns those that the other server should have acknowledged.
-    pub(super) async fn serve(mut self, server: &Arc<Server>, link: &Link, closing: &CancellationToken) -> Vec<Stanza> {
+    /// Sends stanzas until the stream ends. Returns those that the other server has not confirmed.
+    pub(super) async fn serve(mut self, server: &Arc<Server>, link: &Link, closing: &CancellationToken) -> Unconfirmed {
         let idle = Duration::from_secs(server.settings.load().idle_secs);
+        // Servers that announce nothing usually have the same limit as this one.
+        let bytes_max = self.announced_bytes.unwrap_or(server.settings.load().stanza_bytes);
         let mut checks = interval(CHECK_INTERVAL);
         let mut phase = Phase::Open;
-        let is_lost = loop {
+        let end = loop {
             if phase == Phase::Ending && self.is_acknowledged() {
-                break false;
+                break End::Closed;
             }
             tokio::select! {
-                frame = poll_fn(|cx| self.poll_frame(cx, link, phase)) => match frame {
-                    Ok(Some(frame)) => {
-                        if self.receive(frame) {
-                            break false;
+                event = poll_fn(|cx| self.poll_event(cx, link, phase, bytes_max)) => match event {
+                    Ok(Event::Frame(frame)) => {
+                        if let Some(end) = self.receive(frame) {
+                            break end;
                         }
                         if phase == Phase::Ending {
                             // The last acknowledgement may have been too early for all stanzas.
                             self.request_ack();
                         }
                     }
-                    Ok(None) => phase = self.end(),
-                    Err(_) => break true,
+                    Ok(Event::TooLarge(waiting)) => refuse_too_large(server, &link.pair, &waiting.stanza).await,
+                    Ok(Event::Drained) => phase = self.end(),
+                    Err(_) => break End::Lost,
                 },
                 _ = checks.tick() => {
                     if self.is_stuck() {
-                        break true;
+                        break End::Lost;
                     }
                     if link.queue.is_empty() && self.is_acknowledged() && self.used_at.elapsed() >= idle {
                         phase = self.end();
@@ -141,12 +146,35 @@ impl OutgoingStream {
                 () = server.stopping.cancelled(), if phase == Phase::Open => phase = Phase::Draining,
             }
         };
-        if !is_lost {
+        if let End::Refused(condition) = end {
+            tracing::info!(
+                target: "s2s", local = link.pair.local, remote = link.pair.remote, condition = condition.as_str(),
+                "another server has ended a stream with an error"
+            );
+        }
+        let unconfirmed = self.take_unconfirmed(end);
+        let is_sent_again = !unconfirmed.not_sent.is_empty();
+        // Closing would flush stanzas that are sent again.
+        if end != End::Lost && !is_sent_again {
             self.connection.close().await;
         }
-        self.finished.release(link, 0);
-        let unacknowledged = self.outbox.map(|mut outbox| outbox.take()).unwrap_or_default();
-        unacknowledged.into_iter().map(|sent| sent.0).collect()
+        unconfirmed
+    }
+
+    fn take_unconfirmed(&mut self, end: End) -> Unconfirmed {
+        let unsent_bytes = match end {
+            End::Closed => 0,
+            End::Refused(_) | End::Lost => self.connection.unsent_bytes(),
+        };
+        // RFC 6120 §13.12.
+        let may_be_size = end == End::Refused(StreamCondition::PolicyViolation);
+        self.finished.release(unsent_bytes, may_be_size);
+        let stanzas = match &mut self.outbox {
+            Some(outbox) => outbox.take(),
+            None => std::mem::take(&mut self.finished).stanzas,
+        };
+        let too_large = find_too_large(&stanzas, self.outbox.is_some()).filter(|_| may_be_size);
+        Unconfirmed::new(stanzas, too_large, unsent_bytes)
     }
 
     /// Begins to end the stream: only acknowledgements are awaited.
@@ -155,29 +183,33 @@ impl OutgoingStream {
         Phase::Ending
     }
 
-    /// Returns the next frame. Meanwhile it writes stanzas, as fast as the other server reads them. `None`: the server
-    /// stops, and all stanzas are written.
-    fn poll_frame(
+    /// Returns the next event. Meanwhile it writes stanzas of up to `bytes_max`, as fast as the other server reads them.
+    fn poll_event(
         &mut self,
         cx: &mut Context<'_>,
         link: &Link,
         phase: Phase,
-    ) -> Poll<Result<Option<Frame>, ConnectionError>> {
+        bytes_max: usize,
+    ) -> Poll<Result<Event, ConnectionError>> {
         loop {
             while phase != Phase::Ending
                 && self.may_write()
-                && let Poll::Ready(stanza) = link.queue.poll_next(cx)
+                && let Poll::Ready(waiting) = link.queue.poll_next(cx)
             {
-                self.write(stanza);
+                if is_larger(&waiting.stanza, bytes_max) {
+                    return Poll::Ready(Ok(Event::TooLarge(waiting)));
+                }
+                self.write(waiting);
             }
             if phase == Phase::Draining && link.queue.is_empty() {
-                return Poll::Ready(Ok(None));
+                return Poll::Ready(Ok(Event::Drained));
             }
             let was_congested = self.connection.is_congested();
             let frame = self.connection.poll_next_frame(cx);
-            self.finished.release(link, self.connection.unsent_bytes());
+            let may_be_refused = self.outbox.is_none() && self.announced_bytes.is_none();
+            self.finished.release(self.connection.unsent_bytes(), may_be_refused);
             if frame.is_ready() || !was_congested || self.connection.is_congested() {
-                return frame.map_ok(Some);
+                return frame.map_ok(Event::Frame);
             }
         }
     }
@@ -187,33 +219,47 @@ impl OutgoingStream {
         !self.connection.is_congested() && !self.outbox.as_ref().is_some_and(is_full)
     }
 
-    fn write(&mut self, stanza: Stanza) {
-        self.connection.write_stanza(&stanza);
+    fn write(&mut self, waiting: Waiting) {
+        // If this stanza ends the stream, the earlier ones are acknowledged by then.
+        if let Some(outbox) = &mut self.outbox
+            && !outbox.is_empty()
+            && is_larger(&waiting.stanza, SAFE_BYTES)
+        {
+            outbox.request_ack(&mut *self.connection);
+        }
+        let unsent_bytes = self.connection.unsent_bytes();
+        self.connection.write_stanza(&waiting.stanza);
         self.used_at = Instant::now();
+        let sent = Sent {
+            waiting,
+            bytes: self.connection.unsent_bytes().saturating_sub(unsent_bytes),
+            at: self.used_at,
+        };
         if let Some(outbox) = &mut self.outbox {
             if outbox.is_empty() {
                 self.progress_at = self.used_at;
             }
-            outbox.push(Sent(stanza));
+            outbox.push(sent);
             if outbox.should_request() || outbox.is_full(UNACKED_MAX, UNACKED_BYTES_MAX) && outbox.needs_request() {
                 outbox.request_ack(&mut *self.connection);
             }
         } else {
-            self.finished.push(&stanza);
+            self.finished.push(sent);
         }
     }
 
-    /// Handles a frame of the other server. Returns whether the stream ends.
-    fn receive(&mut self, frame: Frame) -> bool {
+    /// Handles a frame of the other server. Returns the end of the stream, if it ends.
+    fn receive(&mut self, frame: Frame) -> Option<End> {
         match frame {
-            Frame::Element(element) if element.is("a", ns::STREAM_MANAGEMENT) => !self.acknowledge(&element),
+            Frame::Element(element) if element.is("a", ns::STREAM_MANAGEMENT) => {
+                (!self.acknowledge(&element)).then_some(End::Closed)
+            }
             Frame::Element(element) if element.is("error", ns::STREAM) => {
-                tracing::debug!(target: "s2s", error = element.to_xml(), "another server reported an error");
-                true
+                Some(End::Refused(StreamError::parse(&element).condition))
             }
             // The other server has a stream of its own for everything else.
-            Frame::Element(_) | Frame::Stanza(_) | Frame::Malformed(_) => false,
-            Frame::Open(_) | Frame::Close => true,
+            Frame::Element(_) | Frame::Stanza(_) | Frame::Malformed(_) => None,
+            Frame::Open(_) | Frame::Close => Some(End::Closed),
         }
     }
 
@@ -224,7 +270,7 @@ impl OutgoingStream {
             return false;
         };
         for sent in acknowledged {
-            self.finished.push(&sent.0);
+            self.finished.push(sent);
             // An acknowledgement of nothing is no progress: the stanzas would stay in memory.
             self.progress_at = Instant::now();
         }
@@ -256,10 +302,15 @@ impl OutgoingStream {
     }
 }
 
+/// Whether the XML of a stanza has more bytes. Short stanzas are not written out for that.
+fn is_larger(stanza: &Stanza, bytes: usize) -> bool {
+    stanza.size() * ESCAPED_BYTES_MAX > bytes && stanza.to_xml().len() > bytes
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use protocol::{Jid, MessageType, stream::Limits};
+    use protocol::{MessageType, stream::Limits};
     use stream::{MessageConnection, memory_pair};
     use tokio::time::{advance, timeout};
 
@@ -267,6 +318,8 @@ mod tests {
     use crate::{
         Settings,
         links::{Links, Pair},
+        outgoing::sent::REFUSAL_TIME,
+        shares::Party,
     };
 
     fn pair() -> Pair {
@@ -288,16 +341,16 @@ mod tests {
         push().unwrap();
         let (transport, _peer) = memory_pair(1 << 20);
         let connection = Box::new(MessageConnection::new(transport, Limits::server()));
-        let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, true);
+        let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, true, None);
         for _ in 0..2 {
             let stanza = poll_fn(|cx| link.queue.poll_next(cx)).await;
             stream.write(stanza);
         }
 
         advance(ANSWER_TIMEOUT / 2).await;
-        assert!(!stream.receive(ack(1)));
+        assert_eq!(stream.receive(ack(1)), None);
         advance(ANSWER_TIMEOUT / 2).await;
-        assert!(!stream.receive(ack(1)));
+        assert_eq!(stream.receive(ack(1)), None);
         assert!(!stream.is_stuck(), "one stanza was acknowledged in time");
         advance(ANSWER_TIMEOUT / 2).await;
         assert!(stream.is_stuck(), "the other one was not");
@@ -305,7 +358,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stanzas_count_until_the_other_server_has_read_them() {
-        let account: Jid = "mallory@localhost".parse().unwrap();
+        let account = Party {
+            origin: "mallory@localhost",
+            is_remote: false,
+        };
         let long =
             Stanza::message(MessageType::Chat).child(&Element::new("body", ns::CLIENT).text("x".repeat(200_000)));
         let settings = Settings {
@@ -314,19 +370,21 @@ mod tests {
         };
         for has_acks in [false, true] {
             let links = Links::default();
-            let push = || links.push(pair(), long.clone(), Some(&account), &settings);
+            let push = || links.push(pair(), long.clone(), Some(account), &settings);
             let link = push().unwrap().unwrap();
             let (transport, peer) = memory_pair(1);
             let mut peer: Box<dyn Connection> = Box::new(MessageConnection::new(peer, Limits::server()));
             let mut connection = Box::new(MessageConnection::new(transport, Limits::server()));
             connection.write_stanza(&Stanza::message(MessageType::Chat));
-            let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, has_acks);
+            let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, has_acks, None);
             let run = async |stream: &mut OutgoingStream| {
-                let frame = poll_fn(|cx| stream.poll_frame(cx, &link, Phase::Open));
+                let frame = poll_fn(|cx| stream.poll_event(cx, &link, Phase::Open, usize::MAX));
                 assert!(timeout(CHECK_INTERVAL, frame).await.is_err());
             };
             run(&mut stream).await;
-            assert!(!stream.receive(ack(1)));
+            assert_eq!(stream.receive(ack(1)), None);
+            run(&mut stream).await;
+            advance(REFUSAL_TIME).await;
             run(&mut stream).await;
             assert!(link.queue.is_empty() && stream.is_acknowledged());
             assert!(push().is_err(), "the stanza is in the output");
@@ -334,6 +392,29 @@ mod tests {
             let read = async { while timeout(CHECK_INTERVAL, peer.next_frame()).await.is_ok() {} };
             tokio::join!(run(&mut stream), read);
             assert!(push().is_ok());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stanzas_that_never_left_are_sent_again_after_a_break() {
+        let (links, settings) = (Links::default(), Settings::default());
+        let body = Element::new("body", ns::CLIENT).text("x".repeat(1_000));
+        for has_acks in [false, true] {
+            for id in ["a", "b", "c", "d"] {
+                let message = Stanza::message(MessageType::Chat).id(id).child(&body);
+                links.push(pair(), message, None, &settings).unwrap();
+            }
+            let link = links.get(&pair()).unwrap();
+            let (transport, _peer) = memory_pair(1);
+            let connection = Box::new(MessageConnection::new(transport, Limits::server()));
+            let mut stream = OutgoingStream::new(connection, Proof::Dialback, true, has_acks, None);
+            let event = poll_fn(|cx| stream.poll_event(cx, &link, Phase::Open, usize::MAX));
+            assert!(timeout(CHECK_INTERVAL, event).await.is_err());
+            let unconfirmed = stream.take_unconfirmed(End::Lost);
+            let ids = |list: &[Waiting]| String::from_iter(list.iter().filter_map(|it| it.stanza.id.as_deref()));
+            // The first one is with the peer.
+            assert_eq!(ids(&unconfirmed.in_doubt), if has_acks { "ab" } else { "b" });
+            assert_eq!(ids(&unconfirmed.not_sent), "cd");
         }
     }
 }

@@ -111,6 +111,8 @@ async fn without_a_valid_certificate_messages_return_and_nothing_arrives() {
 #[tokio::test]
 async fn messages_arrive_in_their_order() {
     let (_servers, mut juliet, mut romeo) = two_people(&Settings::default(), true).await;
+    // A stranger could not have so many messages waiting.
+    talk(&mut juliet, &mut romeo).await;
     for number in 0..200 {
         let message = format!("<message to='romeo@example.net' type='chat'><body>{number}</body></message>");
         juliet.sends(&message).await;
@@ -168,7 +170,7 @@ async fn contacts_see_each_other_online_and_offline() {
 async fn a_blocked_domain_is_refused_in_both_directions_also_on_open_streams() {
     let (servers, mut juliet, mut romeo) = two_people(&Settings::default(), true).await;
     talk(&mut juliet, &mut romeo).await;
-    servers[0].change(|settings| settings.blocked.push("example.net".parse().unwrap()));
+    servers[0].block(&["example.net"]);
     juliet
         .sends("<message to='romeo@example.net' type='chat'><body>Art thou not Romeo?</body></message>")
         .await;

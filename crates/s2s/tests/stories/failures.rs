@@ -1,13 +1,13 @@
 //! Servers that cannot be reached, or do not behave: the senders learn it.
 
-use protocol::{Condition, Jid, StanzaError, ns, stream::Frame};
+use protocol::{Condition, Jid, StanzaError, stream::Frame};
 use s2s::{NoAnswer, Settings};
 use testkit::test_router::Client;
 use tokio::net::TcpListener;
 
 use crate::{
-    peer::{HEADER, Peer, listener},
-    test_server::{TestServer, one_server},
+    peer::{ACKS, HEADER, Peer, listener},
+    test_server::{TestServer, one_server, plain},
 };
 
 const MESSAGE: &str = "<message to='romeo@rome.example' type='chat' id='a'><body>Art thou not Romeo?</body></message>";
@@ -19,16 +19,6 @@ async fn juliet(settings: &Settings) -> (TestServer, Client, TcpListener) {
     server.add_route("rome.example", address);
     let juliet = server.harness.online("juliet@localhost/balcony").await;
     (server, juliet, listener)
-}
-
-/// Settings without encryption, so that the test can play the other server.
-fn plain() -> Settings {
-    Settings {
-        is_tls_required: false,
-        needs_certificates: false,
-        retry_secs: 0,
-        ..Settings::default()
-    }
 }
 
 /// Waits until the message returns, and returns its error.
@@ -81,28 +71,11 @@ async fn messages_return_within_the_time_limit_if_the_other_server_says_nothing(
     assert!(StanzaError::of(&answer).is_some(), "{}", answer.to_xml());
 }
 
-/// Accepts a stream with acknowledgements, up to the first stanza.
-async fn accept_with_acks(listener: &TcpListener) -> Peer {
-    let mut peer = Peer::accept(listener).await;
-    peer.next().await.unwrap();
-    peer.send(&format!(
-        "{HEADER} id='x' version='1.0'><stream:features><sm xmlns='urn:xmpp:sm:3'/></stream:features>"
-    ))
-    .await;
-    let claim = peer.element().await;
-    assert!(claim.is("result", ns::DIALBACK), "{}", claim.to_xml());
-    peer.send("<db:result from='rome.example' to='localhost' type='valid'/>")
-        .await;
-    assert!(peer.element().await.is("enable", ns::STREAM_MANAGEMENT));
-    peer.send("<enabled xmlns='urn:xmpp:sm:3'/>").await;
-    peer
-}
-
 #[tokio::test]
 async fn a_message_returns_if_the_connection_breaks_before_it_is_acknowledged() {
     let (_server, mut juliet, listener) = juliet(&plain()).await;
     juliet.sends(MESSAGE).await;
-    let mut peer = accept_with_acks(&listener).await;
+    let mut peer = Peer::accept_stream(&listener, ACKS).await;
     assert!(matches!(peer.next().await.unwrap(), Frame::Stanza(_)));
     drop(peer);
     assert_eq!(error_for(&mut juliet).await, Condition::RemoteServerTimeout);
@@ -118,7 +91,7 @@ async fn a_test_says_in_which_direction_there_is_no_connection() {
     let (server, mut juliet, listener) = juliet(&settings).await;
     let rome: Jid = "rome.example".parse().unwrap();
     let accept = async {
-        let mut peer = accept_with_acks(&listener).await;
+        let mut peer = Peer::accept_stream(&listener, ACKS).await;
         assert!(matches!(peer.next().await.unwrap(), Frame::Stanza(_)));
         peer
     };
@@ -126,10 +99,10 @@ async fn a_test_says_in_which_direction_there_is_no_connection() {
     assert_eq!(answer, Err(NoAnswer::Silent));
     drop(peer);
 
-    server.change(|settings| settings.blocked.push("rome.example".parse().unwrap()));
+    server.block(&["rome.example"]);
     let answer = server.server.test_connection(&rome).await;
     assert!(
-        matches!(&answer, Err(NoAnswer::Unreachable(why)) if why.contains("does not talk")),
+        matches!(&answer, Err(NoAnswer::Unreachable(why)) if why.contains("has blocked")),
         "{answer:?}"
     );
     let own = server.server.test_connection(&"localhost".parse().unwrap()).await;
@@ -146,7 +119,7 @@ async fn each_message_is_confirmed_or_returns_in_order() {
             .sends(&MESSAGE.replace("id='a'", &format!("id='{number}'")))
             .await;
     }
-    let mut peer = accept_with_acks(&listener).await;
+    let mut peer = Peer::accept_stream(&listener, ACKS).await;
     let mut count = 0;
     while count < 20 {
         // There are requests for acknowledgements among the stanzas.
@@ -173,12 +146,12 @@ async fn waiting_messages_return_when_their_domain_is_blocked() {
     let (server, mut juliet, listener) = juliet(&settings).await;
     juliet.sends(MESSAGE).await;
     let peer = Peer::accept(&listener).await;
-    server.change(|settings| settings.blocked.push("rome.example".parse().unwrap()));
+    server.block(&["rome.example"]);
     drop(peer);
     assert_eq!(error_for(&mut juliet).await, Condition::NotAllowed);
 
     // The other server has not failed, so there is no pause once the domain is allowed again.
-    server.change(|settings| settings.blocked.clear());
+    server.block(&[]);
     juliet.sends(MESSAGE).await;
     Peer::accept(&listener).await;
 }

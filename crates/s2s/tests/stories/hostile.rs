@@ -18,7 +18,6 @@ fn plain() -> Settings {
     Settings {
         is_tls_required: false,
         needs_certificates: false,
-        blocked: vec!["blocked.example".parse().unwrap()],
         ..Settings::default()
     }
 }
@@ -33,6 +32,7 @@ async fn prove(peer: &mut Peer, domain: &str, to: &str) {
 
 async fn server_that_knows_rome() -> TestServer {
     let server = one_server(&plain()).await;
+    server.block(&["blocked.example"]);
     server.add_route(ROME, confirming_server().await);
     server
 }
@@ -40,6 +40,7 @@ async fn server_that_knows_rome() -> TestServer {
 #[tokio::test]
 async fn wrong_headers_get_the_error_that_says_why() {
     let server = one_server(&plain()).await;
+    server.block(&["blocked.example"]);
     for (attributes, expected) in [
         (
             "to='localhost' from='rome.example'",
@@ -175,9 +176,9 @@ async fn without_encryption_only_starttls_is_offered_and_nothing_else_accepted()
 #[tokio::test]
 async fn a_domain_cannot_be_claimed_if_its_server_does_not_confirm_it() {
     let server = one_server(&plain()).await;
-    // This server has the domain itself, or blocks it, or finds no server for it.
-    server.change(|settings| settings.routes.push("rome.example=127.0.0.1:1".parse().unwrap()));
-    for domain in ["localhost", "blocked.example", ROME] {
+    server.block(&["blocked.example"]);
+    // This server has the domain itself, or blocks it, or finds no public address for it.
+    for domain in ["localhost", "blocked.example", "10.0.0.7"] {
         let mut peer = Peer::connect(server.address).await;
         peer.open(ROME, "localhost").await;
         peer.send(&format!("<db:result from='{domain}' to='localhost'>key</db:result>"))

@@ -1,8 +1,13 @@
 //! Servers in this process that talk over loopback. Their clients are sessions that the test reads.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod budgets;
 mod exchange;
 mod failures;
+mod guests;
 mod hostile;
 mod peer;
+mod secret;
+mod sizes;
+mod strangers;
 mod test_server;

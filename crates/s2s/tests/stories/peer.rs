@@ -13,7 +13,7 @@ use protocol::{
 };
 use stream::{Connection, ConnectionError, SocketConnection};
 use tokio::{
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream},
     time::timeout,
 };
 use transport::Io;
@@ -23,6 +23,8 @@ pub(crate) const HEADER: &str = "<stream:stream xmlns='jabber:server' xmlns:db='
     xmlns:stream='http://etherx.jabber.org/streams'";
 /// Features of a server with dialback.
 const FEATURES: &str = "<stream:features><dialback xmlns='urn:xmpp:features:dialback'/></stream:features>";
+/// The stream feature for acknowledgements.
+pub(crate) const ACKS: &str = "<sm xmlns='urn:xmpp:sm:3'/>";
 /// Timeout for every step. Generous, because the machine may be busy.
 const DEADLINE: Duration = Duration::from_secs(20);
 
@@ -36,6 +38,34 @@ impl Peer {
 
     pub(crate) async fn accept(listener: &TcpListener) -> Self {
         Self::over(listener.accept().await.unwrap().0)
+    }
+
+    /// Connects from another address of the loopback network, such as `[127, 0, 1, 1]`.
+    pub(crate) async fn connect_from(source: [u8; 4], address: SocketAddr) -> Self {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((source, 0).into()).unwrap();
+        Self::over(socket.connect(address).await.unwrap())
+    }
+
+    /// Accepts a stream with these features and with any dialback key, up to its first stanza.
+    pub(crate) async fn accept_stream(listener: &TcpListener, features: &str) -> Self {
+        let mut peer = Self::accept(listener).await;
+        peer.next().await.unwrap();
+        peer.send(&format!(
+            "{HEADER} id='x' version='1.0'><stream:features>{features}</stream:features>"
+        ))
+        .await;
+        let Some(Dialback::Claim { domains, .. }) = Dialback::parse(&peer.element().await) else {
+            panic!("expected a claim");
+        };
+        let (domains, outcome) = (domains.reversed(), Outcome::Valid);
+        let answer = Dialback::ClaimAnswer { domains, outcome }.to_xml();
+        peer.send(std::str::from_utf8(&answer).unwrap()).await;
+        if features.contains(ACKS) {
+            assert!(peer.element().await.is("enable", ns::STREAM_MANAGEMENT));
+            peer.send("<enabled xmlns='urn:xmpp:sm:3'/>").await;
+        }
+        peer
     }
 
     fn over(socket: TcpStream) -> Self {

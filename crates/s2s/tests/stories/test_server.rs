@@ -7,12 +7,15 @@ use std::{
     time::Duration,
 };
 
-use s2s::{LiveSettings, Route, Server, Settings, Tls};
+use s2s::{LiveSettings, Route, SecretSource, Server, Settings, Tls};
 use testkit::test_router::{DOMAINS, Harness};
 use transport::{
     CertificateFiles, CertificateFolder, Certificates, ConnectionLimiter, ConnectionLimits, InvalidCertificate,
     Listener, ListenerSettings, TlsClient, TlsServer, TlsSettings, TrustAnchors,
 };
+
+/// Secret of dialback keys.
+pub(crate) const SECRET: [u8; 32] = [7; 32];
 
 pub(crate) struct TestServer {
     /// The router with its clients.
@@ -21,6 +24,16 @@ pub(crate) struct TestServer {
     pub(crate) settings: LiveSettings,
     /// Address for other servers.
     pub(crate) address: SocketAddr,
+}
+
+/// Settings without encryption, so that a test can play the other server.
+pub(crate) fn plain() -> Settings {
+    Settings {
+        is_tls_required: false,
+        needs_certificates: false,
+        retry_secs: 0,
+        ..Settings::default()
+    }
 }
 
 /// Starts one server for `localhost` and one for `example.net`. They know each other's address, and trust each other's
@@ -35,8 +48,8 @@ pub(crate) async fn two_servers(settings: &Settings, has_trust: bool) -> [TestSe
         false => TrustAnchors::default(),
     };
     let [here, there] = DOMAINS;
-    let one = TestServer::start(here, &pairs[0], &anchors, settings).await;
-    let other = TestServer::start(there, &pairs[1], &anchors, settings).await;
+    let one = TestServer::start(Harness::open().await, here, &pairs[0], &anchors, settings).await;
+    let other = TestServer::start(Harness::open().await, there, &pairs[1], &anchors, settings).await;
     one.add_route(there, other.address);
     other.add_route(here, one.address);
     [one, other]
@@ -44,14 +57,30 @@ pub(crate) async fn two_servers(settings: &Settings, has_trust: bool) -> [TestSe
 
 /// Starts a server for `localhost` that trusts no certificate.
 pub(crate) async fn one_server(settings: &Settings) -> TestServer {
+    one_server_on(Harness::open().await, settings).await
+}
+
+/// The same, for a router that the test has prepared.
+pub(crate) async fn one_server_on(harness: Harness, settings: &Settings) -> TestServer {
     let files = tempfile::tempdir().unwrap();
     let pair = CertificateFolder::new(files.path()).ensure(DOMAINS[0]).unwrap();
-    TestServer::start(DOMAINS[0], &pair, &TrustAnchors::default(), settings).await
+    TestServer::start(harness, DOMAINS[0], &pair, &TrustAnchors::default(), settings).await
 }
 
 impl TestServer {
-    async fn start(domain: &str, pair: &CertificateFiles, anchors: &TrustAnchors, settings: &Settings) -> Self {
-        let harness = Harness::open().await;
+    /// Puts these domains, and no others, on the block list.
+    pub(crate) fn block(&self, domains: &[&str]) {
+        let domains = domains.iter().map(ToString::to_string);
+        self.harness.router.blocklist().set_configured(domains);
+    }
+
+    async fn start(
+        harness: Harness,
+        domain: &str,
+        pair: &CertificateFiles,
+        anchors: &TrustAnchors,
+        settings: &Settings,
+    ) -> Self {
         let hosts = harness.router.storage().hosts().list().await.unwrap();
         let own = hosts.into_iter().filter(|host| host.domain == domain);
         harness.router.replace_hosts(own);
@@ -68,7 +97,8 @@ impl TestServer {
             client: TlsClient::new(anchors.clone(), InvalidCertificate::Report, timeout).unwrap(),
         };
         let settings = settings.clone().live();
-        let server = Server::new(&harness.router, tls, certificates, settings.clone()).await;
+        let secret: SecretSource = Box::new(|| Box::pin(async { Some(SECRET) }));
+        let server = Server::new(&harness.router, tls, certificates, settings.clone(), secret).await;
         let server = server.unwrap();
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let free_port = (Ipv4Addr::LOCALHOST, 0).into();
@@ -100,4 +130,8 @@ impl TestServer {
         change(&mut settings);
         self.settings.store(Arc::new(settings));
     }
+}
+
+pub(crate) fn stanza(xml: &str) -> protocol::Stanza {
+    protocol::Stanza::parse(xml.as_bytes()).unwrap()
 }

@@ -5,7 +5,7 @@ use ops::{Check, Kind};
 use s2s::{DomainName, Route};
 use text::StaticText;
 
-use super::{DAY, Property, live, number};
+use super::{DAY, Property, connections::NETWORKS, live, number};
 
 pub(super) static ROWS: &[Property] = &[
     live(
@@ -49,8 +49,11 @@ pub(super) static ROWS: &[Property] = &[
     live(
         "s2s.blocked",
         Kind::List(DOMAINS),
-        |s| &mut s.s2s.blocked,
-        StaticText("Domains that users cannot talk to, with their subdomains."),
+        |s| &mut s.blocked_domains,
+        StaticText(
+            "Domains that are on the block list in addition to its entries, with their subdomains. This is for \
+             configuration files; otherwise use the page Block list, or hearth blocklist.",
+        ),
     ),
     live(
         "s2s.routes",
@@ -60,6 +63,21 @@ pub(super) static ROWS: &[Property] = &[
             "Addresses of servers that are not looked up in DNS, for example of one in the same building. A domain can \
              have several.",
         ),
+    ),
+    live(
+        "s2s.private_networks",
+        Kind::List(NETWORKS),
+        |s| &mut s.s2s.private_networks,
+        StaticText(
+            "Private networks that the DNS records of other domains may point to. Without an entry, this server \
+             connects only to public addresses of other machines, and to those in s2s.routes.",
+        ),
+    ),
+    live(
+        "s2s.guests_allowed",
+        Kind::Bool,
+        |s| &mut s.s2s.allows_guests,
+        StaticText("Whether guests can write to other domains. Anybody can then send spam in the name of this server."),
     ),
     live(
         "s2s.timeout_secs",
@@ -125,8 +143,8 @@ pub(super) static ROWS: &[Property] = &[
         number(0..=1_073_741_824),
         |s| &mut s.s2s.rate.amount,
         StaticText(
-            "Bytes that the server of another domain may send on one connection; more wait in the network. 0 means no \
-             limit.",
+            "Bytes that another domain and its subdomains may send on all their connections; more wait in the \
+             network. 0 means no limit.",
         ),
     ),
     live(
@@ -136,6 +154,15 @@ pub(super) static ROWS: &[Property] = &[
         StaticText("Bytes that the server of another domain may send at once after an idle period."),
     ),
     live(
+        "s2s.stranger_messages",
+        number(0..=10_000_000),
+        |s| &mut s.router.trust.domain_messages,
+        StaticText(
+            "Messages and contact requests that another domain and its subdomains may send in one hour to users who \
+             do not know the sender. Half of them may come at once. 0 means no limit.",
+        ),
+    ),
+    live(
         "components.secrets",
         Kind::List(COMPONENTS),
         |s| &mut s.components.components,
@@ -143,6 +170,12 @@ pub(super) static ROWS: &[Property] = &[
             "Components that may connect (XEP-0114), each with its secret. The page Components and the command hearth \
              component add make secrets.",
         ),
+    ),
+    live(
+        "components.for_guests",
+        Kind::List(DOMAINS),
+        |s| &mut s.components.for_guests,
+        StaticText("Domains of the components that guests can write to."),
     ),
 ];
 

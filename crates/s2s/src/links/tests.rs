@@ -1,0 +1,197 @@
+#![allow(clippy::unwrap_used)]
+use protocol::MessageType;
+use tokio::time::timeout;
+
+use super::*;
+use crate::shares::DOMAIN_LINKS_MAX;
+
+fn pair(remote: &str) -> Pair {
+    Pair {
+        local: "localhost".to_owned(),
+        remote: remote.to_owned(),
+    }
+}
+
+fn message() -> Stanza {
+    Stanza::message(MessageType::Chat)
+}
+
+fn open() -> OpenLink {
+    OpenLink {
+        address: "192.0.2.1:5269".parse().unwrap(),
+        proof: Proof::Dialback,
+        is_encrypted: true,
+        since: 0,
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_has_one_task_and_rests_without_stanzas() {
+    let (links, settings) = (Links::default(), Settings::default());
+    let link = links
+        .push(pair("a.example"), message(), None, &settings)
+        .unwrap()
+        .unwrap();
+    assert!(
+        links
+            .push(pair("a.example"), message(), None, &settings)
+            .unwrap()
+            .is_none()
+    );
+    assert!(
+        links
+            .push(pair("b.example"), message(), None, &settings)
+            .unwrap()
+            .is_some()
+    );
+    assert!(!link.rest(), "two stanzas wait");
+    assert_eq!(link.queue.take_all().len(), 2);
+    assert!(link.rest());
+    assert!(
+        links
+            .push(pair("a.example"), message(), None, &settings)
+            .unwrap()
+            .is_some()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_failure_stanzas_return_at_once_for_a_while() {
+    let (links, settings) = (Links::default(), Settings::default());
+    let push = || links.push(pair("a.example"), message(), None, &settings);
+    let link = push().unwrap().unwrap();
+    assert_eq!(link.fail(Failure::not_found("no records")).len(), 1);
+    assert_eq!(push().err().unwrap().error.condition, Condition::RemoteServerNotFound);
+    assert_eq!(link.report().failure.as_deref(), Some("no records"));
+    tokio::time::advance(Duration::from_secs(settings.retry_secs)).await;
+    assert!(push().unwrap().is_some());
+
+    link.fail(Failure::unreachable("silent"));
+    assert_eq!(push().err().unwrap().error.condition, Condition::RemoteServerTimeout);
+    link.close();
+    assert!(push().unwrap().is_some(), "an operator wants another attempt");
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_answers_come_one_after_another() {
+    let (links, settings) = (Links::default(), Settings::default());
+    let link = links
+        .push(pair("a.example"), message(), None, &settings)
+        .unwrap()
+        .unwrap();
+    let wait = || timeout(Duration::from_secs(1), link.reserve_answer(settings.queue));
+    let first = wait().await.unwrap();
+    assert!(wait().await.is_err());
+    drop(first);
+    assert!(wait().await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_number_of_links_is_limited_and_unused_ones_make_room() {
+    let (links, settings) = (Links::default(), Settings::default());
+    let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
+    for number in 0..LINKS_MAX {
+        assert!(push(number).unwrap().is_some());
+    }
+    assert_eq!(
+        push(LINKS_MAX).err().unwrap().error.condition,
+        Condition::ResourceConstraint
+    );
+    assert!(push(0).unwrap().is_none(), "a known pair needs no room");
+    let first = links.all().into_iter().next().unwrap();
+    first.fail(Failure::unreachable("silent"));
+    assert!(push(LINKS_MAX).unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_very_many_streams_a_new_one_closes_the_one_that_was_not_used_for_longest() {
+    let (links, settings) = (Links::default(), Settings::default());
+    let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
+    let mut closing = Vec::new();
+    for number in 0..RUNNING_LINKS_BEFORE_CLOSING {
+        let link = push(number).unwrap().unwrap();
+        links.set_open(&link, open(), &settings);
+        closing.push(link.closing());
+        tokio::time::advance(Duration::from_millis(1)).await;
+    }
+    let closed = || -> Vec<usize> { (0..closing.len()).filter(|at| closing[*at].is_cancelled()).collect() };
+    push(0).unwrap();
+    assert!(closed().is_empty());
+    push(RUNNING_LINKS_BEFORE_CLOSING).unwrap();
+    push(RUNNING_LINKS_BEFORE_CLOSING + 1).unwrap();
+    assert_eq!(closed(), [1, 2]);
+}
+
+fn party(origin: &str) -> Party<'_> {
+    let is_remote = !origin.contains('@');
+    Party { origin, is_remote }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_party_starts_few_links_and_its_unused_ones_make_room() {
+    let settings = Settings {
+        account_links: DOMAIN_LINKS_MAX,
+        ..Settings::default()
+    };
+    for mallory in ["mallory@localhost", "spam.example"] {
+        let links = Links::default();
+        let push = |number: usize, origin| {
+            let pair = pair(&format!("n{number}.example"));
+            links.push(pair, message(), Some(party(origin)), &settings)
+        };
+        let own: Vec<Arc<Link>> = (0..DOMAIN_LINKS_MAX)
+            .map(|number| push(number, mallory).unwrap().unwrap())
+            .collect();
+        let refused = push(1000, mallory).err().unwrap();
+        assert_eq!(refused.error.condition, Condition::ResourceConstraint);
+        assert!(refused.limit.is_some());
+        assert_eq!(links.all().len(), DOMAIN_LINKS_MAX);
+        let of_romeo = push(1000, "romeo@localhost").unwrap().unwrap();
+        assert!(push(1001, "honest.example").unwrap().is_some());
+        for running in [0, 1000, 1001] {
+            assert!(push(running, mallory).unwrap().is_none());
+        }
+
+        let closing = [&of_romeo, &own[2], &own[1]].map(|link| link.closing());
+        let closed = || closing.each_ref().map(CancellationToken::is_cancelled);
+        for link in [&of_romeo, &own[2], &own[1]] {
+            links.set_open(link, open(), &settings);
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
+        assert_eq!(closed(), [false, true, false]);
+        own[2].queue.take_all();
+        assert!(own[2].rest());
+        assert!(push(1002, mallory).unwrap().is_some());
+        assert_eq!(closed(), [false, true, true]);
+
+        assert!(push(1003, mallory).is_err());
+        push(1, "romeo@localhost").unwrap();
+        assert!(push(1003, mallory).is_ok(), "a shared stream counts for nobody");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn remote_domains_together_leave_most_links_to_local_users() {
+    let (links, settings) = (Links::default(), Settings::default());
+    let push = |number: usize, origin: &str| {
+        let pair = pair(&format!("n{number}.example"));
+        links.push(pair, message(), Some(party(origin)), &settings)
+    };
+    let caused = (0..LINKS_MAX).filter(|number| push(*number, &format!("spam{number}.example")).is_ok());
+    assert!(caused.count() < LINKS_MAX / 2);
+    assert!(push(LINKS_MAX, "romeo@localhost").unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_room_with_500_people_of_one_domain_fits_and_leaves_room_in_the_queue_for_local_users() {
+    let (links, settings) = (Links::default(), Settings::default());
+    for bytes in [0, 400, 100_000] {
+        let body = protocol::Element::new("body", "jabber:client").text("x".repeat(bytes));
+        let stanza = message().child(&body);
+        let push = |origin| links.push(pair("partner.example"), stanza.clone(), Some(party(origin)), &settings);
+        let count = (0..100_000).take_while(|_| push("partner.example").is_ok()).count();
+        assert!(bytes > 400 || count >= 7 * 500, "{count} stanzas of {bytes} bytes");
+        assert!(push("romeo@localhost").is_ok(), "{bytes} bytes");
+        links.get(&pair("partner.example")).unwrap().queue.take_all();
+    }
+}

@@ -1,0 +1,104 @@
+//! XEP-0478: a stanza that is too large for another server harms nobody but its sender.
+
+use protocol::{Condition, Kind, Stanza, StanzaError, stream::Frame};
+use testkit::test_router::Client;
+use tokio::net::TcpListener;
+
+use crate::{
+    peer::{ACKS, Peer, listener},
+    test_server::{TestServer, one_server, plain, stanza},
+};
+
+async fn server_with_ann_and_ben() -> (TestServer, Client, Client, TcpListener) {
+    let server = one_server(&plain()).await;
+    let (listener, address) = listener().await;
+    server.add_route("rome.example", address);
+    let ann = server.harness.online("ann@localhost/a").await;
+    let ben = server.harness.online("ben@localhost/b").await;
+    (server, ann, ben, listener)
+}
+
+async fn write(client: &mut Client, id: &str, bytes: usize) {
+    let body = "x".repeat(bytes);
+    client
+        .sends(&format!(
+            "<message to='remy@rome.example' id='{id}'><body>{body}</body></message>"
+        ))
+        .await;
+}
+
+async fn next_stanza(peer: &mut Peer) -> Stanza {
+    loop {
+        if let Frame::Stanza(stanza) = peer.next().await.unwrap() {
+            return stanza;
+        }
+    }
+}
+
+async fn receives(peer: &mut Peer, ids: &[&str]) {
+    for id in ids {
+        assert_eq!(next_stanza(peer).await.id.as_deref(), Some(*id));
+    }
+}
+
+async fn is_refused(client: &mut Client, id: &str) {
+    client.waits().await;
+    let answer = client.next_stanza().unwrap();
+    assert_eq!(answer.id.as_deref(), Some(id));
+    assert_eq!(StanzaError::of(&answer).unwrap().condition, Condition::PolicyViolation);
+}
+
+#[tokio::test]
+async fn a_stanza_above_the_announced_size_gets_an_error_and_the_stream_stays() {
+    let (_server, mut ann, mut ben, listener) = server_with_ann_and_ben().await;
+    write(&mut ann, "fits", 130_000).await;
+    write(&mut ann, "large", 131_050).await;
+    write(&mut ben, "after", 10).await;
+    let limits = "<limits xmlns='urn:xmpp:stream-limits:0'><max-bytes>131072</max-bytes></limits>";
+    let mut peer = Peer::accept_stream(&listener, limits).await;
+    receives(&mut peer, &["fits", "after"]).await;
+    is_refused(&mut ann, "large").await;
+    ann.receives_nothing();
+    ben.receives_nothing();
+}
+
+#[tokio::test]
+async fn an_answer_above_the_usual_size_becomes_an_error_if_no_size_is_announced() {
+    let (server, _ann, mut ben, listener) = server_with_ann_and_ben().await;
+    let items = format!("<a xmlns='urn:example'>{}</a>", "x".repeat(1_000_000));
+    let answer = format!("<iq type='result' id='items' from='ann@localhost' to='remy@rome.example/r'>{items}</iq>");
+    server.harness.router.route(stanza(&answer)).await;
+    let mut peer = Peer::accept_stream(&listener, "").await;
+    let error = next_stanza(&mut peer).await;
+    assert_eq!(error.kind, Kind::Iq(protocol::IqType::Error));
+    assert_eq!(error.id.as_deref(), Some("items"));
+    write(&mut ben, "after", 10).await;
+    receives(&mut peer, &["after"]).await;
+}
+
+#[tokio::test]
+async fn stanzas_behind_one_that_breaks_the_stream_are_sent_again() {
+    for features in [ACKS, ""] {
+        let (_server, mut ann, mut ben, listener) = server_with_ann_and_ben().await;
+        write(&mut ben, "before", 10).await;
+        write(&mut ann, "large", 200_000).await;
+        write(&mut ben, "a", 10).await;
+        write(&mut ben, "b", 20_000).await;
+        let mut peer = Peer::accept_stream(&listener, features).await;
+        receives(&mut peer, &["before"]).await;
+        if features == ACKS {
+            assert_eq!(peer.element().await.name, "r");
+            peer.send("<a xmlns='urn:xmpp:sm:3' h='1'/>").await;
+        }
+        // These are in the network when the other server gives up.
+        receives(&mut peer, &["large", "a", "b"]).await;
+        peer.send("<stream:error><policy-violation xmlns='urn:ietf:params:xml:ns:xmpp-streams'/></stream:error>")
+            .await;
+
+        let mut second = Peer::accept_stream(&listener, features).await;
+        write(&mut ben, "c", 10).await;
+        receives(&mut second, &["a", "b", "c"]).await;
+        is_refused(&mut ann, "large").await;
+        ben.receives_nothing();
+    }
+}

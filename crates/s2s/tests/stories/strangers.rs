@@ -1,0 +1,92 @@
+//! The rates at which a domain may write to people who do not know the sender.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use protocol::StanzaError;
+use router::{Context, Flow, Service, async_trait};
+use testkit::test_router::Harness;
+
+/// Stands for all other servers, and counts the errors about these rates.
+#[derive(Default)]
+struct Refusals(AtomicUsize);
+
+#[async_trait]
+impl Service for Refusals {
+    async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        let text = StanzaError::of(&flow.stanza).and_then(|error| error.text);
+        let is_refusal = text.is_some_and(|text| text.contains("people who do not know the sender"));
+        self.0.fetch_add(is_refusal.into(), Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+struct Story(Harness, Arc<Refusals>);
+
+impl Story {
+    async fn begin() -> Self {
+        let (harness, refusals) = (Harness::open().await, Arc::new(Refusals::default()));
+        harness.router.services().set_remote(refusals.clone());
+        Self(harness, refusals)
+    }
+
+    /// Number of refused stanzas. `#` in the XML stands for the number of each.
+    async fn refused(&self, count: usize, xml: &str) -> usize {
+        for number in 0..count {
+            self.0.arrives(&xml.replace('#', &number.to_string())).await;
+        }
+        self.1.0.swap(0, Ordering::Relaxed)
+    }
+}
+
+fn message(from: &str, to: &str) -> String {
+    format!("<message from='{from}' to='{to}' type='chat'><body>Hi</body></message>")
+}
+
+#[tokio::test]
+async fn a_domain_that_floods_strangers_is_refused_and_its_contacts_and_rooms_are_not() {
+    let story = Story::begin().await;
+    let mut juliet = story.0.online("juliet@localhost/balcony").await;
+    juliet
+        .sends("<presence to='romeo@big.example' type='subscribe'/>")
+        .await;
+    juliet
+        .sends("<presence to='hall@conference.big.example/j'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
+        .await;
+    let spam = message("a#@n#.big.example", "nobody#@localhost");
+    assert!((1..=500).contains(&story.refused(3_000, &spam).await));
+    for xml in [
+        message("b#@big.example", "juliet@localhost").as_str(),
+        "<presence from='b#@big.example' to='juliet@localhost' type='subscribe'/>",
+        "<presence from='b#@big.example' to='nobody@localhost' type='subscribe'/>",
+    ] {
+        assert!(story.refused(100, xml).await > 0, "{xml}");
+    }
+    for from in [
+        "romeo@big.example/a",
+        "hall@conference.big.example/a#",
+        "new#@honest.example",
+    ] {
+        assert_eq!(
+            story.refused(100, &message(from, "juliet@localhost")).await,
+            0,
+            "{from}"
+        );
+    }
+    let avatar = "<iq type='get' id='#' from='b#@big.example/a' to='juliet@localhost'><vCard xmlns='vcard-temp'/></iq>";
+    assert_eq!(story.refused(100, avatar).await, 0);
+}
+
+#[tokio::test]
+async fn one_address_can_invite_a_company_and_leaves_room_for_the_others_of_its_domain() {
+    let story = Story::begin().await;
+    let invitation = message("hall@conference.big.example", "u#@localhost");
+    assert_eq!(story.refused(2_000, &invitation).await, 0);
+    assert!(story.refused(1_000, &invitation).await > 500);
+    assert_eq!(
+        story.refused(100, &message("new#@big.example", "u#@localhost")).await,
+        0
+    );
+}
