@@ -1,14 +1,14 @@
 //! The stream of a component that has proved its secret.
 
-use std::{future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
+use std::{borrow::Borrow, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
 use cluster::Claim;
-use limits::Rate;
+use limits::{Bound, Budget, Limit, Permit, Rate, Unit};
 use protocol::{
     Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
     stream::{Frame, Limits, Malformed},
 };
-use router::SenderQueues;
+use router::{Router, SenderQueues, Trust};
 use stream::{
     Connection, ConnectionError, OpenStream, QueueFull, QueueLimits, StanzaQueue, StreamEvent, Timeouts, TimerEvent,
     random_id,
@@ -22,6 +22,13 @@ const QUEUE: QueueLimits = QueueLimits {
     stanzas: 10_000,
     bytes: 16 << 20,
 };
+/// The part of it for other servers, and for one remote domain, in bytes.
+const REMOTE_BYTES_MAX: usize = 8 << 20;
+const DOMAIN_BYTES_MAX: usize = 2 << 20;
+/// A stanza of another server counts as this many bytes at least. That limits their number, too.
+const STANZA_BYTES_MIN: usize = 1 << 10;
+/// Bytes to read past when a stanza is too large. Its sender gets an error, and the other users of a gateway notice nothing.
+const SKIPPED_BYTES: usize = 16 << 20;
 /// Bytes that a component may send.
 const RATE: Rate = Rate::per_second(10 << 20, 50 << 20);
 /// Timeouts of the connection.
@@ -33,12 +40,51 @@ const TIMEOUTS: Timeouts = Timeouts {
     overflow: Duration::from_secs(60),
 };
 
+pub(crate) const BYTES: Limit = Limit {
+    name: "component_bytes",
+    subject: "Data from a component",
+    unit: Unit::Bytes,
+    bounds: &[("component", Bound::Rate(RATE))],
+    excess: "The connection is read more slowly.",
+};
+pub(crate) const WAITING: Limit = Limit {
+    name: "component_queue",
+    subject: "Stanzas that wait for a component",
+    unit: Unit::Count,
+    bounds: &[("component", Bound::Fixed(QUEUE.stanzas))],
+    excess: "The stanza is refused.",
+};
+pub(crate) const REMOTE_WAITING: Limit = Limit {
+    name: "component_remote_queue",
+    subject: "Stanzas of other servers that wait for a component",
+    unit: Unit::Bytes,
+    bounds: &[
+        ("component", Bound::Fixed(REMOTE_BYTES_MAX)),
+        ("remote domain", Bound::Fixed(DOMAIN_BYTES_MAX)),
+    ],
+    excess: "The stanza is refused.",
+};
+
 /// A connected component.
 pub(crate) struct Component {
     pub(crate) domain: String,
-    queue: StanzaQueue,
+    queue: StanzaQueue<Waiting>,
+    /// The part of the queue for remote strangers.
+    remote: Budget<String>,
     /// Cancelled when the stream has to end.
     pub(crate) closing: CancellationToken,
+}
+
+/// A stanza for a component.
+struct Waiting {
+    stanza: Stanza,
+    _permit: Option<Permit<String>>,
+}
+
+impl Borrow<Stanza> for Waiting {
+    fn borrow(&self) -> &Stanza {
+        &self.stanza
+    }
 }
 
 /// The stream of a component.
@@ -71,10 +117,14 @@ pub(crate) async fn serve(
     };
     tracing::info!(target: "component", domain, %address, "a component has connected");
     connection.write_xml(b"<handshake/>");
-    connection.set_limits(Limits::server());
+    connection.set_limits(Limits {
+        skipped_bytes: SKIPPED_BYTES,
+        ..Limits::server()
+    });
     let component = Arc::new(Component {
         domain,
         queue: StanzaQueue::default(),
+        remote: Budget::new(&REMOTE_WAITING, REMOTE_BYTES_MAX, DOMAIN_BYTES_MAX),
         closing: CancellationToken::new(),
     });
     server
@@ -92,7 +142,7 @@ pub(crate) async fn serve(
     // The claim is released before the stream is closed, which may take long.
     let end = stream.run(claim).await;
     server.forget(&component);
-    for stanza in component.queue.take_all() {
+    for Waiting { stanza, .. } in component.queue.take_all() {
         server.router.return_to_sender(&stanza, &not_connected()).await;
     }
     let (domain, text) = (&component.domain, end.as_ref().and_then(|error| error.text.as_deref()));
@@ -115,10 +165,26 @@ impl Server {
 
 impl Component {
     /// Adds a stanza for the component.
-    pub(crate) fn push(&self, stanza: Stanza) -> Result<(), StanzaError> {
-        self.queue.push(stanza, QUEUE).map_err(|QueueFull| {
-            let text = "too many stanzas wait for this component";
-            StanzaError::with_text(Condition::ResourceConstraint, text)
+    pub(crate) fn push(&self, router: &Router, stanza: Stanza) -> Result<(), StanzaError> {
+        let full = || {
+            StanzaError::with_text(
+                Condition::ResourceConstraint,
+                "too many stanzas wait for this component",
+            )
+        };
+        let is_stranger = |sender: &&Jid| router.trust_of_server(sender) == Trust::RemoteStranger;
+        let permit = stanza.from.as_ref().filter(is_stranger).map(|sender| {
+            let bytes = stanza.size().max(STANZA_BYTES_MIN);
+            let permit = self.remote.try_take(router.origin(sender).to_owned(), bytes);
+            permit.inspect_err(|_| router.note_excess(sender, &REMOTE_WAITING))
+        });
+        let waiting = Waiting {
+            _permit: permit.transpose().map_err(|_| full())?,
+            stanza,
+        };
+        self.queue.push(waiting, QUEUE).map_err(|QueueFull| {
+            WAITING.count_refusal();
+            full()
         })
     }
 }
@@ -154,6 +220,7 @@ impl ComponentStream<'_> {
             let handled = match event {
                 StreamEvent::Frame(Frame::Close) => return Some(None),
                 StreamEvent::Frame(frame) => self.frame(frame).await,
+                StreamEvent::Read(_) => Ok(()),
                 StreamEvent::Failed(ConnectionError::Stream(error)) => Err(error),
                 StreamEvent::Failed(ConnectionError::Lost(error)) => {
                     tracing::debug!(target: "component", %error, "the connection of a component was lost");

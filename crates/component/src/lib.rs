@@ -18,6 +18,7 @@ mod settings;
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
+use auth::Authenticator;
 use cluster::{Caches, Placement, state::CacheId};
 use parking_lot::Mutex;
 use protocol::{ns, stream::Limits, xep::Xep};
@@ -33,7 +34,7 @@ use connection::Component;
 use service::ComponentService;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[];
+pub const LIMITS: &[&limits::Limit] = &[&connection::BYTES, &connection::WAITING, &connection::REMOTE_WAITING];
 
 /// XEPs about components.
 pub const XEPS: &[Xep] = &[Xep(114, "1.6")];
@@ -41,6 +42,8 @@ pub const XEPS: &[Xep] = &[Xep(114, "1.6")];
 /// Serves components.
 pub struct Server {
     router: Arc<Router>,
+    /// Counts wrong secrets.
+    authenticator: Authenticator,
     settings: LiveSettings,
     /// Nodes that components are connected to, by domain.
     placement: Placement<String>,
@@ -59,9 +62,16 @@ impl Server {
     /// # Panics
     /// If the router has such a service already, if a cache has the same number, or outside of a tokio runtime.
     #[must_use]
-    pub fn new(router: &Arc<Router>, caches: &Caches, id: CacheId, settings: LiveSettings) -> Arc<Self> {
+    pub fn new(
+        router: &Arc<Router>,
+        authenticator: Authenticator,
+        caches: &Caches,
+        id: CacheId,
+        settings: LiveSettings,
+    ) -> Arc<Self> {
         let server = Arc::new(Self {
             router: router.clone(),
+            authenticator,
             settings,
             placement: Placement::new(caches, id, "components", service::describe),
             connected: Mutex::default(),

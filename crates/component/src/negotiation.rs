@@ -30,7 +30,7 @@ pub(crate) async fn run(server: Arc<Server>, connection: Box<dyn Connection>, ad
         has_header: false,
     };
     let outcome = tokio::select! {
-        outcome = timeout(TIMEOUT, negotiation.authenticate()) => outcome,
+        outcome = timeout(TIMEOUT, negotiation.authenticate(address)) => outcome,
         () = server.stopping.cancelled() => Ok(Err(shutting_down().into())),
     };
     let too_late = || StreamError::with_text(StreamCondition::ConnectionTimeout, "the handshake took too long");
@@ -57,7 +57,7 @@ pub(crate) fn shutting_down() -> StreamError {
 
 impl Negotiation<'_> {
     /// Returns the domain of the component.
-    async fn authenticate(&mut self) -> Result<String, ConnectionError> {
+    async fn authenticate(&mut self, address: SocketAddr) -> Result<String, ConnectionError> {
         let Frame::Open(requested) = self.connection.next_frame().await? else {
             let text = "a stream begins with its header";
             return Err(StreamError::with_text(StreamCondition::BadFormat, text).into());
@@ -70,7 +70,13 @@ impl Negotiation<'_> {
             return Err(not_authorized("send the handshake first").into());
         };
         let secret = settings.secret_of(&domain).unwrap_or_default();
-        if element.name != "handshake" || !is_handshake(&element.own_text(), &id, secret) {
+        let is_right = element.name == "handshake" && is_handshake(&element.own_text(), &id, secret);
+        let authenticator = &self.server.authenticator;
+        if !authenticator.admit_component(&domain, address, is_right).await {
+            let text = "too many wrong secrets from this address; try again later";
+            return Err(ConnectionError::policy_violation(text));
+        }
+        if !is_right {
             return Err(not_authorized("the secret of the component is wrong").into());
         }
         Ok(domain)

@@ -38,7 +38,13 @@ pub(crate) fn describe(key: &[u8], _value: &[u8]) -> (String, String) {
 #[async_trait]
 impl Service for ComponentService {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        let is_of_guest = cx.is_caused_by_guest(flow).await;
+        let domain = flow.stanza.to.as_ref().map_or("", Jid::domain);
         let sent = match self.0.upgrade() {
+            Some(server) if is_of_guest && !server.settings.load().allows_guests(domain) => {
+                let text = "guests cannot write to this service; log in with an account";
+                Err(StanzaError::with_text(Condition::NotAllowed, text))
+            }
             Some(server) => server.send(cx, &flow.stanza),
             None => Err(not_connected()),
         };
@@ -113,7 +119,7 @@ impl Server {
     fn push(&self, stanza: &Stanza) -> Option<Result<(), StanzaError>> {
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
         let component = self.connected.lock().get(domain).cloned();
-        component.map(|component| component.push(stanza.clone()))
+        component.map(|component| component.push(&self.router, stanza.clone()))
     }
 
     /// Closes the connection of a component to this node.

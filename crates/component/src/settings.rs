@@ -16,6 +16,8 @@ const SECRET_BYTES_MAX: usize = 200;
 pub struct Settings {
     /// Components that may connect. Default none.
     pub components: Vec<ComponentSecret>,
+    /// Domains of the components that guests may write to. Default none: a gateway leads to other networks.
+    pub for_guests: Vec<String>,
     /// Time for a component to answer a ping (1 s to 1 min). Default 5 s.
     pub answer_limit: Duration,
 }
@@ -42,6 +44,12 @@ impl Settings {
         Arc::new(ArcSwap::from_pointee(self))
     }
 
+    /// Whether guests may write to the component of a domain.
+    pub(crate) fn allows_guests(&self, domain: &str) -> bool {
+        let mut listed = self.for_guests.iter().filter_map(|text| text.parse::<Jid>().ok());
+        listed.any(|jid| jid.as_str() == domain)
+    }
+
     /// Secret of the component of a domain; `None`: there is no such component.
     pub(crate) fn secret_of(&self, domain: &str) -> Option<&str> {
         let found = self.components.iter().find(|component| component.domain == domain);
@@ -53,6 +61,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             components: Vec::new(),
+            for_guests: Vec::new(),
             answer_limit: Duration::from_secs(5),
         }
     }

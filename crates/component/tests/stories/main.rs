@@ -40,9 +40,16 @@ impl TestServer {
         let settings = Settings {
             components: vec![format!("{GATEWAY}={SECRET}").parse().unwrap()],
             answer_limit: Duration::from_secs(1),
+            ..Settings::default()
         };
         let settings = settings.live();
-        let server = Server::new(&harness.router, &Caches::new(), CacheId(1), settings.clone());
+        let server = Server::new(
+            &harness.router,
+            harness.authenticator.clone(),
+            &Caches::new(),
+            CacheId(1),
+            settings.clone(),
+        );
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let free_port = (Ipv4Addr::LOCALHOST, 0).into();
         let listener = Listener::bind(free_port, ListenerSettings::default(), limiter).unwrap();
@@ -240,4 +247,70 @@ async fn a_removed_component_is_disconnected_and_its_domain_is_free() {
     assert!(!server.harness.router.services().is_local(GATEWAY));
     let refused = server.connect(GATEWAY, SECRET).await.err();
     assert_eq!(refused, Some(StreamCondition::HostUnknown));
+}
+
+#[tokio::test]
+async fn an_address_that_guesses_secrets_is_refused_even_with_the_right_one() {
+    let server = TestServer::start().await;
+    server.harness.authenticator.set_settings(auth::Settings {
+        failures_per_account: 1,
+        account_delay: Duration::ZERO,
+        ..auth::Settings::default()
+    });
+    let mut guesses = 0;
+    while server.connect(GATEWAY, "guess").await.err() == Some(StreamCondition::NotAuthorized) {
+        guesses += 1;
+        assert!(guesses < 100);
+    }
+    let refused = server.connect(GATEWAY, SECRET).await.err();
+    assert_eq!(refused, Some(StreamCondition::PolicyViolation));
+    server.harness.authenticator.forget_failures(None);
+    assert!(server.connect(GATEWAY, SECRET).await.is_ok());
+}
+
+#[tokio::test]
+async fn a_stanza_that_is_too_large_gets_an_error_and_the_component_stays() {
+    let server = TestServer::start().await;
+    let (mut gateway, mut juliet) = server.connected().await;
+    for text in ["x".repeat(600_000), "Neither.".to_owned()] {
+        gateway
+            .send(&format!(
+                "<message to='juliet@localhost' type='chat'><body>{text}</body></message>"
+            ))
+            .await;
+    }
+    assert!(StanzaError::of(&gateway.stanza().await).is_some());
+    juliet.waits().await;
+    assert!(juliet.next_stanza().unwrap().to_xml().contains("Neither."));
+}
+
+#[tokio::test]
+async fn guests_write_only_to_components_that_are_listed_for_them() {
+    let server = TestServer::start().await;
+    let (mut gateway, _juliet) = server.connected().await;
+    let mut guest = server.harness.guest("guest@localhost/web").await;
+    guest.sends("<message to='romeo@gateway.localhost' id='a'/>").await;
+    let error = StanzaError::of(&guest.next_stanza().unwrap()).unwrap();
+    assert_eq!(error.condition, Condition::NotAllowed);
+    server.settings.store(Arc::new(Settings {
+        for_guests: vec![GATEWAY.to_owned()],
+        ..Settings::clone(&server.settings.load())
+    }));
+    guest.sends("<message to='romeo@gateway.localhost' id='b'/>").await;
+    assert_eq!(gateway.stanza().await.id.as_deref(), Some("b"));
+}
+
+#[tokio::test]
+async fn a_remote_domain_does_not_fill_the_queue_of_a_slow_component() {
+    let server = TestServer::start().await;
+    let (_not_read, mut juliet) = server.connected().await;
+    let body = format!("<body>{}</body>", "x".repeat(100_000));
+    for number in 0..400 {
+        let spam = format!("<message from='a@n{number}.spam.example' to='a@{GATEWAY}'>{body}</message>");
+        server.harness.arrives(&spam).await;
+    }
+    juliet
+        .sends(&format!("<message to='romeo@{GATEWAY}'>{body}{body}</message>"))
+        .await;
+    juliet.receives_nothing();
 }
