@@ -22,7 +22,7 @@
 //! | the mechanisms | `scram`, `plain`, `external` with `certificate`, `anonymous`, `token` |
 //! | steps that all mechanisms share: account lookup, authorization | `account_lookup` |
 //! | use of the login cache in `storage`: only from addresses that logged in before | `account_lookup`, `lockout/` |
-//! | limits on password guessing | `lockout/`, `guess_limits` |
+//! | limits on password guessing | `lockout/`, `guess_limits`, `component` |
 //! | accounts in a directory (LDAP) | `directory` |
 //! | tokens of invitations | `invitation` |
 //! | reasons of failed logins, for administrators | `failure_report`, `unoffered` |
@@ -30,11 +30,13 @@
 //! | passwords and their keys | `passwords`, `key_derivation`, `upgrade` |
 //! | rules for new passwords | `password_rules` |
 //! | names that new accounts cannot have | `new_names` |
+//! | accounts that people create themselves | `registration` |
 
 mod account_lookup;
 mod anonymous;
 mod authenticator;
 mod certificate;
+mod component;
 mod connection_info;
 mod directory;
 mod error;
@@ -51,6 +53,7 @@ mod password_rules;
 mod passwords;
 mod plain;
 mod random;
+mod registration;
 mod scram;
 mod settings;
 mod step;
@@ -70,6 +73,7 @@ pub use invitation::InvitationToken;
 pub use lockout::{CountedLogin, LimitedSource, LoginKind, LoginSource, Outcome, SharedFailures, SourceFailures};
 pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
+pub use registration::{Applicant, PreparedRegistration, Registered, RegistrationError, RegistrationSettings};
 pub use settings::{BadCertificateAccount, CertificateAccount, Settings};
 pub use step::{Authenticated, Step};
 pub use token::{IssuedToken, PepperReply, TokenPepper, TokenRequest, TokenUse};
@@ -78,7 +82,14 @@ pub use upgrade::{UnknownUpgrade, Upgrade, UpgradeTask};
 use protocol::xep::Xep;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&failure_report::UNWRITTEN];
+pub const LIMITS: &[&limits::Limit] = &[
+    &failure_report::UNWRITTEN,
+    &key_derivation::QUEUE,
+    &lockout::FAILED_ACCOUNTS,
+    &lockout::GUESSES,
+    &registration::REGISTRATIONS,
+    &registration::WAITING,
+];
 
 /// XEPs about logins.
 pub const XEPS: &[Xep] = &[

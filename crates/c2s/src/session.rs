@@ -267,6 +267,7 @@ impl ConnectedStream {
     /// The next frame that was read already.
     fn next_frame(&mut self) -> Option<Event> {
         let frame = self.postponed.pop().or_else(|| self.connection.next_parsed())?;
+        self.timers.record_frame(&*self.connection);
         Some(match frame {
             Ok(frame) => Event::Frame(frame),
             Err(error) => Event::ConnectionFailed(error.into()),

@@ -21,6 +21,32 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
         Label("Users can delete their own account"),
     ),
     (
+        "registration.max_per_address",
+        Label("Registrations in an hour from one address"),
+    ),
+    (
+        "registration.max_per_network",
+        Label("Registrations in an hour from one network"),
+    ),
+    (
+        "registration.max_per_hour",
+        Label("Registrations in an hour from everywhere"),
+    ),
+    ("registration.approval", Label("New accounts wait for approval")),
+    ("registration.young_days", Label("A registered account is young for")),
+    (
+        "registration.young_recipients",
+        Label("New recipients of a young account in an hour"),
+    ),
+    (
+        "registration.address_days",
+        Label("The IP address of a registration is kept for"),
+    ),
+    (
+        "registration.reserved_days",
+        Label("The name of a deleted account is reserved for"),
+    ),
+    (
         "registration.form_timeout_secs",
         Label("Time to fill in the registration form"),
     ),
@@ -54,7 +80,7 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     ),
     ("lockout.account_delay_secs", Label("Longest delay of a login")),
     ("lockout.window_secs", Label("Failed logins are counted for")),
-    ("lockout.exempt", Label("Addresses that are never blocked")),
+    ("lockout.exempt", Label("Networks that are never blocked")),
     ("c2s.sasl_tries", Label("Login attempts on one connection")),
     ("greetings.welcome_message", Label("Welcome message")),
     ("greetings.message_of_the_day", Label("Message of the day")),
@@ -69,6 +95,11 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     ("vcard.audience", Label("Who can see vCards")),
     ("search.enabled", Label("Users can find each other by name")),
     ("version.shown", Label("Report the version of this server")),
+    ("trust.senders", Label("Trusted senders")),
+    (
+        "trust.iq_senders",
+        Label("Calls and other requests reach a client from"),
+    ),
     ("offline.policy", Label("Messages for users who are offline")),
     (
         "offline.quota_messages",
@@ -89,6 +120,16 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     (
         "archive.max_messages",
         Label("Maximum number of archived messages of an account"),
+    ),
+    ("archive.max_bytes", Label("Maximum size of the archive of an account")),
+    (
+        "archive.stranger_bytes",
+        Label("Space for strangers in the archive of an account"),
+    ),
+    ("archive.room_max_bytes", Label("Maximum size of the archive of a room")),
+    (
+        "archive.room_stranger_bytes",
+        Label("Space for strangers in the archive of a room"),
     ),
     (
         "archive.page_messages",
@@ -134,6 +175,7 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     ("muc.user_rate_per_second", Label("Maximum messages of one user")),
     ("muc.user_bytes_per_second", Label("Maximum data of one user")),
     ("muc.room_rate_per_second", Label("Maximum messages in one room")),
+    ("muc.room_bytes_per_second", Label("Maximum data in one room")),
     ("s2s.enabled", Label("Users can talk to people at other domains")),
     ("s2s.allowed", Label("Only these domains")),
     ("s2s.blocked", Label("Blocked domains")),
@@ -147,6 +189,11 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
         Label("Domains that need no valid certificate"),
     ),
     ("s2s.routes", Label("Addresses that are not looked up in DNS")),
+    (
+        "s2s.private_networks",
+        Label("Private networks with servers of other domains"),
+    ),
+    ("s2s.guests_allowed", Label("Guests can write to other domains")),
     ("s2s.timeout_secs", Label("Time to connect to another domain")),
     ("s2s.retry_secs", Label("Time until the next attempt to connect")),
     ("s2s.idle_secs", Label("Unused connections are closed after")),
@@ -164,12 +211,14 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
         "s2s.stanza_bytes",
         Label("Maximum size of a stanza from another domain"),
     ),
-    (
-        "s2s.bytes_per_second",
-        Label("Maximum data on one connection of another domain"),
-    ),
+    ("s2s.bytes_per_second", Label("Maximum data of another domain")),
     ("s2s.burst_bytes", Label("Maximum data of another domain at once")),
+    (
+        "s2s.stranger_messages",
+        Label("Messages of another domain to strangers in an hour"),
+    ),
     ("components.secrets", Label("Components and their secrets")),
+    ("components.for_guests", Label("Components that guests can write to")),
     ("files.enabled", Label("Users can share files")),
     ("files.max_bytes", Label("Maximum size of a file")),
     ("files.types", Label("Allowed types of files")),
@@ -246,6 +295,7 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
         "c2s.max_pending_logins",
         Label("Maximum number of clients that have not logged in"),
     ),
+    ("connections.trusted", Label("Networks without any limit by address")),
     ("connections.blocked", Label("Networks that cannot connect")),
     ("connections.accepts_per_second", Label("Maximum new connections")),
     ("connections.accept_burst", Label("Maximum new connections at once")),

@@ -32,12 +32,23 @@ pub(crate) async fn message(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result
     };
     match to.local() {
         Some(_) => deliver_to_account(router, flow, &to).await,
-        None if !expects_answer(&flow.stanza) => Ok(()),
+        None if deliver_to_host(router, flow).await || !expects_answer(&flow.stanza) => Ok(()),
         None => Err(StanzaError::with_text(
             Condition::ServiceUnavailable,
             "the server takes no messages",
         )),
     }
+}
+
+/// Offers a message for a host itself to the features. Returns whether one has taken it.
+async fn deliver_to_host(router: &Arc<Router>, flow: &Flow<'_>) -> bool {
+    let cx = router.context();
+    for feature in router.features().iter() {
+        if feature.host_message(&cx, &flow.stanza).await {
+            return true;
+        }
+    }
+    false
 }
 
 async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
@@ -49,8 +60,15 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
             .await
             .map_err(|error| router.unavailable("looking up an account", &error))?,
     };
+    let is_admitted = match &account {
+        Some(account) => filter_received(router, flow, account).await?,
+        None => filter_for_unknown(router, flow)?,
+    };
+    if !is_admitted || !router.screen_message(flow, account.as_ref(), to).await? {
+        return Ok(());
+    }
     if let Some(account) = &account
-        && !(filter_received(router, flow, account).await? && is_within_quota(router, flow, account).await?)
+        && !(flow.is_counted || is_within_quota(router, flow, account).await?)
     {
         return Ok(());
     }
@@ -107,7 +125,7 @@ fn deliver_to_sessions(
 ) -> Result<DeliveryOutcome, StanzaError> {
     let _guard = router.cluster_state().routing_guard(to.bare_str());
     match (find_route(router, flow, to), account) {
-        (Route::Sessions(recipients), Some(account)) => deliver_live(router, flow, account, to, &recipients),
+        (Route::Sessions(recipients), Some(account)) => deliver_live(router, flow, account, to, recipients),
         // An account that does not exist is treated like one that is offline (RFC 6121 §8.5.1).
         (Route::Offline | Route::Sessions(_), _) => Ok(DeliveryOutcome::Undelivered),
         (Route::Bounce, _) => Err(Condition::ServiceUnavailable.into()),
@@ -124,12 +142,22 @@ pub(crate) async fn filter_received<'a>(
     if let Err(error) = account.profile(router.storage()).await {
         return Err(router.unavailable("loading an account", &error));
     }
+    router.count_received(flow, Some(account));
+    if !router.admit_remote_stranger(flow, Some(account))? {
+        return Ok(false);
+    }
     flow.recipient = Some(account.clone());
     match router.features().filter(Side::Receiving, flow) {
         FilterResult::Continue => Ok(true),
         FilterResult::Drop => Ok(false),
         FilterResult::Refuse(error) => Err(error),
     }
+}
+
+/// Like [`filter_received`], for an account that does not exist.
+pub(crate) fn filter_for_unknown(router: &Router, flow: &Flow<'_>) -> Result<bool, StanzaError> {
+    router.count_received(flow, None);
+    router.admit_remote_stranger(flow, None)
 }
 
 /// Passes a message to the feature that stores messages. Without such a feature it is bounced. Clients that take no

@@ -26,12 +26,16 @@ pub struct Flow<'a> {
     commits_due: AtomicU32,
     /// Whether a feature made it from a stanza with several recipients.
     pub(crate) is_copy: bool,
+    /// Whether it is an error that this server has made in the name of a recipient.
+    pub(crate) is_bounce: bool,
     /// Number of nodes that the stanza was sent to after the session had left them.
     pub(crate) hops: u8,
     /// Whether the stanza is only for sessions of this node, because other nodes have it already.
     pub(crate) local_only: bool,
     /// Whether the message counts against the quota of its recipient already.
     pub(crate) is_counted: bool,
+    /// ID under which the message was held, if it is being released.
+    pub(crate) held_id: Option<storage::LogId>,
     /// Stanzas to send after this one.
     pub(crate) effects: Vec<Stanza>,
     /// Locks to hold until these are sent.
@@ -53,16 +57,18 @@ impl<'a> Flow<'a> {
             number: None,
             commits_due: AtomicU32::new(0),
             is_copy: false,
+            is_bounce: false,
             hops: 0,
             local_only: false,
             is_counted: false,
+            held_id: None,
             effects: Vec::new(),
             locks: Vec::new(),
         }
     }
 
-    /// Bare JID of the local account, or service, whose action causes the stanza. Its client has sent the stanza, or the
-    /// server sends it for the client, as with an invitation to a room. Limits for one account use it. What the server
+    /// Bare JID of the user or service whose action causes the stanza. A local client has sent the stanza, or the server
+    /// sends it for a local or remote user, as with an invitation to a room. Limits for one sender use it. What the server
     /// sends at the request of the recipient has none: answers, presence for contacts, and notifications for subscribers.
     #[must_use]
     pub fn initiator(&self) -> Option<&Jid> {

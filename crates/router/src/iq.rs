@@ -6,9 +6,13 @@ use std::sync::{Arc, atomic::Ordering};
 use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError};
 
 use crate::{
-    Account, Answer, Delivery, Flow, Request, Router, SessionEntry, To, deliver,
+    Account, Answer, Delivery, FilterResult, Flow, IqSenders, Request, Router, Session, SessionEntry, To, Trust,
+    deliver,
     peers::frame::{self, Frame, Target},
 };
+
+/// [Flag](Session::set_flag) of a session whose resource the server has chosen, so that nobody can guess it.
+pub const UNGUESSABLE_RESOURCE: &str = "unguessable resource";
 
 /// Routes an IQ. Without a recipient it is for the sender's own account (RFC 6120 §10.3.3).
 pub(crate) async fn route(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
@@ -20,6 +24,9 @@ pub(crate) async fn route(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(
         None => answer(router, flow, &Addressee::Host).await,
         Some(_) if to.is_bare() => {
             let account = account(router, flow, &to).await?;
+            if account.is_none() {
+                router.admit_remote_stranger(flow, None)?;
+            }
             if let Some(account) = &account
                 && !deliver::filter_received(router, flow, account).await?
             {
@@ -55,7 +62,7 @@ async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Resul
         Some(session) => Some(session.account.clone()),
         // A guest on another node has no account here, so there are no receiving filters to run.
         None if is_on_other_node(router, flow, to) => account(router, flow, &to.to_bare()).await?,
-        None => return no_recipient(flow),
+        None => return router.admit_remote_stranger(flow, None).and(no_recipient(flow)),
     };
     if let Some(account) = &account
         && !deliver::filter_received(router, flow, account).await?
@@ -63,30 +70,45 @@ async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Resul
         return Ok(());
     }
     let is_stranger = is_request_of_stranger(router, flow, account.as_deref(), to);
+    if is_stranger && router.trust_settings.load().iq_senders == IqSenders::Contacts {
+        return no_recipient(flow);
+    }
     // While a session moves between nodes, neither table may have it for a moment. So in a cluster the search is
     // repeated once.
-    if forward(router, flow, to, is_stranger)
-        || !router.cluster_state().is_standalone() && forward(router, flow, to, is_stranger)
+    if forward(router, flow, to, is_stranger)?
+        || !router.cluster_state().is_standalone() && forward(router, flow, to, is_stranger)?
     {
         return Ok(());
     }
     no_recipient(flow)
 }
 
-/// Whether the IQ is a request from somebody who does not see the account's presence. It reaches a client only if the
-/// client has written to the sender in this session.
+/// Whether the IQ is a request from somebody who may not ask every client of the account. Such a request reaches a
+/// client only if the sender [cannot have guessed](Session::is_known_to_sender) its full JID.
 ///
-/// Otherwise anybody could find out whether somebody is online, by guessing resources (RFC 6121 §8.5.3.1, §11). A client
-/// that has sent a message or directed presence has shown its full JID itself. So calls and file transfers work in rooms,
-/// and between people who only exchange messages. This server and its services may ask every client.
+/// Otherwise anybody could find out whether somebody is online, by guessing resources (RFC 6121 §8.5.3.1, §11). Local
+/// rooms pass requests on only between their occupants.
 fn is_request_of_stranger(router: &Router, flow: &Flow<'_>, account: Option<&Account>, to: &Jid) -> bool {
     let (Kind::Iq(IqType::Get | IqType::Set), Some(from)) = (flow.stanza.kind, &flow.stanza.from) else {
         return false;
     };
-    let is_user = from.local().is_some() && router.hosts().contains(from.domain());
-    let is_service = !is_user && router.services().is_local(from.domain());
-    let is_own = from.bare_str() == to.bare_str();
-    !is_service && !is_own && !account.is_some_and(|account| account.may_be_seen_by(from.bare_str()))
+    let trust = account.map_or_else(|| router.trust_of_server(from), |account| router.trust(account, from));
+    if !trust.is_stranger() || router.is_relay(from) {
+        return false;
+    }
+    match router.trust_settings.load().iq_senders {
+        IqSenders::Contacts => true,
+        IqSenders::Usual => trust == Trust::RemoteStranger || from.domain() != to.domain(),
+        IqSenders::Everybody => false,
+    }
+}
+
+impl Session {
+    /// Whether the sender of a request cannot have guessed the full JID. A client that has sent a message or directed
+    /// presence has shown it.
+    pub(crate) fn is_known_to_sender(&self, request: &Stanza) -> bool {
+        self.has_flag(UNGUESSABLE_RESOURCE) || self.has_written_to_sender(request)
+    }
 }
 
 /// Whether the client is on another node.
@@ -97,24 +119,29 @@ fn is_on_other_node(router: &Router, flow: &Flow<'_>, to: &Jid) -> bool {
 
 /// Sends the stanza to the client, or to the node where the client is. Returns false, and leaves the stanza in the flow,
 /// if there is no such client, or if it must not get requests of this stranger.
-fn forward(router: &Router, flow: &mut Flow<'_>, to: &Jid, is_stranger: bool) -> bool {
+fn forward(router: &Router, flow: &mut Flow<'_>, to: &Jid, is_stranger: bool) -> Result<bool, StanzaError> {
     let _guard = router.cluster_state().routing_guard(to.bare_str());
     if let Some(session) = router.directory().find(to) {
-        if is_stranger && !session.has_written_to_sender(&flow.stanza) {
-            return false;
+        if is_stranger && !session.is_known_to_sender(&flow.stanza) {
+            return Ok(false);
+        }
+        match router.admit(&session, &flow.stanza) {
+            FilterResult::Continue => {}
+            FilterResult::Drop => return Ok(true),
+            FilterResult::Refuse(error) => return Err(error),
         }
         match session.inbox.push(Delivery::new(flow.take_stanza())) {
-            Ok(()) => return true,
+            Ok(()) => return Ok(true),
             // The session may just have moved to another node.
             Err(refused) => flow.stanza = *refused.into_delivery().stanza,
         }
     }
     let entries = deliver::remote_sessions(router, flow, to.bare_str());
     let entry = entries.into_iter().find(|entry| entry.jid == *to);
-    entry.is_some_and(|entry| match is_stranger {
+    Ok(entry.is_some_and(|entry| match is_stranger {
         true => send_stranger_request(router, flow, &entry),
         false => deliver::send_to_node(router, flow, None, None, entry.node, std::slice::from_ref(&entry), &[]),
-    })
+    }))
 }
 
 /// Sends the request to the client's node, which decides whether the client gets it. Only that node knows to whom the
@@ -230,6 +257,9 @@ impl Router {
         let effects = std::mem::take(&mut *effects.lock());
         for stanza in effects {
             self.route(stanza).await;
+        }
+        if self.may_have_held(account) {
+            self.review_held(account).await;
         }
         answer
     }

@@ -7,10 +7,15 @@
 //! | stanzas with several recipients | `copies` |
 //! | accepting stanzas, and finishing those that wait for the database | `slow_stanzas`, `database_timeout` |
 //! | filters of the sender, errors to the sender | `route`, `filter`; after a panic: `panics` |
+//! | the block list of the server | `blocklist` |
 //! | choosing the service of the recipient's domain | `service`, `hosts` |
 //! | streams with many senders: order of their stanzas, and errors for them | `sender_queues`, `undeliverable` |
 //! | messages: filters of the recipient, and the choice of sessions | `deliver`; copies for other clients: `carbons` |
 //! | contacts and strangers; senders that hit limits | `trust`, `senders` |
+//! | lower limits for young accounts and guests | `young` |
+//! | messages of strangers that are refused or held | `strangers`, `held` |
+//! | addresses that users have written to | `correspondents` |
+//! | room for strangers and contacts in the inbox of a session | `admission` |
 //! | queries of archives | `archive` |
 //! | which messages are stored, archived and copied | `message_rules` |
 //! | IQs, and requests sent by the server itself | `iq`, `pending_requests` |
@@ -34,14 +39,17 @@
 
 mod account;
 mod accounts;
+mod admission;
 mod archive;
 mod archive_reads;
 mod audience;
 mod available;
 mod bind;
+mod blocklist;
 mod carbons;
 mod context;
 mod copies;
+mod correspondents;
 mod database_timeout;
 mod delay;
 mod deliver;
@@ -50,6 +58,7 @@ mod feature;
 mod features;
 mod filter;
 mod flow;
+mod held;
 mod hosts;
 mod in_flight;
 mod inbox;
@@ -64,6 +73,7 @@ mod pending_acks;
 mod pending_requests;
 mod presence;
 mod recent_recipients;
+mod remote_strangers;
 mod removal;
 mod route;
 mod sender_queues;
@@ -77,9 +87,11 @@ mod settings;
 mod sharing;
 mod slow_stanzas;
 mod stanza_capture;
+mod strangers;
 mod suspended;
 mod trust;
 mod undeliverable;
+mod young;
 
 use std::sync::{
     Arc,
@@ -98,18 +110,21 @@ pub use archive::{Archive, ArchivePage};
 pub use async_trait::async_trait;
 pub use available::ReplayEnd;
 pub use bind::ConflictPolicy;
+pub use blocklist::{BlockRule, Blocklist, Removed, rtbl};
 pub use context::Context;
 pub use directory::{Directory, Sessions};
 pub use feature::{Answer, Copies, Feature, IqPayload, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
 pub use flow::{Flow, Request, UndeliveredMessage};
+pub use held::Released;
 pub use hosts::Hosts;
 pub use inbox::{
     Delivery, INBOX_BYTES_MAX, INBOX_BYTES_OWN, INBOX_BYTES_SHARED, Inbox, InboxEvent, InboxPermit, Refused, Waiting,
     slow_reader,
 };
-pub use message_rules::{is_transient, should_archive, should_store};
+pub use iq::UNGUESSABLE_RESOURCE;
+pub use message_rules::{has_readable_content, is_transient, should_archive, should_store};
 pub use message_store::read_stored;
 pub use panics::catch_panic;
 pub use peers::{
@@ -120,19 +135,39 @@ pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
 pub use protocol::xep::Xep;
 pub use sender_queues::SenderQueues;
+pub use senders::{SenderCounts, SenderKind, SenderList, Suspicion};
 pub use service::{AnswerPermit, DomainTaken, Registration, Service, Services};
 pub use session::{ClientInfo, ClientTls, Session};
 pub use session_stats::{Acks, SessionStats, Traffic};
-pub use settings::Settings;
+pub use settings::{IqSenders, Settings, TrustSettings};
 pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, SharingChange, SharingIndex, View};
 pub use stanza_capture::{
     CAPTURED_BYTES_MAX, CAPTURED_STANZAS_MAX, CaptureBatch, CapturedStanza, Direction, StanzaCapture,
 };
-pub use trust::Trust;
+pub use trust::{Sender, Trust};
 pub use undeliverable::expects_answer;
+pub use young::YoungLimits;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&senders::LOG_LINES];
+pub const LIMITS: &[&limits::Limit] = &[
+    &remote_strangers::MESSAGES,
+    &remote_strangers::REQUESTS,
+    &remote_strangers::PRESENCE,
+    &senders::LOG_LINES,
+    &admission::INBOX,
+    &correspondents::REMEMBERED,
+    &correspondents::UNWRITTEN,
+    &held::QUOTA,
+    &held::WRITES,
+    &archive::READS,
+    &young::RECIPIENTS,
+    &young::ROOMS,
+    &young::UPLOADS,
+];
+
+/// Size at which a list is cut if it goes to another server, in bytes. Some servers close the stream for a stanza of more
+/// than 128 KiB.
+pub const REMOTE_ANSWER_BYTES: usize = 120 * 1024;
 
 /// XEPs that routing follows.
 pub const XEPS: &[Xep] = &[Xep(334, "1.0.0")];
@@ -149,13 +184,19 @@ pub struct Router {
     services: Services,
     features: Features,
     pending_requests: PendingRequests,
+    archive_reads: limits::Budget<String>,
     senders: senders::Senders,
+    remote_strangers: remote_strangers::RemoteStrangers,
+    held_writes: limits::Budget<String>,
+    new_correspondents: limits::Batcher<storage::Correspondent>,
+    trust_settings: arc_swap::ArcSwap<TrustSettings>,
     settings: Settings,
     generations: AtomicU64,
     /// Whether the message log could be read at the last attempt.
     is_log_readable: AtomicBool,
     cluster_state: Arc<ClusterState>,
     sharing: Arc<Sharing>,
+    blocklist: blocklist::BlocklistState,
 }
 
 impl Router {
@@ -173,15 +214,24 @@ impl Router {
             sharing.clone(),
             settings.cached_accounts,
         );
+        let services = Services::new(hosts.clone());
+        services.connect(Arc::new(senders::NodeRequests));
+        services.connect(Arc::new(blocklist::BlocklistService));
         Arc::new(Self {
-            services: Services::new(hosts.clone()),
+            services,
+            blocklist: blocklist::BlocklistState::default(),
             accounts,
             storage,
             hosts,
             directory,
             features: Features::new(features),
             pending_requests: PendingRequests::default(),
+            archive_reads: archive::reads(),
             senders: senders::Senders::default(),
+            remote_strangers: remote_strangers::RemoteStrangers::default(),
+            held_writes: held::writes(),
+            new_correspondents: limits::Batcher::new(&correspondents::UNWRITTEN, correspondents::UNWRITTEN_MAX),
+            trust_settings: arc_swap::ArcSwap::from_pointee(settings.trust.clone()),
             settings,
             generations: AtomicU64::new(1),
             is_log_readable: AtomicBool::new(true),

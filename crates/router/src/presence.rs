@@ -44,7 +44,8 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
         features.for_each(|feature| feature.remote_presence(&cx, &account, &flow.stanza));
     }
     for session in &sessions {
-        if session.jid == *to || (to.is_bare() && session.priority().is_some()) {
+        let is_meant = session.jid == *to || (to.is_bare() && session.priority().is_some());
+        if is_meant && router.admit(session, &flow.stanza).is_continue() {
             deliver::send_to_session(router, session, flow.stanza.clone());
         }
     }
@@ -81,11 +82,15 @@ async fn handle_for_account(
             .await
             .map_err(|error| router.unavailable("looking up an account", &error))?,
     };
+    if account.is_none() {
+        deliver::filter_for_unknown(router, flow)?;
+    }
     if let Some(account) = &account
         && !deliver::filter_received(router, flow, account).await?
     {
         return Ok(());
     }
+    router.screen_subscription(flow, account.as_ref(), to).await;
     match router.features().handling_received(kind) {
         Some(feature) => {
             let cx = router.context();

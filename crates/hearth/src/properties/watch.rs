@@ -22,6 +22,8 @@ pub(crate) struct Settings {
     pub(crate) router: router::Settings,
     pub(crate) c2s: c2s::Settings,
     pub(crate) s2s: s2s::Settings,
+    /// Domains that are on the block list in addition to its stored entries.
+    pub(crate) blocked_domains: Vec<s2s::DomainName>,
     pub(crate) components: component::Settings,
     pub(crate) proxy65: proxy65::Settings,
     pub(crate) features: features::Settings,
@@ -43,7 +45,16 @@ impl Settings {
     pub(crate) fn connection_limits(&self) -> transport::ConnectionLimits {
         let mut limits = self.limiter.clone();
         limits.unlimited.extend_from_slice(&self.http.proxies);
+        limits.unlimited.extend_from_slice(&self.auth.trusted_networks);
         limits
+    }
+
+    /// Settings of connections with other servers, with the trusted networks.
+    pub(crate) fn remote_servers(&self) -> s2s::Settings {
+        s2s::Settings {
+            trusted_networks: self.auth.trusted_networks.clone(),
+            ..self.s2s.clone()
+        }
     }
 }
 

@@ -20,6 +20,7 @@ use super::{node::Node, store::Store, xmpp::Xmpp};
 use crate::{
     acme::{AcmeJob, AcmeLocal, ChallengeResponder, SharedCertificates},
     backup::{BackupJob, BackupSettings, LastBackup, LocalFiles},
+    blocklist,
     cluster::{self, LocalCluster},
     config::Configuration,
     console::{self, LocalServer},
@@ -159,6 +160,7 @@ impl Startup<'_> {
             properties: &store.properties,
             authenticator: &xmpp.authenticator,
             directories: &xmpp.directories,
+            router: Some(Arc::clone(&xmpp.router)),
             live: Arc::new(LocalSessions(Arc::clone(&xmpp.router))),
             cluster: Arc::new(LocalCluster {
                 cluster: Arc::clone(&node.cluster),
@@ -329,9 +331,14 @@ impl Startup<'_> {
             // Before the router accepts logins at a host that was deleted and added again.
             authenticator.forget_hosts();
             router.replace_hosts(hosts);
+            router.set_trust(settings.router.trust.clone());
+            router
+                .blocklist()
+                .set_configured(settings.blocked_domains.iter().map(ToString::to_string));
             host_services.iter().for_each(|service| service.serve(&domains.load()));
             links.configure(&settings);
             limiter.set_limits(settings.connection_limits());
+            remote_settings.store(Arc::new(settings.remote_servers()));
             room_settings.store(Arc::new(settings.muc));
             rooms.serve(&router);
             directories.configure(&settings.ldap);
@@ -339,14 +346,16 @@ impl Startup<'_> {
             authenticator.set_password_rules(settings.passwords);
             client_settings.store(Arc::new(settings.c2s));
             feature_settings.store(Arc::new(settings.features));
-            remote_settings.store(Arc::new(settings.s2s));
             component_settings.store(Arc::new(settings.components));
             components.register();
             if let Some(proxy) = &file_proxy {
                 proxy.configure(settings.proxy65);
             }
             let router = Arc::clone(&router);
-            background.spawn_until_stopped(async move { router.announce_settings().await });
+            background.spawn_until_stopped(async move {
+                router.announce_settings().await;
+                router.apply_blocklist().await;
+            });
             console_settings.store(Arc::new(settings.console));
             http_settings.store(Arc::new(settings.http));
             retention.store(Arc::new(settings.keep));
@@ -359,6 +368,15 @@ impl Startup<'_> {
             });
         };
         self.background.spawn(|stop| watch.run(push, stop));
+    }
+
+    /// Keeps the block list and the shared lists current, and removes what blocked senders have left.
+    fn maintain_blocklist(&self, services: &Services) {
+        let (router, clustering) = (|| Arc::clone(&self.xmpp.router), || services.clustering.clone());
+        let (node, background) = (|| self.configuration.config.node_name.clone(), self.background);
+        background.spawn_until_stopped(router().follow_blocklist());
+        background.spawn_until_stopped(blocklist::fetch_shared_lists(router(), clustering(), node()));
+        background.spawn_until_stopped(blocklist::remove_waiting(router(), clustering(), node()));
     }
 
     /// Starts the regular checks and the maintenance tasks.
@@ -383,6 +401,7 @@ impl Startup<'_> {
         let readiness = || Arc::clone(&self.readiness);
 
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_sharing());
+        self.maintain_blocklist(services);
         background.spawn(|stop| {
             let node_name = configuration.config.node_name.clone();
             let (audit, clustering) = (services.audit.clone(), services.clustering.clone());
@@ -450,6 +469,7 @@ impl Startup<'_> {
             Arc::clone(&self.last_backup),
         ));
         background.spawn_until_stopped(node.health.clone().watch_limits(xmpp.authenticator.clone(), limiter));
+        background.spawn_until_stopped(node.health.clone().watch_senders(services.senders.clone()));
         background.spawn_until_stopped(cluster::warnings::collect(
             Arc::clone(&node.cluster),
             node.health.clone(),
@@ -465,6 +485,11 @@ impl Startup<'_> {
             mails: WarningMails::new(services.mail.clone()),
         };
         background.spawn(|stop| messages.run(stop));
+        let node_name = || configuration.config.node_name.clone();
+        let (all, router) = (Services::clone(services), Arc::clone(&xmpp.router));
+        background.spawn(|stop| crate::approval_messages::run(all, router, node_name(), stop));
+        let (accounts, clustering) = (services.accounts.clone(), services.clustering.clone());
+        background.spawn(|stop| maintenance::expire_registrations(accounts, clustering, node_name(), stop));
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
         background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));
         background.spawn(|stop| Arc::clone(&node.metrics).run(node.history.clone(), stop));
