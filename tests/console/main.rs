@@ -44,11 +44,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
+mod abuse;
 mod accounts;
 mod acme;
 mod api;
 mod audit;
 mod authority;
+mod blocklist;
 mod bosh;
 mod browser;
 mod certificates;
@@ -79,6 +81,7 @@ mod manual;
 mod matrix;
 mod pages;
 mod published;
+mod registrations;
 mod reports;
 mod rooms;
 mod search;
@@ -87,6 +90,7 @@ mod secrets;
 mod sessions;
 mod settings;
 mod setup;
+mod siege;
 mod spoofing;
 mod stored_markup;
 mod uploads;

@@ -9,6 +9,7 @@ mod fence;
 mod flow_control;
 mod invitations;
 mod login;
+mod office;
 mod offline;
 mod panic;
 mod ping;

@@ -255,3 +255,45 @@ async fn strangers_cannot_register_by_default_and_nobody_can_without_encryption(
         assert_eq!(wire.next().await, WireEvent::Close);
     }
 }
+
+#[tokio::test]
+async fn one_address_registers_three_accounts_which_write_to_thirty_strangers() {
+    let server = registration_server().await;
+    for name in ["bot1", "bot2", "bot3"] {
+        let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
+        assert_eq!(submit(&mut wire, name).await, None);
+    }
+    let mut web = server.text_messages();
+    web.open(HOST).await;
+    assert_eq!(submit(&mut web, "bot4").await.as_deref(), Some("resource-constraint"));
+
+    let bot = format!("bot1@{HOST}").parse().expect("a JID");
+    for (mut client, expected) in [
+        (server.client(&bot, "bot").await, 10),
+        (server.user("colleague").await, 0),
+    ] {
+        for number in 0..40 {
+            let message = format!("<message type='chat' to='u{number}@elsewhere.example'><body>Hi</body></message>");
+            client.send(message).await;
+        }
+        let answers = client.all().await;
+        let refused = answers
+            .iter()
+            .filter(|it| it.to_xml().contains("new accounts may write to 30"));
+        assert_eq!(refused.count(), expected, "{}", client.jid);
+    }
+}
+
+#[tokio::test]
+async fn the_name_of_an_account_that_was_deleted_is_not_free() {
+    let server = registration_server().await;
+    let bill = server.account_named("bill").await;
+    let accounts = server.router.storage().accounts();
+    let account = server.router.accounts().find(&bill).await;
+    let account = account.expect("the database answers").expect("it exists");
+    accounts.delete(account.id).await.expect("the database answers");
+    let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
+    for name in ["bill", "bil1"] {
+        assert_eq!(submit(&mut wire, name).await.as_deref(), Some("conflict"), "{name}");
+    }
+}

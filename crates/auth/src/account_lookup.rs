@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::Jid;
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
-use storage::{Login, LoginFailure, StorageError, within_login_timeout};
+use storage::{Lock, Login, LoginFailure, StorageError, within_login_timeout};
 
 use crate::authenticator::unavailable;
 use crate::exchange::Exchange;
@@ -71,13 +71,18 @@ impl Exchange {
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
         let now = self.inner.clock.now_micros();
+        if found.login.young_until.is_none() && !found.login.is_locked(now) {
+            self.inner.lockout.count_known_user(self.attempt(lookup), now);
+        }
         self.inner.lockout.record_success(self.attempt(lookup), now);
         if found.login.is_locked(now) {
             self.report(lookup, LoginFailure::Locked);
-            return Err(Failure::new(
-                FailureCondition::AccountDisabled,
-                "this account is locked",
-            ));
+            let text = if found.login.lock.as_ref().is_some_and(Lock::is_until_approval) {
+                "this account waits for approval by an administrator; try again later"
+            } else {
+                "this account is locked"
+            };
+            return Err(Failure::new(FailureCondition::AccountDisabled, text));
         }
         if authzid.is_some_and(|authzid| !is_same(authzid, &found.jid)) {
             return Err(Failure::new(
@@ -93,6 +98,7 @@ impl Exchange {
             account_id: Some(found.login.account),
             jid: found.jid,
             credentials_version: found.login.credentials_version,
+            young_until: found.login.young_until,
             mechanism: self.mechanism,
             additional_data: None,
             upgrades: Vec::new(),
@@ -107,6 +113,7 @@ impl Exchange {
             account_id: None,
             jid,
             credentials_version: 0,
+            young_until: None,
             mechanism: Mechanism::Anonymous,
             additional_data: None,
             upgrades: Vec::new(),

@@ -220,8 +220,17 @@ impl Authenticator {
 
     /// Counts a refused registration (XEP-0077) for the address like a wrong password: its answer may tell that a name
     /// is taken.
-    pub fn count_refused_registration(&self, host: &str, username: &str, address: IpAddr) {
+    pub(crate) fn count_refused_registration(&self, host: &str, username: &str, address: IpAddr) {
         self.count_guess(LoginKind::Xmpp, address, host, &format!("{username}\0registration"));
+    }
+
+    /// Returns `true` if a registration from this address that is over its quota is to be logged, and counts it as logged.
+    pub(crate) fn mark_refusal_logged(&self, address: IpAddr) -> bool {
+        let attempt = Attempt {
+            source: LoginSource::new(LoginKind::Xmpp, address),
+            target: self.inner.lockout.target("", "\0registration"),
+        };
+        self.inner.lockout.mark_logged(attempt, self.inner.clock.now_micros())
     }
 
     /// Starts an exchange with a token: SASL2 with `<fast/>`.
@@ -255,6 +264,8 @@ impl Authenticator {
         let exchange = Exchange::new(Arc::clone(&self.inner), connection.clone(), mechanism, offered, token);
         match initial {
             Some(message) => Box::new(exchange).respond(message).await,
+            // XEP-0175 §3: a guest has nothing to say.
+            None if mechanism == Mechanism::Anonymous => Box::new(exchange).respond(&[]).await,
             // RFC 4422 §5: without an initial response, an empty challenge asks the client for its first message.
             None => Step::Challenge(Vec::new(), Box::new(exchange)),
         }

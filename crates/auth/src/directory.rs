@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use protocol::sasl::{Failure, FailureCondition};
-use storage::{AccountId, Credentials, LoginFailure, StorageError, within_login_timeout};
+use storage::{AccountId, LoginFailure, StorageError, within_login_timeout};
 
 use crate::PasswordError;
 use crate::account_lookup::{AccountLookup, FoundAccount};
@@ -94,7 +94,7 @@ impl Inner {
         let account = match &lookup.found {
             Some(found) => Some(found.login.account),
             None => match self.host(host).await? {
-                Some(host) => accounts.create(host, &lookup.name, &Credentials::default()).await?,
+                Some(host) => accounts.create_for_directory(host, &lookup.name).await?,
                 None => None,
             },
         };

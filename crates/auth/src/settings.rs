@@ -5,8 +5,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use protocol::Jid;
+use storage::Lookalikes;
+use transport::Network;
 
-use crate::new_names;
+use crate::{RegistrationSettings, new_names};
 
 /// Settings for mechanisms, password keys, tokens and the limits on password guessing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,8 +49,10 @@ pub struct Settings {
     pub account_delay: Duration,
     /// Time after which failed logins are forgotten. Range 1 minute to 24 hours.
     pub failure_window: Duration,
-    /// Addresses that are never blocked, for example that of a gateway which many users share.
-    pub exempt_addresses: Vec<IpAddr>,
+    /// Networks that are never blocked, for example that of a gateway which many users share.
+    pub exempt_addresses: Vec<Network>,
+    /// Networks without any limit by address. They are never blocked, and their registrations and guests are not counted.
+    pub trusted_networks: Vec<Network>,
     /// Maximum number of passwords that wait for key derivation. If the queue is full, clients are asked to try again
     /// later. Range 1 to 10,000.
     pub password_queue: usize,
@@ -57,11 +61,29 @@ pub struct Settings {
     pub refuses_lookalikes: bool,
     /// Names that people cannot choose for accounts that they make themselves, whatever their case.
     pub reserved_names: Vec<String>,
+    /// Rules for accounts that people create themselves.
+    pub registration: RegistrationSettings,
 }
 
 impl Settings {
     /// The range of [`iterations`](Self::iterations).
     pub const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=1_000_000;
+
+    /// Whether the address is in one of the [`trusted_networks`](Self::trusted_networks).
+    #[must_use]
+    pub fn is_trusted(&self, address: IpAddr) -> bool {
+        self.trusted_networks.iter().any(|network| network.contains(address))
+    }
+
+    /// The rule for new names that look like existing ones.
+    #[must_use]
+    pub fn lookalikes(&self) -> Lookalikes {
+        if self.refuses_lookalikes {
+            Lookalikes::Refused
+        } else {
+            Lookalikes::Allowed
+        }
+    }
 }
 
 impl Default for Settings {
@@ -83,9 +105,11 @@ impl Default for Settings {
             account_delay: Duration::from_secs(5),
             failure_window: HOUR,
             exempt_addresses: Vec::new(),
+            trusted_networks: Vec::new(),
             password_queue: 256,
             refuses_lookalikes: true,
             reserved_names: new_names::RESERVED.map(str::to_owned).into(),
+            registration: RegistrationSettings::default(),
         }
     }
 }

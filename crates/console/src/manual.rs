@@ -20,11 +20,21 @@ const FIRST_PAGE: &str = "index.html";
 /// Paths of the console, each with its place in the manual. A row also applies to the paths below it, and `*` stands
 /// for any name. The first row that fits decides.
 const CHAPTERS: &[(&str, &str)] = &[
+    (
+        "/abuse/strangers",
+        "public-server.html#refuse-or-hold-messages-of-strangers",
+    ),
+    ("/abuse", "public-server.html#see-who-floods"),
+    (
+        "/accounts/*/held",
+        "public-server.html#refuse-or-hold-messages-of-strangers",
+    ),
     ("/accounts/*/archive", "accounts.html#message-archive"),
     ("/accounts/*/published", "clients.html#published-data"),
     ("/accounts", "accounts.html#accounts"),
     ("/administrators", "accounts.html#administrators"),
     ("/audit", "accounts.html#audit-log"),
+    ("/blocklist", "public-server.html#block-addresses-and-domains"),
     ("/certificates/acme", "certificates.html#automatic-certificates-acme"),
     ("/certificates", "certificates.html"),
     ("/cluster/nodes", "cluster.html#look-after-the-servers"),
@@ -42,6 +52,7 @@ const CHAPTERS: &[(&str, &str)] = &[
     ("/logs", "troubleshooting.html#read-the-log"),
     ("/me", "accounts.html#administrators"),
     ("/properties", "configuration.html#properties"),
+    ("/registrations", "public-server.html#open-registration"),
     ("/reports", "accounts.html#spam-reports"),
     ("/rooms", "rooms.html"),
     ("/s2s", "federation.html"),

@@ -19,10 +19,11 @@ const PEOPLE: &[Page] = &[
     ("/accounts", Label("Accounts")),
     ("/groups", Label("Groups")),
     ("/invitations", Label("Invitations")),
+    ("/registrations", Label("Registrations")),
     ("/sessions", Label("Sessions")),
     ("/rooms", Label("Chat rooms")),
     ("/files", Label("Files")),
-    ("/reports", Label("Reports")),
+    ("/abuse", Label("Abuse")),
     ("/statistics", Label("Statistics")),
 ];
 const SERVERS: &[Page] = &[
@@ -44,8 +45,19 @@ const ADMINISTRATION: &[Page] = &[
     ("/audit", Label("Audit")),
 ];
 
+/// Pages under the entry "Abuse". Each has a tab on all of them.
+const ABUSE: &[Page] = &[
+    ("/abuse", Label("Senders")),
+    ("/reports", Label("Reports")),
+    ("/blocklist", Label("Block list")),
+    ("/abuse/strangers", Label("Messages of strangers")),
+];
+
 /// Pages that only the search box finds.
 const OTHERS: &[Page] = &[
+    ("/reports", Label("Reports")),
+    ("/blocklist", Label("Block list")),
+    ("/abuse/strangers", Label("Messages of strangers")),
     ("/history", Label("History of changes")),
     ("/sessions/announce", Label("Announcement")),
     ("/me", Label("Your account")),
@@ -80,8 +92,18 @@ const SEARCH_WORDS: &[Page] = &[
              history ban##search",
         ),
     ),
+    (
+        "/registrations",
+        Label("approve reject waiting sign-up bots deleted reserved names##search"),
+    ),
     ("/files", Label("uploads pictures attachments##search")),
+    ("/abuse", Label("spam flood who floods senders limits attack##search")),
+    ("/abuse/strangers", Label("spam refuse hold held only contacts##search")),
     ("/reports", Label("spam abuse##search")),
+    (
+        "/blocklist",
+        Label("spam block unblock ban a domain an address blacklist rtbl##search"),
+    ),
     ("/statistics", Label("how many active users charts csv months##search")),
     (
         "/cluster",
@@ -94,7 +116,7 @@ const SEARCH_WORDS: &[Page] = &[
     ("/logs", Label("errors journal debug##search")),
     ("/hosts", Label("add a domain ldap active directory##search")),
     ("/certificates", Label("tls https encryption expires renew##search")),
-    ("/s2s", Label("federation s2s server to server block##search")),
+    ("/s2s", Label("federation s2s server to server##search")),
     ("/components", Label("gateways bridges transports plugins##search")),
     (
         "/settings",
@@ -131,6 +153,7 @@ pub(crate) struct MenuItem {
 /// The menu for this role, on the page with this path.
 pub(crate) fn menu(role: &Role, path: &str) -> Vec<MenuGroup> {
     let allowed = paths(role);
+    let path = if is_about_abuse(path) { "/abuse" } else { path };
     let item = |&(page, label): &Page| MenuItem {
         path: page,
         label,
@@ -145,6 +168,28 @@ pub(crate) fn menu(role: &Role, path: &str) -> Vec<MenuGroup> {
     };
     let groups = GROUPS.into_iter().map(group);
     groups.filter(|group| !group.items.is_empty()).collect()
+}
+
+/// The tabs for this role, on the page with this path.
+pub(crate) fn tabs(role: &Role, path: &str) -> Vec<MenuItem> {
+    if !is_about_abuse(path) {
+        return Vec::new();
+    }
+    let (allowed, here) = (paths(role), ABUSE.iter().rfind(|(page, _)| path.starts_with(page)));
+    let item = |&(page, label): &Page| MenuItem {
+        path: page,
+        label,
+        is_here: here.is_some_and(|(here, _)| *here == page),
+    };
+    ABUSE
+        .iter()
+        .filter(|(page, _)| allowed.contains(page))
+        .map(item)
+        .collect()
+}
+
+fn is_about_abuse(path: &str) -> bool {
+    ABUSE.iter().any(|(page, _)| path.starts_with(page))
 }
 
 /// Words of a search, which is in lower case. Fillers are left out if there are other words.

@@ -58,10 +58,15 @@ impl Feature for ExternalServices {
         let Some(sender) = &request.sender else {
             return Err(Condition::Forbidden.into());
         };
+        let (is_guest, query) = (sender.account.is_anonymous, &request.payload);
         let credentials = credentials(settings, sender.account.jid.as_str());
-        match request.payload.name.as_str() {
-            "services" => Ok(Some(services(settings, credentials.as_ref(), &request.payload))),
-            _ => for_service(settings, credentials.as_ref(), &request.payload).map(Some),
+        match query.name.as_str() {
+            "services" => Ok(Some(services(settings, credentials.as_ref(), query, is_guest))),
+            _ if is_guest => Err(StanzaError::with_text(
+                Condition::Forbidden,
+                "guests may not use the relays",
+            )),
+            _ => for_service(settings, credentials.as_ref(), query).map(Some),
         }
     }
 }
@@ -73,10 +78,18 @@ fn credentials(settings: &ExternalServiceSettings, account: &str) -> Option<Cred
     Some(Credentials::new(secret, account, expires))
 }
 
-/// §3.1 and §3.2: all services, or those of one type.
-fn services(settings: &ExternalServiceSettings, credentials: Option<&Credentials>, request: &Element) -> Element {
+/// §3.1 and §3.2: all services, or those of one type. Anybody can be a guest, so guests get no relays.
+fn services(
+    settings: &ExternalServiceSettings,
+    credentials: Option<&Credentials>,
+    request: &Element,
+    is_guest: bool,
+) -> Element {
     let wanted = request.get("type");
-    let servers = settings.servers.iter();
+    let servers = settings
+        .servers
+        .iter()
+        .filter(|server| !(is_guest && server.is_relay()));
     let found = servers.filter(|server| wanted.is_none_or(|wanted| wanted == server.kind.as_str()));
     Element::new("services", ns::EXTERNAL_SERVICES)
         .maybe_attr("type", wanted)

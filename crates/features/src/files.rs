@@ -76,6 +76,7 @@ impl UploadService {
             media_type: &request.content_type,
         });
         let slot = slot.await.map_err(|error| refusal(cx, error))?;
+        cx.count_upload_if_young(&session.account, request.size).await?;
         Ok(http_upload::slot(&slot.put, &slot.get))
     }
 }

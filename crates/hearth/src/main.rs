@@ -7,6 +7,7 @@
 //! | regular checks, and the deletion of old data | `maintenance` |
 //! | load of this server, and whether it is slow | `node_metrics`, `waits` |
 //! | values for `/metrics` | `server/metrics_page` |
+//! | limits of all crates | `limit_list` |
 //! | warnings | `health_monitor`, `cluster/warnings` |
 //! | configuration keys | `config/keys` |
 //! | system properties: settings that change at runtime | `properties/table` |
@@ -19,7 +20,9 @@
 //! | control socket, which connects commands to a running server | `control` |
 
 mod acme;
+mod approval_messages;
 mod backup;
+mod blocklist;
 mod certificates;
 mod check;
 mod cli;
@@ -34,6 +37,7 @@ mod health_monitor;
 mod host_services;
 mod install;
 mod lifecycle;
+mod limit_list;
 mod links;
 mod listeners;
 mod logs;
@@ -94,6 +98,7 @@ fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     let log = &configuration.config.log;
     let logs = Arc::new(Logs::start(&log.format, &log.level).context("logging cannot be started")?);
     let metrics = Exporter::install().context("metrics cannot be started")?;
+    limit_list::all().for_each(limits::Limit::register);
     process::count_panics();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("the runtime cannot be started")?;

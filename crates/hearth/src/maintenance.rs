@@ -103,7 +103,9 @@ pub(crate) async fn delete_expired(
         let unused_since = storage.now_micros() - i64::from(keep_days) * DAY_MICROS;
         let deletion = async {
             Ok::<_, StorageError>([
-                storage.log().delete_expired().await? + storage.log().apply_archive_limits(limits).await?,
+                storage.held().delete_expired().await?
+                    + storage.log().delete_expired().await?
+                    + storage.log().apply_archive_limits(limits).await?,
                 storage.tokens().delete_expired().await?,
                 storage.devices().delete_unused(unused_since).await?,
                 storage.pubsub().delete_expired().await?,
@@ -137,6 +139,24 @@ pub(crate) async fn delete_expired_links(
         match stop.run_until_cancelled(invitations.delete_old()).await {
             None | Some(Ok(_)) => {}
             Some(Err(error)) => tracing::warn!(%error, "could not delete old invitations; retrying in 1 h"),
+        }
+    }
+}
+
+/// Deletes accounts that nobody has approved, and old records of registrations. In a cluster the senior node does this.
+pub(crate) async fn expire_registrations(
+    accounts: ops::Accounts,
+    clustering: Clustering,
+    node: String,
+    stop: CancellationToken,
+) {
+    let actor = Actor::Local {
+        user: "the server itself".to_owned(),
+    };
+    let mut hours = tokio::time::interval(HOUR);
+    while is_due(&mut hours, &clustering, &node, &stop).await {
+        if let Some(Err(error)) = stop.run_until_cancelled(accounts.expire_registrations(&actor)).await {
+            tracing::warn!(%error, "could not delete old registrations; retrying in 1 h");
         }
     }
 }

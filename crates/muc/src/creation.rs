@@ -1,5 +1,6 @@
 //! Creation of rooms: who may create one, and under which address (XEP-0045 §10.1.1).
 
+use limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, StanzaError, xep::muc::Affiliation};
 use router::Context;
 use storage::{HostId, Role, RoomNumber};
@@ -11,7 +12,16 @@ use crate::{
     room::no_such_room,
     service::Shared,
     settings::{Creation, Settings},
+    standing::counts_by_domain,
     state::RoomState,
+};
+
+pub(crate) const CREATED: Limit = Limit {
+    name: "muc_created",
+    subject: "Rooms that one creator has made",
+    unit: Unit::Count,
+    bounds: &[("account or remote domain", Bound::Property("muc.rooms_per_creator"))],
+    excess: "The room is not created.",
 };
 
 /// A new room.
@@ -34,10 +44,13 @@ pub(crate) async fn create(
     let settings = shared.settings.load_full();
     let host = shared.host_of(cx, address).ok_or_else(no_such_room)?;
     let is_admin = is_administrator(cx, host, creator).await?;
-    let is_local = cx.hosts().contains(creator.domain());
+    let account = cx.find_account(&creator.to_bare()).await;
+    let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
+    // A guest has a new JID at each login, so no quota would hold it.
+    let account = account.filter(|account| !account.is_anonymous);
     let may_create = match settings.creation {
         Creation::Everybody => true,
-        Creation::LocalUsers => is_local,
+        Creation::LocalUsers => account.is_some(),
         Creation::Administrators => is_admin,
     };
     if !may_create && !is_admin && !is_listed(creator, &settings) {
@@ -51,6 +64,9 @@ pub(crate) async fn create(
         return add(cx, host, address, creator, &settings).await;
     }
     check_quota(cx, creator, 1, &settings).await?;
+    if let Some(account) = &account {
+        cx.count_room_if_young(account).await?;
+    }
     let created = add(cx, host, address, creator, &settings).await?;
     // The user may have created others at the same time.
     if let Err(error) = check_quota(cx, creator, 0, &settings).await {
@@ -169,11 +185,18 @@ async fn check_address(
 /// Checks whether a user may have created this number of rooms more. Rooms that belong to others now count, too:
 /// otherwise anybody could create any number and give them away.
 async fn check_quota(cx: &Context, creator: &Jid, more: u64, settings: &Settings) -> Result<(), StanzaError> {
-    let created = cx.storage().rooms().count_created(creator.bare_str()).await;
+    let rooms = cx.storage().rooms();
+    // Another server can invent creators.
+    let created = match counts_by_domain(cx, creator) && !is_listed(creator, settings) {
+        true => rooms.count_created_at(cx.origin(creator)).await,
+        false => rooms.count_created(creator.bare_str()).await,
+    };
     let created = created.map_err(|error| cx.unavailable("counting rooms", &error))?;
     if created + more <= u64::from(settings.rooms_per_creator) {
         return Ok(());
     }
+    CREATED.count_refusal();
+    cx.note_excess(creator, &CREATED);
     Err(StanzaError::with_text(
         Condition::ResourceConstraint,
         "you have created too many rooms; one of them must be destroyed before you create another",

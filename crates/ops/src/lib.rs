@@ -14,7 +14,9 @@
 //! | certificates; automatic orders (ACME) | `certificates/`, `acme/` |
 //! | console logins and set-up | `console/` |
 //! | API tokens | `tokens` |
+//! | senders that write to strangers or hit limits | `senders` |
 //! | addresses with failed logins | `lockouts` |
+//! | the block list of the server; shared lists | `blocklist/` |
 //! | connections with the servers of other domains; components | `remote_servers`, `components` |
 //! | system properties: definitions and values | `properties/`, `setting/` |
 //! | encryption of secrets in the database | `sealing/` |
@@ -37,6 +39,7 @@ mod administrators;
 mod archive_search;
 mod audit;
 mod backup;
+mod blocklist;
 mod certificates;
 mod chat_page;
 mod cluster;
@@ -60,6 +63,7 @@ mod properties;
 mod remote_servers;
 mod rooms;
 mod sealing;
+mod senders;
 mod server;
 mod services;
 mod session_control;
@@ -73,10 +77,11 @@ use async_recursion::async_recursion as boxed;
 
 pub use account_record::{AccountRecord, Keys, Lock, Password};
 pub use accounts::{
-    AccountInfo, AccountSearch, Accounts, ArchiveInfo, ContactInfo, ContactPage, DeviceInfo, EXISTING_NAMED_MAX,
-    FOUND_MAX, FailedLoginInfo, FoundAccounts, Imported, Omission, Order, PAGE_MAX, PORTABLE_MAX_BYTES, Page,
-    PortableStream, PublishedItem, PublishedNode, PublishedPeople, Refused, ReportInfo, VcardEdit, VcardInfo, Waiting,
-    WaitingInfo, WaitingMessage,
+    APPROVAL_DAYS, AccountInfo, AccountSearch, Accounts, ArchiveInfo, ContactInfo, ContactPage, DeviceInfo,
+    EXISTING_NAMED_MAX, FOUND_MAX, FailedLoginInfo, FoundAccounts, Held, HeldContent, HeldInfo, Imported, Omission,
+    Order, OriginInfo, PAGE_MAX, PORTABLE_MAX_BYTES, Page, PortableStream, PublishedItem, PublishedNode,
+    PublishedPeople, Refused, RegistrationInfo, RegistrationPage, ReportInfo, VcardEdit, VcardInfo, Waiting,
+    WaitingInfo, WaitingMessage, parse_stranger_policy,
 };
 pub use acme::{
     Acme, AcmeConsent, AcmeDirectory, AcmeFailed, AcmeHost, AcmeRefusal, AcmeSettings, AcmeState, AcmeStatus,
@@ -90,6 +95,7 @@ pub use auth::LoginKind;
 pub use backup::{
     ArchiveError, BackupError, BackupFile, BackupInfo, BackupStream, Backups, ServerFiles, restore_files,
 };
+pub use blocklist::{BlockCheck, BlockInfo, BlockResult, Blocklist, DEFAULT_LIST_NODE, SharedListInfo};
 pub use certificates::{
     CertificateAction, CertificateAnswer, CertificateFacts, CertificateRefusal, CertificateSource, Certificates,
     ChainTrust, CsrRequest, Expiry, HostCertificate, ImportRequest, Installed, KeyAlgorithm, LocalCertificates,
@@ -140,7 +146,9 @@ pub use rooms::{
     RoomArchive, RoomChange, RoomControl, RoomFuture, RoomGroupInfo, RoomInfo, RoomPage, RoomSetting, RoomSettingKind,
     RoomSort, RoomVisits, Rooms, VisitInfo, VisitSearch,
 };
+pub use router::{Released, SenderKind, Suspicion};
 pub use sealing::{KeyId, KeyStore, NoKeyStore, Sealing, SecretKey};
+pub use senders::{SenderInfo, SenderList, Senders};
 pub use server::{CertificateInfo, HealthWarnings, ListenerInfo, ServerInfo, ServerLive, Servers};
 pub use services::Services;
 pub use session_control::{Change, CloseReason, LocalSessions, NoSessions, Notified, SessionControl};
@@ -155,8 +163,8 @@ pub use self::files::{FileInfo, FileList, FilePage, Files};
 pub use self::mail::Mail;
 pub use setting::{Applies, BadValue, Catalogue, Check, Definition, Kind, Value, is_secret_name, nearest};
 pub use storage::{
-    COUNTED_ROWS_MAX, DayStatistics, Health, HostDeleted, Known, OwnArchiveLimits, PoolUsage, QueueUsage, Shared,
-    SlowStatement, TableUsage,
+    AccountSource, COUNTED_ROWS_MAX, DayStatistics, Health, HeldSender, HostDeleted, Known, OwnArchiveLimits,
+    PoolUsage, QueueUsage, Shared, SharedListState, SlowStatement, StrangerPolicy, TableUsage,
 };
 pub use tokens::{NewTokenRequest, TokenError, TokenInfo, Tokens};
 pub use warnings::{Warning, WarningList, Warnings};
@@ -164,7 +172,7 @@ pub use warnings::{Warning, WarningList, Warnings};
 use protocol::xep::Xep;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[];
+pub const LIMITS: &[&limits::Limit] = &[&blocklist::ENTRIES, &blocklist::LISTS];
 
 /// XEPs about operations.
 pub const XEPS: &[Xep] = &[Xep(227, "1.1")];

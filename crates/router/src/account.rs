@@ -19,6 +19,7 @@ use storage::{
 use tokio::sync::{Notify, OnceCell};
 
 use crate::{
+    correspondents::Correspondents,
     database_timeout::within_timeout,
     in_flight::InFlight,
     peers::{ClusterState, frame::Frame},
@@ -36,7 +37,11 @@ pub struct Account {
     pub jid: Jid,
     /// A guest (SASL ANONYMOUS): without rows in the database, and gone with its session.
     pub is_anonymous: bool,
+    /// Limits of a guest, or of an account that its user has registered. A login sets them.
+    pub(crate) young: ArcSwapOption<crate::YoungLimits>,
     profile: OnceCell<Profile>,
+    /// Addresses that the user has written to. Those of the database are added with the profile.
+    pub(crate) correspondents: Correspondents,
     /// Allows one change at a time, so that memory and database change in the same order.
     changing: tokio::sync::Mutex<()>,
     /// Number of changes reported by other nodes, and its value when the profile was last read. It is noted before the
@@ -76,7 +81,9 @@ impl Account {
             id,
             jid,
             is_anonymous: false,
+            young: ArcSwapOption::empty(),
             profile: OnceCell::new(),
+            correspondents: Correspondents::default(),
             changing: tokio::sync::Mutex::default(),
             changes: AtomicU64::new(0),
             changes_read: AtomicU64::new(0),
@@ -108,6 +115,7 @@ impl Account {
             contacts: ArcSwap::default(),
             blocked: ArcSwap::default(),
             archive: ArcSwapOption::empty(),
+            strangers: ArcSwapOption::empty(),
         };
         Self {
             is_anonymous: true,
@@ -143,7 +151,7 @@ impl Account {
                     let changes = self.changes.load(Ordering::Acquire);
                     let profile = match &self.cluster_state {
                         Some(cluster_state) => Profile::find(self, cluster_state, storage).await?,
-                        None => Profile::load(self.id, storage).await?,
+                        None => Profile::load(self, storage).await?,
                     };
                     self.changes_read.store(changes, Ordering::Release);
                     Ok(profile)
@@ -163,10 +171,11 @@ impl Account {
             return Ok(());
         }
         let changes = self.changes.load(Ordering::Acquire);
-        let now = Profile::load(self.id, storage).await?;
+        let now = Profile::load(self, storage).await?;
         profile.contacts.store(now.contacts.load_full());
         profile.blocked.store(now.blocked.load_full());
         profile.archive.store(now.archive.load_full());
+        profile.strangers.store(now.strangers.load_full());
         self.changes_read.store(changes, Ordering::Release);
         Ok(())
     }
@@ -205,6 +214,16 @@ impl Account {
     pub fn may_be_seen_by(&self, bare: &str) -> bool {
         self.loaded().is_some_and(|profile| profile.contacts().may_see(bare))
             || self.by_shared_groups(|sharing| sharing.sees(bare, self.jid.as_str()))
+    }
+
+    /// Whether an address is a [contact](crate::Trust::Contact) of the account. Takes no lock for one in the roster.
+    #[must_use]
+    pub fn knows(&self, bare: &str) -> bool {
+        let is_listed = |profile: &Profile| profile.contacts().get(bare).is_some_and(|item| item.listed);
+        let own = self.jid.as_str();
+        self.loaded().is_some_and(is_listed)
+            || self.correspondents.contains(bare)
+            || self.by_shared_groups(|sharing| sharing.current().sees(own, bare) || sharing.sees(bare, own))
     }
 
     /// Subscriptions between the account and `bare` that come from shared groups.

@@ -23,21 +23,35 @@ impl Router {
 
     /// Filters a stanza of a local client, and sends it.
     pub(crate) async fn send_for_client(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        if !self.blocklist().check(flow)? {
+            return Ok(());
+        }
         match self.features().filter(Side::Sending, flow) {
             FilterResult::Drop => return Ok(()),
             FilterResult::Refuse(error) => return Err(error),
             FilterResult::Continue => {}
         }
+        if let Some(sender) = flow.sender
+            && let Some(limits) = self.young_limits(&sender.account)
+        {
+            Box::pin(self.count_new_recipients(sender, &limits, &flow.stanza)).await?;
+        }
+        let may_release = self.note_outgoing(flow);
         note_recipient(flow);
         if self.send_copies(flow).await? {
             return Ok(());
         }
+        self.note_correspondent(flow);
         self.keep_sent(flow)?;
-        match flow.stanza.kind {
+        let outcome = match flow.stanza.kind {
             Kind::Message(MessageType::Error) if flow.stanza.to.is_none() => Ok(()),
             Kind::Presence(kind) => self.send_presence_of_client(flow, kind).await,
             _ => self.dispatch(flow).await,
+        };
+        if let Some(sender) = flow.sender.filter(|_| may_release) {
+            self.review_held(&sender.account).await;
         }
+        outcome
     }
 
     /// Adds a message to the archive of its sender, and sends copies to the sender's other clients. A message to the
@@ -101,7 +115,7 @@ impl Router {
         self.route_flow(flow).await;
     }
 
-    async fn route_flow(self: &Arc<Self>, mut flow: Flow<'_>) {
+    pub(crate) async fn route_flow(self: &Arc<Self>, mut flow: Flow<'_>) {
         let outcome = catch_panic(self.dispatch(&mut flow)).await;
         self.finish(flow, outcome).await;
     }
@@ -130,7 +144,7 @@ impl Router {
                 deliver::send_to_session(self, session, answer);
             }
             // This ends here, because an error is never answered with another error.
-            None => Box::pin(self.route(answer)).await,
+            None => Box::pin(self.route_bounce(answer)).await,
         }
     }
 
@@ -155,6 +169,9 @@ fn note_recipient(flow: &Flow<'_>) {
     };
     if to.as_str() == sender.jid.domain() {
         return;
+    }
+    if matches!(flow.stanza.kind, Kind::Iq(kind) if kind.is_request()) {
+        sender.add_asked(to);
     }
     match flow.stanza.kind {
         Kind::Message(_) | Kind::Presence(PresenceType::Available) => sender.add_recipient(to),

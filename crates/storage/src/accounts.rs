@@ -6,7 +6,9 @@ use crate::accounts_by_time::{self, NameRange};
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
 use crate::login_cache::LoginCache;
-use crate::{Clock, Credentials, HostId, Log, StorageError, audit_erasure, pubsub, rooms};
+use crate::{
+    AccountOrigin, Clock, Credentials, HostId, Log, StorageError, audit_erasure, deleted_accounts, pubsub, rooms,
+};
 
 /// The id of an account. Ids are never reused: a new account with the name of a deleted one gets a new id, and so
 /// inherits no data.
@@ -148,21 +150,23 @@ impl Accounts {
         row.as_ref().map(Account::read).transpose()
     }
 
-    /// Finds an account by name, with its credentials. One query reads everything that a login needs.
+    /// Finds an account by name, with its credentials and its origin. One query reads everything that a login needs.
     #[crate::boxed]
     pub async fn find_with_credentials(
         &self,
         host: HostId,
         localpart: &str,
-    ) -> Result<Option<(Account, Credentials)>, StorageError> {
+    ) -> Result<Option<(Account, Credentials, Option<AccountOrigin>)>, StorageError> {
         const FIND: &str = select!(
             ", sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, \
-             sha256_salt, sha256_iterations, sha256_stored_key, sha256_server_key",
-            "WHERE host_id = ? AND localpart = ?"
+             sha256_salt, sha256_iterations, sha256_stored_key, sha256_server_key, source, invited_by, young_until",
+            "LEFT JOIN account_origins ON account_id = id WHERE host_id = ? AND localpart = ?"
         );
-        let row = self.db.row(FIND, args![host.get(), localpart]).await?;
-        row.map(|row| Ok((Account::read(&row)?, Credentials::read(&row, COLUMNS)?)))
-            .transpose()
+        let Some(row) = self.db.row(FIND, args![host.get(), localpart]).await? else {
+            return Ok(None);
+        };
+        let origin = AccountOrigin::read(&row, COLUMNS + 8)?;
+        Ok(Some((Account::read(&row)?, Credentials::read(&row, COLUMNS)?, origin)))
     }
 
     /// Finds an account by id.
@@ -243,7 +247,8 @@ impl Accounts {
         Ok(changed.await? > 0)
     }
 
-    /// Deletes an account and all its data. Returns `false` if it does not exist. The audit log keeps the actions on
+    /// Deletes an account and all its data, and reserves its name.
+    /// Returns `false` if it does not exist. The audit log keeps the actions on
     /// the account itself, but the address is removed from the details of other entries. That happens first: if the
     /// database fails in between, a second attempt still finds the account and completes the deletion. The rosters of
     /// others are not changed: see [`Roster::end_contact`](crate::Roster::end_contact).
@@ -270,12 +275,16 @@ impl Accounts {
 
     /// Returns whether the account left any groups, and the number of deleted accounts.
     async fn delete_row(&self, account: AccountId, address: &str) -> Result<(bool, u64), StorageError> {
+        let row = self.get(account).await?;
         let mut tx = self.db.begin().await?;
         let left = leave_groups(&mut tx, account).await?;
         rooms::forget_account(&mut tx, address).await?;
         tx.delete_log(account).await?;
         pubsub::leave_nodes(&mut tx, account).await?;
         let deleted = tx.execute("DELETE FROM accounts WHERE id = ?", args![account]).await?;
+        if let Some(row) = row.filter(|_| deleted > 0) {
+            Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now_micros())).await?;
+        }
         tx.commit().await?;
         Ok((left, deleted))
     }

@@ -19,10 +19,12 @@
 //! | audit log, written in the same transaction as the change | `audit`, `db/audit_scope` |
 //! | removal of deleted accounts from the audit log | `audit_erasure` |
 //! | removal of deleted accounts from the rosters of others | `contact_removal` |
+//! | removal of what blocked senders have left | `waiting` |
 //! | in-memory cache of credentials, for SQLite only | `login_cache` |
 //! | timeout for logins while the database hangs | `login_timeout` |
 //! | all other data | the module with its name |
 
+mod account_origins;
 mod account_search;
 mod accounts;
 mod accounts_by_time;
@@ -34,13 +36,16 @@ mod audit;
 mod audit_erasure;
 mod backup;
 mod blocking;
+mod blocklist;
 mod certificates;
 mod clock;
 mod cluster;
 mod console_sessions;
 mod contact_removal;
+mod correspondents;
 mod credentials;
 mod db;
+mod deleted_accounts;
 mod devices;
 mod dismissed_warnings;
 mod error;
@@ -49,6 +54,7 @@ mod files;
 mod greetings;
 mod groups;
 mod health;
+mod held;
 mod host_removal;
 mod hosts;
 mod invitations;
@@ -70,6 +76,7 @@ mod private;
 mod properties;
 mod pubsub;
 mod push_services;
+mod registrations;
 mod reported_warnings;
 mod reports;
 mod rooms;
@@ -77,16 +84,21 @@ mod roster;
 mod roster_row;
 mod second_factors;
 mod secrets;
+mod shared_blocklists;
 mod statistics;
 mod storage;
+mod stranger_policies;
 mod tables;
 mod tokens;
 mod vcard_search;
 mod vcards;
+mod waiting;
+mod young_uses;
 
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
 use async_recursion::async_recursion as boxed;
 
+pub use account_origins::{AccountOrigin, AccountSource};
 pub use accounts::{Account, AccountFilter, AccountId, AccountOrder, Accounts, Cursor, Lock};
 pub use acme::{Acme, AcmeAccount, AcmeFailure, AcmeOrder};
 pub use administrators::{Administrator, Administrators, Role, RoleChange};
@@ -95,6 +107,7 @@ pub use archives::{ArchiveLimits, ArchivePreferences, ArchiveRule, Archives, Own
 pub use audit::{AuditEntry, AuditFilter, AuditLog, NewAuditEntry};
 pub use backup::{Backups, Restore, RestoreError, Snapshot, SnapshotInfo, TablePart};
 pub use blocking::Blocking;
+pub use blocklist::{Blocklist, BlocklistEntry};
 pub use certificates::{CertificateOrigin, StoredCertificate, StoredCertificates};
 pub use clock::{Clock, SystemClock};
 pub use cluster::{
@@ -102,6 +115,7 @@ pub use cluster::{
     Slowness, TakeoverReason, Versions,
 };
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, SessionLimits};
+pub use correspondents::{Correspondent, Correspondents};
 pub use credentials::{Credentials, ScramKeys};
 pub use db::SlowStatement;
 pub use devices::{Device, DeviceId, DeviceUse, Devices};
@@ -113,14 +127,15 @@ pub use files::{
 };
 pub use groups::{Group, GroupConfig, GroupNumber, Groups, Member, Membership, SharedGroup, SharedGroups, ShownTo};
 pub use health::{COUNTED_ROWS_MAX, Diagnostics, Health, Known, PoolUsage, Shared, TableUsage};
+pub use held::{HELD_DAYS, HeldFrom, HeldMessage, HeldMessages, HeldSender};
 pub use host_removal::{HostChange, HostDeleted};
 pub use hosts::{Host, HostId, Hosts};
 pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitations, NewInvitation};
 pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{
-    Appended, ArchiveFilter, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogRow, LogUsage, PageEnd,
-    QueueUsage, SearchedWords, TextOf,
+    Appended, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogRow, LogUsage,
+    PageEnd, QueueUsage, SearchedWords, TextOf,
 };
 pub use log_id::{BadLogId, LogClock, LogId};
 pub use login_cache::Login;
@@ -138,6 +153,7 @@ pub use pubsub::{
     PubsubAffiliation, PubsubChange, PubsubItem, PubsubNode, PubsubSubscription, PubsubUsage,
 };
 pub use push_services::{PushService, PushServiceId, PushServices};
+pub use registrations::{NewRegistration, Registration, RegistrationFilter, RegistrationLimit, RegistrationQuota};
 pub use reported_warnings::ReportedWarnings;
 pub use reports::{Report, Reports, SentReport};
 pub use rooms::{
@@ -148,11 +164,15 @@ pub use rooms::{
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};
 pub use secrets::Secrets;
+pub use shared_blocklists::{JidHash, SharedBlocklist, SharedListState};
 pub use statistics::{DayStatistics, Statistics};
 pub use storage::Storage;
+pub use stranger_policies::{StrangerPolicies, StrangerPolicy};
 pub use tokens::{NewToken, Token, TokenId, Tokens};
 pub use vcard_search::{FoundPerson, PersonNames};
 pub use vcards::Vcards;
+pub use waiting::{Removal, Waiting};
+pub use young_uses::YoungUse;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[];
+pub const LIMITS: &[&limits::Limit] = &[&log::QUEUE];

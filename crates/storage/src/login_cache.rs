@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::{Account, AccountId, Accounts, Credentials, HostId, Lock, StorageError};
+use crate::{Account, AccountId, AccountOrigin, AccountSource, Accounts, Credentials, HostId, Lock, StorageError};
 
 /// Maximum number of cached accounts, about half a kilobyte each.
 const ENTRIES_MAX: usize = 20_000;
@@ -29,6 +29,10 @@ pub struct Login {
     pub credentials_version: i64,
     /// Whether the directory of the host knows the account: see [`Account::is_in_directory`].
     pub is_in_directory: bool,
+    /// See [`AccountOrigin::young_until`].
+    pub young_until: Option<i64>,
+    /// Creation time of an account from an import or a directory, if it has never logged in here.
+    pub moving_in_since: Option<i64>,
 }
 
 impl Login {
@@ -77,7 +81,7 @@ impl Accounts {
         }
         let generation = self.logins.generation();
         let found = self.find_with_credentials(host, localpart).await?;
-        let login = found.map(|(account, credentials)| Arc::new(login(account, credentials)));
+        let login = found.map(|(account, credentials, origin)| Arc::new(login(account, credentials, origin.as_ref())));
         if let Some(login) = &login {
             self.logins.insert(generation, host, localpart, login);
         }
@@ -102,13 +106,16 @@ impl Accounts {
     }
 }
 
-fn login(account: Account, credentials: Credentials) -> Login {
+fn login(account: Account, credentials: Credentials, origin: Option<&AccountOrigin>) -> Login {
+    let has_moved = origin.is_some_and(|it| matches!(it.source, AccountSource::Import | AccountSource::Directory));
     Login {
         account: account.id,
         lock: account.lock,
         credentials,
         credentials_version: account.credentials_version,
         is_in_directory: account.is_in_directory,
+        young_until: origin.and_then(|origin| origin.young_until),
+        moving_in_since: (has_moved && account.last_login.is_none()).then_some(account.created_at),
     }
 }
 

@@ -2,10 +2,13 @@
 
 use text::StaticText;
 
-use crate::db::{InsertRows, MAX_PART_BYTES, Sql, Transaction, Value, args, insert_rows, key};
+use crate::db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, args, insert_rows, key};
 use crate::invitations::{Admission, admit};
 use crate::lookalikes::{add_missing_skeletons, find_lookalike, skeleton};
-use crate::{AccountId, Accounts, Credentials, HostId, Lock, NewAccountData, StorageError};
+use crate::{
+    AccountId, AccountSource, Accounts, Credentials, HostId, Lock, NewAccountData, NewRegistration, RegistrationLimit,
+    StorageError, account_origins, registrations,
+};
 
 /// An account to be created.
 #[derive(Debug, Clone, Copy)]
@@ -26,6 +29,10 @@ pub struct NewAccount<'a> {
     pub is_in_directory: bool,
     /// Data that the account has from the start.
     pub data: Option<&'a NewAccountData<'a>>,
+    /// The way in which it is created.
+    pub source: AccountSource,
+    /// Set if its user creates it.
+    pub registration: Option<&'a NewRegistration<'a>>,
 }
 
 /// Rule for names that look like an existing one (UTS #39).
@@ -47,14 +54,25 @@ pub enum Creation {
     Taken,
     /// The host has an account with a look-alike name. Contains its localpart.
     LooksLike(String),
-    /// An invitation reserves the name for somebody else.
+    /// An invitation reserves the name for somebody else, or a deleted account had it.
     Reserved,
     /// The invitation was revoked or used up in the meantime, or is for another name.
     NotInvited,
+    /// There are too many registrations.
+    TooMany(RegistrationLimit),
+}
+
+impl Creation {
+    fn id(&self) -> Option<AccountId> {
+        match self {
+            Self::Made(id) => Some(*id),
+            _ => None,
+        }
+    }
 }
 
 impl<'a> NewAccount<'a> {
-    /// A new account without a lock. Look-alike names are allowed.
+    /// A new account that an administrator creates, without a lock. Look-alike names are allowed.
     #[must_use]
     pub const fn open(host: HostId, localpart: &'a str, credentials: &'a Credentials) -> Self {
         Self {
@@ -66,6 +84,8 @@ impl<'a> NewAccount<'a> {
             invitation: None,
             is_in_directory: false,
             data: None,
+            source: AccountSource::Administrator,
+            registration: None,
         }
     }
 
@@ -116,10 +136,23 @@ impl Accounts {
         localpart: &str,
         credentials: &Credentials,
     ) -> Result<Option<AccountId>, StorageError> {
-        Ok(match self.add(&NewAccount::open(host, localpart, credentials)).await? {
-            Creation::Made(id) => Some(id),
-            Creation::Taken | Creation::LooksLike(_) | Creation::Reserved | Creation::NotInvited => None,
-        })
+        Ok(self.add(&NewAccount::open(host, localpart, credentials)).await?.id())
+    }
+
+    /// Creates the account of somebody in the directory (LDAP) of the host. Returns `None` if the name is taken or
+    /// reserved.
+    #[crate::boxed]
+    pub async fn create_for_directory(&self, host: HostId, localpart: &str) -> Result<Option<AccountId>, StorageError> {
+        let no_keys = Credentials::default();
+        let new = NewAccount {
+            source: AccountSource::Directory,
+            ..NewAccount::open(host, localpart, &no_keys)
+        };
+        let id = self.add(&new).await?.id();
+        if id.is_some() {
+            tracing::info!(target: "ldap", localpart, "an account was created for somebody in a directory");
+        }
+        Ok(id)
     }
 
     /// Creates an account with its data in one transaction. If it has an invitation, that is used, and the account joins
@@ -129,6 +162,9 @@ impl Accounts {
         let look = skeleton(localpart);
         let now = self.clock.now_micros();
         let mut tx = self.db.begin().await?;
+        if new.registration.is_some() {
+            registrations::lock_registrations(&mut tx).await?;
+        }
         let groups = match Box::pin(admit(&mut tx, new, now)).await? {
             Admission::Admitted(groups) => groups,
             Admission::Reserved => return Ok(Creation::Reserved),
@@ -166,6 +202,12 @@ impl Accounts {
         let id = row
             .ok_or_else(|| StorageError::corrupt("an account is missing right after its creation"))?
             .account(0)?;
+        // After the insert, which waits for the deletion of an account with this name.
+        if let Some(refusal) = Box::pin(registrations::refusal(&mut Reader::Transaction(&mut tx), new, now)).await? {
+            return Ok(refusal);
+        }
+        tx.execute(account_origins::INSERT.one, &new.origin_values(id)).await?;
+        Box::pin(registrations::record(&mut tx, new, id, now)).await?;
         if let Some(version) = groups_version {
             tx.join_groups(&groups, id, version).await?;
         }

@@ -6,7 +6,7 @@ use crate::db::{Transaction, args, many};
 use crate::invitations::reserved_names;
 use crate::lookalikes::skeleton;
 use crate::new_account::{INSERT, lock_names};
-use crate::{AccountId, Accounts, HostId, Lookalikes, NewAccount, NewAccountData, StorageError};
+use crate::{AccountId, Accounts, HostId, Lookalikes, NewAccount, NewAccountData, StorageError, account_origins};
 
 impl Accounts {
     /// Creates accounts of one host in one transaction. Returns the id of each account. `None` if an account was not
@@ -36,6 +36,12 @@ impl Accounts {
         let ids = find_ids(&mut tx, host, new).await?;
         let id = |(new, is_free): (&NewAccount<'_>, &bool)| ids.get(new.localpart).copied().filter(|_| *is_free);
         let ids: Vec<Option<AccountId>> = new.iter().zip(&is_free).map(id).collect();
+        let origins = new
+            .iter()
+            .zip(&ids)
+            .filter_map(|(new, id)| Some(new.origin_values((*id)?)));
+        let origins: Vec<_> = origins.collect();
+        tx.insert_rows(account_origins::INSERT, &origins).await?;
         let data: Vec<(AccountId, &NewAccountData<'_>)> = new
             .iter()
             .zip(&ids)
@@ -48,7 +54,7 @@ impl Accounts {
 }
 
 /// Returns for each account whether it can be created: nobody has its name or, if that matters, one that looks like it,
-/// and the name is not reserved. Accounts with invitations are left to [`Accounts::add`].
+/// and the name is not reserved. Registrations and invitations are left to [`Accounts::add`].
 async fn check_names(
     tx: &mut Transaction,
     host: HostId,
@@ -77,8 +83,10 @@ async fn check_names(
     for (new, look) in new.iter().zip(looks) {
         let alike = taken.entry(look.clone()).or_default();
         let is_taken = |name: &String| new.lookalikes == Lookalikes::Refused || name == new.localpart;
-        let can_be_created =
-            new.invitation.is_none() && !reserved.contains(new.localpart) && !alike.iter().any(is_taken);
+        let can_be_created = new.invitation.is_none()
+            && new.registration.is_none()
+            && !reserved.contains(new.localpart)
+            && !alike.iter().any(is_taken);
         if can_be_created {
             alike.push(new.localpart.to_owned());
         }

@@ -40,6 +40,14 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/accounts/{jid}/offline", ALL),
     ("POST", "/accounts/{jid}/offline/{message}/read", OWNER),
     ("DELETE", "/accounts/{jid}/offline", CHANGE),
+    ("GET", "/accounts/{jid}/strangers", ALL),
+    ("PUT", "/accounts/{jid}/strangers", CHANGE),
+    ("POST", "/accounts/{jid}/held/read", OWNER),
+    ("POST", "/accounts/{jid}/held/release", CHANGE),
+    ("DELETE", "/accounts/{jid}/held", CHANGE),
+    ("GET", "/hosts/{host}/strangers", ALL),
+    ("PUT", "/hosts/{host}/strangers", CHANGE),
+    ("GET", "/senders", ALL),
     ("GET", "/accounts/{jid}/archive", ALL),
     ("POST", "/accounts/{jid}/archive/search", OWNER),
     ("DELETE", "/accounts/{jid}/archive", CHANGE),
@@ -90,6 +98,12 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/room-administrators", ALL),
     ("PUT", "/room-administrators/{host}/{group}", CHANGE),
     ("DELETE", "/room-administrators/{host}/{group}", CHANGE),
+    ("GET", "/registrations", ALL),
+    ("DELETE", "/registrations/{jid}", CHANGE),
+    ("POST", "/registrations/{jid}/approve", CHANGE),
+    ("DELETE", "/registrations/{jid}/limits", CHANGE),
+    ("GET", "/deleted-accounts", ALL),
+    ("DELETE", "/deleted-accounts/{jid}", CHANGE),
     ("GET", "/destroyed-rooms", ALL),
     ("DELETE", "/destroyed-rooms/{room}", CHANGE),
     ("GET", "/rooms/{room}/settings", ALL),
@@ -157,6 +171,14 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/published/{owner}/{node}/people", ALL),
     ("GET", "/published/{owner}/{node}/items", ALL),
     ("DELETE", "/published/{owner}/{node}/items/{item}", CHANGE),
+    ("GET", "/blocklist", SERVER),
+    ("GET", "/blocklist/{address}", SERVER),
+    ("PUT", "/blocklist/{address}", OWNER),
+    ("PUT", "/blocklist/{address}/exempt", OWNER),
+    ("DELETE", "/blocklist/{address}", OWNER),
+    ("GET", "/shared-blocklists", SERVER),
+    ("PUT", "/shared-blocklists/{service}/{name}", OWNER),
+    ("DELETE", "/shared-blocklists/{service}/{name}", OWNER),
     ("GET", "/reports", ALL),
     ("DELETE", "/reports/{report}", CHANGE),
     ("GET", "/server", ALL),
@@ -387,6 +409,7 @@ fn fill_path(path: &str, jid: &str, host: &str) -> String {
         // The server refuses to test its own domain. Another one would need the network.
         .replace("{domain}/test", &format!("{DOMAIN}/test"))
         .replace("{domain}", "spam.example")
+        .replace("{service}", &format!("pubsub.{DOMAIN}"))
         .replace("{cache}", "sessions")
         .replace("{message}", "424242")
         .replace("{report}", "424242")

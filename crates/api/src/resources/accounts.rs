@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
+use super::registrations::AccountOrigin;
 use crate::{
     request::{Caller, Jid, JsonBody, Query, limit},
     response::{Created, Json, NoContent, Outcome},
@@ -94,6 +95,9 @@ pub struct Account {
     /// The last failed login. Only in the response to a request for one account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_failed_login: Option<FailedLogin>,
+    /// The way in which it was created. Only in the response to a request for one account, and only if it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<AccountOrigin>,
 }
 
 /// A failed login.
@@ -183,6 +187,7 @@ async fn show(caller: Caller, Jid(jid): Jid) -> Outcome<Json<Account>> {
     let failed = accounts.last_failed_login(&caller.actor, &jid).await?;
     Ok(Json(Account {
         last_failed_login: failed.map(FailedLogin::from),
+        origin: accounts.origin(&caller.actor, &jid).await?.map(AccountOrigin::from),
         ..account
     }))
 }
@@ -241,6 +246,7 @@ impl From<AccountInfo> for Account {
             is_online: info.is_online,
             has_password: info.has_password,
             last_failed_login: None,
+            origin: None,
         }
     }
 }

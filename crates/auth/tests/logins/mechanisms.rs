@@ -280,18 +280,16 @@ async fn without_initial_response_the_server_sends_an_empty_challenge() {
     })
     .await;
     let connection = certified(&["juliet@example.org"]);
-    for (mechanism, message, expected) in [
-        ("PLAIN", format!("\0juliet\0{PASSWORD}"), Some("juliet@example.org")),
-        ("EXTERNAL", String::new(), Some("juliet@example.org")),
-        ("ANONYMOUS", String::new(), None),
-    ] {
+    let guest = outcome(world.authenticator.start(&connection, "ANONYMOUS", None).await);
+    assert_eq!(guest.unwrap().account_id, None, "except to a guest (XEP-0175 §3)");
+    for (mechanism, message) in [("PLAIN", format!("\0juliet\0{PASSWORD}")), ("EXTERNAL", String::new())] {
         let step = world.authenticator.start(&connection, mechanism, None).await;
         let Step::Challenge(challenge, exchange) = step else {
             panic!("{mechanism} asks")
         };
         assert!(challenge.is_empty());
         let authenticated = outcome(exchange.respond(message.as_bytes()).await).unwrap();
-        assert!(expected.is_none_or(|expected| expected == authenticated.jid.as_str()));
+        assert_eq!(authenticated.jid.as_str(), "juliet@example.org");
     }
     let step = world.authenticator.start(&connection, "SCRAM-SHA-256", None).await;
     let Step::Challenge(_, exchange) = step else {

@@ -2,8 +2,8 @@
 //! an account although registration is not open to everybody.
 
 use auth::{InvitationToken, LoginKind};
-use protocol::{Condition, Jid, StanzaError};
-use storage::{AccountId, InvitationPurpose, within_login_timeout};
+use protocol::{Condition, StanzaError};
+use storage::{Invitation, InvitationPurpose, within_login_timeout};
 
 use super::{
     Negotiation,
@@ -15,10 +15,8 @@ use super::{
 pub(super) struct Invited {
     /// Hash of its token.
     pub(super) token_hash: [u8; 32],
-    /// The user who becomes a contact of the new account.
-    pub(super) inviter: Option<(AccountId, Jid)>,
-    /// It is for an account with a certain name.
-    pub(super) has_name: bool,
+    /// The invitation, as it was when the client sent the token.
+    pub(super) invitation: Invitation,
 }
 
 impl Negotiation {
@@ -51,12 +49,7 @@ impl Negotiation {
             return Err(StanzaError::with_text(Condition::ItemNotFound, text));
         };
         self.allow_time_for_form();
-        let inviter = invitation.account.and_then(|(id, jid)| Some((id, jid.parse().ok()?)));
-        self.invitation = Some(Invited {
-            token_hash,
-            inviter,
-            has_name: invitation.localpart.is_some(),
-        });
+        self.invitation = Some(Invited { token_hash, invitation });
         Ok(None)
     }
 }

@@ -24,9 +24,10 @@ use std::{io, sync::Arc, time::Duration};
 
 use auth::Authenticated;
 use protocol::{Condition, Element, Jid, StreamCondition, StreamError, ns, stream::Frame};
-use router::Account;
+use router::{Account, YoungLimits};
 use stream::{Connection, ConnectionError, stream_management::failed};
 use tokio::time::timeout;
+use transport::client_network;
 
 use crate::{
     Begin, Peer, PendingLogin, Server, Settings, bound_stream::BoundStream, close, resume::outdated_login,
@@ -275,12 +276,20 @@ impl Negotiation {
         self.login.finish();
     }
 
-    /// The account of an authenticated client.
+    /// The account of an authenticated client, with its limits if it is young or a guest.
     fn find_account(&self, authenticated: &Authenticated) -> Arc<Account> {
-        match authenticated.account_id {
-            Some(id) => self.server.router.accounts().get_or_insert(id, &authenticated.jid),
-            None => Arc::new(Account::anonymous(authenticated.jid.clone())),
-        }
+        let (settings, address) = (self.server.authenticator.settings(), self.peer.address.ip());
+        let recipients = settings.registration.young_recipients;
+        let Some(id) = authenticated.account_id else {
+            let guest = Account::anonymous(authenticated.jid.clone());
+            let limits = || YoungLimits::of_guest(client_network(address), recipients);
+            guest.set_young_limits((!settings.is_trusted(address)).then(limits));
+            return Arc::new(guest);
+        };
+        let account = self.server.router.accounts().get_or_insert(id, &authenticated.jid);
+        let limits = |until| YoungLimits::of_account(until, recipients);
+        account.set_young_limits(authenticated.young_until.map(limits));
+        account
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{io, mem, time::Duration};
 
-use auth::{LoginKind, PasswordError};
+use auth::{Applicant, LoginKind, PasswordError, RegistrationError};
 use protocol::{
     Condition, Element, ErrorType, IqType, Jid, Kind, Stanza, StanzaError, ns,
     xep::{
@@ -10,7 +10,7 @@ use protocol::{
         register::{Register, SubmittedForm, registration_form},
     },
 };
-use storage::{Creation, Credentials, Lookalikes, NewAccount, StorageError, within_login_timeout};
+use storage::StorageError;
 use stream::ConnectionError;
 
 use super::{Negotiation, Step, not_authorized};
@@ -59,13 +59,21 @@ impl Negotiation {
                 if !mem::replace(&mut self.has_requested_form, true) {
                     self.allow_time_for_form();
                 }
-                Ok(Some(registration_form("Choose a name and a password.", None)))
+                Ok(Some(registration_form(self.instructions(), None)))
             }
             Ok(Register::Submit(filled)) => self.submit(&filled).await?,
             Ok(Register::Remove) => Err(Condition::RegistrationRequired.into()),
             Err(error) => Err(error),
         };
         Ok(self.answer_registration(request, answer))
+    }
+
+    fn instructions(&self) -> &'static str {
+        if self.invitation.is_none() && self.server.authenticator.settings().registration.needs_approval {
+            "Choose a name and a password. You can log in when an administrator has approved the account."
+        } else {
+            "Choose a name and a password."
+        }
     }
 
     fn answer_registration(&mut self, request: &Stanza, answer: Answer) -> Step {
@@ -91,11 +99,6 @@ impl Negotiation {
         let answer = self.create_account(filled).await?;
         if answer.as_ref().is_err_and(|error| error.kind != ErrorType::Wait) {
             self.refused_registrations += 1;
-            self.server.authenticator.count_refused_registration(
-                self.host().domain(),
-                &filled.username,
-                self.peer.address.ip(),
-            );
         }
         Ok(answer)
     }
@@ -123,102 +126,53 @@ impl Negotiation {
             Ok(jid) => jid,
             Err(error) => return Ok(Err(not_acceptable(error.to_string()))),
         };
-        let (Some(local), Some(host)) = (jid.local(), self.server.router.hosts().id(jid.domain())) else {
+        let (Some(_), Some(host)) = (jid.local(), self.server.router.hosts().id(jid.domain())) else {
             return Ok(Err(Condition::NotAcceptable.into()));
         };
-        if self.is_reserved(local) {
-            return Ok(Err(taken()));
-        }
-        // Before the keys are derived, which takes thousands of times longer.
-        let accounts = self.server.router.storage().accounts().clone();
-        match within_login_timeout(accounts.find(host, local)).await {
-            Ok(None) => {}
-            Ok(Some(_)) => return Ok(Err(taken())),
-            Err(error) => return Ok(Err(unavailable(&error))),
-        }
-        match self.server.authenticator.is_in_directory(jid.domain(), local).await {
-            Some(false) => {}
-            Some(true) => return Ok(Err(taken())),
-            None => return Ok(Err(no_directory())),
-        }
-        let checked = self
-            .server
-            .authenticator
-            .check_new_password(local, &filled.password, false);
-        if let Err(error) = checked {
-            return Ok(Err(not_acceptable(error.to_string())));
-        }
-        let invitation = self.invitation.clone();
-        let credentials = match self.derive_credentials(&filled.password).await? {
-            Ok(credentials) => credentials,
-            Err(error) => return Ok(Err(error)),
+        let (authenticator, invited) = (self.server.authenticator.clone(), self.invitation.clone());
+        let applicant = Applicant {
+            host,
+            jid: &jid,
+            password: &filled.password,
+            address: self.peer.address.ip(),
+            invitation: invited.as_ref().map(|it| (&it.token_hash, &it.invitation)),
         };
-        let new = NewAccount {
-            lookalikes: if self.server.authenticator.settings().refuses_lookalikes {
-                Lookalikes::Refused
-            } else {
-                Lookalikes::Allowed
-            },
-            invitation: invitation.as_ref().map(|invited| invited.token_hash.as_slice()),
-            ..NewAccount::open(host, local, &credentials)
-        };
-        Ok(match accounts.add(&new).await {
-            Ok(Creation::Made(id)) => {
-                self.server.router.forget_account(&jid);
-                self.has_registered = true;
-                if let Some((inviter, address)) = invitation.and_then(|invited| invited.inviter) {
-                    self.server.router.make_contacts((id, &jid), (inviter, &address)).await;
-                }
-                monitoring::REGISTRATIONS.increment();
-                Ok(None)
-            }
-            Ok(Creation::Taken | Creation::Reserved) => Err(taken()),
-            Ok(Creation::NotInvited) => Err(not_acceptable(
-                "the invitation is not valid any more, or is for another name".to_owned(),
-            )),
-            // UTS #39. The answer does not reveal the other name.
-            Ok(Creation::LooksLike(_)) => Err(StanzaError::with_text(
-                Condition::Conflict,
-                "somebody has a name that looks like that one; choose another",
-            )),
-            Err(error) => Err(unavailable(&error)),
-        })
-    }
-
-    /// Whether only an administrator can give this name to an account. An invitation for one name comes from there.
-    fn is_reserved(&self, local: &str) -> bool {
-        let is_named = self.invitation.as_ref().is_some_and(|invited| invited.has_name);
-        !is_named && self.server.authenticator.is_reserved_name(local)
-    }
-
-    /// Derives the keys of a new password. Stops if the client closes the connection.
-    async fn derive_credentials(
-        &mut self,
-        password: &str,
-    ) -> Result<Result<Credentials, StanzaError>, ConnectionError> {
-        let authenticator = self.server.authenticator.clone();
-        let credentials = tokio::select! {
-            credentials = authenticator.make_credentials(password) => credentials,
+        // No keys are derived for a client that has gone.
+        let prepared = tokio::select! {
+            prepared = Box::pin(authenticator.prepare_registration(applicant)) => prepared,
             () = self.connection().closed() => return Err(io::Error::from(io::ErrorKind::ConnectionAborted).into()),
         };
-        Ok(credentials.map_err(|error| match error {
-            PasswordError::Busy => StanzaError::with_text(Condition::ResourceConstraint, error.to_string()),
-            error => not_acceptable(error.to_string()),
-        }))
+        let registered = match Box::pin(async { prepared?.complete().await }).await {
+            Ok(registered) => registered,
+            Err(error) => return Ok(Err(refusal(&error))),
+        };
+        self.server.router.forget_account(&jid);
+        self.has_registered = true;
+        if let Some((inviter, address)) = invited.and_then(|it| it.invitation.account)
+            && let Ok(address) = address.parse::<Jid>()
+        {
+            let new = (registered.account, &jid);
+            self.server.router.make_contacts(new, (inviter, &address)).await;
+        }
+        Ok(Ok(None))
+    }
+}
+
+fn refusal(error: &RegistrationError) -> StanzaError {
+    let with_text = |condition| StanzaError::with_text(condition, error.to_string());
+    match error {
+        RegistrationError::Taken | RegistrationError::LooksLike => with_text(Condition::Conflict),
+        RegistrationError::TooMany(_) | RegistrationError::Password(PasswordError::Busy) => {
+            with_text(Condition::ResourceConstraint)
+        }
+        RegistrationError::NotInvited | RegistrationError::Password(_) => with_text(Condition::NotAcceptable),
+        RegistrationError::NoDirectory => with_text(Condition::InternalServerError).of_type(ErrorType::Wait),
+        RegistrationError::Storage(error) => unavailable(error),
     }
 }
 
 fn not_acceptable(text: String) -> StanzaError {
     StanzaError::with_text(Condition::NotAcceptable, text)
-}
-
-fn taken() -> StanzaError {
-    StanzaError::with_text(Condition::Conflict, "somebody has that name already")
-}
-
-fn no_directory() -> StanzaError {
-    let text = "the server cannot reach its directory of accounts; try again later";
-    StanzaError::with_text(Condition::InternalServerError, text).of_type(ErrorType::Wait)
 }
 
 pub(super) fn unavailable(error: &StorageError) -> StanzaError {

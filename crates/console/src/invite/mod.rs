@@ -74,6 +74,8 @@ struct DonePage {
     icon: &'static str,
     heading: &'static str,
     address: String,
+    /// Whether an administrator must approve the account first.
+    is_waiting: bool,
     /// Path of the chat page, if there is one.
     chat: Option<String>,
     device: Device,
@@ -189,7 +191,11 @@ impl InvitePages {
         let (done, heading, contact) = match invitation.info.kind {
             InvitationKind::Password => {
                 let done = self.invitations.set_password(token, &password).await;
-                (done, t("Your new password is set"), None)
+                (
+                    done.map(|address| (address, false)),
+                    t("Your new password is set"),
+                    None,
+                )
             }
             InvitationKind::Account | InvitationKind::Contact => {
                 let done = self.invitations.register(token, &name, &password, client).await;
@@ -197,12 +203,17 @@ impl InvitePages {
             }
         };
         match done {
-            Ok(address) => {
-                let has_chat = self.chat_page.package().await.is_some();
+            Ok((address, is_waiting)) => {
+                let has_chat = !is_waiting && self.chat_page.package().await.is_some();
                 rendered(&DonePage {
                     style: assets::style(),
                     icon: assets::icon(),
-                    heading,
+                    heading: if is_waiting {
+                        t("Your account waits for approval")
+                    } else {
+                        heading
+                    },
+                    is_waiting,
                     chat: has_chat.then(|| chat::path(&address, contact)),
                     address,
                     device,

@@ -5,7 +5,9 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use ops::{AccountInfo, DeviceInfo, FailedLoginInfo, Lock, Needs, OpsError, Role, SessionFilter, SessionOn};
+use ops::{
+    AccountInfo, DeviceInfo, FailedLoginInfo, Lock, Needs, OpsError, OriginInfo, Role, SessionFilter, SessionOn,
+};
 
 use super::{account_nav::AccountNav, new_password, roles};
 use crate::{
@@ -44,6 +46,7 @@ struct Page {
     roles: Vec<Choice>,
     groups: Vec<String>,
     failed_login: Option<FailedLoginInfo>,
+    origin: Option<OriginInfo>,
     sessions: Vec<SessionOn>,
     silent: usize,
     devices: Vec<DeviceInfo>,
@@ -198,8 +201,9 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
         accounts.devices(actor, &account.jid),
         request.services().administrators.role(actor, &account.jid),
         accounts.hosts(actor),
+        accounts.origin(actor, &account.jid),
     );
-    let (groups, failed_login, devices, role, hosts) = match facts {
+    let (groups, failed_login, devices, role, hosts, origin) = match facts {
         Ok(facts) => facts,
         Err(error) => return request.refuse(&error).await,
     };
@@ -232,6 +236,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
         role,
         groups,
         failed_login,
+        origin,
         account,
         sessions: found.sessions,
         silent: found.silent.len(),

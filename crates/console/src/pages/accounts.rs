@@ -35,6 +35,8 @@ struct Page {
     params: ListQuery,
     columns: Vec<Column>,
     list: List,
+    /// Whether an account waits for approval.
+    has_waiting: bool,
     paging: Paging,
 }
 
@@ -107,8 +109,18 @@ async fn page(request: PageRequest) -> Response {
         Ok(list) => list,
         Err(error) => return request.refuse(&error).await,
     };
+    let waiting = ops::RegistrationPage {
+        is_waiting: true,
+        ..ops::RegistrationPage::default()
+    };
+    let waiting = request
+        .services()
+        .accounts
+        .registrations(request.actor(), waiting)
+        .await;
     rendered(&Page {
         frame: request.frame(t("Accounts")).await,
+        has_waiting: waiting.is_ok_and(|(found, _)| !found.is_empty()),
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
         paging: Paging::new(&params.after, list.next.as_deref(), |after| {
             params.url(params.order, params.is_descending, after)

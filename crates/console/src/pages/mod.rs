@@ -1,5 +1,6 @@
 //! The pages, one file each.
 
+pub(crate) mod abuse;
 pub(crate) mod account;
 pub(crate) mod account_nav;
 pub(crate) mod accounts;
@@ -10,6 +11,7 @@ pub(crate) mod archive;
 pub(crate) mod audit;
 pub(crate) mod banner;
 pub(crate) mod blocked;
+pub(crate) mod blocklist;
 pub(crate) mod cache;
 pub(crate) mod certificate;
 pub(crate) mod certificate_import;
@@ -26,6 +28,7 @@ pub(crate) mod export;
 pub(crate) mod files;
 pub(crate) mod group;
 pub(crate) mod groups;
+pub(crate) mod held;
 pub(crate) mod history;
 pub(crate) mod host_remove;
 pub(crate) mod hosts;
@@ -46,6 +49,7 @@ pub(crate) mod profile;
 pub(crate) mod property;
 pub(crate) mod published;
 pub(crate) mod published_node;
+pub(crate) mod registrations;
 pub(crate) mod reports;
 pub(crate) mod roles;
 pub(crate) mod room;
@@ -66,6 +70,7 @@ pub(crate) mod settings;
 pub(crate) mod settings_topic;
 pub(crate) mod setup;
 pub(crate) mod statistics;
+pub(crate) mod strangers;
 pub(crate) mod tokens;
 pub(crate) mod vcard;
 pub(crate) mod warnings;

@@ -136,3 +136,13 @@ async fn without_servers_for_calls_there_is_no_such_service() {
     let features = harness.router.features();
     assert!(!features.host_features().contains(&"urn:xmpp:extdisco:2"));
 }
+
+#[tokio::test]
+async fn guests_get_no_relays() {
+    let harness = harness(Some("north")).await;
+    let mut guest = harness.guest("guest@localhost/web").await;
+    assert_eq!(services(&ask(&mut guest, SERVICES).await), [row("stun", "3478", false)]);
+    let credentials =
+        "<credentials xmlns='urn:xmpp:extdisco:2'><service type='turn' host='calls.example.org'/></credentials>";
+    assert!(ask(&mut guest, credentials).await.to_xml().contains("<forbidden"));
+}

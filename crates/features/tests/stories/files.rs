@@ -154,3 +154,20 @@ async fn refused_slots_say_why() {
          <service-unavailable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error></message>",
     );
 }
+
+#[tokio::test]
+async fn a_young_account_uploads_less_than_others() {
+    let fixture = Fixture::open().await;
+    fixture.harness.young_account("bot@localhost").await;
+    let request = request("upload.localhost", "filename='a.mp4' size='60000000'");
+    for (full, second) in [
+        ("bot@localhost/bot", "new accounts may upload 100 MiB"),
+        (ROMEO, "<slot"),
+    ] {
+        let mut client = fixture.harness.client(full).await;
+        for expected in ["<slot", second] {
+            let answer = answer(&mut client, &request).await;
+            assert!(answer.contains(expected), "{answer}");
+        }
+    }
+}

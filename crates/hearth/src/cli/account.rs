@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use api::{Account, AccountLock, AccountPage, Closed, FailedLogin, FoundAccounts, Problem};
+use api::{
+    Account, AccountLock, AccountPage, Closed, DeletedAccount, DeletedAccountPage, FailedLogin, FoundAccounts, Problem,
+};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 use serde_json::json;
@@ -15,6 +17,7 @@ use super::{
     output::{one_line, or_dash},
     password::PasswordSource,
     password_link::{self, PasswordLinkOptions},
+    registration,
     time::parse_time,
     transfer,
 };
@@ -38,7 +41,7 @@ pub(crate) enum AccountCommand {
         /// Part of the user name, real name or email address; with an @, also of the account's address.
         text: String,
     },
-    /// Show an account, and why its last failed login was refused.
+    /// Show an account, where it came from, and why its last failed login was refused.
     Show { address: String },
     /// Change an account's password. Its sessions end.
     Password {
@@ -60,12 +63,16 @@ pub(crate) enum AccountCommand {
     },
     /// Allow logins to a locked account again.
     Unlock { address: String },
-    /// Delete an account with all its data.
+    /// Delete an account with all its data. Its name stays reserved.
     Delete {
         address: String,
         #[command(flatten)]
         confirmation: Confirmation,
     },
+    /// List the deleted accounts of a host whose names nobody can register.
+    Deleted { host: String },
+    /// Let everybody register the name of a deleted account again.
+    Release { address: String },
     /// The clients that can log in to an account.
     #[command(subcommand)]
     Device(DeviceCommand),
@@ -128,6 +135,8 @@ pub(crate) async fn run(command: AccountCommand, backend: &mut AdminBackend, out
             confirmation.require(&format!("Delete {} with all its data?", account.jid))?;
             (delete(&["accounts", &address]), address, "deleted")
         }
+        AccountCommand::Release { address } => (delete(&["deleted-accounts", &address]), address, "released"),
+        AccountCommand::Deleted { host } => return list_deleted(&host, backend, output).await,
         AccountCommand::List(selection) => return list(&selection, backend, output).await,
         AccountCommand::Find { text } => {
             let split = |page: FoundAccounts| (page.accounts, page.next);
@@ -190,6 +199,16 @@ async fn list(selection: &Selection, backend: &mut AdminBackend, output: Output)
     Ok(())
 }
 
+async fn list_deleted(host: &str, backend: &mut AdminBackend, output: Output) -> Result<(), Failure> {
+    let split = |page: DeletedAccountPage| (page.accounts, page.next);
+    let accounts = backend
+        .list(&["deleted-accounts"], &[("host", host)], usize::MAX, split)
+        .await?;
+    let row = |account: &DeletedAccount| [account.jid.clone(), account.deleted_at.to_string()];
+    output.table(&accounts, ["ACCOUNT", "DELETED"], row);
+    Ok(())
+}
+
 const HEADINGS: [&str; 6] = ["ACCOUNT", "CREATED", "LAST LOGIN", "PASSWORD", "LOCKED", "NAME"];
 
 fn row(account: &Account) -> [String; 6] {
@@ -217,6 +236,7 @@ fn details(account: &Account) -> String {
         ("email", or_dash(account.email.as_deref())),
         ("online", online.to_owned()),
         ("created", account.created_at.to_string()),
+        ("origin", or_dash(account.origin.as_ref().map(registration::origin))),
         ("last login", or_dash(account.last_login)),
         ("last logout", or_dash(account.last_logout)),
         ("password", password(account)),

@@ -9,6 +9,7 @@ mod archive;
 mod argument_help;
 mod backend;
 mod backup;
+mod blocklist;
 mod certificate;
 mod cluster;
 mod component;
@@ -32,14 +33,17 @@ mod password_link;
 mod portable;
 mod property;
 mod published;
+mod registration;
 mod report;
 mod room;
 mod room_affiliation;
 mod room_message;
 mod room_visits;
 mod s2s;
+mod sender;
 mod session;
 mod shell;
+mod stranger;
 mod time;
 mod token;
 mod transfer;
@@ -58,6 +62,7 @@ pub(crate) use archive::ArchiveCommand;
 use argument_help::add_argument_help;
 pub(crate) use backend::{AdminBackend, get, post};
 pub(crate) use backup::{BackupOptions, RestoreOptions};
+pub(crate) use blocklist::BlocklistCommand;
 pub(crate) use certificate::CertificateCommand;
 pub(crate) use cluster::ClusterCommand;
 pub(crate) use component::ComponentCommand;
@@ -74,10 +79,13 @@ pub(crate) use openfire::OpenfireCommand;
 pub(crate) use output::Output;
 pub(crate) use property::PropertyCommand;
 pub(crate) use published::PublishedCommand;
+pub(crate) use registration::RegistrationCommand;
 pub(crate) use report::ReportCommand;
 pub(crate) use room::RoomCommand;
 pub(crate) use s2s::S2sCommand;
+pub(crate) use sender::SenderCommand;
 pub(crate) use session::SessionCommand;
+pub(crate) use stranger::StrangerCommand;
 pub(crate) use token::TokenCommand;
 pub(crate) use warning::WarningCommand;
 
@@ -137,6 +145,9 @@ pub(crate) enum Command {
     Token(TokenCommand),
     /// Print a link with which somebody creates an account. Also lists and revokes such invitations.
     Invite(InviteCommand),
+    /// Accounts that people have created themselves: where they came from, and their approval.
+    #[command(subcommand)]
+    Registration(RegistrationCommand),
     /// Uploaded files.
     #[command(subcommand)]
     File(FileCommand),
@@ -179,6 +190,15 @@ pub(crate) enum Command {
     /// Reports of spam and abuse by users.
     #[command(subcommand)]
     Report(ReportCommand),
+    /// Addresses and domains that this server does not talk to, and shared lists of them.
+    #[command(subcommand)]
+    Blocklist(BlocklistCommand),
+    /// Domains and accounts that write to strangers or hit limits.
+    #[command(subcommand)]
+    Sender(SenderCommand),
+    /// Messages of strangers: refuse or hold them, and release those that are held.
+    #[command(subcommand)]
+    Stranger(StrangerCommand),
     /// Certificates of the hosts: list, import, request, order.
     #[command(subcommand, visible_alias = "cert")]
     Certificate(CertificateCommand),
@@ -317,7 +337,11 @@ async fn run_on_backend(command: Command, configuration: &Configuration, output:
         Command::Openfire(command) => openfire::run(command, &mut backend, output).await,
         Command::S2s(command) => s2s::run(command, &mut backend, output).await,
         Command::Component(command) => component::run(command, &mut backend, output).await,
+        Command::Registration(command) => registration::run(command, &mut backend, output).await,
+        Command::Blocklist(command) => blocklist::run(command, &mut backend, output).await,
         Command::Report(command) => report::run(command, &mut backend, output).await,
+        Command::Sender(command) => sender::run(command, &mut backend, output).await,
+        Command::Stranger(command) => stranger::run(command, &mut backend, output).await,
         Command::Certificate(command) => certificate::run(command, &mut backend, output).await,
         Command::Cluster(command) => cluster::run(command, &mut backend, output).await,
         Command::Warning(command) => warning::run(command, &mut backend, output).await,

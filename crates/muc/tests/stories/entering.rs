@@ -330,6 +330,22 @@ async fn an_old_message_has_the_time_and_the_id_of_the_live_one() {
 }
 
 #[tokio::test]
+async fn guests_create_no_rooms_and_young_accounts_few() {
+    let server = RoomHarness::open().await;
+    let mut guest = server.harness.guest("guest@localhost/web").await.waiting_for_tasks();
+    assert_eq!(refused_entry(&mut guest, FIRST).await, Condition::NotAllowed);
+    server.harness.young_account("crone1@localhost").await;
+    let mut crone = server.online(CRONE).await;
+    for room in ["one", "two", "three"] {
+        crone.sends(&join(&format!("{room}@conference.localhost/crone"))).await;
+        let entered = crone.next_stanza().expect("the room answers");
+        assert!(!entered.kind.is_error(), "{room}");
+        crone.skips();
+    }
+    assert_eq!(refused_entry(&mut crone, FIRST).await, Condition::PolicyViolation);
+}
+
+#[tokio::test]
 async fn the_server_says_who_may_create_rooms_and_how_many() {
     let creation = |creation| Settings {
         creation,

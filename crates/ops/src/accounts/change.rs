@@ -117,25 +117,26 @@ impl Accounts {
     /// If there is no such account, or no owner would be left.
     #[crate::boxed]
     pub async fn delete(&self, actor: &Actor, address: &str) -> Result<usize, OpsError> {
-        let change = |found: Found| async move {
-            let (jid, id) = (&found.jid, found.account.id);
-            if self.storage.administrators().is_last_owner(id).await? {
-                return Err(OpsError::LastOwner(jid.to_string()));
-            }
-            self.live.announce_deletion(jid, id).await;
-            // Without a running server, nobody has informed the contacts.
-            self.storage.roster().end_contact(jid.as_str(), None).await?;
-            let is_deleted = self.storage.accounts().delete(id).await?;
-            // Closes the remaining sessions, and those that logged in since the announcement.
-            let closed = self.live.close(jid, &CloseReason::Deleted);
-            self.live.forget(jid);
-            if !is_deleted {
-                return Err(OpsError::NoAccount(found.jid));
-            }
-            Ok(closed)
-        };
         let action = AuditAction::new("account.delete", address);
-        self.change(actor, action, change).await
+        self.change(actor, action, |found| self.remove(found)).await
+    }
+
+    pub(super) async fn remove(&self, found: Found) -> Result<usize, OpsError> {
+        let (jid, id) = (&found.jid, found.account.id);
+        if self.storage.administrators().is_last_owner(id).await? {
+            return Err(OpsError::LastOwner(jid.to_string()));
+        }
+        self.live.announce_deletion(jid, id).await;
+        // Without a running server, nobody has informed the contacts.
+        self.storage.roster().end_contact(jid.as_str(), None).await?;
+        let is_deleted = self.storage.accounts().delete(id).await?;
+        // Closes the remaining sessions, and those that logged in since the announcement.
+        let closed = self.live.close(jid, &CloseReason::Deleted);
+        self.live.forget(jid);
+        if !is_deleted {
+            return Err(OpsError::NoAccount(found.jid));
+        }
+        Ok(closed)
     }
 
     async fn set_lock(&self, found: Found, lock: Option<&Lock>) -> Result<(), OpsError> {

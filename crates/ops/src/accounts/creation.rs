@@ -1,7 +1,7 @@
 //! Creation of accounts in the database.
 
 use protocol::Jid;
-use storage::{AccountId, Creation, Credentials, HostId, Lookalikes, NewAccount};
+use storage::{AccountId, AccountSource, Creation, Credentials, HostId, Lookalikes, NewAccount};
 
 use super::{Accounts, account_address};
 use crate::{Actor, OpsError, Password};
@@ -26,6 +26,7 @@ impl Candidate {
     pub(super) fn to_new(&self) -> NewAccount<'_> {
         NewAccount {
             lock: self.lock.as_ref(),
+            source: AccountSource::Import,
             ..NewAccount::open(self.host, &self.local, &self.credentials)
         }
     }
@@ -77,7 +78,7 @@ impl Accounts {
         match self.storage.accounts().add(&self.with_name_rule(new)).await? {
             Creation::Made(id) => Ok(Some(id)),
             Creation::Taken => Ok(None),
-            Creation::Reserved | Creation::NotInvited => Err(OpsError::Reserved(jid.clone())),
+            Creation::Reserved | Creation::NotInvited | Creation::TooMany(_) => Err(OpsError::Reserved(jid.clone())),
             Creation::LooksLike(other) => Err(looks_like(jid, &other)),
         }
     }

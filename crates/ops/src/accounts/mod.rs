@@ -7,6 +7,7 @@ mod count;
 mod creation;
 mod devices;
 mod failed_login;
+mod held;
 mod locked;
 mod offline;
 mod permission;
@@ -14,6 +15,7 @@ mod portable;
 mod published;
 mod published_node;
 mod quotas;
+mod registrations;
 mod reports;
 mod search;
 mod transfer;
@@ -32,11 +34,13 @@ pub use contacts::{ContactInfo, ContactPage};
 use count::Counts;
 pub use devices::DeviceInfo;
 pub use failed_login::FailedLoginInfo;
+pub use held::{Held, HeldContent, HeldInfo, parse_stranger_policy};
 pub use offline::{Waiting, WaitingInfo, WaitingMessage};
 pub(crate) use permission::{require_account_change, require_account_opening};
 pub use portable::{PORTABLE_MAX_BYTES, PortableStream};
 pub use published::PublishedNode;
 pub use published_node::{PublishedItem, PublishedPeople};
+pub use registrations::{APPROVAL_DAYS, OriginInfo, RegistrationInfo, RegistrationPage};
 pub use reports::ReportInfo;
 pub use search::{AccountSearch, FOUND_MAX, FoundAccounts};
 pub use transfer::{EXISTING_NAMED_MAX, Imported, Omission, Refused};
@@ -77,6 +81,8 @@ pub struct AccountInfo {
     pub last_logout: Option<i64>,
     /// Lock; while it is set, nobody can log in.
     pub lock: Option<Lock>,
+    /// Whether it is locked until an administrator approves it.
+    pub is_waiting: bool,
     /// Whether the account has a session, on any server.
     pub is_online: bool,
     /// Whether the account has a password, here or in the directory (LDAP) of its host.
@@ -283,6 +289,7 @@ impl Accounts {
                 reason: lock.reason.clone(),
                 until: lock.until,
             }),
+            is_waiting: account.lock.as_ref().is_some_and(storage::Lock::is_until_approval),
             is_online: jid.is_ok_and(|jid| self.live.is_online(&jid)),
             has_password: account.has_keys || is_in_directory,
             is_in_directory,

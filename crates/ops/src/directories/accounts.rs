@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use auth::DirectoryAnswer;
 use ldap::{Directory, DirectoryError};
 use protocol::Jid;
-use storage::{Account, AccountFilter, AccountId, Credentials, HostId};
+use storage::{Account, AccountFilter, AccountId, HostId};
 
 use super::Directories;
 use crate::{CloseReason, OpsError, PAGE_MAX};
@@ -67,7 +67,7 @@ impl Directories {
         if let Some(account) = accounts.find(host, localpart).await? {
             return Ok(Some(account.id));
         }
-        let created = accounts.create(host, localpart, &Credentials::default()).await?;
+        let created = accounts.create_for_directory(host, localpart).await?;
         if let Some(account) = created {
             accounts.mark_in_directory(account).await?;
         }

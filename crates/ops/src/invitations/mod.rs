@@ -154,7 +154,7 @@ impl Invitations {
             check_range(new.days, INVITATION_DAYS_MAX)?;
             let name = match new.name.trim() {
                 "" => None,
-                name => Some(self.new_name(&format!("{name}@{}", new.host)).await?),
+                name => Some(self.new_name(host, &format!("{name}@{}", new.host)).await?),
             };
             if name.is_some() && new.uses != 1 {
                 return Err(OpsError::Field(text!("an invitation with a name is for one person")));
@@ -323,9 +323,20 @@ impl Invitations {
         format!("{}/invite/{}", self.public_url.of(domain), token.reveal())
     }
 
-    /// The localpart of a new account. The directory of the host must not have it.
-    async fn new_name(&self, address: &str) -> Result<String, OpsError> {
+    /// The localpart of a new account. The directory of the host must not have it, nor a deleted account.
+    async fn new_name(&self, host: HostId, address: &str) -> Result<String, OpsError> {
         let (jid, local) = account_address(address)?;
+        let (accounts, settings) = (self.storage.accounts(), self.authenticator.settings());
+        let since = settings.registration.reserved_since(self.storage.now_micros());
+        if let Some(name) = accounts
+            .find_deleted(host, &local, settings.lookalikes(), since)
+            .await?
+        {
+            return Err(OpsError::Refused(text!(
+                "the deleted account {name}@{host} keeps this name reserved: release it first",
+                host = jid.domain()
+            )));
+        }
         match self.authenticator.is_in_directory(jid.domain(), &local).await {
             Some(true) => Err(OpsError::InDirectory(jid)),
             _ => Ok(local),

@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use auth::{InvitationToken, LoginKind};
+use auth::{Applicant, InvitationToken, LoginKind, RegistrationError};
 use protocol::Jid;
-use storage::{AccountId, Creation, Invitation, InvitationPurpose, Lookalikes, NewAccount};
-use text::text;
+use storage::{AccountId, Invitation, InvitationPurpose};
+use text::Translatable;
 
 use super::{InvitationInfo, InvitationKind, Invitations, client_uri};
 use crate::{CloseReason, OpsError, Password, accounts::account_address};
@@ -36,10 +36,12 @@ impl Invitations {
         })
     }
 
-    /// Creates an account with an invitation. If that names a name, `name` is ignored. Returns the new address.
+    /// Creates an account with an invitation. If that names a name, `name` is ignored. Returns the new address, and
+    /// whether the account waits for approval.
     ///
     /// # Errors
-    /// If the invitation is not valid, the name is taken, or the password cannot be used.
+    /// If the invitation is not valid, the name is taken, the password cannot be used, or there are too many
+    /// registrations.
     #[crate::boxed]
     pub async fn register(
         &self,
@@ -47,7 +49,7 @@ impl Invitations {
         name: &str,
         password: &Password,
         from: IpAddr,
-    ) -> Result<String, OpsError> {
+    ) -> Result<(String, bool), OpsError> {
         let (token, invitation) = self.found(token).await?;
         if invitation.purpose != InvitationPurpose::Account {
             return Err(OpsError::NoInvitation);
@@ -56,50 +58,19 @@ impl Invitations {
             return Err(OpsError::TooManyTries);
         }
         let name = invitation.localpart.as_deref().unwrap_or_else(|| name.trim());
-        let (jid, local) = account_address(&format!("{name}@{}", invitation.domain))?;
-        self.authenticator
-            .check_new_password(&local, password.reveal(), false)?;
-        if invitation.localpart.is_none() && self.authenticator.is_reserved_name(&local) {
-            return Err(self.name_taken(&jid, from));
-        }
-        match self.authenticator.is_in_directory(jid.domain(), &local).await {
-            Some(false) => {}
-            Some(true) => return Err(self.name_taken(&jid, from)),
-            None => {
-                return Err(OpsError::Refused(text!(
-                    "the server cannot reach its directory of accounts: try again later"
-                )));
-            }
-        }
-        let (token_hash, credentials) = (
-            token.hash(),
-            self.authenticator.make_credentials(password.reveal()).await?,
-        );
-        let new = NewAccount {
-            lookalikes: if self.authenticator.settings().refuses_lookalikes {
-                Lookalikes::Refused
-            } else {
-                Lookalikes::Allowed
-            },
-            invitation: Some(&token_hash),
-            ..NewAccount::open(invitation.host, &local, &credentials)
+        let (jid, _) = account_address(&format!("{name}@{}", invitation.domain))?;
+        let token_hash = token.hash();
+        let applicant = Applicant {
+            host: invitation.host,
+            jid: &jid,
+            password: password.reveal(),
+            address: from,
+            invitation: Some((&token_hash, &invitation)),
         };
-        match self.storage.accounts().add(&new).await? {
-            Creation::Made(id) => {
-                self.welcome(id, &jid, &invitation).await;
-                Ok(jid.to_string())
-            }
-            Creation::NotInvited => Err(OpsError::NoInvitation),
-            // The answer does not say which name it resembles.
-            Creation::Taken | Creation::Reserved | Creation::LooksLike(_) => Err(self.name_taken(&jid, from)),
-        }
-    }
-
-    /// Error for a name that is taken. It counts against the address, because it tells who has an account.
-    fn name_taken(&self, jid: &Jid, from: IpAddr) -> OpsError {
-        let local = jid.local().unwrap_or_default();
-        self.authenticator.count_refused_registration(jid.domain(), local, from);
-        OpsError::NameTaken
+        let prepared = self.authenticator.prepare_registration(applicant).await;
+        let registered = prepared.map_err(refusal)?.complete().await.map_err(refusal)?;
+        self.welcome(registered.account, &jid, &invitation).await;
+        Ok((jid.to_string(), registered.is_waiting))
     }
 
     /// Sets a new password with a link that an administrator has made. Returns the address of the account. All its
@@ -145,7 +116,17 @@ impl Invitations {
         {
             self.live.make_contacts((id, jid), (*inviter, &address)).await;
         }
-        tracing::info!(account = %jid, "an invited person created an account");
+    }
+}
+
+fn refusal(error: RegistrationError) -> OpsError {
+    match error {
+        // The answer does not say which name it resembles.
+        RegistrationError::Taken | RegistrationError::LooksLike => OpsError::NameTaken,
+        RegistrationError::NotInvited => OpsError::NoInvitation,
+        RegistrationError::TooMany(_) | RegistrationError::NoDirectory => OpsError::Refused(error.text()),
+        RegistrationError::Password(error) => error.into(),
+        RegistrationError::Storage(error) => error.into(),
     }
 }
 

@@ -56,7 +56,8 @@ impl World {
     }
 
     async fn register(&self, token: &str, name: &str) -> Result<String, OpsError> {
-        self.invitations.register(token, name, &password("secret"), FROM).await
+        let registered = self.invitations.register(token, name, &password("secret"), FROM).await;
+        registered.map(|(address, _)| address)
     }
 }
 

@@ -27,12 +27,12 @@ use tokio::sync::Notify;
 
 pub(crate) use connect::RESERVED_CONNECTIONS;
 pub(crate) use long_transaction::{Access, LongTransaction};
-pub(crate) use many_rows::{InsertRows, insert_rows, many};
+pub(crate) use many_rows::{InsertRows, insert_missing, insert_rows, many};
 pub(crate) use query_stats::QueryStats;
 pub use query_stats::SlowStatement;
 pub(crate) use row::Row;
 pub(crate) use sql::{Sql, timed};
-pub(crate) use transaction::{Begun, Transaction};
+pub(crate) use transaction::{Begun, Reader, Transaction};
 pub(crate) use value::{MAX_JID_BYTES, MAX_PART_BYTES, Value, args, bind_all, check_texts, key};
 
 use crate::{DatabaseKind, StorageError};

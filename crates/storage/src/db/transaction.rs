@@ -24,6 +24,22 @@ pub(crate) enum Begun {
     Mysql(sqlx::Transaction<'static, MySql>),
 }
 
+/// The place where a check reads: outside a transaction for an early answer, and inside one for the decision.
+pub(crate) enum Reader<'a> {
+    Pool(&'a Db),
+    Transaction(&'a mut Transaction),
+}
+
+impl Reader<'_> {
+    /// Reads the first row, if any.
+    pub(crate) async fn row(&mut self, sql: &'static str, args: &[Value<'_>]) -> Result<Option<Row>, StorageError> {
+        match self {
+            Self::Pool(db) => db.row(sql, args).await,
+            Self::Transaction(tx) => tx.row(sql, args).await,
+        }
+    }
+}
+
 impl Transaction {
     pub(super) fn new(begun: Begun, db: &Db) -> Self {
         Self {

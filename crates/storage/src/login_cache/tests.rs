@@ -14,6 +14,8 @@ fn login(account: i64) -> Arc<Login> {
         credentials: Credentials::default(),
         credentials_version: 0,
         is_in_directory: false,
+        young_until: None,
+        moving_in_since: None,
     })
 }
 

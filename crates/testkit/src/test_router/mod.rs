@@ -127,6 +127,27 @@ impl Harness {
         self.router.accounts().get_or_insert(id, &jid)
     }
 
+    /// Returns the account of a bare JID. If it is missing, its user registers it, and it is young for ever.
+    pub async fn young_account(&self, bare: &str) -> Arc<Account> {
+        let (jid, no_keys) = (jid(bare), Credentials::default());
+        let host = self.router.hosts().id(jid.domain()).expect("the domain is one of ours");
+        let registration = storage::NewRegistration {
+            address: Ipv4Addr::LOCALHOST.into(),
+            invited_by: None,
+            young_until: Some(i64::MAX),
+            quota: None,
+            reserved_since: 0,
+        };
+        let new = storage::NewAccount {
+            source: storage::AccountSource::OpenRegistration,
+            registration: Some(&registration),
+            ..storage::NewAccount::open(host, jid.local().expect("an account has a name"), &no_keys)
+        };
+        let added = self.router.storage().accounts().add(&new).await;
+        added.expect("the database answers");
+        self.account(bare).await
+    }
+
     /// Binds a client to this full JID. It has not sent anything yet. Creates the account if necessary.
     pub async fn client(&self, full: &str) -> Client {
         let account = self.account(jid(full).bare_str()).await;

@@ -107,7 +107,7 @@ async fn credentials_come_back_as_they_were_stored(g: Fixture) {
         .await
         .unwrap()
         .unwrap();
-    let (account, found) = accounts.find_with_credentials(g.host, "juliet").await.unwrap().unwrap();
+    let (account, found, _) = accounts.find_with_credentials(g.host, "juliet").await.unwrap().unwrap();
     assert_eq!((account.id, found), (id, credentials(1)));
     for new in [
         credentials(2),

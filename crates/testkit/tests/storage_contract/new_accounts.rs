@@ -69,7 +69,7 @@ async fn many_accounts_are_created_with_their_data(g: Fixture) {
     for (id, localpart) in ids.into_iter().zip(&localparts) {
         let id = id.unwrap();
         let found = g.storage.accounts().find_with_credentials(g.host, localpart).await;
-        let (account, found) = found.unwrap().unwrap();
+        let (account, found, _) = found.unwrap().unwrap();
         assert_eq!((account.id, account.is_in_directory), (id, true));
         assert_eq!((account.lock.as_ref(), &found), (Some(&lock), &keys));
         let (stored, version) = g.storage.roster().load(id).await.unwrap();

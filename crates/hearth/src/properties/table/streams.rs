@@ -145,6 +145,69 @@ pub(super) static ROWS: &[Property] = &[
         StaticText("Whether anybody may register an account (XEP-0077)."),
     ),
     live(
+        "registration.max_per_address",
+        number(1..=1_000_000),
+        |s| &mut s.auth.registration.quota.per_address,
+        StaticText(
+            "Registrations in one hour from one IPv4 address or one IPv6 /64. Those with an administrator's invitation \
+             do not count.",
+        ),
+    ),
+    live(
+        "registration.max_per_network",
+        number(1..=1_000_000),
+        |s| &mut s.auth.registration.quota.per_network,
+        StaticText("Registrations in one hour from one IPv4 /24 or one IPv6 /48."),
+    ),
+    live(
+        "registration.max_per_hour",
+        number(1..=1_000_000),
+        |s| &mut s.auth.registration.quota.per_server,
+        StaticText("Registrations in one hour from everywhere, at all hosts and on all servers of a cluster."),
+    ),
+    live(
+        "registration.approval",
+        Kind::Bool,
+        |s| &mut s.auth.registration.needs_approval,
+        StaticText(
+            "Whether a registered account waits until an administrator approves it. One with an administrator's \
+             invitation never waits.",
+        ),
+    ),
+    live(
+        "registration.young_days",
+        number(0..=365),
+        |s| &mut s.auth.registration.young_days,
+        StaticText(
+            "Days for which a newly registered account has lower limits on recipients, rooms and uploads. A change \
+             applies to later registrations.",
+        ),
+    ),
+    live(
+        "registration.young_recipients",
+        number(1..=100_000),
+        |s| &mut s.auth.registration.young_recipients,
+        StaticText(
+            "New recipients in one hour for a young account, and for all guests of one IP address. Contacts do not \
+             count. A change applies at the next login.",
+        ),
+    ),
+    live(
+        "registration.address_days",
+        number(1..=3650),
+        |s| &mut s.auth.registration.address_days,
+        StaticText("Days for which the IP address of a registration is kept."),
+    ),
+    live(
+        "registration.reserved_days",
+        number(0..=36_500),
+        |s| &mut s.auth.registration.reserved_days,
+        StaticText(
+            "Days for which nobody can register the name of a deleted account, or one that looks like it. \
+             Administrators can create such an account.",
+        ),
+    ),
+    live(
         "registration.by_invitation",
         Kind::Bool,
         |s| &mut s.c2s.accepts_invitations,

@@ -1,0 +1,322 @@
+//! Accounts that people create themselves, in a client (XEP-0077) or on the page of an invitation.
+//!
+//! | registration | limited by address | approval, if it is on | young at first |
+//! |---|---|---|---|
+//! | with an administrator's invitation | no | no | no |
+//! | from a trusted network | no | yes | no |
+//! | any other, also with a user's invitation | yes | yes | yes |
+
+use std::net::IpAddr;
+
+use limits::{Bound, Limit, Unit};
+use protocol::Jid;
+use storage::{
+    AccountId, AccountSource, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount,
+    NewRegistration, RegistrationLimit, RegistrationQuota, Role, StorageError, within_login_timeout,
+};
+use text::{Text, Translatable, text};
+
+use crate::{Authenticator, PasswordError};
+
+const DAY_MICROS: i64 = 86_400_000_000;
+
+pub(crate) const REGISTRATIONS: Limit = Limit {
+    name: "registration_accounts",
+    subject: "Registrations in one hour, without an administrator's invitation",
+    unit: Unit::Count,
+    bounds: &[
+        ("cluster", Bound::Property("registration.max_per_hour")),
+        ("IP network", Bound::Property("registration.max_per_network")),
+        ("IP address", Bound::Property("registration.max_per_address")),
+    ],
+    excess: "The registration is refused.",
+};
+
+pub(crate) const WAITING: Limit = Limit {
+    name: "registration_waiting",
+    subject: "Accounts that wait for approval",
+    unit: Unit::Count,
+    bounds: &[
+        ("cluster", Bound::Fixed(Accounts::WAITING_MAX as usize)),
+        ("IP network", Bound::Fixed(Accounts::WAITING_PER_NETWORK as usize)),
+    ],
+    excess: "The registration is refused.",
+};
+
+/// Rules for accounts that people create themselves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RegistrationSettings {
+    /// Registrations in one hour. Each from 1 to 1,000,000.
+    pub quota: RegistrationQuota,
+    /// Whether a new account waits until an administrator approves it.
+    pub needs_approval: bool,
+    /// Days for which the IP address of a registration is kept (1 to 3,650).
+    pub address_days: u32,
+    /// Days for which the name of a deleted account is reserved (0 to 36,500).
+    pub reserved_days: u32,
+    /// Days for which a new account has lower limits (0 to 365).
+    pub young_days: u32,
+    /// Recipients other than contacts to whom a young account may begin to write in one hour (1 to 100,000). The guests
+    /// of one IP address have as many together.
+    pub young_recipients: u32,
+}
+
+/// Somebody who asks for an account.
+#[derive(Clone, Copy)]
+pub struct Applicant<'a> {
+    /// The host.
+    pub host: HostId,
+    /// Bare JID of the new account.
+    pub jid: &'a Jid,
+    /// Its password.
+    pub password: &'a str,
+    /// IP address of the client.
+    pub address: IpAddr,
+    /// A valid invitation for an account, with the hash of its token.
+    pub invitation: Option<(&'a [u8; 32], &'a Invitation)>,
+}
+
+/// A registration that has passed its checks, and has its keys. Nothing is stored yet.
+pub struct PreparedRegistration<'a> {
+    authenticator: Authenticator,
+    applicant: Applicant<'a>,
+    source: AccountSource,
+    registration: NewRegistration<'a>,
+    lock: Option<Lock>,
+    credentials: Credentials,
+}
+
+/// A new account.
+#[derive(Debug, Clone, Copy)]
+pub struct Registered {
+    /// Its id.
+    pub account: AccountId,
+    /// Whether it waits for approval.
+    pub is_waiting: bool,
+}
+
+/// Reason why a registration was refused.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum RegistrationError {
+    /// The name is taken or reserved.
+    Taken,
+    /// The name looks like that of an account (UTS #39). The text does not reveal which.
+    LooksLike,
+    /// The invitation is used up or revoked, or is for another name.
+    NotInvited,
+    /// There are too many registrations.
+    TooMany(RegistrationLimit),
+    /// The directory (LDAP) of the host does not answer, and may have the name.
+    NoDirectory,
+    /// The password cannot be used.
+    Password(#[from] PasswordError),
+    /// The database failed.
+    Storage(#[from] StorageError),
+}
+
+impl Authenticator {
+    /// Checks a registration, and only then derives its keys, which takes thousands of times longer. It stores nothing,
+    /// so it can be cancelled.
+    ///
+    /// # Errors
+    /// If the registration is refused.
+    pub async fn prepare_registration<'a>(
+        &self,
+        applicant: Applicant<'a>,
+    ) -> Result<PreparedRegistration<'a>, RegistrationError> {
+        let (settings, now) = (self.settings(), self.inner.clock.now_micros());
+        let rules = &settings.registration;
+        let source = within_login_timeout(self.source_of(applicant)).await?;
+        let is_unknown = source != AccountSource::Invitation;
+        let is_limited = is_unknown && !settings.is_trusted(applicant.address);
+        let mut prepared = PreparedRegistration {
+            authenticator: self.clone(),
+            applicant,
+            source,
+            registration: NewRegistration {
+                address: applicant.address,
+                invited_by: applicant.invitation.map(|(_, invitation)| invitation.made_by.as_str()),
+                young_until: is_limited.then(|| rules.young_until(now)),
+                quota: is_limited.then_some(rules.quota),
+                reserved_since: rules.reserved_since(now),
+            },
+            lock: (is_unknown && rules.needs_approval).then(Lock::until_approval),
+            credentials: Credentials::default(),
+        };
+        Box::pin(prepared.check()).await?;
+        self.check_new_password(applicant.name(), applicant.password, false)?;
+        prepared.credentials = self.make_credentials(applicant.password).await?;
+        Ok(prepared)
+    }
+
+    /// An invitation that an account has made in its own name is a user's, unless the account administers the host.
+    async fn source_of(&self, applicant: Applicant<'_>) -> Result<AccountSource, StorageError> {
+        let Some((_, invitation)) = applicant.invitation else {
+            return Ok(AccountSource::OpenRegistration);
+        };
+        let Some((inviter, _)) = invitation
+            .account
+            .as_ref()
+            .filter(|(_, jid)| *jid == invitation.made_by)
+        else {
+            return Ok(AccountSource::Invitation);
+        };
+        Ok(match self.inner.storage.administrators().role(*inviter).await? {
+            Some(Role::Owner) => AccountSource::Invitation,
+            Some(Role::Host(host)) if host == applicant.host => AccountSource::Invitation,
+            _ => AccountSource::UserInvitation,
+        })
+    }
+}
+
+impl PreparedRegistration<'_> {
+    /// Creates the account. Others may have registered since the checks, so the database repeats them.
+    ///
+    /// # Errors
+    /// If the registration is refused.
+    pub async fn complete(self) -> Result<Registered, RegistrationError> {
+        let accounts = self.authenticator.inner.storage.accounts();
+        let account = match Box::pin(accounts.add(&self.new_account())).await? {
+            Creation::Made(account) => account,
+            refusal => return Err(self.refuse(&refusal)),
+        };
+        let is_waiting = self.lock.is_some();
+        monitoring::REGISTRATIONS.increment();
+        tracing::info!(
+            target: "registration", account = %self.applicant.jid, address = %self.applicant.address,
+            source = self.source.word(), invited_by = self.registration.invited_by, is_waiting,
+            "an account was registered"
+        );
+        Ok(Registered { account, is_waiting })
+    }
+
+    /// The quota comes first: a client that is over it does not learn whether a name is taken.
+    async fn check(&self) -> Result<(), RegistrationError> {
+        let Self {
+            authenticator,
+            applicant,
+            ..
+        } = self;
+        let (accounts, name) = (authenticator.inner.storage.accounts(), applicant.name());
+        if let Some(refusal) = within_login_timeout(accounts.refusal_of_registration(&self.new_account())).await? {
+            return Err(self.refuse(&refusal));
+        }
+        // An invitation for one name comes from an administrator.
+        let is_named = applicant.invitation.is_some_and(|(_, it)| it.localpart.is_some());
+        if (!is_named && authenticator.is_reserved_name(name))
+            || within_login_timeout(accounts.find(applicant.host, name))
+                .await?
+                .is_some()
+        {
+            return Err(self.refuse(&Creation::Taken));
+        }
+        match authenticator.is_in_directory(applicant.jid.domain(), name).await {
+            Some(false) => Ok(()),
+            Some(true) => Err(self.refuse(&Creation::Taken)),
+            None => Err(RegistrationError::NoDirectory),
+        }
+    }
+
+    fn new_account(&self) -> NewAccount<'_> {
+        NewAccount {
+            lock: self.lock.as_ref(),
+            lookalikes: self.authenticator.settings().lookalikes(),
+            invitation: self.applicant.invitation.map(|(hash, _)| hash.as_slice()),
+            source: self.source,
+            registration: Some(&self.registration),
+            ..NewAccount::open(self.applicant.host, self.applicant.name(), &self.credentials)
+        }
+    }
+
+    /// Counts a refusal. One of a name counts against the address like a wrong password: it tells who has an account.
+    fn refuse(&self, refusal: &Creation) -> RegistrationError {
+        let Applicant { jid, address, .. } = self.applicant;
+        let error = match *refusal {
+            Creation::NotInvited => return RegistrationError::NotInvited,
+            Creation::TooMany(limit) => {
+                let declared = if limit == RegistrationLimit::Waiting {
+                    &WAITING
+                } else {
+                    &REGISTRATIONS
+                };
+                declared.count_refusal();
+                if self.authenticator.mark_refusal_logged(address) {
+                    tracing::warn!(target: "registration", %address, ?limit, "too many registrations; one was refused");
+                }
+                return RegistrationError::TooMany(limit);
+            }
+            Creation::LooksLike(_) => RegistrationError::LooksLike,
+            Creation::Made(_) | Creation::Taken | Creation::Reserved => RegistrationError::Taken,
+        };
+        self.authenticator
+            .count_refused_registration(jid.domain(), self.applicant.name(), address);
+        error
+    }
+}
+
+impl<'a> Applicant<'a> {
+    fn name(&self) -> &'a str {
+        self.jid.local().unwrap_or_default()
+    }
+}
+
+impl RegistrationSettings {
+    /// End of the lower limits for an account that can log in from `now` on. Times are microseconds since 1970.
+    #[must_use]
+    pub fn young_until(&self, now: i64) -> i64 {
+        now + i64::from(self.young_days) * DAY_MICROS
+    }
+
+    /// Time after which the deletion of an account still reserves its name.
+    #[must_use]
+    pub fn reserved_since(&self, now: i64) -> i64 {
+        match self.reserved_days {
+            // The clocks of nodes differ a little.
+            0 => i64::MAX,
+            days => now - i64::from(days) * DAY_MICROS,
+        }
+    }
+}
+
+impl Default for RegistrationSettings {
+    fn default() -> Self {
+        Self {
+            // A family behind one router, and a few of them at one provider.
+            quota: RegistrationQuota {
+                per_address: 3,
+                per_network: 10,
+                per_server: 100,
+            },
+            needs_approval: false,
+            address_days: 30,
+            // Rights in rooms of other servers do not expire.
+            reserved_days: 3_650,
+            young_days: 3,
+            young_recipients: 30,
+        }
+    }
+}
+
+impl Translatable for RegistrationError {
+    fn text(&self) -> Text {
+        match self {
+            Self::Taken => text!("somebody has that name already"),
+            Self::LooksLike => text!("somebody has a name that looks like that one; choose another"),
+            Self::NotInvited => text!("the invitation is not valid any more, or is for another name"),
+            Self::TooMany(RegistrationLimit::Address | RegistrationLimit::Network) => {
+                text!("too many accounts were registered from your network: try again in an hour")
+            }
+            Self::TooMany(RegistrationLimit::Server) => {
+                text!("too many accounts were registered at this server: try again in an hour")
+            }
+            Self::TooMany(RegistrationLimit::Waiting) => {
+                text!("too many accounts wait for approval: try again in a few days")
+            }
+            Self::NoDirectory => text!("the server cannot reach its directory of accounts: try again later"),
+            Self::Password(error) => error.text(),
+            Self::Storage(error) => error.text(),
+        }
+    }
+}
+
+text::impl_display!(RegistrationError);

@@ -1,0 +1,130 @@
+//! Accounts that people create themselves: which of them are limited, wait for approval, and are young.
+
+use auth::{Applicant, Registered, RegistrationError, Settings};
+use protocol::{Jid, sasl::FailureCondition};
+use storage::{AccountId, AccountSource, InvitationPurpose, NewInvitation, RegistrationLimit, Role};
+
+use crate::world::{HOST, HOUR, PASSWORD, World, address, fast_settings, tls};
+
+const JULIET: &str = "juliet@example.org";
+
+impl World {
+    /// Registers an account, with the invitation that has this hash.
+    pub(crate) async fn register(
+        &self,
+        name: &str,
+        from: &str,
+        hash: Option<&[u8; 32]>,
+    ) -> Result<Registered, RegistrationError> {
+        let invitation = match hash {
+            Some(hash) => self.storage.invitations().find(hash).await.unwrap(),
+            None => None,
+        };
+        let applicant = Applicant {
+            host: self.host,
+            jid: &Jid::from_parts(Some(name), HOST, None).unwrap(),
+            password: PASSWORD,
+            address: address(from),
+            invitation: hash.zip(invitation.as_ref()),
+        };
+        let prepared = self.authenticator.prepare_registration(applicant).await?;
+        prepared.complete().await
+    }
+
+    async fn invite(&self, made_by: &str, contact: AccountId) -> [u8; 32] {
+        let new = NewInvitation {
+            token_hash: [1; 32],
+            host: self.host,
+            made_by: made_by.to_owned(),
+            purpose: InvitationPurpose::Account,
+            localpart: None,
+            account: Some(contact),
+            groups: Vec::new(),
+            uses: 100,
+            expires_at: self.storage.now_micros() + HOUR,
+        };
+        self.storage.invitations().add(&new).await.unwrap();
+        new.token_hash
+    }
+}
+
+/// Each row: who made the invitation, whether juliet is an owner, and the client's address; then the origin, and whether
+/// the registrations are limited and their accounts young.
+#[tokio::test]
+async fn only_an_administrators_invitation_or_a_trusted_network_passes_the_limits() {
+    use AccountSource::{Invitation, OpenRegistration, UserInvitation};
+    for (made_by, is_owner, from, source, is_limited) in [
+        (None, false, "192.0.2.1", OpenRegistration, true),
+        (None, false, "127.0.0.1", OpenRegistration, true),
+        (None, false, "10.1.2.3", OpenRegistration, false),
+        (Some(JULIET), false, "192.0.2.1", UserInvitation, true),
+        (Some(JULIET), true, "192.0.2.1", Invitation, false),
+        (Some("local:root"), false, "192.0.2.1", Invitation, false),
+    ] {
+        let mut settings = Settings {
+            trusted_networks: vec!["10.0.0.0/8".parse().unwrap()],
+            ..fast_settings()
+        };
+        settings.registration.needs_approval = true;
+        let (world, row) = (World::with(settings).await, format!("{made_by:?} {is_owner} {from}"));
+        if is_owner {
+            let administrators = world.storage.administrators();
+            administrators.grant(world.juliet, Role::Owner, "a test").await.unwrap();
+        }
+        let hash = match made_by {
+            Some(made_by) => Some(world.invite(made_by, world.juliet).await),
+            None => None,
+        };
+        for name in ["ann", "ben", "cat"] {
+            let new = world.register(name, from, hash.as_ref()).await.unwrap();
+            assert_eq!(new.is_waiting, source != Invitation, "{row}");
+            let origin = world.storage.accounts().origin(new.account).await.unwrap().unwrap();
+            assert_eq!(
+                (origin.source, origin.invited_by.as_deref()),
+                (source, made_by),
+                "{row}"
+            );
+            assert_eq!(origin.young_until.is_some(), is_limited, "{row}");
+        }
+        let fourth = world.register("dan", from, hash.as_ref()).await;
+        let is_refused = matches!(fourth, Err(RegistrationError::TooMany(RegistrationLimit::Address)));
+        assert_eq!((is_refused, fourth.is_ok()), (is_limited, !is_limited), "{row}");
+    }
+}
+
+#[tokio::test]
+async fn a_registration_over_the_limit_is_refused_before_its_password_is_hashed() {
+    let world = World::new().await;
+    for name in ["ann", "ben", "cat"] {
+        world.register(name, "192.0.2.1", None).await.unwrap();
+    }
+    let applicant = Applicant {
+        host: world.host,
+        jid: &JULIET.parse().unwrap(),
+        password: PASSWORD,
+        address: address("192.0.2.1"),
+        invitation: None,
+    };
+    let refused = world.authenticator.prepare_registration(applicant).await.err();
+    assert!(
+        matches!(refused, Some(RegistrationError::TooMany(_))),
+        "and it does not learn that the name is taken: {refused:?}"
+    );
+}
+
+#[tokio::test]
+async fn the_user_of_an_account_that_waits_is_told_why() {
+    let mut settings = fast_settings();
+    settings.registration.needs_approval = true;
+    let world = World::with(settings).await;
+    let new = world.register("ann", "192.0.2.1", None).await.unwrap();
+    let refused = world.plain(&tls(), "", "ann", PASSWORD).await.unwrap_err();
+    assert_eq!(refused.condition, FailureCondition::AccountDisabled);
+    assert!(refused.to_string().contains("waits for approval"), "{refused}");
+    let guess = world.plain(&tls(), "", "ann", "guess").await.unwrap_err();
+    assert_eq!(guess.condition, FailureCondition::NotAuthorized, "nobody else is");
+
+    world.storage.accounts().approve(new.account, 77).await.unwrap();
+    let login = world.plain(&tls(), "", "ann", PASSWORD).await.unwrap();
+    assert_eq!(login.young_until, Some(77));
+}

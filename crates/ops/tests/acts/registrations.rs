@@ -1,0 +1,71 @@
+//! Accounts that nobody approves, and records that have had their time.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicI64, Ordering},
+};
+
+use ops::{APPROVAL_DAYS, Accounts, Audit, RegistrationPage};
+use storage::{AccountSource, Clock, Credentials, Lock, NewAccount, NewRegistration, Options, Storage, SystemClock};
+
+use crate::{fixture, local};
+
+const DAY: i64 = 86_400_000_000;
+
+/// A clock that a test sets back.
+#[derive(Default)]
+struct DaysAgo(AtomicI64);
+
+impl Clock for DaysAgo {
+    fn now_micros(&self) -> i64 {
+        SystemClock.now_micros() - self.0.load(Ordering::Relaxed) * DAY
+    }
+}
+
+#[tokio::test]
+async fn accounts_that_nobody_approves_and_old_addresses_expire() {
+    let (fixture, clock) = (fixture().await, Arc::new(DaysAgo::default()));
+    let options = Options {
+        clock: clock.clone(),
+        ..Options::new("sqlite::memory:")
+    };
+    let storage = Storage::open(&options).await.unwrap();
+    let host = storage.hosts().add("one.example").await.unwrap();
+    let (lock, no_keys, days) = (Lock::until_approval(), Credentials::default(), i64::from(APPROVAL_DAYS));
+    let registration = NewRegistration {
+        address: [192, 0, 2, 1].into(),
+        invited_by: None,
+        young_until: None,
+        quota: None,
+        reserved_since: 0,
+    };
+    for (name, age, waits) in [
+        ("old", 31, false),
+        ("ignored", days + 1, true),
+        ("new", days - 1, true),
+        ("today", 0, false),
+    ] {
+        clock.0.store(age, Ordering::Relaxed);
+        let new = NewAccount {
+            lock: waits.then_some(&lock),
+            source: AccountSource::OpenRegistration,
+            registration: Some(&registration),
+            ..NewAccount::open(host, name, &no_keys)
+        };
+        storage.accounts().add(&new).await.unwrap();
+    }
+    let audit = Audit::new(storage.clone(), "here".into());
+    let accounts = Accounts::new(storage.clone(), fixture.live, fixture.authenticator, audit);
+    accounts.expire_registrations(&local()).await.unwrap();
+
+    let page = RegistrationPage {
+        limit: 10,
+        ..RegistrationPage::default()
+    };
+    let (listed, _) = accounts.registrations(&local(), page).await.unwrap();
+    let listed: Vec<_> = listed.iter().map(|it| it.jid.as_str()).collect();
+    assert_eq!(listed, ["today@one.example", "new@one.example"]);
+    assert_eq!(storage.accounts().find(host, "ignored").await.unwrap(), None);
+    let old = accounts.origin(&local(), "old@one.example").await.unwrap().unwrap();
+    assert_eq!((old.source, old.address), (AccountSource::OpenRegistration, None));
+}

@@ -1,0 +1,279 @@
+//! Lower limits for young accounts, and for guests. Both cost a spammer next to nothing.
+//!
+//! An account is young for some days after its user has registered it. A guest has a new JID at each login, so the guests
+//! of one IP address count together. The database does the counting, for all nodes. Other accounts pay nothing for this.
+
+use std::{collections::HashSet, net::IpAddr, sync::Arc};
+
+use limits::{Bound, Limit, Unit};
+use parking_lot::Mutex;
+use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
+use storage::{StorageError, YoungUse};
+
+use crate::{Account, Context, Router, Session, database_timeout::within_timeout};
+
+const HOUR_MICROS: i64 = 3_600_000_000;
+const DAY_MICROS: i64 = 24 * HOUR_MICROS;
+const ROOMS_PER_DAY: u32 = 3;
+const UPLOAD_BYTES_PER_DAY: u32 = 100 * 1024 * 1024;
+/// Recipients that are remembered in memory. The database knows the others.
+const KNOWN_MAX: usize = 256;
+/// Cost of a question to the database against the client's rate limit, in bytes.
+const QUERY_COST: usize = 2048;
+
+pub(crate) const RECIPIENTS: Limit = Limit {
+    name: "young_recipients",
+    subject: "New recipients in one hour who are not contacts",
+    unit: Unit::Count,
+    bounds: &[(
+        "young account, or the guests of an IP address",
+        Bound::Property("registration.young_recipients"),
+    )],
+    excess: "The stanza is refused.",
+};
+
+pub(crate) const ROOMS: Limit = Limit {
+    name: "young_rooms",
+    subject: "Chat rooms created in one day",
+    unit: Unit::Count,
+    bounds: &[("young account", Bound::Fixed(ROOMS_PER_DAY as usize))],
+    excess: "The room is not created.",
+};
+
+pub(crate) const UPLOADS: Limit = Limit {
+    name: "young_uploads",
+    subject: "Uploads in one day",
+    unit: Unit::Bytes,
+    bounds: &[("young account", Bound::Fixed(UPLOAD_BYTES_PER_DAY as usize))],
+    excess: "The upload is refused.",
+};
+
+/// The limit on new recipients of an account that its user has registered, or of a guest.
+#[derive(Debug)]
+pub struct YoungLimits {
+    /// End of the limit, in microseconds since 1970. It may be past.
+    until: i64,
+    recipients_per_hour: u32,
+    /// Address of a guest. An account counts for itself.
+    guests_of: Option<IpAddr>,
+    known: Mutex<HashSet<Box<str>>>,
+}
+
+impl YoungLimits {
+    /// Limits of an account that is young until this time, in microseconds since 1970.
+    #[must_use]
+    pub fn of_account(until: i64, recipients_per_hour: u32) -> Self {
+        Self {
+            until,
+            recipients_per_hour,
+            guests_of: None,
+            known: Mutex::default(),
+        }
+    }
+
+    /// Limits of a guest, which it shares with the other guests of this address or network.
+    #[must_use]
+    pub fn of_guest(client: IpAddr, recipients_per_hour: u32) -> Self {
+        Self {
+            guests_of: Some(client),
+            ..Self::of_account(i64::MAX, recipients_per_hour)
+        }
+    }
+}
+
+impl Account {
+    /// Sets the limits that a login has found. `None` if an administrator answers for the account.
+    pub fn set_young_limits(&self, limits: Option<YoungLimits>) {
+        self.young.store(limits.map(Arc::new));
+    }
+
+    /// Whether anybody could have made this account: it is a guest, or its user has registered it.
+    #[must_use]
+    pub fn is_self_made(&self) -> bool {
+        self.is_anonymous || self.young.load().is_some()
+    }
+}
+
+impl Router {
+    /// The limits of a sender, if it is young or a guest.
+    pub(crate) fn young_limits(&self, account: &Account) -> Option<Arc<YoungLimits>> {
+        let limits = account.young.load();
+        let limits = limits.as_ref().filter(|it| self.storage().now_micros() < it.until);
+        limits.cloned()
+    }
+
+    /// Counts the recipients of a stanza that are new, and no contacts. Only the consent of the other side makes a contact
+    /// here: the sender decides what is in its roster.
+    ///
+    /// # Errors
+    /// `policy-violation` if there are too many.
+    pub(crate) async fn count_new_recipients(
+        &self,
+        sender: &Session,
+        limits: &YoungLimits,
+        stanza: &Stanza,
+    ) -> Result<(), StanzaError> {
+        let account = &sender.account;
+        let is_contact =
+            |bare: &str| bare == account.jid.as_str() || account.sees(bare) || account.may_be_seen_by(bare);
+        let is_service = |to: &Jid| to.local().is_none() && self.services().is_local(to.domain());
+        let recipients = self.recipients(stanza);
+        for to in &recipients {
+            if is_contact(to.bare_str()) || is_service(to) || limits.known.lock().contains(to.as_str()) {
+                continue;
+            }
+            sender.add_cost(QUERY_COST);
+            let counted = within_timeout(self.count_recipient(account, limits, to)).await;
+            if !counted.map_err(|error| self.unavailable("counting a new recipient", &error))? {
+                let who = if account.is_anonymous { "guests" } else { "new accounts" };
+                let max = limits.recipients_per_hour;
+                let text = format!("{who} may write to {max} new addresses in an hour; try again later");
+                return Err(self.refuse_young(account, &RECIPIENTS, text));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if the recipient is one too many.
+    async fn count_recipient(&self, account: &Account, limits: &YoungLimits, to: &Jid) -> Result<bool, StorageError> {
+        let quota = match limits.guests_of {
+            Some(client) => format!("{} guests {client}", RECIPIENTS.name),
+            None => quota_of(account, &RECIPIENTS),
+        };
+        let used = YoungUse {
+            quota: &quota,
+            target: to.as_str(),
+            amount: 1,
+            max: limits.recipients_per_hour.into(),
+            period_micros: HOUR_MICROS,
+        };
+        if self.storage().accounts().count_young_use(&used).await? {
+            let mut known = limits.known.lock();
+            if known.len() >= KNOWN_MAX {
+                known.clear();
+            }
+            known.insert(to.as_str().into());
+            return Ok(true);
+        }
+        // An administrator may have ended the limits since the login.
+        let has_ended = !account.is_anonymous && !self.is_young(account).await?;
+        if has_ended {
+            account.set_young_limits(None);
+        }
+        Ok(has_ended)
+    }
+
+    /// The addresses at which somebody gets to see a stanza, or something that it causes.
+    fn recipients(&self, stanza: &Stanza) -> Vec<Jid> {
+        let Some(to) = &stanza.to else { return Vec::new() };
+        let direct = match stanza.kind {
+            Kind::Message(MessageType::Error) => None,
+            Kind::Message(_) if is_automatic(stanza) => None,
+            // Each occupant of a room is a recipient. A domain of another server may have rooms.
+            Kind::Message(_) if !self.hosts().contains(to.domain()) => Some(to.clone()),
+            Kind::Message(_) | Kind::Presence(PresenceType::Available | PresenceType::Subscribe) => Some(to.to_bare()),
+            Kind::Presence(_) | Kind::Iq(_) => None,
+        };
+        direct.into_iter().chain(named_recipients(stanza)).collect()
+    }
+
+    /// Asks the database, because the account's sessions may be on other nodes.
+    async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
+        let origin = self.storage().accounts().origin(account.id).await?;
+        let until = origin.and_then(|origin| origin.young_until);
+        Ok(until.is_some_and(|until| self.storage().now_micros() < until))
+    }
+
+    /// Counts an amount against a daily quota, if the account is young. Returns `false` if it exceeds `max`.
+    async fn count_daily(&self, account: &Account, limit: &Limit, amount: u64, max: u32) -> Result<bool, StanzaError> {
+        let used = YoungUse {
+            quota: &quota_of(account, limit),
+            target: &secure_random::hex_id(),
+            amount: i64::try_from(amount).unwrap_or(i64::MAX),
+            max: max.into(),
+            period_micros: DAY_MICROS,
+        };
+        let accounts = self.storage().accounts();
+        let counted = async { Ok(!self.is_young(account).await? || accounts.count_young_use(&used).await?) };
+        let counted = within_timeout(counted).await;
+        counted.map_err(|error| self.unavailable("checking the limits of a new account", &error))
+    }
+
+    fn refuse_young(&self, account: &Account, limit: &'static Limit, text: String) -> StanzaError {
+        limit.count_refusal();
+        self.note_excess(&account.jid, limit);
+        StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Wait)
+    }
+}
+
+/// Limits of young accounts.
+impl Context {
+    /// Counts a room that an account is about to create.
+    ///
+    /// # Errors
+    /// `policy-violation` if the account is young, and has created too many.
+    pub async fn count_room_if_young(&self, account: &Account) -> Result<(), StanzaError> {
+        if self.router.count_daily(account, &ROOMS, 1, ROOMS_PER_DAY).await? {
+            return Ok(());
+        }
+        let text = format!("new accounts may create {ROOMS_PER_DAY} rooms in a day; try again tomorrow");
+        Err(self.router.refuse_young(account, &ROOMS, text))
+    }
+
+    /// Counts a file of this size in bytes that an account is about to upload.
+    ///
+    /// # Errors
+    /// `policy-violation` if the account is young, and uploads too much.
+    pub async fn count_upload_if_young(&self, account: &Account, bytes: u64) -> Result<(), StanzaError> {
+        if self
+            .router
+            .count_daily(account, &UPLOADS, bytes, UPLOAD_BYTES_PER_DAY)
+            .await?
+        {
+            return Ok(());
+        }
+        let mebibytes = UPLOAD_BYTES_PER_DAY >> 20;
+        let text =
+            format!("new accounts may upload {mebibytes} MiB in a day; send a smaller file, or try again tomorrow");
+        Err(self.router.refuse_young(account, &UPLOADS, text))
+    }
+}
+
+fn quota_of(account: &Account, limit: &Limit) -> String {
+    format!("{} account {}", limit.name, account.id.get())
+}
+
+/// Whether a client sends this message by itself, as a receipt. Otherwise strangers could use up the quota of an account
+/// by writing to it.
+fn is_automatic(message: &Stanza) -> bool {
+    const AUTOMATIC: [&str; 5] = [ns::RECEIPTS, ns::MARKERS, ns::CHAT_STATES, ns::HINTS, ns::STANZA_IDS];
+    let mut children = message.children.iter();
+    children.all(|child| AUTOMATIC.contains(&child.ns()) || child.name() == "thread")
+}
+
+/// Those whom a room or a node informs because of a stanza: invitees (XEP-0045 §7.8.2), new members (§9.3), and new
+/// subscribers (XEP-0060 §8.8.2).
+fn named_recipients(stanza: &Stanza) -> Vec<Jid> {
+    let namespaces: &[&str] = match stanza.kind {
+        Kind::Message(_) => &[ns::MUC_USER],
+        Kind::Iq(IqType::Set) => &[ns::MUC_ADMIN, ns::PUBSUB_OWNER],
+        Kind::Iq(_) | Kind::Presence(_) => &[],
+    };
+    let named = |element: &Element| {
+        let address = match element.name.as_str() {
+            "invite" | "decline" => element.get("to"),
+            // Bans and removals are a defence.
+            "item" if !matches!(element.get("affiliation"), Some("outcast" | "none")) => element.get("jid"),
+            "subscription" if element.get("subscription") != Some("none") => element.get("jid"),
+            _ => None,
+        };
+        address?.parse::<Jid>().ok().map(|jid| jid.to_bare())
+    };
+    let mut recipients = Vec::new();
+    for child in stanza.children.iter().filter(|child| namespaces.contains(&child.ns())) {
+        for element in child.to_element().elements() {
+            recipients.extend([element].into_iter().chain(element.elements()).filter_map(named));
+        }
+    }
+    recipients
+}

@@ -1,0 +1,97 @@
+//! Names of deleted accounts. Other servers know an account only by its JID: whoever got the name would get its rights in
+//! their rooms, and the trust of its contacts.
+
+use crate::db::{Reader, Transaction, args};
+use crate::{Account, Accounts, HostId, Lock, Lookalikes, NewAccount, StorageError, skeleton};
+
+impl Accounts {
+    /// Lists the names of a host's accounts that were deleted after `since`, with that time. The list is sorted, and
+    /// starts after the name `after`. Names that have an account again are left out.
+    #[crate::boxed]
+    pub async fn deleted(
+        &self,
+        host: HostId,
+        since: i64,
+        after: &str,
+        limit: u32,
+    ) -> Result<Vec<(String, i64)>, StorageError> {
+        const LIST: &str = "SELECT d.localpart, d.deleted_at FROM deleted_accounts d WHERE d.host_id = ? AND \
+                            d.deleted_at > ? AND d.localpart > ? AND NOT EXISTS (SELECT 1 FROM accounts a WHERE \
+                            a.host_id = d.host_id AND a.localpart = d.localpart) ORDER BY d.localpart LIMIT ?";
+        let values = args![host.get(), since, after, i64::from(limit)];
+        let rows = self.db.rows(LIST, values).await?;
+        rows.iter().map(|row| Ok((row.text(0)?, row.int(1)?))).collect()
+    }
+
+    /// Finds an account that was deleted after `since` and had this name, or one that looks like it if `lookalikes` are
+    /// refused. Returns its name.
+    #[crate::boxed]
+    pub async fn find_deleted(
+        &self,
+        host: HostId,
+        localpart: &str,
+        lookalikes: Lookalikes,
+        since: i64,
+    ) -> Result<Option<String>, StorageError> {
+        find(&mut Reader::Pool(&self.db), host, localpart, lookalikes, since).await
+    }
+
+    /// Lets everybody have the name of a deleted account. Returns `false` if it is not reserved.
+    #[crate::boxed]
+    pub async fn release_name(&self, host: HostId, localpart: &str) -> Result<bool, StorageError> {
+        Ok(self.db.execute(RELEASE, args![host.get(), localpart]).await? > 0)
+    }
+
+    /// Forgets the names of accounts that were deleted before this time. Returns their number.
+    #[crate::boxed]
+    pub async fn forget_deleted(&self, before: i64) -> Result<u64, StorageError> {
+        const FORGET: &str = "DELETE FROM deleted_accounts WHERE deleted_at < ?";
+        self.db.execute(FORGET, args![before]).await
+    }
+}
+
+const RELEASE: &str = "DELETE FROM deleted_accounts WHERE host_id = ? AND localpart = ?";
+
+/// Reserves the name of an account that is being deleted. One that has only waited for approval is known to nobody.
+pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: i64) -> Result<(), StorageError> {
+    const ADD: &str = "INSERT INTO deleted_accounts (host_id, localpart, skeleton, deleted_at) VALUES (?, ?, ?, ?)";
+    if account.last_login.is_none() && account.lock.as_ref().is_some_and(Lock::is_until_approval) {
+        return Ok(());
+    }
+    let (host, name, look) = (
+        account.host.get(),
+        account.localpart.as_str(),
+        skeleton(&account.localpart),
+    );
+    tx.execute(RELEASE, args![host, name]).await?;
+    tx.execute(ADD, args![host, name, look.as_str(), now]).await.map(|_| ())
+}
+
+/// Whether an account that was deleted after `since` keeps the name of a new one reserved.
+pub(crate) async fn is_name_reserved(
+    reader: &mut Reader<'_>,
+    new: &NewAccount<'_>,
+    since: i64,
+) -> Result<bool, StorageError> {
+    let found = find(reader, new.host, new.localpart, new.lookalikes, since).await?;
+    Ok(found.is_some())
+}
+
+async fn find(
+    reader: &mut Reader<'_>,
+    host: HostId,
+    localpart: &str,
+    lookalikes: Lookalikes,
+    since: i64,
+) -> Result<Option<String>, StorageError> {
+    const SAME: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND localpart = ? AND deleted_at > ?";
+    const ALIKE: &str =
+        "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND skeleton = ? AND deleted_at > ? LIMIT 1";
+    // The name itself first: a new version of Unicode can give it another skeleton.
+    let mut row = reader.row(SAME, args![host.get(), localpart, since]).await?;
+    if row.is_none() && lookalikes == Lookalikes::Refused {
+        let look = skeleton(localpart);
+        row = reader.row(ALIKE, args![host.get(), look.as_str(), since]).await?;
+    }
+    row.map(|row| row.text(0)).transpose()
+}

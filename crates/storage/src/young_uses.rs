@@ -1,0 +1,71 @@
+//! Quotas of young accounts and guests. They are counted here, so that neither another node nor a new login gives more.
+
+use sha2::{Digest as _, Sha256};
+
+use crate::db::{Sql, args};
+use crate::{Accounts, StorageError};
+
+/// Longest period of a quota, and time for which a use is kept: one day, in microseconds.
+const KEPT_MICROS: i64 = 86_400_000_000;
+
+/// A use of a quota. Only hashes of its texts are stored.
+#[derive(Debug, Clone, Copy)]
+pub struct YoungUse<'a> {
+    /// Name of the quota, and of its owner.
+    pub quota: &'a str,
+    /// The recipient, room or file. Each counts once.
+    pub target: &'a str,
+    /// Amount of this use.
+    pub amount: i64,
+    /// Maximum of all amounts within the period.
+    pub max: i64,
+    /// The period in microseconds, at most one day.
+    pub period_micros: i64,
+}
+
+impl Accounts {
+    /// Counts a use, unless its target is counted already. Returns `false`, and counts nothing, if it exceeds the quota.
+    #[crate::boxed]
+    pub async fn count_young_use(&self, used: &YoungUse<'_>) -> Result<bool, StorageError> {
+        const KNOWN: &str = "SELECT amount FROM young_uses WHERE quota = ? AND target = ?";
+        const ADD: Sql = Sql::differing(
+            "INSERT INTO young_uses (quota, target, amount, used_at) VALUES (?, ?, ?, ?) ON CONFLICT DO NOTHING",
+            "INSERT IGNORE INTO young_uses (quota, target, amount, used_at) VALUES (?, ?, ?, ?)",
+        );
+        const TAKE_BACK: &str = "DELETE FROM young_uses WHERE quota = ? AND target = ?";
+        let (quota, target) = (Sha256::digest(used.quota), Sha256::digest(used.target));
+        let (quota, target): (&[u8], &[u8]) = (&quota, &target);
+        if self.db.row(KNOWN, args![quota, target]).await?.is_some() {
+            return Ok(true);
+        }
+        let now = self.clock.now_micros();
+        let since = now - used.period_micros;
+        if self.young_amount(quota, since).await?.saturating_add(used.amount) > used.max {
+            return Ok(false);
+        }
+        self.db.execute(ADD, args![quota, target, used.amount, now]).await?;
+        // Other sessions may have added theirs at the same time.
+        if self.young_amount(quota, since).await? > used.max {
+            self.db.execute(TAKE_BACK, args![quota, target]).await?;
+            return Ok(false);
+        }
+        Ok(true)
+    }
+
+    /// Deletes uses that no longer count. Returns their number.
+    #[crate::boxed]
+    pub async fn forget_young_uses(&self) -> Result<u64, StorageError> {
+        const FORGET: &str = "DELETE FROM young_uses WHERE used_at < ?";
+        let before = self.clock.now_micros() - KEPT_MICROS;
+        self.db.execute(FORGET, args![before]).await
+    }
+
+    async fn young_amount(&self, quota: &[u8], since: i64) -> Result<i64, StorageError> {
+        const SUM: Sql = Sql::differing(
+            "SELECT CAST(COALESCE(SUM(amount), 0) AS bigint) FROM young_uses WHERE quota = ? AND used_at > ?",
+            "SELECT CAST(COALESCE(SUM(amount), 0) AS SIGNED) FROM young_uses WHERE quota = ? AND used_at > ?",
+        );
+        let row = self.db.row(SUM, args![quota, since]).await?;
+        row.map_or(Ok(0), |row| row.int(0))
+    }
+}

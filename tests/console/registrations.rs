@@ -1,0 +1,91 @@
+//! Accounts that people have created themselves: in the console, by the API and on the command line.
+
+use anyhow::Result;
+use serde_json::json;
+use testkit::client::Connect;
+use tests::support::process::DOMAIN;
+use tokio::task::block_in_place;
+
+use crate::fixture::{Fixture, OTHER, PASSWORD, home};
+
+/// Registers an account by XMPP, and returns the answer.
+async fn register(fixture: &Fixture, host: &str, name: &str) -> String {
+    let address = fixture.server.addresses().c2s_tls;
+    let (mut wire, _) = Connect::DirectTls(address).open(host).await;
+    let form = format!("<username>{name}</username><password>{PASSWORD}</password>");
+    let request = format!("<iq type='set' id='r'><query xmlns='jabber:iq:register'>{form}</query></iq>");
+    wire.send(request).await;
+    wire.element().await.to_xml()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> Result<()> {
+    let home = home()?
+        .with("HEARTH_PROPERTIES__REGISTRATION__ENABLED", "true")
+        .with("HEARTH_PROPERTIES__REGISTRATION__APPROVAL", "true");
+    let fixture = block_in_place(|| Fixture::over(home, None))?;
+    for (host, name) in [(DOMAIN, "ann"), (DOMAIN, "bot"), (OTHER, "eve")] {
+        assert!(register(&fixture, host, name).await.contains("type='result'"));
+    }
+    block_in_place(|| {
+        let (ann, bot, eve) = (format!("ann@{DOMAIN}"), format!("bot@{DOMAIN}"), format!("eve@{OTHER}"));
+        let shown = fixture.hearth(&["account", "show", &ann])?;
+        assert!(
+            shown.contains("open-registration, from 127.0.0.1, young until"),
+            "{shown}"
+        );
+        let imported = fixture.hearth(&["account", "show", &format!("alice@{DOMAIN}"), "--json"])?;
+        assert_eq!(
+            serde_json::from_str::<serde_json::Value>(&imported)?["origin"]["source"],
+            "import"
+        );
+        for (network, expected) in [("127.0.0.9/24", 3), ("192.0.2.0/24", 0)] {
+            let listed = fixture.hearth(&["registration", "list", "--waiting", "--from", network])?;
+            assert_eq!(listed.matches("open-registration").count(), expected, "{listed}");
+        }
+
+        let (mut chief, waiting) = (fixture.logged_in("chief"), "/registrations?waiting=yes");
+        chief.get("/accounts").says(200, "New accounts wait for approval.");
+        let list = chief.get(waiting);
+        assert!(!list.says(200, &ann).body.contains(&eve), "she is of another host");
+        chief.get("/registrations?network=nonsense").says(422, "192.0.2.0/24");
+        chief
+            .get(&format!("/accounts/{ann}"))
+            .says(200, "Approve")
+            .says(200, "from 127.0.0.1");
+        let mut decide =
+            |action: &str, jid: &str| chief.post("/", &format!("/registrations/{action}"), &[("jid", jid)]);
+        assert_eq!(decide("approve", &eve).status, 403);
+        decide("approve", &ann).confirms(waiting, "The account was approved.");
+        assert!(decide("reject", &ann).body.contains("does not wait for approval"));
+        decide("reject", &bot).confirms(waiting, "The account was rejected and deleted.");
+        decide("lift-limits", &ann).confirms(&format!("/accounts/{ann}"), "The account has the usual limits now.");
+        fixture.hearth(&["registration", "approve", &eve])?;
+        let owner = fixture.program("owner", &["owner"]);
+        assert_eq!(
+            owner.get("/registrations?waiting=true").is(200).json()["registrations"],
+            json!([])
+        );
+        assert_eq!(
+            owner.get(&format!("/accounts/{ann}")).json()["origin"]["young_until"],
+            json!(null)
+        );
+
+        fixture.hearth(&["account", "delete", &ann, "--yes"])?;
+        let deleted = fixture.hearth(&["account", "deleted", DOMAIN])?;
+        assert!(deleted.contains(&ann) && !deleted.contains(&bot), "{deleted}");
+        let refused = fixture
+            .hearth(&["invite", "--host", DOMAIN, "--name", "ann"])
+            .unwrap_err();
+        assert!(
+            format!("{refused:#}").contains("keeps this name reserved"),
+            "{refused:#}"
+        );
+        let path = "/registrations/deleted";
+        chief.get(path).says(200, &ann);
+        let released = chief.post("/", path, &[("jid", &ann), ("host", DOMAIN)]);
+        released.confirms(&format!("{path}?host={DOMAIN}"), "The address was released.");
+        fixture.hearth(&["invite", "--host", DOMAIN, "--name", "ann"])?;
+        Ok(())
+    })
+}
