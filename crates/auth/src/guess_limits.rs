@@ -8,8 +8,11 @@ use storage::LoginFailure;
 use crate::account_lookup::AccountLookup;
 use crate::authenticator::address_blocked;
 use crate::exchange::Exchange;
-use crate::lockout::{Attempt, Guess, LoginSource};
+use crate::lockout::{Attempt, FAILED_ACCOUNTS, GUESSES, Guess, LoginSource};
 use crate::scram::keys_for;
+
+/// Time after its creation in which an account from an import or a directory may still be moving in: 30 days.
+const MOVING_IN_MICROS: i64 = 30 * 86_400_000_000;
 
 impl Exchange {
     /// Fails if the account is blocked for the client's address.
@@ -17,6 +20,7 @@ impl Exchange {
         let (now, settings) = (self.inner.clock.now_micros(), self.inner.settings.load());
         if self.inner.lockout.is_blocked(self.attempt(lookup), now, &settings) {
             self.report(lookup, LoginFailure::Blocked);
+            FAILED_ACCOUNTS.count_refusal();
             Err(address_blocked())
         } else {
             Ok(())
@@ -33,6 +37,7 @@ impl Exchange {
             .reserve_turn(self.attempt(lookup), now, &self.inner.settings.load());
         let delay = turn.ok_or_else(too_many_tries)?;
         if !delay.is_zero() {
+            GUESSES.count_refusal();
             tokio::time::sleep(delay).await;
         }
         // Other logins from the same address may have failed meanwhile.
@@ -51,10 +56,16 @@ impl Exchange {
         let (attempt, address) = (self.attempt(lookup), self.connection.address);
         let account = lookup.found.as_ref().map(|found| found.login.account);
         let is_blocked = self.inner.lockout.is_address_blocked(attempt.source, now, &settings);
-        let alarm = self
-            .inner
-            .lockout
-            .record_failure(attempt, account, guess, now, &settings);
+        let is_moving_in = match &lookup.found {
+            Some(found) => found
+                .login
+                .moving_in_since
+                .is_some_and(|since| now - since < MOVING_IN_MICROS),
+            // The directory knows the name, and the first login will create the account.
+            None => reason == LoginFailure::WrongPassword,
+        };
+        let lockout = &self.inner.lockout;
+        let alarm = lockout.record_failed_login(attempt, (account, is_moving_in), guess, now, &settings);
         if alarm.is_address_blocked {
             tracing::warn!(target: "auth", %address, "failed logins to many accounts; address blocked temporarily");
             monitoring::AUTH_ADDRESS_BLOCKS.increment();

@@ -3,8 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use limits::{Bound, Limit, Unit};
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use tokio::sync::Semaphore;
+
+pub(crate) const QUEUE: Limit = Limit {
+    name: "auth_password_queue",
+    subject: "Passwords that wait to be hashed",
+    unit: Unit::Count,
+    bounds: &[("server", Bound::Property("sasl.password_queue"))],
+    excess: "The client is told to try again later.",
+};
 
 /// Derives keys from passwords: one at a time per core, with a bounded queue. A flood of PLAIN logins thus slows down
 /// only other PLAIN logins.
@@ -41,7 +50,8 @@ impl KeyDerivationPool {
         params: Vec<KeyDerivationParams>,
         queue: usize,
     ) -> Result<Vec<DerivedKeys>, Busy> {
-        let slot = QueueSlot::take(&self.waiting, queue + self.cores.available_permits()).ok_or(Busy)?;
+        let slot = QueueSlot::take(&self.waiting, queue + self.cores.available_permits());
+        let slot = slot.ok_or(Busy).inspect_err(|_| QUEUE.count_refusal())?;
         let core = Arc::clone(&self.cores).acquire_owned().await;
         let core = core.expect("the semaphore is never closed");
         drop(slot);

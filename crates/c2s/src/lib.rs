@@ -36,7 +36,7 @@ use router::{Router, Session};
 use storage::LogId;
 use stream::{Connection, SocketConnection};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use transport::{Accepted, ConnectionPermit, Io, Listener, TlsServer};
+use transport::{Accepted, ConnectionPermit, Io, Listener, Refusal, TlsServer};
 
 pub use peer::{Encryption, Peer};
 pub use pending_logins::PendingLogin;
@@ -47,7 +47,7 @@ use pending_logins::PendingLogins;
 use resume::Resumptions;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&session::BYTES];
+pub const LIMITS: &[&limits::Limit] = &[&session::BYTES, &pending_logins::PENDING];
 
 /// XEPs about client streams.
 pub const XEPS: &[Xep] = &[
@@ -126,6 +126,10 @@ impl Server {
                 Some(Arc::new(permit)),
             );
         };
+        let listener = match begin {
+            Begin::StartTls => listener.explaining_refusals(refused_stream),
+            Begin::DirectTls => listener,
+        };
         listener.serve(self.stopping.clone(), accept).await;
     }
 
@@ -169,6 +173,9 @@ impl Server {
         // Negotiation needs much memory that a session does not. On the heap, it is freed afterwards.
         let negotiated = Box::pin(Negotiation::new(self.clone(), connection, peer, login).run(begin)).await;
         if let Some((bound, connection)) = negotiated {
+            if let Some(permit) = permit.as_ref().filter(|_| !bound.session.account.is_self_made()) {
+                permit.count_known_user();
+            }
             session::run(self, bound, connection).await;
         }
         drop(permit);
@@ -186,6 +193,15 @@ impl Server {
         self.router.hosts().contains(domain)
     }
 
+    /// Discards a stanza whose sender was blocked while it waited for the client. Returns whether it did.
+    fn discard_if_blocked(&self, session: &Session, delivery: &router::Delivery) -> bool {
+        let is_blocked = self.router.blocklist().refuses(&delivery.stanza);
+        if let (true, Some(row)) = (is_blocked, delivery.log_id) {
+            self.router.discard_row(session, row);
+        }
+        is_blocked
+    }
+
     /// Marks rows of the message log as delivered.
     fn acknowledge(&self, session: &Session, rows: Vec<LogId>) {
         if rows.is_empty() {
@@ -199,6 +215,16 @@ impl Server {
             session.release_row(row);
         }
     }
+}
+
+/// The whole stream for a connection that a limit refuses (RFC 6120 §4.9.1.2, §4.9.3.17).
+fn refused_stream(refusal: Refusal) -> String {
+    let (client, streams, errors) = (ns::CLIENT, ns::STREAM, ns::STREAM_ERRORS);
+    format!(
+        "<?xml version='1.0'?><stream:stream xmlns='{client}' xmlns:stream='{streams}' version='1.0'><stream:error>\
+         <resource-constraint xmlns='{errors}'/><text xmlns='{errors}'>{refusal}; try again later</text>\
+         </stream:error></stream:stream>"
+    )
 }
 
 /// Closes a stream, with an error if there is one.

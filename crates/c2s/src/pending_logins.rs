@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -22,6 +23,14 @@ use transport::client_network;
 const PROTECTED_TIME: Duration = Duration::from_secs(5);
 /// An address with more than this part of the limit has many streams: one in fifty.
 const ADDRESS_SHARES: usize = 50;
+
+pub(crate) const PENDING: Limit = Limit {
+    name: "c2s_pending_logins",
+    subject: "Client streams that have not logged in",
+    unit: Unit::Count,
+    bounds: &[("server", Bound::Property("c2s.max_pending_logins"))],
+    excess: "The oldest stream of the IP address with the most is closed.",
+};
 
 /// The streams without a login.
 #[derive(Default)]
@@ -88,6 +97,7 @@ impl Streams {
     /// Evicts the oldest stream of the address with the most, except protected ones. Returns `false` if there are no
     /// others.
     fn evict_one(&mut self, limit: usize, now: Instant) -> bool {
+        PENDING.count_refusal();
         let evictable = self.by_client.iter().filter_map(|(client, streams)| {
             let (number, oldest) = streams.first_key_value()?;
             let is_protected = streams.len() <= limit / ADDRESS_SHARES && now - oldest.since < PROTECTED_TIME;

@@ -37,6 +37,8 @@ pub const PASSWORD: &str = "Vom Eise befreit";
 /// Settings that differ from the defaults.
 #[derive(Default)]
 pub struct Setup {
+    /// Limits on connections.
+    pub connections: ConnectionLimits,
     /// Client streams.
     pub c2s: c2s::Settings,
     /// Routing.
@@ -143,7 +145,7 @@ impl Server {
             c2s_settings.clone(),
         );
 
-        let limiter = ConnectionLimiter::new(ConnectionLimits::default());
+        let limiter = ConnectionLimiter::new(setup.connections);
         let starttls = serve(&clients, &limiter, Begin::StartTls);
         let direct_tls = serve(&clients, &limiter, Begin::DirectTls);
         Self {

@@ -1,7 +1,7 @@
 //! Connection limits: open connections in total and per address, and accepted connections per second.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -18,6 +18,11 @@ const RESERVED_DESCRIPTORS: u64 = 64;
 const ACCEPT_SHARES: u32 = 5;
 /// Smallest burst of one address, so that low limits do not refuse a client with several connections.
 const ADDRESS_BURST_MIN: u32 = 20;
+/// Further connections that an address may have for each of its known users. A web client needs three: its BOSH session,
+/// and two connections for requests.
+const CONNECTIONS_PER_USER: usize = 3;
+/// This many known users give their address one more share of the accept rate, up to all shares but one.
+const USERS_PER_SHARE: u32 = 200;
 /// Refusals of one address are logged once a minute.
 const ADDRESS_LOG_RATE: Rate = Rate::per(1, 60, 1);
 /// Lines for all addresses together.
@@ -36,6 +41,14 @@ pub(crate) const OPEN_OF_ADDRESS: Limit = Limit {
     subject: "Open connections",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Property("connections.max_per_address"))],
+    excess: "The connection is closed.",
+};
+
+pub(crate) const KNOWN_USERS: Limit = Limit {
+    name: "connections_known_users",
+    subject: "Further open connections of an address, for each session of an account that an administrator answers for",
+    unit: Unit::Count,
+    bounds: &[("session", Bound::Fixed(CONNECTIONS_PER_USER))],
     excess: "The connection is closed.",
 };
 
@@ -106,6 +119,7 @@ pub struct ConnectionLimiter {
     settings: ArcSwap<ConnectionLimits>,
     open: Budget<()>,
     by_client: Budget<IpAddr>,
+    known_users: Budget<IpAddr>,
     accept_limit: Mutex<RateLimit>,
     client_rates: KeyedRate<IpAddr>,
     logged: Mutex<RateLimit>,
@@ -119,7 +133,8 @@ impl ConnectionLimiter {
         let settings = within_descriptors(settings);
         Arc::new(Self {
             open: Budget::new(&OPEN, settings.connections, UNLIMITED),
-            by_client: Budget::new(&OPEN_OF_ADDRESS, UNLIMITED, settings.connections_per_address),
+            by_client: Budget::new(&OPEN_OF_ADDRESS, UNLIMITED, UNLIMITED),
+            known_users: Budget::new(&KNOWN_USERS, UNLIMITED, UNLIMITED),
             accept_limit: Mutex::new(RateLimit::new(accept_rate(&settings))),
             client_rates: KeyedRate::new(&ACCEPTS),
             logged: Mutex::new(RateLimit::new(LOG_RATE)),
@@ -133,7 +148,6 @@ impl ConnectionLimiter {
     pub fn set_limits(&self, settings: ConnectionLimits) {
         let settings = within_descriptors(settings);
         self.open.resize(settings.connections, UNLIMITED);
-        self.by_client.resize(UNLIMITED, settings.connections_per_address);
         self.accept_limit.lock().set_rate(accept_rate(&settings));
         self.settings.store(Arc::new(settings));
     }
@@ -211,12 +225,22 @@ impl ConnectionLimiter {
             return Ok(None);
         }
         let client = client_network(address);
-        let spent = self.client_rates.try_spend(&client, client_rate(&settings), now, 1);
+        let users = self.known_users.used_by(&client);
+        let spent = self
+            .client_rates
+            .try_spend(&client, client_rate(&settings, users), now, 1);
         spent.map_err(|_| Refusal::Rate)?;
-        self.by_client
-            .try_take(client, 1)
-            .map(Some)
-            .map_err(|_| Refusal::Address)
+        // The share depends on the address, so the budget cannot check it.
+        let permit = self.by_client.force(client, 1);
+        if self.by_client.used_by(&client)
+            > settings
+                .connections_per_address
+                .saturating_add(users * CONNECTIONS_PER_USER)
+        {
+            OPEN_OF_ADDRESS.count_refusal();
+            return Err(Refusal::Address);
+        }
+        Ok(Some(permit))
     }
 }
 
@@ -232,7 +256,11 @@ impl Slot {
     pub(crate) fn admit(self, address: IpAddr, now: Instant) -> Result<ConnectionPermit, Refusal> {
         let client = self.limiter.admit(address, now)?;
         monitoring::CONNECTIONS_ACCEPTED.increment();
-        Ok(ConnectionPermit { slot: self, client })
+        Ok(ConnectionPermit {
+            slot: self,
+            client,
+            user: OnceLock::new(),
+        })
     }
 }
 
@@ -247,9 +275,19 @@ impl Drop for Slot {
 pub struct ConnectionPermit {
     slot: Slot,
     client: Option<Permit<IpAddr>>,
+    user: OnceLock<Permit<IpAddr>>,
 }
 
 impl ConnectionPermit {
+    /// Notes that the connection has the session of a known user. As long as it lasts, its address may have more
+    /// connections, and open them faster. So the limits of an office grow with its people, and those of a flood do not.
+    pub fn count_known_user(&self) {
+        if let Some(client) = &self.client {
+            self.user
+                .get_or_init(|| self.slot.limiter.known_users.force(*client.key(), 1));
+        }
+    }
+
     /// From now on, counts the connection for another address: that of the client behind an HTTP proxy.
     ///
     /// # Errors
@@ -266,11 +304,16 @@ fn accept_rate(settings: &ConnectionLimits) -> Rate {
     Rate::per_second(settings.accepts_per_second, settings.accept_burst)
 }
 
-/// Accept rate of one address.
-fn client_rate(settings: &ConnectionLimits) -> Rate {
+/// Accept rate of one address with this number of known users.
+fn client_rate(settings: &ConnectionLimits, users: usize) -> Rate {
+    let users = u32::try_from(users).unwrap_or(u32::MAX);
+    let shares = (1 + users / USERS_PER_SHARE).min(ACCEPT_SHARES - 1);
     Rate::per_second(
-        settings.accepts_per_second.div_ceil(ACCEPT_SHARES),
-        (settings.accept_burst / ACCEPT_SHARES).max(ADDRESS_BURST_MIN),
+        settings
+            .accepts_per_second
+            .div_ceil(ACCEPT_SHARES)
+            .saturating_mul(shares),
+        (settings.accept_burst / ACCEPT_SHARES).max(ADDRESS_BURST_MIN) * shares,
     )
 }
 
@@ -408,6 +451,32 @@ mod tests {
         assert_eq!(connect("198.51.100.2"), Ok(()));
         let local = (0..3_000).filter(|_| connect("127.0.0.1").is_ok()).count();
         assert_eq!(local, 3_000, "a network without limits has no share");
+    }
+
+    #[test]
+    fn an_office_of_web_clients_connects_within_two_seconds_and_a_flood_does_not() {
+        const OFFICE: &str = "198.51.100.1";
+        let limiter = ConnectionLimiter::new(ConnectionLimits::default());
+        // The test opens no sockets, so the descriptors of its process do not matter.
+        limiter.open.resize(UNLIMITED, UNLIMITED);
+        let start = Instant::now();
+        let arrive = |colleague| {
+            let now = start + Duration::from_millis(colleague);
+            let permits = [(); 2].map(|()| connect_at(&limiter, OFFICE, now).unwrap());
+            permits[0].count_known_user();
+            permits
+        };
+        let office: Vec<_> = (0..2_000).map(arrive).collect();
+        let flood = |address, hour: u64| {
+            let at = |second| start + Duration::from_secs(hour * 3_600 + second);
+            let open: Vec<_> = (0..3_600)
+                .map_while(|second| connect_at(&limiter, address, at(second)).ok())
+                .collect();
+            open.len()
+        };
+        assert_eq!(flood("198.51.100.2", 1), 1_000);
+        drop(office);
+        assert_eq!(flood(OFFICE, 2), 1_000, "its people have gone home");
     }
 
     #[test]

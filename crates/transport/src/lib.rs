@@ -43,6 +43,7 @@ pub use unsent_bytes::limit_unsent_bytes;
 pub const LIMITS: &[&limits::Limit] = &[
     &connection_limiter::OPEN,
     &connection_limiter::OPEN_OF_ADDRESS,
+    &connection_limiter::KNOWN_USERS,
     &connection_limiter::ACCEPTS,
     &connection_limiter::LOG_LINES,
 ];

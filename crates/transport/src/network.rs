@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 /// A network, such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
@@ -38,6 +39,20 @@ impl Network {
                 prefix: 128,
             },
         ]
+    }
+
+    /// Its first and its last address.
+    pub fn addresses(&self) -> RangeInclusive<IpAddr> {
+        let prefix = u32::from(self.prefix);
+        let last = match self.address {
+            IpAddr::V4(first) => {
+                Ipv4Addr::from_bits(first.to_bits() | u32::MAX.checked_shr(prefix).unwrap_or(0)).into()
+            }
+            IpAddr::V6(first) => {
+                Ipv6Addr::from_bits(first.to_bits() | u128::MAX.checked_shr(prefix).unwrap_or(0)).into()
+            }
+        };
+        self.address..=last
     }
 
     /// Whether `address` is in this network. An IPv4-mapped IPv6 address counts as IPv4.

@@ -11,7 +11,7 @@ pub struct ConnectionLimits {
     pub connections: usize,
     /// Connections open at the same time from one IPv4 address or one IPv6 /64. Range 1 to `connections`.
     ///
-    /// Large by default, because a whole company may sit behind one address.
+    /// A whole company may sit behind one address, so [known users](crate::ConnectionPermit::count_known_user) add to it.
     pub connections_per_address: usize,
     /// Connections accepted per second, over all addresses; 0 is without limit. Range 0 to 1,000,000.
     ///

@@ -1,6 +1,6 @@
 //! Failed logins from one source, and their exchange between nodes that have the same accounts.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::LoginSource;
 
@@ -41,6 +41,8 @@ pub enum Outcome {
         account: Option<i64>,
         /// Short hash of the wrong password, or of the stream if the password is not known.
         guess: u32,
+        /// The account is excused if the source has fewer excused accounts than this.
+        excuses: u32,
     },
 }
 
@@ -50,6 +52,9 @@ pub struct SourceFailures {
     accounts: Vec<AccountFailures>,
     /// Number of accounts that are not remembered any more.
     others: u32,
+    /// Accounts that do not count against the source. The guesses at each of them do.
+    #[serde(deserialize_with = "empty_if_missing")]
+    excused: Vec<AccountFailures>,
 }
 
 /// Failed logins from one source to one account, which may not exist.
@@ -66,39 +71,51 @@ struct AccountFailures {
 /// Accounts that are remembered for each source. Those with the most guesses stay. A failure at any other account counts
 /// again each time.
 const ACCOUNTS_MAX: usize = 32;
+/// Excused accounts of one source: an eighth of an office of 2,000, in 10 KB.
+const EXCUSED_MAX: usize = 250;
 /// Guesses that are remembered for each account: enough for some devices with an old password.
 const LAST_GUESSES: usize = 4;
 
 impl SourceFailures {
     /// Counts a login.
     pub fn count(&mut self, login: &CountedLogin) {
-        let known = self
+        let is_target = |failures: &AccountFailures| failures.target == login.target;
+        let Outcome::Failure {
+            account,
+            guess,
+            excuses,
+        } = login.outcome
+        else {
+            self.accounts.retain(|failures| !is_target(failures));
+            self.excused.retain(|failures| !is_target(failures));
+            return;
+        };
+        if let Some(known) = self
             .accounts
-            .iter()
-            .position(|failures| failures.target == login.target);
-        match (login.outcome, known) {
-            (Outcome::Success, None) => {}
-            (Outcome::Success, Some(index)) => {
-                self.accounts.remove(index);
-            }
-            (Outcome::Failure { account, guess }, Some(index)) => {
-                self.accounts[index].account = account;
-                self.accounts[index].count(guess);
-            }
-            (Outcome::Failure { account, guess }, None) => {
-                if self.accounts.len() >= ACCOUNTS_MAX {
-                    self.forget_one();
-                }
-                let mut last = [0; LAST_GUESSES];
-                last[0] = guess;
-                self.accounts.push(AccountFailures {
-                    target: login.target,
-                    account,
-                    guesses: 1,
-                    last,
-                });
-            }
+            .iter_mut()
+            .chain(&mut self.excused)
+            .find(|it| is_target(it))
+        {
+            known.account = account;
+            known.count(guess);
+            return;
         }
+        let mut last = [0; LAST_GUESSES];
+        last[0] = guess;
+        let new = AccountFailures {
+            target: login.target,
+            account,
+            guesses: 1,
+            last,
+        };
+        if self.excused.len() < EXCUSED_MAX.min(excuses as usize) {
+            self.excused.push(new);
+            return;
+        }
+        if self.accounts.len() >= ACCOUNTS_MAX {
+            self.forget_one();
+        }
+        self.accounts.push(new);
     }
 
     /// Forgets the account with the fewest guesses, but not that there was one.
@@ -117,10 +134,19 @@ impl SourceFailures {
     /// Whether there are no failures.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.accounts.is_empty() && self.others == 0
+        self.accounts.is_empty() && self.excused.is_empty() && self.others == 0
     }
 
-    /// Number of different accounts with failures.
+    /// Number of all guesses that are remembered.
+    pub(super) fn all_guesses(&self) -> u64 {
+        self.remembered().map(|failures| u64::from(failures.guesses)).sum()
+    }
+
+    fn remembered(&self) -> impl Iterator<Item = &AccountFailures> {
+        self.accounts.iter().chain(&self.excused)
+    }
+
+    /// Number of different accounts with failures, except the excused ones.
     #[must_use]
     pub fn accounts(&self) -> u32 {
         let remembered = u32::try_from(self.accounts.len()).unwrap_or(u32::MAX);
@@ -129,15 +155,21 @@ impl SourceFailures {
 
     /// Number of different guesses at an account, by the hash of its name.
     pub(super) fn guesses(&self, target: u64) -> u32 {
-        let found = self.accounts.iter().find(|failures| failures.target == target);
+        let found = self.remembered().find(|failures| failures.target == target);
         found.map_or(0, |failures| failures.guesses)
     }
 
     /// Existing accounts with at least this number of different guesses: number of the account, and of the guesses.
     pub(super) fn guessed(&self, min: u32) -> impl Iterator<Item = (i64, u32)> {
-        let guessed = self.accounts.iter().filter(move |failures| failures.guesses >= min);
+        let guessed = self.remembered().filter(move |failures| failures.guesses >= min);
         guessed.filter_map(|failures| Some((failures.account?, failures.guesses)))
     }
+}
+
+/// A node of version 0.1.0 writes no list of excused accounts, and reads past it.
+#[expect(clippy::unnecessary_wraps, reason = "serde needs this signature")]
+fn empty_if_missing<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<AccountFailures>, D::Error> {
+    Ok(Vec::deserialize(deserializer).unwrap_or_default())
 }
 
 impl AccountFailures {

@@ -12,6 +12,16 @@
 //! A blocked address cannot log in until the time window ends. But an account that has logged in from there before is
 //! never blocked there. So somebody who guesses in an office keeps nobody else in that office out.
 //!
+//! On the day of a move, nobody has logged in from the office yet, and many clients have an old password. So some accounts
+//! are *excused*: they do not count against the address. The limits on guesses at each of them still hold.
+//!
+//! | excused accounts of one address | for |
+//! |---|---|
+//! | four times `failures_per_address` | new accounts from an import or a directory, until their first login |
+//! | one for every four known users who have logged in from there | any account |
+//!
+//! A known user has an account that an administrator answers for. So registering accounts earns an attacker nothing.
+//!
 //! Failures from one address have no effect on other addresses. An account itself is never locked, because then anybody
 //! could lock its owner out (XEP-0205 §4.2).
 //!
@@ -30,13 +40,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::sasl::scram::Hash;
 use storage::AccountId;
+use transport::{Network, client_network};
 
 use crate::Settings;
 pub use failures::{CountedLogin, Outcome, SharedFailures, SourceFailures};
-use source::network_of;
 pub use source::{LoginKind, LoginSource};
 use table::Table;
 
@@ -54,6 +65,29 @@ const TURNS_MAX: i64 = 3;
 const LOG_INTERVAL_MICROS: i64 = 10 * 1_000_000;
 /// An account is blocked for an address after this many times `failures_per_account`.
 const BLOCK_FACTOR: u32 = 10;
+/// Accounts that are moving in are excused up to this many times `failures_per_address`.
+const MOVING_IN_FACTOR: u32 = 4;
+/// Known users who earn their address one excused account.
+const USERS_PER_EXCUSE: u32 = 4;
+
+pub(crate) const FAILED_ACCOUNTS: Limit = Limit {
+    name: "auth_failed_accounts",
+    subject: "Accounts with failed logins, except those that are excused",
+    unit: Unit::Count,
+    bounds: &[("IP address", Bound::Property("lockout.failures_per_address"))],
+    excess: "Accounts that have not logged in from there before are refused, until the time window ends.",
+};
+
+pub(crate) const GUESSES: Limit = Limit {
+    name: "auth_guesses",
+    subject: "Wrong passwords",
+    unit: Unit::Count,
+    bounds: &[(
+        "account, from one IP address",
+        Bound::Property("lockout.failures_per_account"),
+    )],
+    excess: "Further tries are delayed. After ten times as many, they are refused.",
+};
 
 /// Hash of an account's name, the same on every node. The account does not have to exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -89,6 +123,8 @@ struct Memory {
     /// Failures that were logged a moment ago.
     logged: Table<Attempt, ()>,
     known_addresses: Table<(Target, IpAddr), ()>,
+    /// Number of known users who have logged in from each source.
+    known_users: Table<LoginSource, u32>,
 }
 
 /// Limits that a failed login has just reached.
@@ -143,6 +179,7 @@ impl Lockout {
                 turns: Table::new(SOURCES_MAX),
                 logged: Table::new(SOURCES_MAX),
                 known_addresses: Table::new(KNOWN_ADDRESSES_MAX),
+                known_users: Table::new(KNOWN_ADDRESSES_MAX),
             }),
         }
     }
@@ -182,7 +219,7 @@ impl Lockout {
 
     /// Returns `true` if the account had a successful login from this address before.
     pub(crate) fn is_known_address(&self, target: Target, address: IpAddr, now: i64) -> bool {
-        let known = (target, network_of(address));
+        let known = (target, client_network(address));
         self.memory.lock().known_addresses.get(&known, now).is_some()
     }
 
@@ -215,12 +252,30 @@ impl Lockout {
         now: i64,
         settings: &Settings,
     ) -> Alarm {
+        self.record_failed_login(attempt, (account, false), guess, now, settings)
+    }
+
+    /// Like [`Self::record_failure`], for an account that may be moving in.
+    pub(crate) fn record_failed_login(
+        &self,
+        attempt: Attempt,
+        (account, is_moving_in): (Option<AccountId>, bool),
+        guess: Guess<'_>,
+        now: i64,
+        settings: &Settings,
+    ) -> Alarm {
+        let users = self.memory.lock().known_users.get(&attempt.source, now).copied();
+        let mut excuses = users.unwrap_or(0) / USERS_PER_EXCUSE;
+        if is_moving_in && attempt.source.kind == LoginKind::Xmpp {
+            excuses = excuses.saturating_add(settings.failures_per_address.saturating_mul(MOVING_IN_FACTOR));
+        }
         let login = CountedLogin {
             source: attempt.source,
             target: attempt.target.0,
             outcome: Outcome::Failure {
                 account: account.map(AccountId::get),
                 guess: self.hash_of_guess(attempt.target, guess),
+                excuses,
             },
             until_micros: now.saturating_add(micros(settings.failure_window)),
         };
@@ -240,6 +295,17 @@ impl Lockout {
                 && !is_exempt(attempt.source, settings),
             is_account_delayed: has_reached(before.guesses, after.guesses, settings.failures_per_account),
         }
+    }
+
+    /// Counts a known user for an address, once. Call it before [`Self::record_success`].
+    pub(crate) fn count_known_user(&self, Attempt { source, target }: Attempt, now: i64) {
+        let mut memory = self.memory.lock();
+        let is_new = memory.known_addresses.get(&(target, source.network), now).is_none();
+        let users = memory.known_users.get(&source, now).copied().unwrap_or(0);
+        let until = now.saturating_add(KNOWN_ADDRESS_MICROS);
+        memory
+            .known_users
+            .replace(source, users.saturating_add(is_new.into()), now, until);
     }
 
     /// Records a successful login. Removes this address's failures at the same account: they were typing errors.
@@ -277,7 +343,7 @@ impl Lockout {
         let here = self.memory.lock().sources.to_vec(now);
         for (source, failures, until) in shared.into_iter().chain(here) {
             let kept = all.entry(source).or_insert_with(|| (SourceFailures::default(), until));
-            if failures.accounts() > kept.0.accounts() {
+            if (failures.accounts(), failures.all_guesses()) > (kept.0.accounts(), kept.0.all_guesses()) {
                 *kept = (failures, until);
             }
         }
@@ -310,7 +376,7 @@ impl Lockout {
 
     /// Forgets the failures that this node has counted from an address, or all.
     pub(crate) fn forget(&self, address: Option<IpAddr>) {
-        let network = address.map(network_of);
+        let network = address.map(client_network);
         let is_kept = |source: &LoginSource| network.is_some_and(|network| source.network != network);
         let mut memory = self.memory.lock();
         memory.sources.retain(is_kept);
@@ -354,8 +420,15 @@ impl Lockout {
 }
 
 fn is_exempt(source: LoginSource, settings: &Settings) -> bool {
-    let mut exempt = settings.exempt_addresses.iter();
-    exempt.any(|address| network_of(*address) == source.network)
+    // An IPv6 network that is smaller than a /64 exempts all of that: its addresses are counted together.
+    let covers = |network: &Network| {
+        network.contains(source.network) || client_network(*network.addresses().start()) == source.network
+    };
+    settings
+        .exempt_addresses
+        .iter()
+        .chain(&settings.trusted_networks)
+        .any(covers)
 }
 
 pub(crate) fn micros(duration: Duration) -> i64 {

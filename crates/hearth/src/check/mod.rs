@@ -161,7 +161,7 @@ pub(crate) fn blocked_addresses() -> Finding {
     Finding::warning(
         StaticText("logins"),
         text!("addresses are blocked after failed logins to many accounts"),
-        text!("see hearth lockout list; add the address of an office to lockout.exempt"),
+        text!("see hearth lockout list; add the address of an office to connections.trusted"),
     )
 }
 
@@ -170,9 +170,7 @@ pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
     Finding::warning(
         StaticText("connections"),
         text!("{address} has reached the limit for one address, and connections were refused"),
-        text!(
-            "if many people share this address, add it to connections.unlimited, or raise connections.max_per_address"
-        ),
+        text!("if many people share this address, add it to connections.trusted, or raise connections.max_per_address"),
     )
 }
 

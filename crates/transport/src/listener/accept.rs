@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Accepted, Listener, proxy};
+use super::{Accepted, Explain, Listener, proxy};
 use crate::connection_limiter::{Refusal, Slot};
 
 /// Delay after the first accept that failed for lack of descriptors or memory; doubles up to the maximum.
@@ -65,9 +65,17 @@ impl AcceptLoop {
     fn on_accepted(&self, socket: TcpStream, peer: SocketAddr) {
         let slot = match self.listener.limiter.reserve() {
             Ok(slot) => slot,
-            Err(refusal) => return self.refuse(peer, refusal),
+            Err(refusal) => {
+                send_reason(&socket, self.listener.explain, refusal);
+                return self.refuse(peer, refusal);
+            }
         };
-        let connection = Unadmitted { socket, peer, slot };
+        let connection = Unadmitted {
+            socket,
+            peer,
+            slot,
+            explain: self.listener.explain,
+        };
         if self
             .listener
             .settings
@@ -163,11 +171,13 @@ struct Unadmitted {
     socket: TcpStream,
     peer: SocketAddr,
     slot: Slot,
+    explain: Option<Explain>,
 }
 
 impl Unadmitted {
     fn admit(self, peer: SocketAddr, handler: &Handler) -> Result<(), Refusal> {
-        let permit = self.slot.admit(peer.ip(), Instant::now().into_std())?;
+        let permit = self.slot.admit(peer.ip(), Instant::now().into_std());
+        let permit = permit.inspect_err(|refusal| send_reason(&self.socket, self.explain, *refusal))?;
         // Both calls fail only on a dead connection; its session notices that when it reads.
         let _ = self.socket.set_nodelay(true);
         let local = self.socket.local_addr().unwrap_or(peer);
@@ -178,6 +188,14 @@ impl Unadmitted {
             permit,
         });
         Ok(())
+    }
+}
+
+/// Tells a client why it is refused, without waiting for it. A blocked network learns nothing.
+fn send_reason(socket: &TcpStream, explain: Option<Explain>, refusal: Refusal) {
+    if let Some(explain) = explain.filter(|_| refusal != Refusal::Blocked) {
+        // The buffer of a new socket has room. If the client is gone, nobody needs the reason.
+        let _ = socket2::SockRef::from(socket).send(explain(refusal).as_bytes());
     }
 }
 

@@ -11,7 +11,7 @@ use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::connection_limiter::{ConnectionLimiter, ConnectionPermit};
+use crate::connection_limiter::{ConnectionLimiter, ConnectionPermit, Refusal};
 use crate::settings::ListenerSettings;
 
 /// An accepted connection within the limits.
@@ -62,7 +62,11 @@ pub struct Listener {
     local: SocketAddr,
     settings: Arc<ListenerSettings>,
     limiter: Arc<ConnectionLimiter>,
+    explain: Option<Explain>,
 }
+
+/// Says in the protocol of a listener why a connection is refused.
+type Explain = fn(Refusal) -> String;
 
 impl Listener {
     /// Binds the socket and starts to listen; connections wait in the backlog. Needs a tokio runtime.
@@ -80,6 +84,7 @@ impl Listener {
             local,
             settings: Arc::new(settings),
             limiter,
+            explain: None,
         })
     }
 
@@ -89,6 +94,14 @@ impl Listener {
         SockRef::from(&self.socket).listen(i32::from(settings.backlog))?;
         self.settings = Arc::new(settings);
         Ok(())
+    }
+
+    /// Sends the text of `explain` on each connection that a limit refuses. For protocols that begin without TLS: a
+    /// handshake would cost more than a refusal may.
+    #[must_use]
+    pub fn explaining_refusals(mut self, explain: fn(Refusal) -> String) -> Self {
+        self.explain = Some(explain);
+        self
     }
 
     /// Bound address; if port 0 was requested, with the port that the system chose.

@@ -25,7 +25,7 @@ use hyper_util::{
 };
 use tokio::time::{sleep, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use transport::{Accepted, ConnectionPermit, Io, Listener, Network, TlsInfo, TlsServer, limit_unsent_bytes};
+use transport::{Accepted, ConnectionPermit, Io, Listener, Network, Refusal, TlsInfo, TlsServer, limit_unsent_bytes};
 
 use super::{
     ClientPages,
@@ -105,6 +105,10 @@ struct Server {
 /// Serves chat clients until `stop`, then finishes open requests.
 #[crate::boxed]
 pub async fn serve_clients(listener: ClientListener, pages: ClientPages, stop: CancellationToken) {
+    let socket = match listener.tls {
+        Some(_) => listener.listener,
+        None => listener.listener.explaining_refusals(refusal_response),
+    };
     let server = Server {
         tls: listener.tls,
         router: pages.clone().router(),
@@ -116,9 +120,16 @@ pub async fn serve_clients(listener: ClientListener, pages: ClientPages, stop: C
     let accept = move |accepted| {
         tasks.spawn(server.clone().serve(accepted));
     };
-    listener.listener.serve(stop, accept).await;
+    socket.serve(stop, accept).await;
     open.close();
     open.wait().await;
+}
+
+/// The response on a connection that a limit refuses (RFC 6585 §4).
+fn refusal_response(refusal: Refusal) -> String {
+    let text = format!("Refused: {refusal}. Try again later.\n");
+    let length = text.len();
+    format!("HTTP/1.1 429 Too Many Requests\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{text}")
 }
 
 impl Server {

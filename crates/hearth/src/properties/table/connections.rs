@@ -18,8 +18,8 @@ pub(super) static ROWS: &[Property] = &[
         number(1..=10_000_000),
         |s| &mut s.limiter.connections_per_address,
         StaticText(
-            "Connections open at the same time from one IPv4 address or one IPv6 /64. A whole company may share one \
-             address.",
+            "Connections open at the same time from one IPv4 address or one IPv6 /64. Each session from there \
+             allows three more, unless it is of a guest or of an account that its user has registered.",
         ),
     ),
     live(
@@ -42,6 +42,15 @@ pub(super) static ROWS: &[Property] = &[
         Kind::List(NETWORKS),
         |s| &mut s.limiter.unlimited,
         StaticText("Networks without a limit of connections per address."),
+    ),
+    live(
+        "connections.trusted",
+        Kind::List(NETWORKS),
+        |s| &mut s.auth.trusted_networks,
+        StaticText(
+            "Networks without any limit by address, such as that of an office: on connections, failed logins, \
+             registrations and guests. Accounts that are registered from there are not young.",
+        ),
     ),
     live(
         "connections.blocked",

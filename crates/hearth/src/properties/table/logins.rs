@@ -7,7 +7,7 @@ use ops::{Check, Kind};
 use protocol::Jid;
 use text::StaticText;
 
-use super::{DAY, Property, live, number};
+use super::{DAY, Property, connections::NETWORKS, live, number};
 
 /// Iterations of the password hash; `account import` reads this property.
 pub(crate) const ITERATIONS: &str = "sasl.scram_iterations";
@@ -121,9 +121,11 @@ pub(super) static ROWS: &[Property] = &[
     ),
     live(
         "lockout.exempt",
-        Kind::List(ADDRESSES),
+        Kind::List(NETWORKS),
         |s| &mut s.auth.exempt_addresses,
-        StaticText("Addresses that are never blocked, such as that of a gateway which many users share."),
+        StaticText(
+            "Networks that are never blocked after failed logins. Those in connections.trusted are not, either.",
+        ),
     ),
     live(
         "sasl.password_queue",
