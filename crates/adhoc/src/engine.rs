@@ -13,7 +13,7 @@ use router::{Answer, Request};
 use super::{
     Caller, failed,
     fields::empty_form,
-    proofs::{Proofs, code_field},
+    proofs::{Proofs, code_field, has_only_code},
     running::{Running, RunningCommand, new_id},
     table::{self, Command},
 };
@@ -55,12 +55,14 @@ pub(super) async fn run(running: &Running, proofs: &Proofs, caller: Caller, requ
             return Err(commands::refusal("bad-action"));
         }
         Action::Execute | Action::Next | Action::Complete => match asked.form {
-            Some(form) if form.kind == FormKind::Submit => match check_code(proofs, &caller, &mut state, &form).await {
-                // A command without a form of its own has only asked for the code.
-                Ok(()) if command.steps == 0 => {}
-                Ok(()) => state.filled.push(form),
-                Err(wrong) => notes.push(wrong),
-            },
+            Some(form) if form.kind == FormKind::Submit => {
+                // A program that knows the command may send its first answers along with the code.
+                let has_answers = !state.is_code_due || (command.steps > 0 && !has_only_code(&form));
+                match check_code(proofs, &caller, &mut state, &form).await {
+                    Ok(()) => state.filled.extend(has_answers.then_some(form)),
+                    Err(wrong) => notes.push(wrong),
+                }
+            }
             Some(form) if form.kind == FormKind::Cancel => {
                 let response = response(command, id, Status::Canceled);
                 return Ok(Some(response.to_element()));
@@ -114,8 +116,12 @@ async fn advance(
     loop {
         let filled = state.filled.clone();
         if filled.len() < command.steps || state.is_code_due {
-            let form = match next_form(&caller, command, filled).await {
-                Ok(form) if state.is_code_due => form.field(code_field()),
+            // The code has a form of its own, because the command's forms show present values.
+            let form = match state.is_code_due {
+                true => Ok(empty_form(command.name).field(code_field())),
+                false => command.form(caller.clone(), filled).await,
+            };
+            let form = match form {
                 Ok(form) => form,
                 Err(error) if is_final(&error) || state.filled.is_empty() => return Err(failed(&error)),
                 // The next form cannot be built from the previous one, which is shown again.
@@ -127,7 +133,7 @@ async fn advance(
             };
             let status = Status::Executing {
                 has_prev: !state.filled.is_empty(),
-                is_last: state.filled.len() + 1 >= command.steps,
+                is_last: state.filled.len() + usize::from(!state.is_code_due) >= command.steps,
             };
             running.keep(id.clone(), state);
             let response = Response {
@@ -152,14 +158,6 @@ async fn advance(
                 state.filled.pop();
             }
         }
-    }
-}
-
-/// The next form. A command without one gets an empty form, to which the code is added.
-async fn next_form(caller: &Caller, command: &Command, filled: Vec<Form>) -> Result<Form, OpsError> {
-    match command.steps {
-        0 => Ok(empty_form(command.name)),
-        _ => command.form(caller.clone(), filled).await,
     }
 }
 

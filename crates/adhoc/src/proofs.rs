@@ -1,12 +1,12 @@
-//! Second factors. A chat session needs only a password, so a command that changes something also asks for the code, as
-//! the console does. A correct code is remembered for the session for some time.
+//! Second factors. A chat session needs only a password, so a command of an administrator asks for the code before it
+//! shows or changes anything, as the console does. A correct code is remembered for the session for some time.
 
 use std::{
     collections::HashMap,
     time::{Duration, Instant},
 };
 
-use ops::{LoginError, OpsError, Role};
+use ops::{LoginError, Needs, OpsError, Role};
 use parking_lot::Mutex;
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 
@@ -28,7 +28,7 @@ impl Proofs {
     /// If the administrator has no second factor although everyone needs one, or the database fails.
     pub(super) async fn is_code_due(&self, caller: &Caller, command: &Command) -> Result<bool, OpsError> {
         // Ordinary users have no login at the console, and no second factor.
-        if !command.changes_something() || matches!(caller.actor.role(), Role::GroupAdmin | Role::User) {
+        if matches!(command.needs, Needs::Account) || matches!(caller.actor.role(), Role::GroupAdmin | Role::User) {
             return Ok(false);
         }
         let logins = &caller.services.logins;
@@ -65,6 +65,12 @@ impl Proofs {
         }
         proofs.insert(session, now);
     }
+}
+
+/// Whether a submitted form has no other answers than the code.
+pub(super) fn has_only_code(form: &Form) -> bool {
+    let mut names = form.fields.iter().filter_map(|field| field.var.as_deref());
+    names.all(|name| name == CODE || name == "FORM_TYPE")
 }
 
 /// The field for the code.

@@ -10,7 +10,7 @@ use text::counted;
 use super::{
     Caller, accounts, administrators, announcements, domains,
     fields::{accounts_form, accounts_of, report},
-    greetings, groups, invitations, lists, online, properties, rooms, roster, shutdown,
+    greetings, groups, invitations, lists, online, properties, rooms, roster, shutdown, strangers,
 };
 
 /// A command.
@@ -42,11 +42,6 @@ type AccountAct =
     for<'a> fn(&'a Caller, &'a str) -> Pin<Box<dyn Future<Output = Result<String, OpsError>> + Send + 'a>>;
 
 impl Command {
-    /// Whether the command changes something. The others only read.
-    pub(super) fn changes_something(&self) -> bool {
-        !matches!(self.needs, Needs::Account | Needs::Login | Needs::Server)
-    }
-
     /// Returns the next form, given the submitted ones.
     pub(super) async fn form(&self, caller: Caller, filled: Vec<Form>) -> Result<Form, OpsError> {
         match self.work {
@@ -156,7 +151,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command!("http://jabber.org/protocol/admin#get-user-roster", "Roster of a user", Login, 1, roster::ask, roster::show),
     command!("http://jabber.org/protocol/admin#get-user-lastlogin", "Last login of users", Login, 1, lists::ask_last_login, lists::last_login),
     command!("http://jabber.org/protocol/admin#user-stats", "Sessions of a user", Login, 1, online::ask_stats, online::stats),
-    command!("http://jabber.org/protocol/admin#edit-blacklist", "Blocked domains", Owner, 1, domains::ask_blocked, domains::set_blocked),
+    command!("http://jabber.org/protocol/admin#edit-blacklist", "Block list", Owner, 1, domains::ask_blocked, domains::set_blocked),
     command!("http://jabber.org/protocol/admin#edit-whitelist", "Allowed domains", Owner, 1, domains::ask_allowed, domains::set_allowed),
     command!("http://jabber.org/protocol/admin#get-registered-users-num", "Number of users", Login, 0, lists::no_form, lists::registered_count),
     command!("http://jabber.org/protocol/admin#get-disabled-users-num", "Number of locked users", Login, 0, lists::no_form, lists::disabled_count),
@@ -182,6 +177,8 @@ pub(super) const COMMANDS: &[Command] = &[
     command!("http://jabber.org/protocol/admin#create-muc-room", "Create a chat room", Change, 1, rooms::ask_new, rooms::create),
     command!("urn:xmpp:invite#invite", "Invite a contact", Account, 0, lists::no_form, invitations::invite),
     command!("urn:xmpp:invite#create-account", "Invite a new user", Change, 1, invitations::ask_new, invitations::make),
+    command!("urn:hearth:commands#strangers", "Messages of strangers", Account, 1, strangers::ask_policy, strangers::set_policy),
+    command!("urn:hearth:commands#held", "Held messages", Account, 2, strangers::ask_held, strangers::decide),
     command!("urn:hearth:commands#delete-room", "Delete a chat room", Change, 1, rooms::ask_deleted, rooms::delete),
     command!("urn:hearth:commands#set-property", "Set a system property", Owner, 2, properties::ask, properties::set),
 ];

@@ -43,8 +43,6 @@ async fn a_change_needs_the_code_once_in_a_session() {
     fixture.enrol(&chief).await;
     let romeo = ("accountjids", "romeo@localhost");
 
-    // Reading needs no code.
-    expect_completed(&run(&mut chief, HOST, "get-registered-users-num", None, &[]).await);
     let begun = run(&mut chief, HOST, "disable-user", None, &[]).await;
     assert!(has_code(&begun));
     let (session, _) = asked(&begun);
@@ -74,6 +72,42 @@ async fn a_change_needs_the_code_once_in_a_session() {
 }
 
 #[tokio::test]
+async fn the_password_alone_shows_nothing() {
+    let fixture = Fixture::open().await;
+    let mut chief = fixture.owner("chief@localhost/desk").await;
+    fixture.enrol(&chief).await;
+    for name in [
+        "get-registered-users-num",
+        "get-user-roster",
+        "user-stats",
+        "edit-admin",
+    ] {
+        let begun = run(&mut chief, HOST, name, None, &[]).await;
+        assert!(
+            has_code(&begun) && !begun.to_xml().contains("<value>chief@"),
+            "{}",
+            begun.to_xml()
+        );
+    }
+    let (session, _) = asked(&run(&mut chief, HOST, "edit-admin", None, &[]).await);
+    let code = fixture.code(0);
+    let shown = run(
+        &mut chief,
+        HOST,
+        "edit-admin",
+        Some(&session),
+        &[("code", code.as_str())],
+    )
+    .await;
+    assert!(
+        !has_code(&shown) && shown.to_xml().contains("<value>chief@"),
+        "{}",
+        shown.to_xml()
+    );
+    expect_completed(&run(&mut chief, HOST, "get-registered-users-num", None, &[]).await);
+}
+
+#[tokio::test]
 async fn five_wrong_codes_refuse_the_right_one() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner("chief@localhost/desk").await;
@@ -94,14 +128,17 @@ async fn five_wrong_codes_refuse_the_right_one() {
 }
 
 #[tokio::test]
-async fn without_a_required_second_factor_nothing_can_be_changed() {
+async fn without_a_required_second_factor_nothing_can_be_read_or_changed() {
     let fixture = Fixture::open().await;
     let mut chief = fixture.owner("chief@localhost/desk").await;
     fixture.console.store(std::sync::Arc::new(ConsoleSettings {
         second_factor: SecondFactorRule::Required,
         ..ConsoleSettings::default()
     }));
-    expect_completed(&run(&mut chief, HOST, "get-registered-users-num", None, &[]).await);
+    expect_error(
+        &run(&mut chief, HOST, "get-registered-users-num", None, &[]).await,
+        "forbidden",
+    );
     let text = expect_error(&run(&mut chief, HOST, "disable-user", None, &[]).await, "forbidden");
     assert!(text.contains("log in to the console and set it up first"), "{text}");
     fixture.enrol(&chief).await;
