@@ -23,7 +23,7 @@ pub struct Files {
 /// An uploaded file. Times are microseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FileInfo {
-    /// Random id, part of the file's address.
+    /// Handle for [`Files::delete`]. It is no part of the file's address, so it lets nobody download the file.
     pub id: String,
     /// Bare JID of the account that uploaded it.
     pub owner: String,
@@ -92,7 +92,7 @@ impl Files {
             account,
             after: match page.after.as_str() {
                 "" => None,
-                cursor => Some(parse_cursor(cursor).ok_or(OpsError::BadCursor)?),
+                cursor => Some(self.parse_cursor(cursor).await?),
             },
         };
         let limit = page.limit.clamp(1, PAGE_MAX - 1);
@@ -106,17 +106,27 @@ impl Files {
         })
     }
 
-    /// Deletes a file. Nobody can download it from now on.
+    /// Size and id of the file after which a page begins. If it is gone, the page begins with all files of its size.
+    async fn parse_cursor(&self, cursor: &str) -> Result<(u64, String), OpsError> {
+        let (bytes, handle) = cursor.split_once('.').ok_or(OpsError::BadCursor)?;
+        let bytes = bytes.parse().map_err(|_| OpsError::BadCursor)?;
+        Ok((bytes, self.storage.files().id_of(handle).await?.unwrap_or_default()))
+    }
+
+    /// Deletes the file with this handle, or with this id in its address. Nobody can download it from now on.
     ///
     /// # Errors
     /// If there is no such file, or the actor may not change its owner's data.
     #[crate::boxed]
     pub async fn delete(&self, actor: &Actor, id: &str) -> Result<(), OpsError> {
-        let file = self.storage.files().get(id).await?;
-        let owner = file.map(|file| FileInfo::from(file).owner);
+        let of_handle = self.storage.files().id_of(id).await?;
+        let id = of_handle.as_deref().unwrap_or(id);
+        let file = self.storage.files().get(id).await?.map(FileInfo::from);
+        let owner = file.as_ref().map(|file| file.owner.clone());
+        // The attempt may fail, and then the record must not have the file's address.
         let action = AuditAction {
             before: owner.clone(),
-            ..AuditAction::new("file.delete", id)
+            ..AuditAction::new("file.delete", file.as_ref().map_or("", |file| file.id.as_str()))
         };
         let work = async {
             let owner = owner.ok_or(OpsError::NoFile)?;
@@ -132,19 +142,14 @@ impl Files {
 }
 
 fn format_cursor(file: &StoredFile) -> String {
-    format!("{}.{}", file.bytes, file.id)
-}
-
-fn parse_cursor(text: &str) -> Option<(u64, String)> {
-    let (bytes, id) = text.split_once('.')?;
-    Some((bytes.parse().ok()?, id.to_owned()))
+    format!("{}.{}", file.bytes, file.handle)
 }
 
 impl From<StoredFile> for FileInfo {
     fn from(file: StoredFile) -> Self {
         Self {
             owner: format!("{}@{}", file.localpart, file.domain),
-            id: file.id,
+            id: file.handle,
             name: file.name,
             media_type: file.media_type,
             bytes: file.bytes,

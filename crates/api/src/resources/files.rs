@@ -52,7 +52,7 @@ pub struct FilePage {
 /// An uploaded file.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct File {
-    /// ID. It is a part of the file's address.
+    /// ID for deleting it. It is no part of the file's address.
     pub id: String,
     /// The account that uploaded it.
     pub owner: String,
@@ -87,7 +87,7 @@ async fn list(caller: Caller, Query(query): Query<FileQuery>) -> Outcome<Json<Fi
 }
 
 /// Deletes a file. Nobody can download it from now on.
-#[utoipa::path(delete, path = "/files/{id}", params(("id" = String, Path, description = "ID of the file.")),
+#[utoipa::path(delete, path = "/files/{id}", params(("id" = String, Path, description = "ID of the file in the list, or the ID in its address.")),
     responses((status = 204)))]
 async fn delete(caller: Caller, PathParam(id): PathParam) -> Outcome<NoContent> {
     caller.services.files.delete(&caller.actor, &id).await?;

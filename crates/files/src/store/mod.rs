@@ -41,7 +41,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The store for objects failed, or is not configured.
-    #[error("{0}")]
+    #[error("{}", without_ids(&.0.to_string()))]
     Objects(#[from] object_store::Error),
     /// The directory failed.
     #[error("{0}")]
@@ -58,6 +58,20 @@ pub enum StoreError {
     /// Timeout while a part waited for its turn to be sent to S3.
     #[error("the S3 server is too slow to take all uploads")]
     TooSlow,
+}
+
+/// Removes the ids of files from a text. Errors of S3 have them, and whoever reads one in the log can download its file.
+fn without_ids(text: &str) -> String {
+    const ID_DIGITS: usize = 32;
+    let words = text.split_inclusive(|character: char| !character.is_ascii_alphanumeric());
+    let words = words.map(|word| {
+        let end = word.trim_start_matches(|character: char| character.is_ascii_hexdigit());
+        match word.len() - end.len() {
+            ID_DIGITS.. => format!("…{end}"),
+            _ => word.to_owned(),
+        }
+    });
+    words.collect()
 }
 
 /// All stores. New contents go to one of them; old ones are read where they are.
@@ -212,5 +226,21 @@ impl Writer {
         if let Self::Object(writer) = self {
             writer.abort().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_of_s3_does_not_name_the_file() {
+        let id = secure_random::hex_id();
+        let error = StoreError::from(object_store::Error::NotFound {
+            source: format!("GET https://s3.example/bucket/{id}?part=1: 404").into(),
+            path: id.clone(),
+        });
+        let text = error.to_string();
+        assert!(!text.contains(&id) && text.contains("https://s3.example/bucket/…?part=1: 404"), "{text}");
     }
 }

@@ -18,7 +18,7 @@ pub(crate) enum FileCommand {
     },
     /// Delete a file. Nobody can download it from now on.
     Delete {
-        /// ID from the list.
+        /// ID from the list, or from the file's address.
         id: String,
     },
 }

@@ -69,7 +69,13 @@ fn administrator_of(domain: &str) -> Actor {
 #[tokio::test]
 async fn the_largest_files_of_a_host_come_first() {
     let world = world().await;
-    let ids = |files: &ops::FileList| files.files.iter().map(|file| file.id.clone()).collect::<Vec<_>>();
+    let ids = |files: &ops::FileList| {
+        files
+            .files
+            .iter()
+            .map(|file| format!("f{}", file.bytes))
+            .collect::<Vec<_>>()
+    };
     let first = world.files.list(&local(), &page("", "", 2)).await.unwrap();
     assert_eq!((first.total, first.total_bytes), (3, 60));
     assert_eq!(ids(&first), ["f30", "f20"]);
@@ -110,4 +116,25 @@ async fn administrators_delete_only_files_of_their_host() {
     assert!(matches!(again, Err(OpsError::NoFile)), "{again:?}");
     assert!(world.fixture.storage.files().get("f10").await.unwrap().is_none());
     assert!(world.fixture.storage.files().get("other").await.unwrap().is_some());
+}
+
+/// Id and name of a file are its address.
+#[tokio::test]
+async fn no_list_and_no_record_has_the_address_of_a_file() {
+    let world = world().await;
+    let reader = administrator("reader@one.example", Role::ReadOnly);
+    let list = world.files.list(&reader, &page("", "", 2)).await.unwrap();
+    let stored = world.fixture.storage.files();
+    let (_, last) = list.next.as_ref().unwrap().split_once('.').unwrap();
+    for shown in [list.files[0].id.as_str(), last] {
+        assert_eq!(stored.get(shown).await.unwrap(), None);
+    }
+    let handle = &list.files[0].id;
+    assert!(world.files.delete(&reader, "f30").await.is_err());
+    world.files.delete(&local(), handle).await.unwrap();
+    assert_eq!(stored.get("f30").await.unwrap(), None);
+    let audit = world.fixture.storage.audit();
+    let records = audit.list(&storage::AuditFilter::default(), 2).await.unwrap();
+    let targets: Vec<_> = records.iter().map(|record| &record.act.target).collect();
+    assert_eq!(targets, [handle, handle]);
 }

@@ -11,6 +11,7 @@ mod quota;
 
 use std::sync::Arc;
 
+use sha2::{Digest as _, Sha256};
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, args, key};
@@ -63,8 +64,10 @@ pub enum FileBegun {
 /// A file. Times are microseconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredFile {
-    /// Random id, part of the file's address.
+    /// Random id, part of the file's address. Whoever knows it can download the file.
     pub id: String,
+    /// Name of the file for administrators, from which nobody learns the id. See [`Files::id_of`].
+    pub handle: String,
     /// Localpart of the account that uploaded it.
     pub localpart: String,
     /// Domain of that account.
@@ -173,6 +176,18 @@ impl Files {
         row.as_ref().map(StoredFile::read).transpose()
     }
 
+    /// Finds the id of the file with this [handle](StoredFile::handle).
+    #[crate::boxed]
+    pub async fn id_of(&self, handle: &str) -> Result<Option<String>, StorageError> {
+        const IDS: &str = "SELECT id FROM files WHERE account_id = ?";
+        let Some(account) = handle.split_once('-').and_then(|(account, _)| account.parse::<i64>().ok()) else {
+            return Ok(None);
+        };
+        let rows = self.db.rows(IDS, args![account]).await?;
+        let ids: Vec<String> = rows.iter().map(|row| row.text(0)).collect::<Result<_, _>>()?;
+        Ok(ids.into_iter().find(|id| handle_of(account, id) == handle))
+    }
+
     /// Reads a page of a host's files, the largest first.
     #[crate::boxed]
     pub async fn list(&self, host: HostId, filter: &FileFilter, limit: u32) -> Result<Vec<StoredFile>, StorageError> {
@@ -241,8 +256,8 @@ impl Files {
 macro_rules! select {
     ($which:literal) => {
         concat!(
-            "SELECT f.id, a.localpart, h.domain, f.name, f.media_type, f.bytes, f.place, f.created_at, f.expires_at \
-             FROM files f JOIN accounts a ON a.id = f.account_id JOIN hosts h ON h.id = a.host_id ",
+            "SELECT f.id, a.localpart, h.domain, f.name, f.media_type, f.bytes, f.place, f.created_at, f.expires_at, \
+             a.id FROM files f JOIN accounts a ON a.id = f.account_id JOIN hosts h ON h.id = a.host_id ",
             $which
         )
     };
@@ -253,6 +268,7 @@ impl StoredFile {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.text(0)?,
+            handle: handle_of(row.int(9)?, &row.text(0)?),
             localpart: row.text(1)?,
             domain: row.text(2)?,
             name: row.text(3)?,
@@ -282,6 +298,13 @@ impl FilePlace {
             _ => Err(StorageError::corrupt("a file is at an unknown place")),
         }
     }
+}
+
+/// The number of the account, whose files are searched for it, and a hash of the id.
+fn handle_of(account: i64, id: &str) -> String {
+    let digest = Sha256::digest(format!("handle {id}"));
+    let hash = u64::from_be_bytes(std::array::from_fn(|index| digest[index]));
+    format!("{account}-{hash:016x}")
 }
 
 fn unsigned(number: i64) -> Result<u64, StorageError> {

@@ -69,6 +69,7 @@ async fn a_file_can_be_read_after_its_upload_and_until_it_expires(g: Fixture) {
         ("juliet", "capulet.example")
     );
     assert_eq!((stored.place, stored.expires_at), (FilePlace::Database, START + DAY));
+    assert_eq!(files.id_of(&stored.handle).await.unwrap().as_deref(), Some("a"));
     assert_eq!(files.get("A").await.unwrap(), None, "ids are case-sensitive");
 
     // An upload that never ends.
