@@ -6,6 +6,7 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::search::{Names, Search as Wanted, search_form},
 };
+use pubsub::Pubsub;
 use router::{Answer, Feature, IqPayload, Request, Session, To, Xep, async_trait};
 use storage::FoundPerson;
 
@@ -23,12 +24,15 @@ const SEARCH_COST: usize = 16 * 1024;
 /// Answers searches at the server's address.
 pub(crate) struct Search {
     settings: LiveSettings,
+    /// The nodes of which vCards are copies.
+    pubsub: Arc<Pubsub>,
 }
 
 impl Search {
-    pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
+    pub(crate) fn new(settings: &LiveSettings, pubsub: &Arc<Pubsub>) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
+            pubsub: pubsub.clone(),
         })
     }
 }
@@ -123,6 +127,6 @@ impl Search {
         let profile = account.profile(cx.storage()).await.map_err(unavailable)?;
         let audience = self.settings.load().vcard.audience;
         let is_shown = !profile.blocked().matches(&searcher.jid) && may_read_vcard(&account, audience, &searcher.jid);
-        Ok(is_shown.then_some(jid))
+        Ok((is_shown && self.pubsub.shows_names(request, &account).await?).then_some(jid))
     }
 }

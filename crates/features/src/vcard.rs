@@ -2,11 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{
-    Condition, Element, ns,
-    stream::tree,
-    xep::{avatar::with_photo, search::names_in_vcard},
-};
+use protocol::{Condition, Element, ns, stream::tree, xep::search::names_in_vcard};
 use pubsub::Pubsub;
 use router::{Account, Answer, Feature, IqPayload, Request, To, Xep, async_trait};
 
@@ -93,12 +89,8 @@ async fn of_others(feature: &Vcard, request: &Request) -> Answer {
     let Some(card) = stored(request, account).await? else {
         return Err(errors::hidden_account(request));
     };
-    // XEP-0398 §7: the node with the picture may be for fewer people than the vCard.
-    let has_picture = card.find("PHOTO", ns::VCARD).is_some();
-    match has_picture && !feature.pubsub.shows_picture(request, account).await? {
-        true => Ok(Some(with_photo(card, None))),
-        false => Ok(Some(card)),
-    }
+    let visible = feature.pubsub.visible_card(request, account, card).await?;
+    visible.map(Some).ok_or_else(|| errors::hidden_account(request))
 }
 
 async fn stored(request: &Request, account: &Account) -> Answer {

@@ -10,6 +10,7 @@ use protocol::{
 use router::Context;
 
 use crate::{
+    call::Call,
     clients::Capabilities,
     engine::Engine,
     node::Node,
@@ -36,15 +37,10 @@ pub(crate) struct Announced {
 
 impl Engine {
     /// Sends notices. They are sent in the order of the changes if the caller holds the owner's lock.
-    pub(crate) async fn announce(
-        self: &Arc<Self>,
-        cx: &Context,
-        owner: &Owner,
-        roster: &RosterOwner,
-        notices: &[Notice],
-    ) -> Announced {
+    pub(crate) async fn announce(self: &Arc<Self>, call: &Call<'_>, notices: &[Notice]) -> Announced {
+        let (owner, roster) = (call.owner, &call.roster);
         // Anybody can subscribe to an open node, and must not use up the limits of its publisher that way.
-        let cx = &cx.without_initiator();
+        let cx = &call.cx.without_initiator();
         let mut announced = Announced::default();
         for notice in notices.iter().filter(|notice| notice.node.config.notifies) {
             let roster = match roster.of_changed(cx, owner, &notice.node).await {
@@ -55,7 +51,7 @@ impl Engine {
                 }
             };
             let message = notice_message(&owner.jid, &notice.node, &notice.event);
-            let informed = self.tell_subscribers(cx, owner, &roster, notice, &message).await;
+            let informed = self.tell_subscribers(cx, call, &roster, notice, &message).await;
             announced.recipients += informed;
             announced.bytes += informed * message.size();
             if !owner.is_service() {
@@ -70,20 +66,22 @@ impl Engine {
     async fn tell_subscribers(
         &self,
         cx: &Context,
-        owner: &Owner,
+        call: &Call<'_>,
         roster: &RosterOwner,
         notice: &Notice,
         message: &Stanza,
     ) -> usize {
-        let (mut count, mut lost) = (0, Vec::new());
-        let for_creator = cx.on_behalf_of(&owner.responsible_for(&notice.node));
+        let (mut count, mut lost, mut blocking) = (0, Vec::new(), Vec::new());
+        let (owner, creator) = (call.owner, call.owner.responsible_for(&notice.node));
+        let for_creator = cx.on_behalf_of(&creator);
         let tell = async |subscriber: &Subscriber, message: &Stanza| {
             let cx = if subscriber.options.is_unrequested {
                 &for_creator
             } else {
                 cx
             };
-            usize::from(send(cx, message.clone().to(subscriber.jid.clone())).await)
+            let to = &subscriber.jid;
+            usize::from(may_reach(cx, message, to) && send(cx, &call.actor.jid, message.clone().to(to.clone())).await)
         };
         for subscriber in subscribers_of(notice, &notice.audience.subscribers, 0) {
             if !may_follow(notice, roster, &subscriber.jid, SubscriptionState::Subscribed) {
@@ -91,6 +89,14 @@ impl Engine {
                 if !roster.has_blocked(&subscriber.jid) {
                     lost.push(subscriber.jid.clone());
                 }
+                continue;
+            }
+            // A subscription that the creator has made for somebody ends when they block the creator.
+            if subscriber.options.is_unrequested
+                && may_reach(cx, message, &subscriber.jid)
+                && has_blocked(cx, &subscriber.jid, &creator).await
+            {
+                blocking.push(subscriber.jid.clone());
                 continue;
             }
             count += tell(subscriber, message).await;
@@ -103,8 +109,8 @@ impl Engine {
                 }
             }
         }
-        if !lost.is_empty() && !matches!(notice.event, Event::Deleted(_)) {
-            end_subscriptions(&for_creator, owner, &notice.node, &lost).await;
+        if lost.len() + blocking.len() > 0 && !matches!(notice.event, Event::Deleted(_)) {
+            end_subscriptions(&for_creator, owner, &notice.node, &lost, &blocking).await;
         }
         count
     }
@@ -260,15 +266,24 @@ fn wants(event: &Event, options: SubscriptionOptions, depth: usize) -> bool {
     options.delivers && is_included && (distance <= 1 || options.is_deep)
 }
 
-/// Sends a message to a subscriber. Returns whether it may reach somebody: a headline for an account without a session
-/// does not.
-async fn send(cx: &Context, message: Stanza) -> bool {
-    let is_headline = message.kind == Kind::Message(MessageType::Headline);
-    if let Some(to) = &message.to
-        && is_headline
-        && to.local().is_some()
-        && cx.hosts().contains(to.domain())
-        && !cx.has_sessions(to)
+/// Whether a message may reach somebody: a headline for an account without a session does not.
+fn may_reach(cx: &Context, message: &Stanza, to: &Jid) -> bool {
+    let is_account = to.local().is_some() && cx.hosts().contains(to.domain());
+    message.kind != Kind::Message(MessageType::Headline) || !is_account || cx.has_sessions(to)
+}
+
+/// Sends a message that `author` has caused, unless its recipient has blocked the author. The message has the address of the
+/// node, so the block list would not stop it. Returns whether it was sent.
+pub(crate) async fn send(cx: &Context, author: &Jid, message: Stanza) -> bool {
+    let is_relayed = message
+        .from
+        .as_ref()
+        .is_none_or(|from| from.as_str() != author.bare_str());
+    if let Some(to) = message
+        .to
+        .as_ref()
+        .filter(|to| is_relayed && to.bare_str() != author.bare_str())
+        && has_blocked(cx, to, author).await
     {
         return false;
     }
@@ -276,11 +291,18 @@ async fn send(cx: &Context, message: Stanza) -> bool {
     true
 }
 
-/// XEP-0163 §6.1: ends subscriptions of entities that may no longer read the node, and tells them.
-async fn end_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers: &[Jid]) {
+/// Whether a user of this server has blocked somebody. If the database does not answer, delivery to that user fails, too.
+pub(crate) async fn has_blocked(cx: &Context, user: &Jid, other: &Jid) -> bool {
+    let is_account = user.local().is_some() && cx.hosts().contains(user.domain());
+    is_account && cx.has_blocked(&user.to_bare(), other).await.unwrap_or(false)
+}
+
+/// XEP-0163 §6.1: ends subscriptions of entities that may no longer read the node, and tells them. Those of
+/// `blocking` end without a message.
+async fn end_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers: &[Jid], blocking: &[Jid]) {
     let end = async {
         let mut change = cx.storage().pubsub().change(&owner.stored).await?;
-        for jid in subscribers {
+        for jid in subscribers.iter().chain(blocking) {
             change.unsubscribe(&node.stored, jid.as_str()).await?;
         }
         change.commit().await

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Jid, StanzaError};
-use router::{Account, Context};
+use router::{Account, Context, REMOTE_ANSWER_BYTES};
 use storage::{PubsubChange, StorageError};
 use tokio::sync::Mutex;
 
@@ -12,7 +12,11 @@ use crate::{
     node::Node,
     owner::{Owner, RosterOwner},
     rights::{Act, Roster as _},
+    strangers::Rates,
 };
+
+/// Size at which a list in an answer to a client of this server is cut, in bytes.
+pub(crate) const ANSWER_BYTES: usize = 1024 * 1024;
 
 /// Sender of a request.
 #[derive(Clone)]
@@ -36,6 +40,7 @@ pub(crate) struct Call<'a> {
     pub(crate) roster: RosterOwner,
     /// Locked while all subscriptions or affiliations of a node are read for an answer. That can take ten megabytes.
     pub(crate) list_lock: Arc<Mutex<()>>,
+    pub(crate) rates: Arc<Rates>,
 }
 
 /// Nodes.
@@ -83,6 +88,14 @@ impl Call<'_> {
     /// Bare JID of the sender.
     pub(crate) fn bare(&self) -> &str {
         self.actor.jid.bare_str()
+    }
+
+    /// Size at which a list in the answer is cut, in bytes. An answer to a room may go on to another server, too.
+    pub(crate) fn answer_bytes(&self) -> usize {
+        match self.cx.hosts().contains(self.actor.jid.domain()) {
+            true => ANSWER_BYTES,
+            false => REMOTE_ANSWER_BYTES,
+        }
     }
 
     /// Whether the sender must not find out that there is such an account. To strangers, missing accounts, missing nodes

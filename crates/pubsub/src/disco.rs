@@ -89,18 +89,21 @@ async fn list(
     let most = most.min(ENTRIES_MAX);
     let mut after = page.map_or(Ok(""), PageRequest::after)?.to_owned();
     let (pubsub, mut items, mut read) = (call.cx.storage().pubsub(), Vec::new(), 0);
+    let mut bytes = 0;
     while read < READ_MAX {
         let rows = call.stored(pubsub.nodes(&call.owner.stored.jid, call.bare(), &after, STEP).await)?;
         let is_last = rows.len() < STEP as usize;
         for (stored, relation) in rows {
-            if items.len() >= most {
+            if items.len() >= most || bytes >= call.answer_bytes() {
                 return Ok((items, false));
             }
             (after, read) = (stored.name.clone(), read + 1);
             let is_here = stored.collection.as_deref() == collection;
             let node = Node::read(call.bare(), stored, &relation);
             if is_here && call.check(Act::Read, &node).is_ok() {
-                items.push(entry(call, &node));
+                let item = entry(call, &node);
+                bytes += entry_bytes(&item);
+                items.push(item);
             }
         }
         if is_last {
@@ -116,6 +119,12 @@ fn entry(call: &Call<'_>, node: &Node) -> Item {
         node: Some(node.name().to_owned()),
         name: Some(node.config.title.clone()).filter(|title| !title.is_empty()),
     }
+}
+
+/// Size of an entry in XML, in bytes.
+fn entry_bytes(item: &Item) -> usize {
+    let texts = [&item.node, &item.name].into_iter().flatten();
+    "<item jid='' node='' name=''/>".len() + item.jid.as_str().len() + texts.map(String::len).sum::<usize>()
 }
 
 /// Information about one node, or its items.
@@ -175,7 +184,12 @@ async fn items(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
                 node: None,
                 name: Some(id),
             });
-            items.collect()
+            let mut bytes = 0;
+            let fits = |item: &Item| {
+                bytes += entry_bytes(item);
+                bytes <= call.answer_bytes()
+            };
+            items.take_while(fits).collect()
         }
     };
     let items = Items {

@@ -2,10 +2,11 @@
 
 use std::{collections::hash_map::RandomState, hash::BuildHasher, sync::Arc};
 
+use limits::{Bound, Budget, Limit, Permit, Unit};
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{Account, Context};
 use tokio::{
-    sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore},
+    sync::{Mutex, OwnedMutexGuard},
     time::{Instant, timeout_at},
 };
 
@@ -17,20 +18,44 @@ use crate::{
     interest_changes::InterestChanges,
     owner::{Owner, RosterOwner},
     settings::ReadSettings,
+    strangers::Rates,
     waiting_items::WaitingItems,
 };
 
 /// Number of locks for all owners. Two owners may share one.
 const LOCKS: usize = 256;
-/// Number of budgets for notices that wait until it is known whether their client wants them. A sender uses only one, so
-/// it cannot take all memory for them. Several senders share each budget.
-const NOTICE_BUDGETS: usize = 16;
-/// Size of each budget, in bytes.
-const NOTICE_BUDGET_BYTES: usize = 2 << 20;
+/// Memory for notices that wait until it is known whether their client wants them, in bytes.
+const NOTICE_BYTES_MAX: usize = 32 << 20;
+/// The part of it for the notices of one account.
+const NOTICE_BYTES_SHARE: usize = 2 << 20;
 /// Memory for the task of one waiting notice, in bytes. So a budget also limits their number.
 const TASK_BYTES: usize = 2048;
 /// Maximum number of clients on other servers that wait for last items.
-const WAITING_REMOTE_CLIENTS_MAX: usize = 10_000;
+const WAITING_REMOTE_CLIENTS_MAX: usize = 20_000;
+/// Those of them at one domain.
+const WAITING_REMOTE_CLIENTS_SHARE: usize = 5_000;
+
+pub(crate) const WAITING_NOTICES: Limit = Limit {
+    name: "pubsub_waiting_notifications",
+    subject: "Notifications that wait until a client has told its capabilities",
+    unit: Unit::Bytes,
+    bounds: &[
+        ("server", Bound::Fixed(NOTICE_BYTES_MAX)),
+        ("publishing account", Bound::Fixed(NOTICE_BYTES_SHARE)),
+    ],
+    excess: "The notification is left out.",
+};
+
+pub(crate) const WAITING_CLIENTS: Limit = Limit {
+    name: "pubsub_waiting_clients",
+    subject: "Clients on other servers that are asked for their capabilities, or wait for last items",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(WAITING_REMOTE_CLIENTS_MAX)),
+        ("remote domain", Bound::Fixed(WAITING_REMOTE_CLIENTS_SHARE)),
+    ],
+    excess: "The client gets no last items.",
+};
 
 /// Lock of an owner. Whoever changes its nodes holds it until everybody is informed. So all clients on this server get
 /// the notices in the order of the changes.
@@ -44,8 +69,9 @@ pub(crate) struct Engine {
     hasher: RandomState,
     pub(crate) clients: Clients,
     pub(crate) remote_clients: RemoteClients,
-    notice_budgets: [Arc<Semaphore>; NOTICE_BUDGETS],
-    waiting_remote_clients: Arc<Semaphore>,
+    rates: Arc<Rates>,
+    waiting_notices: Budget<String>,
+    waiting_remote_clients: Budget<String>,
     pub(crate) interest_changes: InterestChanges,
     pub(crate) avatars: Avatars,
     pub(crate) waiting_items: WaitingItems,
@@ -60,8 +86,13 @@ impl Engine {
             hasher: RandomState::new(),
             clients: Clients::default(),
             remote_clients: RemoteClients::default(),
-            notice_budgets: std::array::from_fn(|_| Arc::new(Semaphore::new(NOTICE_BUDGET_BYTES))),
-            waiting_remote_clients: Arc::new(Semaphore::new(WAITING_REMOTE_CLIENTS_MAX)),
+            rates: Arc::default(),
+            waiting_notices: Budget::new(&WAITING_NOTICES, NOTICE_BYTES_MAX, NOTICE_BYTES_SHARE),
+            waiting_remote_clients: Budget::new(
+                &WAITING_CLIENTS,
+                WAITING_REMOTE_CLIENTS_MAX,
+                WAITING_REMOTE_CLIENTS_SHARE,
+            ),
             interest_changes: InterestChanges::default(),
             avatars: Avatars::default(),
             waiting_items: WaitingItems::default(),
@@ -80,13 +111,9 @@ impl Engine {
 
     /// Waits for the owner's lock. A holder must not wait for another owner.
     pub(crate) async fn lock(&self, owner: &Owner) -> OwnerLock {
-        self.choose(&self.locks, owner.jid.as_str()).clone().lock_owned().await
-    }
-
-    /// The element of a list that belongs to an address.
-    fn choose<'a, T>(&self, list: &'a [T], address: &str) -> &'a T {
-        let index = self.hasher.hash_one(address) % list.len() as u64;
-        &list[usize::try_from(index).expect("below the length")]
+        let index = self.hasher.hash_one(owner.jid.as_str()) % LOCKS as u64;
+        let lock = &self.locks[usize::try_from(index).expect("below the length")];
+        Arc::clone(lock).lock_owned().await
     }
 
     /// Waits for the owner's lock until `deadline`; none: without a limit.
@@ -108,14 +135,14 @@ impl Engine {
     }
 
     /// Reserves memory for a notice that waits until it is known whether its client wants it; `None` if there is none.
-    pub(crate) fn reserve_notice(&self, notice: &Stanza) -> Option<OwnedSemaphorePermit> {
+    pub(crate) fn reserve_notice(&self, notice: &Stanza) -> Option<Permit<String>> {
         let sender = notice.from.as_ref().map_or("", Jid::as_str);
-        reserve(self.choose(&self.notice_budgets, sender), notice.size() + TASK_BYTES)
+        reserve(&self.waiting_notices, sender, notice.size() + TASK_BYTES)
     }
 
     /// Reserves a place for a client on another server that waits for last items; `None` if there is none.
-    pub(crate) fn reserve_remote_client(&self) -> Option<OwnedSemaphorePermit> {
-        reserve(&self.waiting_remote_clients, 1)
+    pub(crate) fn reserve_remote_client(&self, origin: &str) -> Option<Permit<String>> {
+        reserve(&self.waiting_remote_clients, origin, 1)
     }
 
     /// Asks a client for its interests if they are unknown, and then runs `then`. `from` is the address that asks.
@@ -151,14 +178,14 @@ impl Engine {
             settings: self.settings(),
             roster: roster.map_err(|error| storage_error(cx, &error))?,
             list_lock: Arc::clone(&self.list_lock),
+            rates: Arc::clone(&self.rates),
         })
     }
 }
 
-/// Takes permits without waiting. If there are too few, counts a dropped notice.
-fn reserve(semaphore: &Arc<Semaphore>, permits: usize) -> Option<OwnedSemaphorePermit> {
-    let permits = u32::try_from(permits).unwrap_or(u32::MAX);
-    let reserved = Arc::clone(semaphore).try_acquire_many_owned(permits).ok();
+/// Takes an amount without waiting. If it is not free, counts a dropped notice.
+fn reserve(budget: &Budget<String>, key: &str, amount: usize) -> Option<Permit<String>> {
+    let reserved = budget.try_take(key.to_owned(), amount).ok();
     if reserved.is_none() {
         monitoring::PUBSUB_NOTIFICATIONS_DROPPED.increment();
     }
@@ -192,8 +219,16 @@ mod tests {
                     .from(format!("u{number}@localhost").parse().expect("an address"))
             };
             let is_free = |number| engine.reserve_notice(&of_other(number)).is_some();
-            assert!((0..100).any(is_free), "other senders have budgets, too");
+            assert!((0..100).all(is_free), "other senders have budgets, too");
         }
+    }
+
+    #[test]
+    fn silent_clients_of_one_domain_leave_places_for_others() {
+        let engine = Engine::new(Box::new(Settings::default));
+        let waiting: Vec<_> = std::iter::from_fn(|| engine.reserve_remote_client("spam.example")).collect();
+        assert_eq!(waiting.len(), WAITING_REMOTE_CLIENTS_SHARE);
+        assert!(engine.reserve_remote_client("montague.example").is_some());
     }
 
     #[tokio::test]

@@ -15,7 +15,7 @@ use storage::{ItemStart, LastItemOwners, LastItemsFor, PubsubItem, RosterItem, S
 use tokio::time::timeout;
 
 use crate::{
-    announce::{FEATURE, notice_message},
+    announce::{FEATURE, has_blocked, notice_message},
     clients::Capabilities,
     copies,
     engine::Engine,
@@ -139,7 +139,7 @@ pub(crate) fn send_to_remote(
     client: &Jid,
     capabilities: Capabilities,
 ) {
-    let Some(place) = engine.reserve_remote_client() else {
+    let Some(place) = engine.reserve_remote_client(cx.origin(client)) else {
         return;
     };
     let (account, asked) = (account.clone(), client.clone());
@@ -203,10 +203,19 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         }
     };
     let sharing = cx.sharing();
-    let due = found
-        .into_iter()
-        .filter_map(|last| due(engine, &sharing, last, &client));
-    deliver(engine, cx, client.jid, due.collect()).await;
+    let mut items = Vec::new();
+    for last in found {
+        let Some(due) = due(engine, &sharing, last, &client) else {
+            continue;
+        };
+        // An item of the service does not come from its publisher's address, so no block list would stop it.
+        let is_relayed = due.from.local().is_none();
+        match is_relayed.then(|| due.item.publisher.parse::<Jid>()) {
+            Some(Ok(publisher)) if has_blocked(cx, client.jid, &publisher).await => {}
+            _ => items.push(due),
+        }
+    }
+    deliver(engine, cx, client.jid, items).await;
 }
 
 /// Sends a client the items that it is due. Its session would be closed if too many waited for it. So a client that

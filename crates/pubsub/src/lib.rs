@@ -8,6 +8,7 @@
 //! | which server of a cluster changes nodes | `writer` |
 //! | what each request does, one file for each kind | `requests` |
 //! | who may do what | `rights`, `call`, `owner` |
+//! | the shares of strangers | `strangers` |
 //! | notices, and who gets them | `announce`, `notice` |
 //! | what clients want to be told | `clients` |
 //! | last items for clients that come online | `last_items`, `interest_changes`, `waiting_items` |
@@ -35,6 +36,7 @@ mod requests;
 mod rights;
 mod service;
 mod settings;
+mod strangers;
 mod waiting_items;
 mod writer;
 
@@ -44,4 +46,13 @@ pub use settings::Settings;
 use secure_random::hex_id as random_id;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[];
+pub const LIMITS: &[&limits::Limit] = &[
+    &strangers::ACCOUNT_SUBSCRIPTIONS,
+    &strangers::SERVICE_SUBSCRIPTIONS,
+    &strangers::REQUESTS,
+    &strangers::ITEM_BYTES,
+    &strangers::NOTIFICATIONS,
+    &engine::WAITING_NOTICES,
+    &engine::WAITING_CLIENTS,
+    &clients::REMOTE_CLIENTS,
+];

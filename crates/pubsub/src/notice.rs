@@ -6,10 +6,13 @@ use protocol::{
     Element, Jid, Stanza,
     xep::pubsub::{Affiliation, Event, SubscriptionOptions, SubscriptionState},
 };
-use router::Context;
 use storage::{PubsubChange, PubsubSubscription, StorageError};
 
-use crate::node::{self, Node};
+use crate::{
+    announce,
+    call::Call,
+    node::{self, Node},
+};
 
 /// Collections above a node whose subscribers get its notices. A collection that is nested deeper is not found.
 const DEPTH_MAX: usize = 8;
@@ -35,10 +38,10 @@ pub(crate) struct ToOwners {
 }
 
 impl ToOwners {
-    pub(crate) async fn send(self, cx: &Context) {
-        let cx = cx.on_behalf_of(&self.responsible);
+    pub(crate) async fn send(self, call: &Call<'_>) {
+        let cx = call.cx.on_behalf_of(&self.responsible);
         for message in self.messages {
-            cx.send(message).await;
+            announce::send(&cx, &call.actor.jid, message).await;
         }
     }
 }
@@ -103,6 +106,12 @@ impl Audience {
             audience.collections.push((collection.name, found));
         }
         Ok(Arc::new(audience))
+    }
+
+    /// Number of all subscribers.
+    pub(crate) fn count(&self) -> usize {
+        let of_collections = self.collections.iter().map(|(_, subscribers)| subscribers.len());
+        self.subscribers.len() + of_collections.sum::<usize>()
     }
 
     /// Affiliation of an entity with the node.

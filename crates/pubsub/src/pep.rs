@@ -83,15 +83,12 @@ impl Pubsub {
 
     /// Sends the notices of a request, and returns its answer.
     async fn finish(&self, request: &Request, call: &Call<'_>, done: Done) -> Option<Element> {
-        let announced = self
-            .engine
-            .announce(&request.cx, call.owner, &call.roster, &done.notices)
-            .await;
+        let announced = self.engine.announce(call, &done.notices).await;
         if let Some(sender) = &request.sender {
             sender.add_cost(announced.recipients * RECIPIENT_COST);
         }
         if let Some(to_owners) = done.to_owners {
-            to_owners.send(&request.cx).await;
+            to_owners.send(call).await;
         }
         let messages = announced.to_own_clients.into_iter().chain(done.messages);
         messages.for_each(|message| request.send(message));
@@ -139,14 +136,30 @@ impl Pubsub {
         Ok(())
     }
 
-    /// Whether the sender of a request may see the picture in the account's vCard (XEP-0398 §7).
+    /// The parts of the account's vCard (XEP-0054) that the sender of a request may see; `None` if there are none. The vCard
+    /// is a copy of nodes, so their access models hold for it (XEP-0398 §7).
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn shows_picture(&self, request: &Request, account: &Arc<Account>) -> Result<bool, StanzaError> {
+    pub async fn visible_card(
+        &self,
+        request: &Request,
+        account: &Arc<Account>,
+        card: Element,
+    ) -> Result<Option<Element>, StanzaError> {
         let owner = Owner::account(account);
         let call = self.engine.call(&request.cx, &owner, actor(request), None).await?;
-        copies::may_read(&call).await
+        copies::visible_card(&call, card).await
+    }
+
+    /// Whether the sender of a request may see the names and addresses in the account's vCard.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn shows_names(&self, request: &Request, account: &Arc<Account>) -> Result<bool, StanzaError> {
+        let owner = Owner::account(account);
+        let call = self.engine.call(&request.cx, &owner, actor(request), None).await?;
+        copies::shows_names(&call).await
     }
 }
 
@@ -195,9 +208,9 @@ pub(crate) async fn change_for_client(
     let call = engine.call(cx, &owner, actor, None).await?;
     let done = copies::handle(engine, &call, NodeRequest::parse(&payload, true)?, true).await?;
     cx.send(stanza.result(done.answer.as_ref())).await;
-    let announced = engine.announce(cx, &owner, &call.roster, &done.notices).await;
+    let announced = engine.announce(&call, &done.notices).await;
     if let Some(to_owners) = done.to_owners {
-        to_owners.send(cx).await;
+        to_owners.send(&call).await;
     }
     for message in announced.to_own_clients.into_iter().chain(done.messages) {
         cx.send(message).await;

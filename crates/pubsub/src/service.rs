@@ -11,6 +11,7 @@ use storage::HostId;
 use tokio::time::Instant;
 
 use crate::{
+    announce,
     approval::{self, Approval},
     call::{Actor, Call, storage_error},
     disco,
@@ -68,6 +69,10 @@ pub(crate) fn register(engine: &Arc<Engine>, cx: &Context, services: &mut Servic
 
 #[async_trait]
 impl Service for HostService {
+    fn is_relay(&self) -> bool {
+        true
+    }
+
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let request = ServiceRequest {
             stanza: &flow.stanza,
@@ -203,12 +208,12 @@ impl HostService {
             to_owners,
         } = requests::handle(&call, parsed).await?;
         respond(cx, request.stanza, answer.as_ref()).await;
-        let announced = self.engine.announce(cx, owner, &call.roster, &notices).await;
+        let announced = self.engine.announce(&call, &notices).await;
         if let Some(to_owners) = to_owners {
-            to_owners.send(cx).await;
+            to_owners.send(&call).await;
         }
         for message in messages {
-            cx.send(message).await;
+            announce::send(cx, &call.actor.jid, message).await;
         }
         let cost = announced.recipients * RECIPIENT_COST;
         Ok(cost.max(announced.bytes / BYTES_COST_DIVISOR))
@@ -226,7 +231,7 @@ impl HostService {
         let call = self.call(cx, request, &owner, parsed.node()).await?;
         let _lock = self.engine.lock_before(&owner, request.begins_before).await?;
         for message in requests::handle(&call, parsed).await?.messages {
-            cx.send(message).await;
+            announce::send(cx, &call.actor.jid, message).await;
         }
         Ok(())
     }

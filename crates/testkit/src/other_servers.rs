@@ -48,6 +48,18 @@ impl OtherServers {
         }
     }
 
+    /// Takes all stanzas.
+    #[must_use]
+    pub fn take(&self) -> Vec<Stanza> {
+        self.0.lock().drain(..).collect()
+    }
+
+    /// Takes all stanzas that the test has not read yet.
+    #[must_use]
+    pub fn take_all(&self) -> Vec<Stanza> {
+        self.0.lock().drain(..).collect()
+    }
+
     /// Discards all stanzas.
     pub fn skip(&self) {
         self.0.lock().clear();

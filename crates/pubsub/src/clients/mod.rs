@@ -20,7 +20,7 @@ use tokio::time::timeout;
 
 pub(crate) use capabilities::Capabilities;
 use known::Known;
-pub(crate) use remote::RemoteClients;
+pub(crate) use remote::{REMOTE_CLIENTS, RemoteClients};
 
 /// Maximum number of names that one client can be interested in.
 const NAMES_MAX: usize = 100;

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::Jid;
 
@@ -9,6 +10,19 @@ use super::Capabilities;
 
 /// Maximum number of such clients of one account's contacts. More get no notices.
 const CLIENTS_MAX: usize = 5_000;
+/// Maximum number of clients of one contact, whose server can invent them.
+const CLIENTS_SHARE: usize = 100;
+
+pub(crate) const REMOTE_CLIENTS: Limit = Limit {
+    name: "pubsub_remote_clients",
+    subject: "Clients of contacts on other servers that get the notifications of an account",
+    unit: Unit::Count,
+    bounds: &[
+        ("account", Bound::Fixed(CLIENTS_MAX)),
+        ("one of its contacts", Bound::Fixed(CLIENTS_SHARE)),
+    ],
+    excess: "The client gets no notifications.",
+};
 
 /// Clients on other servers, by the account that sees their presence.
 #[derive(Default)]
@@ -22,9 +36,17 @@ impl RemoteClients {
         if clients.get(client) == Some(&capabilities) {
             return false;
         }
-        let has_place = clients.len() < CLIENTS_MAX || clients.contains_key(client);
+        let of_contact = || {
+            clients
+                .keys()
+                .filter(|other| other.bare_str() == client.bare_str())
+                .count()
+        };
+        let has_place = clients.contains_key(client) || (clients.len() < CLIENTS_MAX && of_contact() < CLIENTS_SHARE);
         if has_place {
             clients.insert(client.clone(), capabilities);
+        } else {
+            REMOTE_CLIENTS.count_refusal();
         }
         has_place
     }
@@ -80,6 +102,9 @@ mod tests {
         clients.remove(&juliet, &romeo);
         assert!(clients.of(&juliet).is_empty());
         clients.add(&juliet, &romeo, capabilities("1"));
+        let invented = (0..CLIENTS_MAX).map(|number| format!("tybalt@c.example/{number}").parse::<Jid>().unwrap());
+        let added = invented.filter(|client| clients.add(&juliet, client, capabilities("1")));
+        assert_eq!(added.count(), CLIENTS_SHARE, "other contacts find places");
         clients.remove_account(&juliet);
         assert!(clients.of(&juliet).is_empty());
     }

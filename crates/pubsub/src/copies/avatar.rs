@@ -7,12 +7,12 @@ use protocol::{
     Element, Jid, Stanza, StanzaError, ns,
     xep::{
         avatar::{self, Avatar},
-        pubsub::Event,
+        pubsub::{AccessModel, Event},
     },
 };
 use router::{Account, Context};
 
-use super::{card, itself, last_payload, publish};
+use super::{card, find, has_expired, itself, last_payload, publish};
 use crate::{call::Call, engine::Engine, notice::Done, owner::Owner, rights::Act};
 
 /// Ids of the pictures of accounts with sessions here. They are added to presence without a look into the database.
@@ -46,10 +46,16 @@ impl Avatars {
 /// Reads the id of the account's picture.
 pub(super) async fn read_id(engine: &Engine, call: &Call<'_>) -> Result<(), StanzaError> {
     let metadata = last_payload(call, ns::AVATAR_METADATA).await?;
-    engine
-        .avatars
-        .set(&call.owner.jid, metadata.as_ref().and_then(avatar::id_in));
+    let id = metadata.as_ref().and_then(avatar::id_in);
+    engine.avatars.set(&call.owner.jid, for_presence(call, id).await);
     Ok(())
+}
+
+/// The id of the account's picture, if everybody who sees its presence may know it.
+async fn for_presence<'a>(call: &Call<'_>, id: Option<&'a str>) -> Option<&'a str> {
+    let id = id?;
+    let node = find(call, ns::AVATAR_METADATA).await.ok()??;
+    matches!(node.config.access, AccessModel::Open | AccessModel::Presence).then_some(id)
 }
 
 /// Updates the vCard and presence after a change of the nodes. A picture at an address elsewhere is not copied.
@@ -68,8 +74,7 @@ pub(super) async fn copy(engine: &Engine, call: &Call<'_>, done: &mut Done) -> R
         if before.as_ref() != Some(&new) && (before.is_some() || picture.is_some()) {
             card::store(call, &new).await?;
         }
-        done.messages
-            .extend(changed(engine, call.cx, &call.owner.jid, id).await);
+        done.messages.extend(changed(engine, call, id).await);
     }
     Ok(())
 }
@@ -94,8 +99,7 @@ pub(super) async fn set(engine: &Engine, call: &Call<'_>, card: &Element, is_who
             publish(call, ns::AVATAR_METADATA, "none", none).await?
         }
     };
-    done.messages
-        .extend(changed(engine, call.cx, &call.owner.jid, id.as_deref()).await);
+    done.messages.extend(changed(engine, call, id.as_deref()).await);
     Ok(done)
 }
 
@@ -107,20 +111,22 @@ pub(crate) async fn on_notice(engine: &Engine, cx: &Context, account: &Arc<Accou
     }
     // The notice may be about an old item that was removed. Only the newest one counts.
     let owner = Owner::account(account);
-    let metadata = async {
-        let call = engine.call(cx, &owner, itself(account), None).await?;
-        last_payload(&call, ns::AVATAR_METADATA).await
+    let Ok(call) = engine.call(cx, &owner, itself(account), None).await else {
+        return;
     };
-    let Ok(metadata) = metadata.await else { return };
+    let Ok(metadata) = last_payload(&call, ns::AVATAR_METADATA).await else {
+        return;
+    };
     let id = metadata.as_ref().and_then(avatar::id_in);
-    for presence in changed(engine, cx, &account.jid, id).await {
+    for presence in changed(engine, &call, id).await {
         cx.send(presence).await;
     }
 }
 
 /// Sends the presence of the account's clients on this node again, with the new id. Returns it for the account's own
 /// clients.
-async fn changed(engine: &Engine, cx: &Context, account: &Jid, id: Option<&str>) -> Vec<Stanza> {
+async fn changed(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stanza> {
+    let (cx, account, id) = (call.cx, &call.owner.jid, for_presence(call, id).await);
     let (sessions, mut own) = (cx.sessions(account), Vec::new());
     if sessions.is_empty() || !engine.avatars.set(account, id) {
         return own;
@@ -138,8 +144,10 @@ async fn changed(engine: &Engine, cx: &Context, account: &Jid, id: Option<&str>)
 }
 
 /// Whether somebody may see the picture in an account's vCard: only if its node shows it, too.
-pub(crate) async fn may_read(call: &Call<'_>) -> Result<bool, StanzaError> {
-    let pubsub = call.cx.storage().pubsub();
-    let found = call.stored(pubsub.node(&call.owner.stored.jid, ns::AVATAR_DATA, call.bare()).await)?;
-    Ok(found.is_none() || call.read(ns::AVATAR_DATA, Act::Read).await.is_ok())
+pub(super) async fn may_read(call: &Call<'_>) -> Result<bool, StanzaError> {
+    Ok(match find(call, ns::AVATAR_DATA).await? {
+        Some(data) => !has_expired(&data) && call.check(Act::Read, &data).is_ok(),
+        // The vCard is older than the nodes, or the owner has deleted the picture's data.
+        None => find(call, ns::AVATAR_METADATA).await?.is_none(),
+    })
 }

@@ -29,8 +29,12 @@ pub(super) async fn store(call: &Call<'_>, card: &Element) -> Result<(), StanzaE
 
 /// Updates the old form after a change of the node.
 pub(super) async fn copy(call: &Call<'_>) -> Result<(), StanzaError> {
-    let empty = || Element::new("vcard", ns::VCARD4);
-    let card = last_payload(call, ns::VCARD4_NODE).await?.unwrap_or_else(empty);
+    replace(call, last_payload(call, ns::VCARD4_NODE).await?).await
+}
+
+/// Replaces the fields of the old form by those of a vCard4; `None` removes them.
+pub(super) async fn replace(call: &Call<'_>, card: Option<Element>) -> Result<(), StanzaError> {
+    let card = card.unwrap_or_else(|| Element::new("vcard", ns::VCARD4));
     let before = stored(call).await?;
     let after = vcard4::to_old(&card, before.as_ref());
     if before.as_ref() != Some(&after) {

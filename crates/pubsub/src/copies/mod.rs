@@ -17,22 +17,25 @@ use protocol::{
     Condition, Element, StanzaError, ns,
     stream::tree,
     xep::{
+        avatar::with_photo,
         data_forms::{Field, FieldKind, Form, FormKind},
-        pubsub::{AccessModel, NewItem, NodeRequest},
+        pubsub::{AccessModel, Affiliation, Limit, NewItem, NodeRequest},
     },
 };
 use router::{Account, Context};
 use storage::ItemStart;
 
-pub(crate) use avatar::{Avatars, may_read, on_notice};
+pub(crate) use avatar::{Avatars, on_notice};
 pub(crate) use bookmarks::last_item as last_bookmarks;
 
 use crate::{
     call::{Actor, Call},
     engine::Engine,
+    node::Node,
     notice::Done,
     owner::Owner,
     requests,
+    rights::Act,
 };
 
 /// Handles a request about the nodes of an account, and updates the copies.
@@ -46,6 +49,13 @@ pub(crate) async fn handle(
     if name == ns::OLD_BOOKMARKS && call.actor.is_owner {
         return bookmarks::handle_old(call, request).await;
     }
+    // Nothing protects the copy when its node is gone.
+    if name == ns::VCARD4_NODE && matches!(request, NodeRequest::Delete { .. }) {
+        call.read(&name, Act::Manage).await?;
+        card::replace(call, None).await?;
+    }
+    // Strangers can subscribe, and that changes no copy.
+    let is_set = is_set && !matches!(request, NodeRequest::Subscribe { .. } | NodeRequest::Unsubscribe { .. });
     let lists_rooms = name == ns::BOOKMARKS && matches!(request, NodeRequest::Items { page: None, .. });
     let mut done = match requests::handle(call, request).await {
         Err(StanzaError {
@@ -79,6 +89,43 @@ pub(crate) async fn set_card(
     let mut done = avatar::set(engine, call, card, is_whole).await?;
     done.notices.extend(card::set(call, card).await?.notices);
     Ok(done)
+}
+
+/// The parts of a vCard whose nodes the sender may read; `None` if there are none.
+pub(crate) async fn visible_card(call: &Call<'_>, card: Element) -> Result<Option<Element>, StanzaError> {
+    let photo = match card.find("PHOTO", ns::VCARD) {
+        Some(photo) if avatar::may_read(call).await? => Some(photo.clone()),
+        _ => None,
+    };
+    Ok(match (shows_names(call).await?, photo) {
+        (true, Some(_)) => Some(card),
+        (true, None) => Some(with_photo(card, None)),
+        (false, photo) => photo.map(|photo| Element::new("vCard", ns::VCARD).child(photo)),
+    })
+}
+
+/// Whether the sender may see the vCard apart from its picture.
+pub(crate) async fn shows_names(call: &Call<'_>) -> Result<bool, StanzaError> {
+    let Some(node) = find(call, ns::VCARD4_NODE).await? else {
+        return Ok(true);
+    };
+    // If vCards are for contacts only, the caller has checked that. Their nodes then have this access model without a wish
+    // of the user, and it would hide them from contacts who do not see the user's presence.
+    let is_for_contacts = !call.settings.has_public_cards && node.config.access == AccessModel::Presence;
+    let is_contact = is_for_contacts && node.affiliation == Affiliation::None;
+    Ok(!has_expired(&node) && (is_contact || call.check(Act::Read, &node).is_ok()))
+}
+
+/// Whether the item of a node has expired. Its copy is then for nobody.
+fn has_expired(node: &Node) -> bool {
+    node.stored.items == 0 && node.config.item_expire != Limit::Max
+}
+
+/// A node, whatever the sender may do with it.
+async fn find(call: &Call<'_>, name: &str) -> Result<Option<Node>, StanzaError> {
+    let pubsub = call.cx.storage().pubsub();
+    let found = call.stored(pubsub.node(&call.owner.stored.jid, name, call.bare()).await)?;
+    Ok(found.map(|(stored, relation)| Node::read(call.bare(), stored, &relation)))
 }
 
 /// Makes the node equal to bookmarks that are about to be stored as private XML.

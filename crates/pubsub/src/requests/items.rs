@@ -10,13 +10,18 @@ use protocol::{
 };
 use storage::{ItemStart, PubsubItem};
 
-use crate::{call::Call, node::Node, notice::Done, rights::Act};
+use crate::{
+    call::{ANSWER_BYTES, Call},
+    node::Node,
+    notice::Done,
+    rights::Act,
+};
 
 /// Maximum number of items in one answer.
 const ITEMS_MAX: u32 = 1_000;
-/// Size of the payloads after which an answer ends, in bytes.
-const BYTES_MAX: usize = 1024 * 1024;
-/// Factor by which the trees of these payloads may be larger.
+/// Size of the tags around an item, in bytes.
+const TAGS_BYTES: usize = 40;
+/// Factor by which the trees of the payloads in an answer may be larger than [`Call::answer_bytes`].
 const TREE_FACTOR: usize = 6;
 /// Number of items that are read at a time if all would be too many bytes.
 const STEP: u32 = 16;
@@ -48,8 +53,10 @@ pub(super) async fn run(
         node = call.read(name, Act::Read).await?;
         items = find(call, &node, ids, &page).await?;
     }
-    let is_part = ids.is_empty() && (items.len() as u64) < node.stored.items;
-    let info = (is_paged || (is_part && max_items.is_none())).then(|| page_info(&node, &page, &items));
+    // §6.5.4: the answer says so if it has fewer items than were asked for.
+    let wanted = node.stored.items.min(max_items.map_or(u64::MAX, u64::from));
+    let is_cut = ids.is_empty() && (items.len() as u64) < wanted;
+    let info = (is_paged || is_cut).then(|| page_info(&node, &page, &items));
     let elements = items
         .into_iter()
         .map(|item| published(&node.config, item).to_element(ns::PUBSUB));
@@ -103,7 +110,8 @@ async fn by_ids(call: &Call<'_>, node: &Node, ids: &[String]) -> Result<Vec<Pubs
     let mut items = Vec::new();
     for ids in ids.chunks(IDS_AT_ONCE) {
         items.extend(call.stored(pubsub.items_by_id(&node.stored, ids).await)?);
-        if size(&items) > BYTES_MAX * 2 {
+        // Such a list cannot be cut, so it may be longer.
+        if items.len() > 1 && size(&items) > call.answer_bytes() * 2 {
             let text = "these items are too large for one answer; request fewer at a time";
             return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
         }
@@ -120,7 +128,7 @@ async fn by_position(
     mut start: ItemStart,
     limit: u32,
 ) -> Result<Vec<PubsubItem>, StanzaError> {
-    let is_small = node.stored.bytes <= BYTES_MAX as u64;
+    let is_small = node.stored.bytes <= ANSWER_BYTES as u64;
     let mut items: Vec<PubsubItem> = Vec::new();
     loop {
         let rest = limit.saturating_sub(u32::try_from(items.len()).unwrap_or(u32::MAX));
@@ -134,9 +142,13 @@ async fn by_position(
         let (Some(first), Some(last)) = (items.first(), items.last()) else {
             return Ok(items);
         };
-        let is_too_large = size(&items) > BYTES_MAX;
+        let is_too_large = size(&items) > call.answer_bytes();
         if is_last || is_too_large {
-            return Ok(if is_too_large { cut(items, start) } else { items });
+            return Ok(if is_too_large {
+                cut(items, start, call.answer_bytes())
+            } else {
+                items
+            });
         }
         start = match start {
             ItemStart::Before(_) => ItemStart::Before(first.ordinal),
@@ -146,11 +158,11 @@ async fn by_position(
 }
 
 /// Removes the items at the far end of the page that do not fit into the answer. One is always left.
-fn cut(mut items: Vec<PubsubItem>, start: ItemStart) -> Vec<PubsubItem> {
+fn cut(mut items: Vec<PubsubItem>, start: ItemStart, max_bytes: usize) -> Vec<PubsubItem> {
     let mut bytes = 0;
     let mut fits = |item: &&PubsubItem| {
         bytes += size_of_item(item);
-        bytes <= BYTES_MAX
+        bytes <= max_bytes
     };
     match start {
         ItemStart::Before(_) => {
@@ -171,7 +183,8 @@ fn size(items: &[PubsubItem]) -> usize {
 
 /// Size of an item for the limits of an answer. One with very many tags counts more, because it is parsed into a tree.
 fn size_of_item(item: &PubsubItem) -> usize {
-    item.payload.len().max(tree::overhead(&item.payload) / TREE_FACTOR)
+    let payload = item.payload.len().max(tree::overhead(&item.payload) / TREE_FACTOR);
+    payload + item.id.len() + item.publisher.len() + TAGS_BYTES
 }
 
 /// XEP-0059: where the page is in the list.

@@ -20,7 +20,11 @@ use crate::{
     notice::{Audience, Done, Notice},
     random_id,
     rights::Act,
+    strangers::ITEM_BYTES,
 };
+
+/// Usual size of a notification without its payload, in bytes.
+const NOTIFICATION_BYTES: usize = 256;
 
 /// An item that is complete and checked.
 struct Item {
@@ -54,6 +58,9 @@ pub(super) async fn run(
     check_changes(items.len())?;
     let removed = store(call, &mut change, &node, &items).await?;
     let audience = call.stored(Audience::read(&mut change, &node).await)?;
+    let bytes: usize = items.iter().map(|item| item.id.len() + item.xml.len()).sum();
+    let bytes = bytes + items.len().max(1) * NOTIFICATION_BYTES;
+    call.charge_notifications(&node, bytes.saturating_mul(audience.count()))?;
     call.commit(change).await?;
 
     let answer = answer(&node, &items);
@@ -152,7 +159,8 @@ async fn store(
         };
         call.stored(change.put(&node.stored, &new).await)?;
     }
-    let removed = call.stored(change.trim(&node.stored, most).await)?;
+    let mut removed = call.remove_own_surplus(change, node, count, most).await?;
+    removed.extend(call.stored(change.trim(&node.stored, most).await)?);
     check_quota(call, change, node).await?;
     // A node with one item shows its last value. To replace that is no removal.
     let is_told = config.notifies_retract && config.node_full == NodeFull::RetractOldest && most > 1;
@@ -163,8 +171,9 @@ async fn store(
 async fn check_quota(call: &Call<'_>, change: &mut PubsubChange, node: &Node) -> Result<(), StanzaError> {
     let usage = call.stored(change.usage(&node.stored.creator).await)?;
     if usage.bytes <= call.settings.max_bytes {
-        return Ok(());
+        return call.check_item_share(change, node, usage.bytes).await;
     }
+    ITEM_BYTES.count_refusal();
     let text = format!(
         "the published items would take {} bytes, and {} are allowed; remove old items first",
         usage.bytes, call.settings.max_bytes

@@ -90,6 +90,7 @@ async fn first_state(
     if count >= call.settings.max_subscriptions as u64 || own >= OWN_MAX {
         return Err(Problem::TooManySubscriptions.into());
     }
+    call.check_subscription_share(change, node, count).await?;
     Ok(match call.check(Act::Read, node) {
         Ok(()) => SubscriptionState::Subscribed,
         Err(_) => SubscriptionState::Pending,
@@ -125,6 +126,14 @@ async fn to_owners(
     let is_request = state == SubscriptionState::Pending;
     if !is_request && !node.config.notifies_subscriptions {
         return Ok(None);
+    }
+    match (is_request, call.owner.is_service()) {
+        // These are headlines of the service, and no more trusted than any stranger's.
+        (false, true) => {}
+        _ if call.charge_request(node) => {}
+        // Only the service has a list of the subscriptions that wait (§8.7).
+        (true, false) => return Err(Problem::TooManySubscriptions.into()),
+        _ => return Ok(None),
     }
     let audience = call.stored(Audience::read(change, node).await)?;
     let from = &call.owner.jid;

@@ -354,6 +354,25 @@ async fn a_picture_for_contacts_is_not_in_the_vcard_for_strangers() {
 }
 
 #[tokio::test]
+async fn the_hash_of_a_private_picture_is_not_in_presence() {
+    let harness = Harness::open().await;
+    harness.make_contacts(HERS, "romeo@localhost").await;
+    let mut juliet = interested(&harness, JULIET, &[]).await;
+    let mut romeo = harness.online(ROMEO).await;
+    juliet.skips();
+    romeo.skips();
+    let private = form("publish-options", &[("access_model", "whitelist")]);
+    publish_picture(
+        &mut juliet,
+        &picture(4),
+        &format!("<publish-options>{private}</publish-options>"),
+    )
+    .await;
+    juliet.sends("<presence/>").await;
+    assert_eq!(hash(&romeo.next_stanza().unwrap()), None);
+}
+
+#[tokio::test]
 async fn both_kinds_of_vcard_have_the_same_content() {
     let harness = Harness::open().await;
     let mut juliet = interested(&harness, JULIET, &[]).await;

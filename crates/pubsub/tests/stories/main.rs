@@ -14,6 +14,7 @@ mod personal;
 mod publishing;
 mod reading;
 mod removal;
+mod strangers;
 mod subscriptions;
 
 use protocol::{IqType, Kind, ns};

@@ -14,8 +14,8 @@ const OWNER_BYTES_MAX: usize = 1600;
 ///
 /// Changes of one account run one after another. Those of a service wait for each other at the same node only.
 pub struct PubsubChange {
-    tx: Transaction,
-    owner: NodeOwner,
+    pub(super) tx: Transaction,
+    pub(super) owner: NodeOwner,
     now: i64,
 }
 

@@ -9,6 +9,7 @@
 //! | items | `items` |
 //! | last items for a session that becomes available | `last_items` |
 //! | subscriptions and affiliations of one entity | `members` |
+//! | subscriptions and items of one origin | `origins` |
 //! | deletion of expired items, and of accounts | `deletion` |
 
 mod change;
@@ -17,6 +18,7 @@ mod items;
 mod last_items;
 mod members;
 mod node;
+mod origins;
 
 use std::sync::Arc;
 

@@ -24,6 +24,7 @@ on_every_database!(
     large_last_items_have_no_payload,
     a_deleted_account_leaves_no_nodes_and_no_rights,
     a_deleted_host_leaves_no_nodes,
+    an_origin_has_the_subscriptions_and_items_of_its_subdomains,
 );
 
 const JULIET: &str = "juliet@capulet.example";
@@ -537,4 +538,41 @@ async fn a_deleted_host_leaves_no_nodes(g: Fixture) {
     create(&g, &service, "n").await;
     g.storage.hosts().delete(domain).await.unwrap();
     assert_eq!(find(&g, &service, "n").await, None);
+}
+
+async fn an_origin_has_the_subscriptions_and_items_of_its_subdomains(g: Fixture) {
+    let owner = service(&g);
+    let node = create(&g, &owner, "n").await;
+    let mut change = g.storage.pubsub().change(&owner).await.unwrap();
+    let ours = ["a@spam.example", "spam.example", "b@c.spam.example"];
+    for jid in ours.into_iter().chain(["a@nospam.example", "x.a@spam.example.org"]) {
+        let subscription = PubsubSubscription {
+            node: "n".to_owned(),
+            jid: jid.to_owned(),
+            state: "pending".to_owned(),
+            options: String::new(),
+        };
+        change.subscribe(&node, jid, &subscription).await.unwrap();
+        let item = NewPubsubItem {
+            id: jid,
+            publisher: jid,
+            payload: b"<p/>",
+            lifetime: None,
+        };
+        change.put(&node, &item).await.unwrap();
+    }
+    for (origin, count) in [
+        ("spam.example", 3),
+        ("sp_m.example", 0),
+        ("a@spam.example", 1),
+        ("a@spam.example.org", 0),
+    ] {
+        assert_eq!(
+            change.count_subscriptions_from(&node, origin).await.unwrap(),
+            count,
+            "{origin}"
+        );
+        assert_eq!(change.bytes_from(JULIET, origin).await.unwrap(), 4 * count, "{origin}");
+    }
+    assert_eq!(change.items_from(&node, "spam.example", 2).await.unwrap(), ours[..2]);
 }

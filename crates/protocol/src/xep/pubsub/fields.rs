@@ -26,7 +26,7 @@ pub struct BadField(pub String);
 /// Effect of an unknown field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Unknown {
-    /// It is left out (XEP-0004 §3.2).
+    /// It is left out (XEP-0004 §3.2), unless it asks for protection.
     Ignored,
     /// The form is refused (XEP-0060 §7.1.5).
     Refused,
@@ -235,8 +235,9 @@ impl NodeConfig {
                 continue;
             };
             let changed = match ROWS.iter().find(|row| row.var == var) {
+                Some(_) if is_model(var) && !has_one_value(field, form.values(var)) => None,
                 Some(row) => (row.value)(self).set(&field.values),
-                None => (unknown == Unknown::Ignored).then_some(()),
+                None => (unknown == Unknown::Ignored && !asks_for_protection(var, &field.values)).then_some(()),
             };
             changed.ok_or_else(|| BadField(var.to_owned()))?;
         }
@@ -391,6 +392,24 @@ choices!(
     NotificationType,
     PublishModel,
 );
+
+/// Whether a field says who may read or publish, however its name is spelled.
+fn is_model(var: &str) -> bool {
+    let letters: String = var.chars().filter(char::is_ascii_alphabetic).collect();
+    let letters = letters.to_ascii_lowercase();
+    letters.ends_with("accessmodel") || letters.ends_with("publishmodel")
+}
+
+/// Whether a field has exactly one value, which the first field with its name has, too.
+fn has_one_value(field: &Field, of_first: &[String]) -> bool {
+    matches!(&field.values[..], [value] if !value.is_empty()) && field.values == of_first
+}
+
+/// Whether an unknown field asks for protection that this server does not give.
+fn asks_for_protection(var: &str, texts: &[String]) -> bool {
+    let protects = is_model(var) || matches!(var, "pubsub#purge_offline" | "pubsub#children_association_whitelist");
+    protects && !matches!(first(texts), "" | "0" | "false")
+}
 
 fn first(texts: &[String]) -> &str {
     texts.first().map_or("", String::as_str)

@@ -95,13 +95,13 @@ impl NodeRequest {
     /// # Errors
     /// The error that the XEP names for what is missing or wrong.
     pub fn parse(payload: &Element, is_set: bool) -> Result<Self, StanzaError> {
-        let mut parts = payload.elements().filter(|part| part.ns == payload.ns);
-        let part = parts.next().ok_or(Condition::BadRequest)?;
+        let part = payload.elements().find(|part| part.ns == payload.ns);
+        let part = part.ok_or(Condition::BadRequest)?;
         match (payload.ns == ns::PUBSUB_OWNER, is_set) {
             (false, false) => parse_get(payload, part),
-            (false, true) => parse_set(part, parts.next()),
+            (false, true) => parse_set(payload, part),
             (true, false) => parse_owner_get(part),
-            (true, true) => parse_owner_set(part),
+            (true, true) => parse_owner_set(payload, part),
         }
     }
 
@@ -155,24 +155,20 @@ fn parse_get(payload: &Element, part: &Element) -> Result<NodeRequest, StanzaErr
     })
 }
 
-/// `next` is the element after `part`: a configuration or options, which belong to it.
-fn parse_set(part: &Element, next: Option<&Element>) -> Result<NodeRequest, StanzaError> {
-    let beside = |name: &str| next.filter(|next| next.name == name);
+fn parse_set(payload: &Element, part: &Element) -> Result<NodeRequest, StanzaError> {
+    let submitted = |name, form_type| match form(payload, name, form_type)? {
+        Some(form) if form.kind == FormKind::Cancel => Err(bad_form(name)),
+        form => Ok(form),
+    };
     Ok(match part.name.as_str() {
         "create" => NodeRequest::Create {
             node: part.get("node").filter(|node| !node.is_empty()).map(str::to_owned),
-            config: match beside("configure") {
-                Some(configure) => form(configure, form_types::NODE_CONFIG)?,
-                None => None,
-            },
+            config: submitted("configure", form_types::NODE_CONFIG)?,
         },
         "subscribe" => NodeRequest::Subscribe {
             node: node(part)?,
             jid: jid(part, Problem::InvalidJid)?,
-            options: match beside("options") {
-                Some(options) => form(options, form_types::SUBSCRIBE_OPTIONS)?,
-                None => None,
-            },
+            options: submitted("options", form_types::SUBSCRIBE_OPTIONS)?,
         },
         "unsubscribe" => NodeRequest::Unsubscribe {
             node: node(part)?,
@@ -181,15 +177,12 @@ fn parse_set(part: &Element, next: Option<&Element>) -> Result<NodeRequest, Stan
         "options" => NodeRequest::SetOptions {
             node: node(part)?,
             jid: jid(part, Problem::JidRequired)?,
-            form: form(part, form_types::SUBSCRIBE_OPTIONS)?.ok_or(Problem::InvalidOptions)?,
+            form: submitted("options", form_types::SUBSCRIBE_OPTIONS)?.ok_or(Problem::InvalidOptions)?,
         },
         "publish" => NodeRequest::Publish {
             node: node(part)?,
             items: new_items(part)?,
-            options: match beside("publish-options") {
-                Some(options) => form(options, form_types::PUBLISH_OPTIONS)?,
-                None => None,
-            },
+            options: submitted("publish-options", form_types::PUBLISH_OPTIONS)?,
         },
         "retract" => NodeRequest::Retract {
             node: node(part)?,
@@ -215,11 +208,11 @@ fn parse_owner_get(part: &Element) -> Result<NodeRequest, StanzaError> {
     })
 }
 
-fn parse_owner_set(part: &Element) -> Result<NodeRequest, StanzaError> {
+fn parse_owner_set(payload: &Element, part: &Element) -> Result<NodeRequest, StanzaError> {
     Ok(match part.name.as_str() {
         "configure" => NodeRequest::SetConfig {
             node: node(part)?,
-            form: form(part, form_types::NODE_CONFIG)?,
+            form: form(payload, "configure", form_types::NODE_CONFIG)?.filter(|form| form.kind != FormKind::Cancel),
         },
         "delete" => NodeRequest::Delete {
             node: node(part)?,
@@ -251,17 +244,42 @@ fn jid(part: &Element, missing: Problem) -> Result<Jid, Problem> {
     jid.parse().map_err(|_| Problem::InvalidJid)
 }
 
-/// The form of this type in an element; `None` if there is none, or it was cancelled.
-fn form(part: &Element, form_type: &str) -> Result<Option<Form>, StanzaError> {
-    let Some(form) = Form::find_in(part).filter(|form| form.kind != FormKind::Cancel) else {
-        return Ok(None);
+/// The form of this type in the part of the payload with this name; `None` if the part is missing or empty.
+///
+/// A form may ask for protection. So one that cannot be read, or stands elsewhere, is an error (§7.1.5).
+fn form(payload: &Element, name: &str, form_type: &str) -> Result<Option<Form>, StanzaError> {
+    let is_form = |element: &Element| matches!(element.name.as_str(), "x" | "field");
+    let has_form = |element: &Element| is_form(element) || element.elements().any(is_form);
+    let mut contents = Vec::new();
+    for part in payload.elements() {
+        // Early versions of the XEP had the access model in this attribute.
+        let mut is_misplaced = part.get("access").is_some();
+        if part.is(name, &payload.ns) {
+            contents.extend(part.elements());
+        } else {
+            let mut inside = part.elements().filter(|inner| inner.name != "item");
+            is_misplaced |= is_form(part) || inside.any(has_form);
+        }
+        if is_misplaced {
+            return Err(bad_form(name));
+        }
+    }
+    let form = match contents[..] {
+        [] => return Ok(None),
+        [form] => Form::parse(form).ok_or_else(|| bad_form(name))?,
+        _ => return Err(bad_form(name)),
     };
     match form.form_type() {
-        // XEP-0004 allows forms without a type, and some clients leave it out.
-        None => Ok(Some(form)),
-        Some(found) if found == form_type => Ok(Some(form)),
-        Some(_) => Err(Problem::InvalidOptions.into()),
+        // XEP-0004 allows forms without a `FORM_TYPE`, and some clients leave it out.
+        Some(found) if found != form_type => Err(Problem::InvalidOptions.into()),
+        _ => Ok(Some(form)),
     }
+}
+
+fn bad_form(name: &str) -> StanzaError {
+    let mut error = StanzaError::from(Problem::InvalidOptions);
+    error.text = Some(format!("put the options into one form of the type submit, inside <{name}/>").into());
+    error
 }
 
 fn items(part: &Element) -> impl Iterator<Item = &Element> {

@@ -1,0 +1,95 @@
+//! Subscriptions and items of one origin: a bare JID, or a domain with its subdomains and all addresses there.
+
+use super::members::read_count;
+use super::{PubsubChange, PubsubNode};
+use crate::StorageError;
+use crate::db::{Sql, args};
+
+/// Builds a statement that ends with the condition for a column with bare JIDs. Its parameters are the origin and its
+/// two [`patterns`].
+macro_rules! of_origin {
+    ($start:literal, $column:literal, $end:literal) => {
+        concat!(
+            $start,
+            " AND (",
+            $column,
+            " = ? OR ",
+            $column,
+            " LIKE ? ESCAPE '!' OR ",
+            $column,
+            " LIKE ? ESCAPE '!')",
+            $end
+        )
+    };
+}
+
+impl PubsubChange {
+    /// Number of an origin's subscriptions to a node, with those that wait for approval.
+    #[crate::boxed]
+    pub async fn count_subscriptions_from(&mut self, node: &PubsubNode, origin: &str) -> Result<u64, StorageError> {
+        const COUNT: &str = of_origin!(
+            "SELECT COUNT(*) FROM pubsub_subscriptions WHERE node_id = ?",
+            "subscriber",
+            ""
+        );
+        let [users, subdomains] = patterns(origin);
+        let values = args![node.id, origin, users.as_str(), subdomains.as_str()];
+        read_count(self.tx.row(COUNT, values).await?.as_ref())
+    }
+
+    /// Bytes of the items that an origin has published to the nodes of one creator.
+    #[crate::boxed]
+    pub async fn bytes_from(&mut self, creator: &str, origin: &str) -> Result<u64, StorageError> {
+        const BYTES: Sql = Sql::differing(
+            of_origin!(
+                "SELECT CAST(COALESCE(SUM(i.size), 0) AS bigint) FROM pubsub_nodes n \
+                 JOIN pubsub_items i ON i.node_id = n.id WHERE n.creator = ? AND n.owner = ?",
+                "i.publisher",
+                ""
+            ),
+            of_origin!(
+                "SELECT CAST(COALESCE(SUM(i.size), 0) AS SIGNED) FROM pubsub_nodes n \
+                 JOIN pubsub_items i ON i.node_id = n.id WHERE n.creator = ? AND n.owner = ?",
+                "i.publisher",
+                ""
+            ),
+        );
+        let [users, subdomains] = patterns(origin);
+        let values = args![
+            creator,
+            self.owner.jid.as_str(),
+            origin,
+            users.as_str(),
+            subdomains.as_str()
+        ];
+        read_count(self.tx.row(BYTES, values).await?.as_ref())
+    }
+
+    /// Ids of the items that an origin has published to a node, the oldest first.
+    #[crate::boxed]
+    pub async fn items_from(
+        &mut self,
+        node: &PubsubNode,
+        origin: &str,
+        limit: u32,
+    ) -> Result<Vec<String>, StorageError> {
+        const IDS: &str = of_origin!(
+            "SELECT item_id FROM pubsub_items WHERE node_id = ?",
+            "publisher",
+            " ORDER BY ordinal LIMIT ?"
+        );
+        let [users, subdomains] = patterns(origin);
+        let values = args![node.id, origin, users.as_str(), subdomains.as_str(), i64::from(limit)];
+        let rows = self.tx.rows(IDS, values).await?;
+        rows.iter().map(|row| row.text(0)).collect()
+    }
+}
+
+/// Patterns for `LIKE`: the users of a domain, and its subdomains with their users. A bare JID has neither.
+fn patterns(origin: &str) -> [String; 2] {
+    if origin.contains('@') {
+        return Default::default();
+    }
+    let domain = origin.replace('!', "!!").replace('%', "!%").replace('_', "!_");
+    [format!("%@{domain}"), format!("%.{domain}")]
+}
