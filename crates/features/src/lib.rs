@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `contact` | subscription states and roster pushes, for rosters, subscriptions and blocking |
 //! | `errors` | errors that several features return |
+//! | `missing_accounts` | quotas of accounts that do not exist, for offline messages and subscriptions |
 //! | `reports` | reports of spam (XEP-0377), for blocking |
 //! | [`settings`] | settings of the features |
 
@@ -23,6 +24,7 @@ mod files;
 mod greetings;
 mod host_info;
 mod last_activity;
+mod missing_accounts;
 mod multicast;
 mod offline;
 mod offline_retrieval;
@@ -37,6 +39,7 @@ mod roster;
 mod sanitize;
 mod search;
 pub mod settings;
+mod shared_blocklists;
 mod shared_rosters;
 mod stanza_ids;
 mod subscription;
@@ -57,9 +60,23 @@ pub use settings::{
     PubsubSettings, PushSettings, PushText, RegistrationSettings, RosterSettings, SearchSettings, Settings,
     VcardAudience, VcardSettings, VersionSettings,
 };
+pub use shared_blocklists::fetch_shared_blocklists;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&devices::UNWRITTEN];
+pub const LIMITS: &[&limits::Limit] = &[
+    &devices::UNWRITTEN,
+    &contact::requests::REQUESTS,
+    &offline::STORED,
+    &push::OF_STRANGERS,
+    &push::TASKS,
+    &archive::quota::ACCOUNT_BYTES,
+    &archive::quota::ROOM_BYTES,
+    &archive::quota::TRIMS,
+    &archive::retraction::RUNNING,
+    &archive::rooms::REMOTE_QUERIES,
+    &archive::rooms::REMOTE_READS,
+    &shared_blocklists::ENTRIES,
+];
 
 /// Nodes of accounts, and the services of hosts. They have a crate of their own.
 fn publish_subscribe(settings: &LiveSettings) -> Arc<pubsub::Pubsub> {
@@ -80,7 +97,8 @@ pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dy
     let quota = Arc::default();
     vec![
         Arc::new(sanitize::Sanitize),
-        blocking::Blocking::new(settings),
+        blocking::Blocking::new(settings, &quota),
+        Arc::new(shared_blocklists::SharedBlocklists),
         roster::Roster::new(settings),
         Arc::new(shared_rosters::SharedRosters),
         subscription::Subscription::new(settings),
@@ -102,7 +120,7 @@ pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dy
         version::Version::new(settings),
         Arc::new(time::Time),
         vcard::Vcard::new(settings, &pubsub),
-        search::Search::new(settings),
+        search::Search::new(settings, &pubsub),
         pubsub.clone(),
         private::Private::new(settings, &pubsub),
         registration::Registration::new(settings, authenticator),

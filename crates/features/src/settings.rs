@@ -68,7 +68,7 @@ pub struct RosterSettings {
     pub max_groups: usize,
     /// Bytes of the name of a contact or a group (1 to 10,000).
     pub name_bytes: usize,
-    /// Subscription requests from strangers that wait for one account's answer. More are ignored (1 to 10,000).
+    /// Subscription requests from strangers that wait for one account's answer. More are refused (1 to 10,000).
     pub max_requests: usize,
     /// Bytes of a stored subscription request. A larger one is stored without its contents (256 to 65,536).
     pub request_bytes: usize,
@@ -136,6 +136,14 @@ pub struct ArchiveSettings {
     pub default: ArchiveRule,
     /// Limits of archives without limits of their own. 0 (up to 36,500 days, 100,000,000 messages): none.
     pub limits: ArchiveLimits,
+    /// Size of an account's archive without the messages of strangers, in bytes (up to 1 TiB). 0: no limit.
+    pub max_bytes: u64,
+    /// Size of the messages of strangers in an account's archive, in bytes (1 MiB to 1 TiB).
+    pub stranger_bytes: u64,
+    /// As `max_bytes`, for a room.
+    pub room_max_bytes: u64,
+    /// As `stranger_bytes`, for a room. Its strangers are the occupants from other servers without an affiliation.
+    pub room_stranger_bytes: u64,
     /// Messages that a client gets at once (10 to 1,000).
     pub page_messages: u32,
     /// Whether users can search for words (XEP-0431).
@@ -152,6 +160,12 @@ impl Default for ArchiveSettings {
                 max_days: 365,
                 max_messages: 100_000,
             },
+            // Any other default would delete history that an earlier version has kept.
+            max_bytes: 0,
+            stranger_bytes: 32 << 20,
+            room_max_bytes: 0,
+            // In a public room, or one with a partner company, most occupants are strangers.
+            room_stranger_bytes: 1 << 30,
             page_messages: 250,
             has_full_text: false,
         }

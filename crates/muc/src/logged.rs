@@ -82,6 +82,7 @@ impl Logged {
             is_archived: true,
             is_delivered: true,
             expires_at,
+            stranger: None,
         }
     }
 

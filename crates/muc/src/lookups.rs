@@ -3,15 +3,17 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns, stream::tree};
-use router::{BoxFuture, Context, async_trait};
+use router::{BoxFuture, Context, REMOTE_ANSWER_BYTES, Trust, async_trait};
 use storage::{LogId, LogOwner, RoomNumber};
 
 use crate::{
     act::{Facts, Invitee},
+    behaviours::Strangers,
     logged::Logged,
-    request::{Invitation, IqRequest, MessageRequest, Request},
+    request::{Invitation, IqRequest, MessageRequest, PresenceRequest, Request},
     rights::Right,
     service::Shared,
+    standing::{Standing, counts_by_domain},
     state::RoomState,
 };
 
@@ -23,6 +25,9 @@ pub trait RoomArchive: Send + Sync + 'static {
 
     /// Answers a query of somebody who may read the archive: sends the results and the final answer.
     async fn answer(&self, cx: &Context, room: ArchivedRoom, query: Stanza);
+
+    /// A message of this size has come into the archive of a room.
+    fn message_archived(&self, _cx: &Context, _room: RoomNumber, _bytes: usize, _is_stranger: bool) {}
 }
 
 /// A room whose archive is queried.
@@ -47,7 +52,13 @@ pub(crate) async fn facts(
 ) -> Result<Facts, StanzaError> {
     let mut facts = Facts::of_room(shared, cx.node());
     match request {
+        Request::Presence(PresenceRequest::Join(_) | PresenceRequest::Update(_)) => {
+            facts.standing = Standing::of(cx, state, sender);
+            facts.strangers = Strangers::count(cx, state, &facts.settings, sender, facts.standing);
+        }
+        Request::Iq(IqRequest::Items(_)) => facts.list_bytes_max = list_bytes_max(cx, sender),
         Request::Message(MessageRequest::Invite(invitations)) => {
+            facts.standing = Standing::of(cx, state, sender);
             facts.invitees = invitees(cx, state, sender, invitations).await?;
         }
         Request::Message(MessageRequest::WritePrivately(nick)) => {
@@ -63,6 +74,14 @@ pub(crate) async fn facts(
         _ => {}
     }
     Ok(facts)
+}
+
+/// Largest list for an asker, in bytes. Other servers close a stream that has a longer stanza.
+pub(crate) fn list_bytes_max(cx: &Context, asker: &Jid) -> usize {
+    match cx.trust_of_server(asker) {
+        Trust::RemoteStranger => REMOTE_ANSWER_BYTES,
+        _ => usize::MAX,
+    }
 }
 
 async fn invitees(
@@ -84,6 +103,8 @@ async fn invitees(
         let account = cx.find_account(&address).await;
         let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
         let invitee = match account {
+            // Only users of this server learn which accounts exist.
+            None if counts_by_domain(cx, inviter) => Invitee::Reachable,
             None => Invitee::Unknown,
             Some(account) => {
                 let profile = account.profile(cx.storage()).await;

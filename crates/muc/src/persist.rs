@@ -2,7 +2,8 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use protocol::{Jid, ns, stream::tree};
+use protocol::{Jid, ns, stream::tree, xep::muc::Affiliation};
+use router::{Context, Trust};
 use storage::{ArchiveFilter, DestroyedRoom, HostId, PageEnd, RoomConfig, RoomNumber, Storage, StorageError};
 
 use crate::{
@@ -126,12 +127,14 @@ pub(crate) fn is_change(before: &RoomState, after: &RoomState, output: &Output) 
 }
 
 /// Writes the differences between two states, and the output of the act between them. Nothing is written for most acts.
+/// `stranger`: see [`stranger`].
 pub(crate) async fn save(
     storage: &Storage,
     room: RoomNumber,
     (before, after): (&RoomState, &RoomState),
     output: &Output,
     settings: &Settings,
+    stranger: Option<&str>,
 ) -> Result<(), StorageError> {
     let rooms = storage.rooms();
     if let Some(destruction) = &output.destroyed {
@@ -166,14 +169,21 @@ pub(crate) async fn save(
             .await?;
     }
     let Some(message) = &output.message else { return Ok(()) };
-    storage
-        .log()
-        .append(message.to_row(room, expiry(after, settings, message)))?
-        .await?;
+    let mut row = message.to_row(room, expiry(after, settings, message));
+    row.stranger = stranger.map(str::to_owned);
+    storage.log().append(row)?.await?;
     if after.subject.as_ref().is_some_and(|subject| subject.id == message.id) {
         rooms.set_subject(room, &message.to_subject(&after.address)).await?;
     }
     Ok(())
+}
+
+/// Origin of the act's message, if it counts for the strangers' part of the archive: its sender is at another server, and
+/// has no affiliation.
+pub(crate) fn stranger<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
+    let sender = &output.message.as_ref()?.sender;
+    let is_remote = cx.trust_of_server(sender) == Trust::RemoteStranger;
+    (is_remote && state.affiliations.of(sender) == Affiliation::None).then(|| cx.origin(sender))
 }
 
 /// Time at which a message is deleted, in microseconds since 1970.

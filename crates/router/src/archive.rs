@@ -7,6 +7,7 @@ mod search;
 
 use std::collections::BTreeSet;
 
+use limits::{Bound, Budget, Limit, Unit};
 use protocol::{
     Condition, Element, Jid, MessageType, Stanza, StanzaError,
     xep::{
@@ -15,7 +16,6 @@ use protocol::{
     },
 };
 use storage::{ArchiveFilter, Log, LogId, LogOwner, LogPage, LogRow, PageEnd, StorageError, TextOf};
-use tokio::sync::Semaphore;
 
 use crate::{Context, INBOX_BYTES_OWN};
 use search::Search;
@@ -33,7 +33,25 @@ const IDS_MAX: usize = 50;
 const COUNTED_MAX: u32 = 1000;
 
 /// Pages that are read at the same time, so that they do not need too much memory.
-static READERS: Semaphore = Semaphore::const_new(8);
+const READS_MAX: usize = 8;
+/// Those of them for one origin.
+const READS_SHARE: usize = 4;
+
+pub(crate) const READS: Limit = Limit {
+    name: "archive_reads",
+    subject: "Pages of archives that are read at the same time",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(READS_MAX)),
+        ("account or remote domain", Bound::Fixed(READS_SHARE)),
+    ],
+    excess: "The query waits.",
+};
+
+/// Creates the budget of [`READS`].
+pub(crate) fn reads() -> Budget<String> {
+    Budget::new(&READS, READS_MAX, READS_SHARE)
+}
 
 /// Archive of an account or a room.
 pub struct Archive<'a> {
@@ -105,16 +123,16 @@ impl Rows {
 }
 
 impl Archive<'_> {
-    /// Answers a query, which is the payload of an IQ of type `set`.
+    /// Answers a query of `reader`, which is the payload of an IQ of type `set`.
     ///
     /// # Errors
     /// `item-not-found` if the archive does not have a message that the query names. Others if the query is not valid,
     /// or the database does not answer.
-    pub async fn query(&self, cx: &Context, payload: &Element) -> Result<ArchivePage, StanzaError> {
+    pub async fn query(&self, cx: &Context, reader: &Jid, payload: &Element) -> Result<ArchivePage, StanzaError> {
         let query = Query::parse(payload)?;
         let unavailable = |error| cx.unavailable("reading an archive", &error);
         cx.complete_log().await.map_err(unavailable)?;
-        let _reader = READERS.acquire().await;
+        let _permit = cx.router.archive_reads.take(cx.origin(reader).to_owned(), 1).await;
         let log = cx.storage().log();
         let selection = self.select(cx, &query).await?;
         if selection.max == 0 {
@@ -124,9 +142,9 @@ impl Archive<'_> {
             (false, _) => self.read_ids(cx, &query, &selection).await?,
             (true, Some(text)) => {
                 let search = self.begin_search(cx, text).await?;
-                self.read(log, &selection, Some(search)).await.map_err(unavailable)?
+                self.read(cx, &selection, Some(search)).await.map_err(unavailable)?
             }
-            (true, None) => self.read(log, &selection, None).await.map_err(unavailable)?,
+            (true, None) => self.read(cx, &selection, None).await.map_err(unavailable)?,
         };
         if selection.end == PageEnd::Newest {
             rows.reverse();
@@ -206,10 +224,11 @@ impl Archive<'_> {
     /// Reads a page. Also returns whether there are no more messages in that direction.
     async fn read(
         &self,
-        log: &Log,
+        cx: &Context,
         selection: &Selection,
         mut search: Option<Search>,
     ) -> Result<(Vec<LogRow>, bool), StorageError> {
+        let (log, blocklist) = (cx.storage().log(), cx.blocklist());
         let (mut filter, mut page) = (selection.filter.clone(), Rows::default());
         loop {
             // One more than fits, to see whether there are more.
@@ -218,7 +237,7 @@ impl Archive<'_> {
                 Some(search) => self.search(log, &filter, selection.end, search, missing).await?,
                 None => self.chunk(log, &filter, selection.end, missing).await?,
             };
-            for row in chunk.rows {
+            for row in chunk.rows.into_iter().filter(|row| !blocklist.refuses_row(row)) {
                 if !page.add(row, selection.max) {
                     return Ok((page.rows, false));
                 }
@@ -271,7 +290,9 @@ impl Archive<'_> {
             if found.len() + rest.len() < ids.len() || found.iter().any(|row| !row.is_archived) {
                 return Err(not_found());
             }
-            let mut matching = found.into_iter().filter(|row| matches(&selection.filter, row));
+            let mut matching = found
+                .into_iter()
+                .filter(|row| matches(&selection.filter, row) && !cx.blocklist().refuses_row(row));
             is_complete = is_complete && matching.all(|row| page.add(row, selection.max));
             ids = rest;
         }

@@ -172,15 +172,7 @@ pub trait Feature: Send + Sync + 'static {
     }
 
     /// A message has come into the archive of an account, as this row. It is still being written.
-    fn message_archived(
-        &self,
-        _cx: &Context,
-        _account: &Account,
-        _message: &Stanza,
-        _row: LogId,
-        _direction: LogDirection,
-    ) {
-    }
+    fn message_archived(&self, _cx: &Context, _account: &Account, _message: &Stanza, _row: LogId, _is_stranger: bool) {}
 
     /// Sends a session the next stored messages of its account: those after this row, or from the beginning.
     async fn replay_messages(&self, _cx: &Context, _session: &Arc<Session>, _after: Option<LogId>) -> ReplayEnd {
@@ -231,6 +223,17 @@ pub trait Feature: Send + Sync + 'static {
     /// A local contact of the account is about to be deleted, and the account's roster still has a subscription, a
     /// request or an approval for it. Called after [`Feature::account_removed`].
     async fn contact_removed(&self, _cx: &Context, _account: &Arc<Account>, _contact: &Jid) {}
+
+    /// The block list of the server may block more JIDs than before. Each node is told. Returns the number of occupants
+    /// that were removed from the rooms of this node.
+    async fn blocklist_grown(&self, _cx: &Context) -> u64 {
+        0
+    }
+
+    /// Handles a message to a host itself. Returns false if it is not for this feature.
+    async fn host_message(&self, _cx: &Context, _message: &Stanza) -> bool {
+        false
+    }
 
     /// The settings of the features may have changed. Only needed for a change that must reach users at once: each
     /// request uses the current settings anyway.

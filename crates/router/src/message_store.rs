@@ -28,13 +28,16 @@ pub(crate) fn append(
     ack_guard: Option<AckGuard>,
 ) -> Result<(), StanzaError> {
     let peer = stanza.from.as_ref().map_or("", AsRef::as_ref);
+    let sender = is_archived.then(|| router.sender_of(account, stanza));
+    let stranger = sender.filter(|sender| sender.trust.is_stranger());
     let row = LogRow {
         is_archived,
+        stranger: stranger.as_ref().map(|sender| router.origin(&sender.jid).to_owned()),
         ..LogRow::received(account.id, id, peer, stored_bytes(stanza))
     };
     queue(router, row, ack_guard)?;
     if is_archived {
-        router.announce_archived(account, stanza, id, LogDirection::Received);
+        router.announce_archived(account, stanza, id, stranger.is_some());
     }
     Ok(())
 }
@@ -59,7 +62,7 @@ pub(crate) fn append_sent(
         ..LogRow::received(account.id, id, to.as_str(), stored_bytes(stanza))
     };
     queue(router, row, ack_guard)?;
-    router.announce_archived(account, stanza, id, LogDirection::Sent);
+    router.announce_archived(account, stanza, id, false);
     Ok(id)
 }
 
@@ -98,9 +101,9 @@ impl Router {
         archive.is_some_and(|feature| feature.should_archive(account, stanza, direction))
     }
 
-    fn announce_archived(self: &Arc<Self>, account: &Account, stanza: &Stanza, row: LogId, direction: LogDirection) {
+    fn announce_archived(self: &Arc<Self>, account: &Account, stanza: &Stanza, row: LogId, is_stranger: bool) {
         if let Some(feature) = self.features().archive() {
-            feature.message_archived(&self.context(), account, stanza, row, direction);
+            feature.message_archived(&self.context(), account, stanza, row, is_stranger);
         }
     }
 

@@ -44,7 +44,7 @@ impl Options {
             url: url.into(),
             max_connections: 10,
             log_queue_rows: 50_000,
-            log_queue_bytes: 32 * 1024 * 1024,
+            log_queue_bytes: crate::log::QUEUE_BYTES,
             node: 0,
             cache_logins: false,
             clock: Arc::new(SystemClock),

@@ -8,12 +8,14 @@
 //! | a user's own choice (XEP-0441) | `preferences` |
 //! | clients that read the archive at their login (XEP-0386) | `login` |
 //! | retracted messages (XEP-0424) | `retraction` |
+//! | limits in bytes, and the part of strangers | `quota` |
 //! | archives of chat rooms | `rooms` |
 
 mod login;
 mod preferences;
-mod retraction;
-mod rooms;
+pub(crate) mod quota;
+pub(crate) mod retraction;
+pub(crate) mod rooms;
 
 use std::sync::Arc;
 
@@ -27,6 +29,8 @@ use router::{
 };
 use storage::{ArchiveRule, LogDirection, LogId, LogOwner, LogRow, TextOf};
 
+use quota::Quotas;
+use retraction::Retractions;
 pub use rooms::RoomArchives;
 
 use crate::{ArchiveSettings, LiveSettings};
@@ -34,12 +38,16 @@ use crate::{ArchiveSettings, LiveSettings};
 /// The archives of all accounts.
 pub(crate) struct Archives {
     settings: LiveSettings,
+    quotas: Arc<Quotas>,
+    retractions: Arc<Retractions>,
 }
 
 impl Archives {
     pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
+            quotas: Quotas::new(settings),
+            retractions: Retractions::new(),
         })
     }
 }
@@ -134,8 +142,10 @@ impl Feature for Archives {
         })
     }
 
-    fn message_archived(&self, cx: &Context, account: &Account, message: &Stanza, row: LogId, direction: LogDirection) {
-        retraction::apply(cx, account, message, row, direction);
+    fn message_archived(&self, cx: &Context, account: &Account, message: &Stanza, row: LogId, is_stranger: bool) {
+        let owner = account.id.into();
+        self.quotas.add(cx, owner, Some(&account.jid), message.size(), is_stranger);
+        self.retractions.add(cx, account, message, row);
     }
 
     async fn bound_inline(&self, cx: &Context, session: &Arc<Session>, request: &Element) -> Option<Element> {
@@ -190,7 +200,7 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     let message_of = |row: &LogRow| read_message(account, row);
     let mut archive = archive_of(settings, account.id.into(), &message_of);
     archive.page_max = page_max(settings, session);
-    let page = archive.query(&request.cx, &request.payload).await?;
+    let page = archive.query(&request.cx, &account.jid, &request.payload).await?;
     if !session.takes_messages() {
         session.note_archive_read(page.undelivered);
     }

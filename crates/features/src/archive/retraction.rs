@@ -1,105 +1,170 @@
 //! XEP-0424: Message Retraction. In the archive, a retracted message is replaced by a note that it was there.
 //!
-//! The sender's archive and the recipient's are separate. So each account looks for the message in its own.
+//! The sender's archive and the recipient's are separate. So each account looks for the message in its own. Retractions
+//! are archived, too, so they need no queue that could be full: one task for each account reads them from there.
 
-use protocol::{Children, Stanza, ns, stream::ID_BYTES, xep::retraction};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    sync::Arc,
+};
+
+use limits::{Bound, Budget, Limit, Unit};
+use parking_lot::Mutex;
+use protocol::{Stanza, ns, xep::retraction};
 use router::{Account, Context};
-use storage::{ArchiveFilter, LogDirection, LogId, LogOwner, LogRow, PageEnd, StorageError};
-use tokio::sync::Semaphore;
+use storage::{ArchiveFilter, Conversation, Log, LogDirection, LogId, LogOwner, LogRow, PageEnd, StorageError};
 
-/// Retractions that wait for the database. Further ones change no archive.
-const WAITING_MAX: usize = 200;
-/// Messages of the conversation that are searched.
-const SEARCHED_MAX: usize = 5000;
-/// Rows of one database query. There are fewer if they are large; then fewer messages are searched.
+/// Rows of one database query.
 const PAGE_ROWS: u32 = 100;
+/// Accounts whose retractions are applied at the same time.
+const RUNNING_MAX: usize = 4;
 
-static WAITING: Semaphore = Semaphore::const_new(WAITING_MAX);
-/// Retractions that are searched at the same time.
-static SEARCHING: Semaphore = Semaphore::const_new(4);
+pub(crate) const RUNNING: Limit = Limit {
+    name: "archive_retractions",
+    subject: "Archives in which retractions are applied at the same time",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(RUNNING_MAX)),
+        ("account or remote domain", Bound::Fixed(1)),
+    ],
+    excess: "The retraction waits.",
+};
 
-/// A retraction in the archive of one account.
-struct Retraction {
-    owner: LogOwner,
-    row: LogId,
-    direction: LogDirection,
-    /// ID of the retracted message, as its author has set it.
-    target: String,
-    /// The retraction without its children, which may be large.
-    message: Stanza,
-    /// Whether it is a private message in a chat room.
-    is_in_room: bool,
+/// Retractions that are not applied yet.
+pub(super) struct Retractions {
+    /// Has an entry for each archive with a task, and in it the retractions that the task has not begun.
+    waiting: Mutex<HashMap<LogOwner, Option<Range>>>,
+    running: Budget<String>,
 }
 
-/// Replaces the message that this one retracts, in a task of its own. `row` is the row of the retraction.
-pub(super) fn apply(cx: &Context, account: &Account, message: &Stanza, row: LogId, direction: LogDirection) {
-    // No message has a longer ID.
-    let Some(target) = retraction::retracted_id(message).filter(|id| id.len() <= ID_BYTES) else {
-        return;
-    };
-    let Ok(waiting) = WAITING.try_acquire() else {
-        tracing::warn!(target: "archive", "too many messages are retracted at once; some stay in the archives");
-        return;
-    };
-    let retraction = Retraction {
-        owner: account.id.into(),
-        row,
-        direction,
-        target,
-        message: Stanza {
-            children: Children::new(),
-            ..message.clone()
-        },
-        is_in_room: message.has("x", ns::MUC_USER),
-    };
-    let context = cx.clone();
-    cx.spawn(async move {
-        let _searching = SEARCHING.acquire().await;
-        if let Err(error) = retraction.run(&context).await {
-            tracing::warn!(target: "archive", %error, "could not replace a retracted message");
+/// Rows of an archive among which are retractions.
+struct Range {
+    first: LogId,
+    last: LogId,
+    /// Origin of the first one.
+    origin: String,
+}
+
+impl Retractions {
+    pub(super) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            waiting: Mutex::default(),
+            running: Budget::new(&RUNNING, RUNNING_MAX, 1),
+        })
+    }
+
+    /// If a newly archived message is a retraction, replaces the message that it retracts. That happens in a task.
+    pub(super) fn add(self: &Arc<Self>, cx: &Context, account: &Account, message: &Stanza, row: LogId) {
+        if !message.has("retract", ns::RETRACT) {
+            return;
         }
-        drop(waiting);
-    });
-}
-
-impl Retraction {
-    async fn run(&self, cx: &Context) -> Result<(), StorageError> {
-        let other = match self.direction {
-            LogDirection::Received => &self.message.from,
-            LogDirection::Sent => &self.message.to,
+        let owner = account.id.into();
+        let new = Range {
+            first: row,
+            last: row,
+            origin: cx.origin(message.from.as_ref().unwrap_or(&account.jid)).to_owned(),
         };
-        let Some(other) = other else { return Ok(()) };
-        // Another node may still write the message.
+        match self.waiting.lock().entry(owner) {
+            Entry::Vacant(entry) => _ = entry.insert(Some(new)),
+            Entry::Occupied(entry) => {
+                let range = entry.into_mut().get_or_insert(new);
+                (range.first, range.last) = (range.first.min(row), range.last.max(row));
+                return;
+            }
+        }
+        let (retractions, context) = (Arc::clone(self), cx.clone());
+        cx.spawn(async move {
+            while let Some(range) = retractions.next(owner) {
+                if let Err(error) = retractions.apply_all(&context, owner, &range).await {
+                    tracing::warn!(target: "archive", %error, "could not read retractions; their messages stay in the archive");
+                }
+            }
+        });
+    }
+
+    /// Takes the retractions of an archive. If there are none, its task ends.
+    fn next(&self, owner: LogOwner) -> Option<Range> {
+        let mut waiting = self.waiting.lock();
+        let range = waiting.get_mut(&owner)?.take();
+        if range.is_none() {
+            waiting.remove(&owner);
+        }
+        range
+    }
+
+    async fn apply_all(&self, cx: &Context, owner: LogOwner, range: &Range) -> Result<(), StorageError> {
+        // Another node may still write a retracted message.
         cx.complete_log().await?;
         let log = cx.storage().log();
         let mut filter = ArchiveFilter {
-            before: Some(self.row),
-            peer: Some(other.bare_str().to_owned()),
-            // People in a room have one address with different resources.
-            peer_resource: self.is_in_room.then(|| other.resource().unwrap_or_default().to_owned()),
+            after: Some(LogId::from_raw(range.first.raw() - 1)),
+            before: Some(LogId::from_raw(range.last.raw() + 1)),
             ..ArchiveFilter::default()
         };
-        for _ in 0..SEARCHED_MAX / PAGE_ROWS as usize {
-            let page = log
-                .archived_page(self.owner, &filter, PageEnd::Newest, PAGE_ROWS)
-                .await?;
-            if let Some((id, original)) = page.rows.iter().rev().find_map(|row| self.find_in(row)) {
-                let tombstone = retraction::tombstone(&original, &self.message, self.row.timestamp());
-                let mut bytes = Vec::new();
-                tombstone.write_standalone(&mut bytes);
-                log.replace_archived(self.owner, id, &bytes).await?;
-                break;
+        while filter.after.is_some() {
+            let _permit = self.running.take(range.origin.clone(), 1).await;
+            let page = log.archived_page(owner, &filter, PageEnd::Oldest, PAGE_ROWS).await?;
+            for row in &page.rows {
+                // The first attempt fails if old messages of the conversation are being deleted.
+                if apply(log, row, range.last).await.is_err()
+                    && let Err(error) = apply(log, row, range.last).await
+                {
+                    tracing::warn!(target: "archive", %error, "could not replace a retracted message");
+                }
             }
-            let Some(oldest) = page.next else { break };
-            filter.before = Some(oldest);
+            filter.after = page.next;
         }
         Ok(())
     }
+}
 
-    /// The message of this row, if it is the retracted one.
-    fn find_in(&self, row: &LogRow) -> Option<(LogId, Stanza)> {
-        let message = Some(&row.stanza).filter(|_| row.direction == self.direction)?;
-        let message = Stanza::parse(message).ok()?;
-        (message.id.as_deref() == Some(self.target.as_str())).then_some((row.id, message))
+/// Replaces the message that this row retracts, if it is a retraction. All rows before `end` are written.
+async fn apply(log: &Log, row: &LogRow, end: LogId) -> Result<(), StorageError> {
+    let Ok(message) = Stanza::parse(&row.stanza) else {
+        return Ok(());
+    };
+    let Some(target) = retraction::retracted_id(&message) else {
+        return Ok(());
+    };
+    let conversation = Conversation {
+        owner: row.owner,
+        peer: &row.peer,
+        end,
+        name_of: &name_of,
+    };
+    let Some(found) = log
+        .find_named(&conversation, &name(row, &message, &target), row.id)
+        .await?
+    else {
+        return Ok(());
+    };
+    let original = Stanza::parse(&found.stanza).ok();
+    if let Some(original) = original.filter(|original| !is_tombstone(original)) {
+        let mut bytes = Vec::new();
+        retraction::tombstone(&original, &message, row.id.timestamp()).write_standalone(&mut bytes);
+        log.replace_archived(row.owner, found.id, &bytes).await?;
+    }
+    Ok(())
+}
+
+/// Whether a message has been replaced already.
+fn is_tombstone(message: &Stanza) -> bool {
+    message.children.iter().all(|child| child.is("retracted", ns::RETRACT))
+}
+
+/// Name of an archived message; empty if it has no ID.
+fn name_of(row: &LogRow) -> String {
+    let message = Stanza::parse(&row.stanza).ok();
+    let named = message.and_then(|message| Some(name(row, &message, message.id.as_deref()?)));
+    named.unwrap_or_default()
+}
+
+/// Name of the message with this ID that has the same author as the message in this row.
+fn name(row: &LogRow, message: &Stanza, id: &str) -> String {
+    match row.direction {
+        LogDirection::Sent => format!("sent\0{id}"),
+        // The occupants of a room have one bare JID.
+        LogDirection::Received if message.has("x", ns::MUC_USER) => format!("occupant\0{}\0{id}", row.peer_resource),
+        LogDirection::Received => format!("received\0{id}"),
     }
 }

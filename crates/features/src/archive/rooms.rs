@@ -1,7 +1,8 @@
 //! Archives of chat rooms. The rooms decide who may read them (`muc/src/lookups.rs`).
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use limits::{Bound, Budget, Limit, Unit};
 use muc::{ArchivedRoom, RoomArchive, archived_message};
 use protocol::{
     Condition, Element, ErrorType, IqType, Kind, Stanza, StanzaError, ns,
@@ -11,11 +12,11 @@ use protocol::{
     },
 };
 use router::{Archive, Context, InboxPermit, Session, async_trait};
-use storage::LogRow;
-use tokio::{sync::Semaphore, time::timeout};
+use storage::{LogRow, RoomNumber};
+use tokio::time::timeout;
 
-use super::{archive_of, page_max, too_slow};
-use crate::{ArchiveSettings, LiveSettings};
+use super::{Quotas, archive_of, page_max, too_slow};
+use crate::LiveSettings;
 
 /// Messages in a page for a client at another node or server. There it is not known how many it can take.
 const REMOTE_PAGE_MAX: u32 = 100;
@@ -23,15 +24,42 @@ const REMOTE_PAGE_MAX: u32 = 100;
 /// answers of many rooms.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Size of the queries from other nodes and servers that are being answered or wait for their client, in KiB. Each counts
-/// as one at least. Further ones are refused. A session on this node has a limit of its own.
-static REMOTE_QUERIES: Semaphore = Semaphore::const_new(10_000);
-/// Has a permit for each of these queries that may read its page now. A page can have a megabyte.
-static REMOTE_READS: Semaphore = Semaphore::const_new(16);
+/// Size of the queries from other nodes and servers that are being answered or wait for their client, in bytes. A session
+/// on this node has a limit of its own.
+const QUERY_BYTES_MAX: usize = 16 << 20;
+/// Memory for the task of one query, in bytes.
+const TASK_BYTES: usize = 1024;
+/// Number of these queries that read their page at the same time. A page can have a megabyte.
+const READS_MAX: usize = 16;
+
+pub(crate) const REMOTE_QUERIES: Limit = Limit {
+    name: "archive_remote_queries",
+    subject: "Waiting queries from other nodes and servers for the archives of rooms",
+    unit: Unit::Bytes,
+    bounds: &[
+        ("server", Bound::Fixed(QUERY_BYTES_MAX)),
+        ("account or remote domain", Bound::Fixed(QUERY_BYTES_MAX / 8)),
+    ],
+    excess: "The query is refused.",
+};
+
+pub(crate) const REMOTE_READS: Limit = Limit {
+    name: "archive_remote_reads",
+    subject: "Pages of the archives of rooms that are sent to other nodes and servers at the same time",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(READS_MAX)),
+        ("account or remote domain", Bound::Fixed(READS_MAX / 4)),
+    ],
+    excess: "The query waits.",
+};
 
 /// Answers queries for the messages of rooms.
 pub struct RoomArchives {
     settings: LiveSettings,
+    quotas: Arc<Quotas>,
+    remote_queries: Budget<String>,
+    remote_reads: Budget<String>,
 }
 
 impl RoomArchives {
@@ -40,6 +68,9 @@ impl RoomArchives {
     pub fn new(settings: &LiveSettings) -> Self {
         Self {
             settings: settings.clone(),
+            quotas: Quotas::new(settings),
+            remote_queries: Budget::new(&REMOTE_QUERIES, QUERY_BYTES_MAX, QUERY_BYTES_MAX / 8),
+            remote_reads: Budget::new(&REMOTE_READS, READS_MAX, READS_MAX / 4),
         }
     }
 }
@@ -55,8 +86,7 @@ impl RoomArchive for RoomArchives {
     }
 
     async fn answer(&self, cx: &Context, room: ArchivedRoom, query: Stanza) {
-        let settings = self.settings.load().archive.clone();
-        let answer = match answer(&settings, cx, &room, &query).await {
+        let answer = match answer(self, cx, &room, &query).await {
             Ok(payload) => Some(query.result(Some(&payload))),
             Err(error) => query.bounce(&error),
         };
@@ -64,15 +94,21 @@ impl RoomArchive for RoomArchives {
             cx.send(answer).await;
         }
     }
+
+    fn message_archived(&self, cx: &Context, room: RoomNumber, bytes: usize, is_stranger: bool) {
+        self.quotas.add(cx, room.into(), None, bytes, is_stranger);
+    }
 }
 
 /// Sends the results of a query, and returns the content of the answer.
 async fn answer(
-    settings: &ArchiveSettings,
+    archives: &RoomArchives,
     cx: &Context,
     room: &ArchivedRoom,
     query: &Stanza,
 ) -> Result<Element, StanzaError> {
+    let all_settings = archives.settings.load_full();
+    let settings = &all_settings.archive;
     let payload = query.children.first().ok_or(Condition::BadRequest)?;
     let message_of = |row: &LogRow| message(room, row);
     let mut archive = archive_of(settings, room.number.into(), &message_of);
@@ -95,11 +131,17 @@ async fn answer(
             return Err(Condition::RecipientUnavailable.into());
         }
         None => {
-            let kib = u32::try_from(query.size() / 1024 + 1).unwrap_or(u32::MAX);
-            _query_permit = REMOTE_QUERIES.try_acquire_many(kib).map_err(|_| too_many_queries())?;
+            let origin = cx.origin(client).to_owned();
+            let permit = archives
+                .remote_queries
+                .try_take(origin.clone(), query.size() + TASK_BYTES);
+            _query_permit = permit.map_err(|_| {
+                cx.note_excess(client, &REMOTE_QUERIES);
+                too_many_queries()
+            })?;
             let permit = timeout(CLIENT_TIMEOUT, cx.reserve_answer(&room.address, client)).await;
             _answer_permit = permit.map_err(|_| too_slow())?;
-            _reading_permit = REMOTE_READS.acquire().await;
+            _reading_permit = archives.remote_reads.take(origin, 1).await;
             settings.page_messages.min(REMOTE_PAGE_MAX)
         }
     };
@@ -108,7 +150,7 @@ async fn answer(
             // Parsed only now: many queries may wait, and an element takes far more memory than its XML.
             let payload = payload.to_element();
             check_addresses(room, &payload)?;
-            let page = archive.query(cx, &payload).await?;
+            let page = archive.query(cx, client, &payload).await?;
             for result in page.results {
                 cx.send(result.from(room.address.clone()).to(client.clone())).await;
             }

@@ -568,3 +568,121 @@ async fn archived_messages_are_deleted_after_their_time() {
     juliet.sends("<presence/>").await;
     assert_eq!(messages(&mut juliet), ["one", "two", "three"]);
 }
+
+fn retraction(to: &str, id: &str) -> String {
+    format!("<message type='chat' to='{to}'><retract xmlns='urn:xmpp:message-retract:1' id='{id}'/></message>")
+}
+
+/// Whether an archive has a message with this text.
+async fn has(harness: &Harness, client: &Client, text: &str) -> bool {
+    harness.router.settled().await;
+    let (log, owner) = (harness.router.storage().log(), client.session.account.id.into());
+    let everything = storage::ArchiveFilter::default();
+    let rows = log.archived(owner, &everything, storage::PageEnd::Oldest, 10_000).await;
+    let rows = rows.expect("the database answers");
+    rows.iter()
+        .any(|row| String::from_utf8_lossy(&row.stanza).contains(text))
+}
+
+#[tokio::test]
+async fn a_flood_of_retractions_stops_nobody_elses() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let juliet = harness.online(JULIET).await;
+    let mut tybalt = harness.online("tybalt@localhost/street").await;
+    harness.make_contacts("juliet@localhost", "tybalt@localhost").await;
+    romeo
+        .sends("<message type='chat' id='secret' to='juliet@localhost'><body>oops</body></message>")
+        .await;
+    for _ in 0..300 {
+        tybalt.sends_at_once(&retraction("juliet@localhost", "none")).await;
+    }
+    romeo.sends(&retraction("juliet@localhost", "secret")).await;
+    assert!(!has(&harness, &juliet, "oops").await && !has(&harness, &romeo, "oops").await);
+}
+
+#[tokio::test]
+async fn a_message_is_retracted_however_many_have_followed_it() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let juliet = harness.online(JULIET).await;
+    let log = harness.router.storage().log();
+    for number in 0..5_100 {
+        let stanza = format!("<message id='{number}'><body>text {number}.</body></message>");
+        let row = LogRow {
+            is_archived: true,
+            is_delivered: true,
+            ..LogRow::received(juliet.session.account.id, log.next_id(), ROMEO, stanza)
+        };
+        log.append(row).expect("the queue has room");
+    }
+    romeo.sends(&retraction("juliet@localhost", "0")).await;
+    assert!(!has(&harness, &juliet, "text 0.").await && has(&harness, &juliet, "text 1.").await);
+}
+
+#[tokio::test]
+async fn an_occupant_retracts_only_own_private_messages() {
+    let harness = Harness::open().await;
+    let juliet = harness.online(JULIET).await;
+    let from = async |nick: &str, inside: &str| {
+        let addresses = format!("from='room@muc.example/{nick}' to='{JULIET}'");
+        let mark = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
+        let message = format!("<message type='chat' id='{nick}' {addresses}>{inside}{mark}</message>");
+        harness.arrives(&message).await;
+    };
+    from("romeo", "<body>oops</body>").await;
+    for (nick, stays) in [("tybalt", true), ("romeo", false)] {
+        from(nick, "<retract xmlns='urn:xmpp:message-retract:1' id='romeo'/>").await;
+        assert_eq!(has(&harness, &juliet, "oops").await, stays, "{nick}");
+    }
+}
+
+#[tokio::test]
+async fn a_flood_from_one_domain_takes_only_its_part_of_an_archive() {
+    let mut settings = Settings::default();
+    settings.archive.stranger_bytes = 1 << 20;
+    // The client acknowledges nothing, and this quota must not refuse the flood.
+    settings.offline.max_bytes = 1 << 30;
+    let harness = Harness::with(settings).await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let message =
+        |from: &str, inside: &str| format!("<message type='chat' from='{from}' to='{JULIET}'>{inside}</message>");
+    harness
+        .arrives(&message("new@partner.example", "<body>hello</body>"))
+        .await;
+    let padding = "x".repeat(50_000);
+    for number in 0..12 {
+        says(&mut romeo, JULIET, &format!("letter {number}.{padding}")).await;
+        let unseen = format!("<store xmlns='urn:xmpp:hints'/><p xmlns='urn:p'>spam {number}.{padding}</p>");
+        harness
+            .arrives(&message(&format!("x@{number}.spam.example"), &unseen))
+            .await;
+        juliet.skips();
+    }
+    for (text, stays) in [
+        ("hello", true),
+        ("letter 0.", true),
+        ("spam 6.", false),
+        ("spam 7.", true),
+    ] {
+        assert_eq!(has(&harness, &juliet, text).await, stays, "{text}");
+    }
+}
+
+#[tokio::test]
+async fn an_archive_with_a_limit_in_bytes_loses_its_oldest_messages_as_it_grows() {
+    let harness = with(|archive| archive.max_bytes = 100_000).await;
+    let mut romeo = harness.online(ROMEO).await;
+    harness.account("juliet@localhost").await;
+    for number in 0..5 {
+        says(
+            &mut romeo,
+            "juliet@localhost",
+            &format!("letter {number}.{}", "x".repeat(30_000)),
+        )
+        .await;
+    }
+    assert!(!has(&harness, &romeo, "letter 1.").await && has(&harness, &romeo, "letter 2.").await);
+}

@@ -13,6 +13,7 @@ use crate::{
     persist,
     record::note,
     relays::RelayEvent,
+    slow_readers,
     state::RoomState,
     wire::{Content, Update},
 };
@@ -29,7 +30,8 @@ impl Room {
     ) -> Result<(), StanzaError> {
         let number = self.number.ok_or_else(no_such_room)?;
         let settings = self.shared.settings.load_full();
-        let saved = persist::save(self.cx.storage(), number, (&self.state, &after), &output, &settings).await;
+        let (storage, stranger) = (self.cx.storage(), persist::stranger(&self.cx, &after, &output));
+        let saved = persist::save(storage, number, (&self.state, &after), &output, &settings, stranger).await;
         saved.map_err(|error| match error {
             StorageError::Full | StorageError::Closed => StanzaError::with_text(
                 Condition::ResourceConstraint,
@@ -37,6 +39,9 @@ impl Room {
             ),
             error => self.cx.unavailable("storing a change of a room", &error),
         })?;
+        if let Some((archive, message)) = self.shared.archive.get().zip(output.message.as_ref()) {
+            archive.message_archived(&self.cx, number, message.stanza.size(), stranger.is_some());
+        }
         let before = std::mem::replace(&mut self.state, after);
         if output.destroyed.is_some() {
             self.number = None;
@@ -139,7 +144,7 @@ impl Room {
     /// A stanza did not reach a client. If that has really gone, it leaves the room (XEP-0045 §18.1.2, "ghost users").
     pub(super) async fn remove_ghost(&mut self, client: &Jid, error: &Stanza) {
         let is_gone = match self.cx.hosts().contains(client.domain()) {
-            true => self.shared.is_gone(&self.cx, client),
+            true => self.shared.is_gone(&self.cx, client) || slow_readers::is_removal(error),
             false => says_gone(error),
         };
         if is_gone && self.state.occupants.of(client).is_some() {

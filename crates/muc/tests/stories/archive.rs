@@ -279,3 +279,32 @@ async fn a_query_for_a_room_that_is_not_in_memory_is_answered_before_the_next_st
     let mut hag = server.harness.online(HAG).await;
     assert_eq!(asks(&mut hag, "set", &query(&[])).await.0.len(), 1);
 }
+
+#[tokio::test]
+async fn a_flood_from_one_domain_takes_only_its_part_of_the_archive() {
+    let (server, mut crone, _wicca, _hag) = coven().await;
+    let _others = testkit::other_servers::OtherServers::of(&server.harness.router);
+    let mut settings = (**server.harness.settings.load()).clone();
+    settings.archive.room_stranger_bytes = 32_000;
+    server.harness.settings.store(settings.into());
+    crone
+        .sends(&change_lists("<item affiliation='member' jid='friend@spam.example'/>"))
+        .await;
+    let padding = "x".repeat(3_000);
+    for (nick, domain) in [("friend", "spam.example"), ("new", "partner.example")]
+        .into_iter()
+        .chain([("a", "spam.example"), ("b", "b.spam.example"), ("c", "spam.example")])
+    {
+        let from = format!("from='{nick}@{domain}/x'");
+        let enter = testkit::test_rooms::join(&format!("{ROOM}/{nick}")).replacen(' ', &format!(" {from} "), 1);
+        let speak = format!(
+            "<message type='groupchat' {from} to='{ROOM}'><body>{nick}</body><p xmlns='urn:p'>{padding}</p></message>"
+        );
+        for stanza in [enter, speak] {
+            server.harness.arrives(&stanza).await;
+            server.harness.router.settled().await;
+        }
+    }
+    let (messages, _) = asks(&mut crone, "set", &query(&[])).await;
+    assert_eq!(texts(&messages), ["friend", "new", "b", "c"]);
+}

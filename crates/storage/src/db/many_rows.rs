@@ -1,6 +1,6 @@
 //! Statements for many rows. The database answers once for all of them.
 
-use super::{Row, Transaction, Value};
+use super::{Row, Sql, Transaction, Value};
 use crate::StorageError;
 
 /// Number of rows, or names, in one statement. The macro `many!` repeats as many.
@@ -28,6 +28,23 @@ impl Transaction {
         }
         for row in rest {
             self.execute(statements.one, row).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs a statement with the parameters of `many!` rows, as often as these rows need. A short part repeats its last
+    /// row, so the statement must bear duplicates.
+    pub(crate) async fn execute_for_rows<const COLUMNS: usize>(
+        &mut self,
+        statement: Sql,
+        rows: &[[Value<'_>; COLUMNS]],
+    ) -> Result<(), StorageError> {
+        for some in rows.chunks(AT_ONCE) {
+            let mut values = Vec::with_capacity(AT_ONCE * COLUMNS);
+            for index in 0..AT_ONCE {
+                values.extend_from_slice(&some[index.min(some.len() - 1)]);
+            }
+            self.execute(statement, &values).await?;
         }
         Ok(())
     }
@@ -71,7 +88,17 @@ macro_rules! insert_rows {
     };
 }
 
-pub(crate) use {insert_rows, many};
+/// Builds a statement for [`Transaction::execute_for_rows`] that adds those rows whose `id` is not in the table yet.
+macro_rules! insert_missing {
+    ($into:expr, $row:expr) => {
+        $crate::db::Sql::differing(
+            concat!($into, $crate::db::many!($row), " ON CONFLICT (id) DO NOTHING"),
+            concat!($into, $crate::db::many!($row), " ON DUPLICATE KEY UPDATE id = id"),
+        )
+    };
+}
+
+pub(crate) use {insert_missing, insert_rows, many};
 
 #[cfg(test)]
 mod tests {

@@ -120,6 +120,7 @@ impl Log {
         end: PageEnd,
         limit: u32,
     ) -> Result<Vec<LogRow>, StorageError> {
+        self.flush().await?;
         let page = self.read_archived(owner, filter, end, PageSize::of_rows(limit)).await?;
         Ok(page.rows)
     }
@@ -136,17 +137,17 @@ impl Log {
         end: PageEnd,
         limit: u32,
     ) -> Result<LogPage, StorageError> {
+        self.flush().await?;
         self.read_archived(owner, filter, end, PageSize::limited(limit)).await
     }
 
-    async fn read_archived(
+    pub(super) async fn read_archived(
         &self,
         owner: LogOwner,
         filter: &ArchiveFilter,
         end: PageEnd,
         size: PageSize,
     ) -> Result<LogPage, StorageError> {
-        self.flush().await?;
         let (mut values, has_peer) = filter.values(owner, self.clock.now_micros());
         values.insert(0, size.stanza_bytes.into());
         values.push(i64::from(size.rows).into());

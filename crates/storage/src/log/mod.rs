@@ -14,7 +14,8 @@
 //! | the content of one commit | `batch` |
 //! | SQL of a commit | `statements`; SQLite and MySQL: `sized`; PostgreSQL: `arrays` |
 //! | queries for messages that wait | `read` |
-//! | queries of archives | `archive`; by words: `words` |
+//! | queries of archives | `archive`; by words: `words`; by the IDs of their authors: `names` |
+//! | the part of an archive that strangers have | `strangers` |
 //! | pages that are limited in bytes | `page` |
 //! | deletion of expired messages | `expiry`; of archived ones: `retention` |
 
@@ -22,6 +23,7 @@ mod archive;
 mod arrays;
 mod batch;
 mod expiry;
+mod names;
 mod page;
 mod queue;
 mod read;
@@ -29,6 +31,7 @@ mod retention;
 mod row;
 mod sized;
 mod statements;
+mod strangers;
 mod words;
 mod writer;
 
@@ -47,8 +50,10 @@ use batch::Seen;
 use queue::Queue;
 
 pub use archive::{ArchiveFilter, PageEnd};
+pub use names::Conversation;
 pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use queue::QueueUsage;
+pub(crate) use queue::{QUEUE, QUEUE_BYTES};
 pub(crate) use read::observe_last;
 pub use row::{LogDirection, LogOwner, LogRow};
 pub use words::{SearchedWords, TextOf};

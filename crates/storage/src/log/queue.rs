@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -45,6 +46,17 @@ const SHORT_BYTES_MAX: usize = 4 << 10;
 
 /// Time without a successful write after which the writer counts as stuck.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Usual maximum size of the queued rows, in bytes.
+pub(crate) const QUEUE_BYTES: usize = 32 << 20;
+
+pub(crate) const QUEUE: Limit = Limit {
+    name: "database_log_queue",
+    subject: "Messages that wait for the database",
+    unit: Unit::Bytes,
+    bounds: &[("server", Bound::Fixed(QUEUE_BYTES))],
+    excess: "Senders are slowed down long before. At the limit, the message is refused.",
+};
 
 /// Rows and notes that wait for the writer.
 pub(super) struct Queue {
@@ -156,6 +168,7 @@ impl Queue {
             }
             if state.rows >= self.max_rows || state.bytes.saturating_add(bytes) > self.max_bytes {
                 monitoring::LOG_FULL.increment();
+                QUEUE.count_refusal();
                 return Err(StorageError::Full);
             }
             state.rows += 1;

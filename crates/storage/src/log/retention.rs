@@ -1,13 +1,14 @@
 //! Deletion of archived messages: those that are too old or too many, and whole archives.
 //!
-//! An archive loses its oldest messages only, so it never has gaps (XEP-0313 §3.2). A message that still waits for its
-//! owner leaves the archive, but stays stored until it is delivered.
+//! An archive loses its oldest messages here, so that it has no gaps (XEP-0313 §3.2). A message that still waits for its
+//! owner leaves the archive, but stays stored until it is delivered. Messages of strangers do not count for the number
+//! and the size of an archive, so they push no others out. They have a limit of their own: see `strangers`.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{Log, LogOwner};
-use crate::db::{Row, Transaction, args};
+use super::{Log, LogOwner, LogRow};
+use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
 
 /// Number of messages that are deleted in one step, and of accounts that are read in one step.
@@ -19,6 +20,21 @@ const DAY_MICROS: i64 = 86_400_000_000;
 /// Runs of [`Log::apply_archive_limits`] for each run that counts the messages of all archives. The other runs count
 /// only the archives with new messages.
 const RUNS_PER_COUNT: u32 = 24;
+
+/// Selects the messages of an archive that are not from strangers, newest first.
+macro_rules! newest_first {
+    ($columns:literal, $hint:literal, $end:literal) => {
+        concat!(
+            "SELECT ",
+            $columns,
+            " FROM message_log m",
+            $hint,
+            " WHERE m.owner_kind = ? AND m.owner_id = ? AND m.archived = 1 AND m.id < ? \
+             AND NOT EXISTS (SELECT 1 FROM archived_strangers s WHERE s.id = m.id) ORDER BY m.id DESC LIMIT ",
+            $end
+        )
+    };
+}
 
 /// Archive of one account, with its limits.
 struct LimitedArchive {
@@ -116,16 +132,51 @@ impl Log {
 
     /// Deletes the oldest messages of an archive that has more than `max`.
     async fn delete_surplus(&self, owner: LogOwner, max: u32) -> Result<u64, StorageError> {
-        const OLDEST_KEPT: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
-                                   ORDER BY id DESC LIMIT 1 OFFSET ?";
-        let (kind, number) = owner.columns();
-        let row = self
-            .db
-            .row(OLDEST_KEPT, args![kind, number, i64::from(max) - 1])
-            .await?;
-        match row {
+        const BEYOND: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
+                              ORDER BY id DESC LIMIT 1 OFFSET ?";
+        const OLDEST_KEPT: &str = newest_first!("m.id", "", "1 OFFSET ?");
+        let ((kind, number), max) = (owner.columns(), i64::from(max));
+        // This reads only the index, and most archives are not full.
+        if self.db.row(BEYOND, args![kind, number, max]).await?.is_none() {
+            return Ok(0);
+        }
+        match self.db.row(OLDEST_KEPT, args![kind, number, i64::MAX, max - 1]).await? {
             Some(row) => self.delete_archived(owner, Some(row.log_id(0)?)).await,
             None => Ok(0),
+        }
+    }
+
+    /// Deletes the oldest messages of an archive that has more than `max_bytes`, as [`LogRow::archived_bytes`] counts them.
+    /// Returns their number. It reads the sizes of all messages that stay.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    #[crate::boxed]
+    pub async fn trim_archive(&self, owner: LogOwner, max_bytes: u64) -> Result<u64, StorageError> {
+        const SIZES: Sql = Sql::differing(
+            newest_first!("m.id, CAST(LENGTH(m.stanza) AS bigint)", "", "?"),
+            newest_first!("m.id, LENGTH(m.stanza)", " FORCE INDEX (message_log_archive)", "?"),
+        );
+        self.flush().await?;
+        let (kind, number) = owner.columns();
+        let (mut before, mut bytes) = (LogId::from_raw(i64::MAX), 0);
+        loop {
+            let rows = self
+                .db
+                .rows(SIZES, args![kind, number, before, i64::from(STEP)])
+                .await?;
+            for row in &rows {
+                before = row.log_id(0)?;
+                bytes += LogRow::archived_bytes(usize::try_from(row.int(1)?).unwrap_or(0));
+                if bytes > max_bytes {
+                    return self
+                        .delete_archived(owner, Some(LogId::from_raw(before.raw() + 1)))
+                        .await;
+                }
+            }
+            if rows.len() < usize::from(STEP) {
+                return Ok(0);
+            }
         }
     }
 

@@ -44,6 +44,9 @@ pub struct LogRow {
     pub is_delivered: bool,
     /// Time after which the message is deleted and not delivered any more, in microseconds since 1970.
     pub expires_at: Option<i64>,
+    /// Origin of the sender, if this is an archived message of a stranger: see [`Log::trim_strangers`](super::Log). Rows
+    /// that are read do not have it.
+    pub stranger: Option<String>,
 }
 
 impl LogOwner {
@@ -109,7 +112,15 @@ impl LogRow {
             is_archived: false,
             is_delivered: false,
             expires_at: None,
+            stranger: None,
         }
+    }
+
+    /// Size that a stanza of this length counts for in the limits of an archive, in bytes. Its row and the entries in the
+    /// indexes take space, too.
+    #[must_use]
+    pub fn archived_bytes(stanza_bytes: usize) -> u64 {
+        stanza_bytes as u64 + 512
     }
 
     /// Address of the other party, with its resource if it has one.
@@ -137,6 +148,7 @@ impl LogRow {
             is_archived: row.flag(5)?,
             is_delivered: row.flag(6)?,
             expires_at: row.maybe_int(7)?,
+            stranger: None,
         })
     }
 

@@ -180,7 +180,9 @@ mod tests {
             let searches: Vec<String> = steps
                 .filter(|step| !step.contains("INDEX ") || step.contains("USING"))
                 .collect();
-            assert_eq!(searches.len(), *size);
+            // A deletion also looks into the tables that refer to messages.
+            let of_log = searches.iter().filter(|step| step.contains("message_log"));
+            assert_eq!(of_log.count(), *size);
             assert!(
                 searches.iter().all(|step| step.contains("PRIMARY KEY (rowid=?)")),
                 "{searches:?}"

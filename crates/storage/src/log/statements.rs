@@ -40,6 +40,7 @@ impl Statements {
         }
         let started = Instant::now();
         let result = match &self.db.pools {
+            _ if rows.iter().any(|row| row.stranger.is_some()) => self.write_transaction(rows, notes).await,
             Pools::Postgres(pool) if notes.seen.is_empty() && notes.forgotten.is_empty() => {
                 let pool = pool.clone();
                 self.write_arrays(&pool, rows, &notes.acknowledged).await
@@ -100,6 +101,7 @@ impl Statements {
             Begun::Mysql(tx) => self.sized.write_mysql(&self.db, tx, rows, &notes.acknowledged).await?,
             Begun::Postgres(tx) => arrays::write(&self.db, tx, rows, &notes.acknowledged).await?,
         }
+        tx.mark_strangers(rows).await?;
         for (account, seen) in &notes.seen {
             record_seen(&mut tx, *account, seen).await?;
         }

@@ -84,13 +84,16 @@ impl Log {
         }
     }
 
-    /// Has [`Log::index_words`] look at all messages from this one on again: some were added between older ones.
+    /// Has [`Log::index_words`] and [`Log::find_named`] look at all messages from this one on again: some were added
+    /// between older ones.
     ///
     /// # Errors
     /// If the database does not answer.
     #[crate::boxed]
     pub async fn index_again_from(&self, first: LogId) -> Result<(), StorageError> {
         const MOVE_BACK: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
+        const FORGET_NAMES: &str = "DELETE FROM message_names WHERE id >= ?";
+        self.db.execute(FORGET_NAMES, args![first]).await?;
         self.db.execute(MOVE_BACK, args![first, first]).await.map(|_| ())
     }
 
@@ -216,7 +219,7 @@ impl Transaction {
     }
 
     /// Deletes the words of a message from the index.
-    pub(super) async fn forget_words(&mut self, id: LogId) -> Result<(), StorageError> {
+    pub(crate) async fn forget_words(&mut self, id: LogId) -> Result<(), StorageError> {
         self.lock_words().await?;
         self.execute(FORGET, args![id]).await.map(|_| ())
     }

@@ -49,7 +49,7 @@ macro_rules! migration {
 pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(1, "first tables", "0001_first_tables.sql", needs HEARTH_0_1_0),
     migration!(2, "granted affiliations", "0002_granted_affiliations.sql", needs HEARTH_0_1_0),
-    migration!(3, "block list", "0003_blocklist.sql", needs HEARTH_0_1_0),
+    migration!(3, "blocklist", "0003_blocklist.sql", needs HEARTH_0_1_0),
     migration!(4, "archive indexes", "0004_archive_indexes.sql", needs HEARTH_0_1_0),
     migration!(5, "account origins", "0005_account_origins.sql", needs HEARTH_0_1_0),
     migration!(6, "held messages", "0006_held_messages.sql", needs HEARTH_0_1_0),

@@ -1,9 +1,11 @@
 //! Archives: pages, searches, retention and the choices of users.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use sqlx::{Connection, Executor, MySqlConnection, PgConnection, Row, SqliteConnection};
 use storage::{
-    AccountId, ArchiveFilter, ArchiveLimits, ArchivePreferences, ArchiveRule, LogDirection, LogId, LogOwner, LogRow,
-    OwnArchiveLimits, PageEnd, SearchedWords,
+    AccountId, ArchiveFilter, ArchiveLimits, ArchivePreferences, ArchiveRule, Conversation, LogDirection, LogId,
+    LogOwner, LogRow, OwnArchiveLimits, PageEnd, SearchedWords,
 };
 use testkit::databases::Kind;
 
@@ -29,6 +31,9 @@ on_every_database!(
     limits_of_an_account_count_before_those_of_its_host,
     a_deleted_archive_leaves_the_messages_that_wait,
     preferences_are_replaced_as_a_whole,
+    strangers_with_the_most_bytes_lose_their_oldest_messages,
+    strangers_push_no_other_messages_out,
+    a_name_is_found_with_one_reading_of_each_message,
 );
 
 const DAY: i64 = 86_400 * SECOND;
@@ -592,4 +597,92 @@ async fn preferences_are_replaced_as_a_whole(g: Fixture) {
         assert_eq!(archives.preferences(juliet).await.unwrap(), Some(preferences));
     }
     assert_eq!(archives.preferences(nurse).await.unwrap(), None);
+}
+
+/// Messages of one sender that count for 1,000 bytes each. `origin`: the sender is a stranger.
+fn many(g: &Fixture, account: AccountId, from: &str, origin: Option<&str>, count: usize) -> Vec<LogRow> {
+    let row = |_| LogRow {
+        stanza: vec![b'x'; 488].into(),
+        stranger: origin.map(str::to_owned),
+        ..old(g, account, from, "")
+    };
+    (0..count).map(row).collect()
+}
+
+async fn strangers_with_the_most_bytes_lose_their_oldest_messages(g: Fixture) {
+    let (juliet, nurse, log) = (g.account("juliet").await, g.account("nurse").await, g.storage.log());
+    let colleague = many(&g, juliet, "new@partner.example", Some("partner.example"), 2);
+    let friend = many(&g, juliet, "friend@spam.example", Some("spam.example"), 1);
+    let mut spam = many(&g, juliet, "x@a.spam.example", Some("spam.example"), 300);
+    spam[0].is_delivered = false;
+    let junk = many(&g, juliet, "x@junk.example", Some("junk.example"), 30);
+    let hers = many(&g, nurse, "x@spam.example", Some("spam.example"), 30);
+    append(&g, &[&colleague[..], &friend, &spam, &junk, &hers].concat()).await;
+    let is_known = |peer: &str| peer == "friend@spam.example";
+    for (bounds, kept) in [((100_000, 20_000), 20), ((12_000, 20_000), 5)] {
+        let mut trimmed = log.trim_strangers(juliet.into(), bounds, &is_known).await.unwrap();
+        trimmed.sort();
+        assert_eq!(trimmed, ["junk.example", "spam.example"]);
+        let expected = [&colleague[..], &friend, &spam[300 - kept..], &junk[30 - kept..]].concat();
+        assert_eq!(all(&g, juliet).await, ids(&expected));
+    }
+    assert_eq!(ids(&g.undelivered(juliet).await), [spam[0].id], "it still waits");
+    assert_eq!(log.get(juliet.into(), spam[1].id).await.unwrap(), None);
+    assert_eq!(all(&g, nurse).await, ids(&hers));
+}
+
+async fn strangers_push_no_other_messages_out(g: Fixture) {
+    let (juliet, log) = (g.account("juliet").await, g.storage.log());
+    let history = many(&g, juliet, "romeo@montague.example", None, 600);
+    let spam = many(&g, juliet, "x@spam.example", Some("spam.example"), 50);
+    append(&g, &[&history[..], &spam].concat()).await;
+    let limits = ArchiveLimits {
+        max_days: 0,
+        max_messages: 590,
+    };
+    assert_eq!(log.apply_archive_limits(limits).await.unwrap(), 10);
+    assert_eq!(log.trim_archive(juliet.into(), 590_000).await.unwrap(), 0);
+    assert_eq!(log.trim_archive(juliet.into(), 550_500).await.unwrap(), 40);
+    assert_eq!(all(&g, juliet).await, ids(&[&history[50..], &spam].concat()));
+    log.delete_archived(juliet.into(), None).await.unwrap();
+    let trimmed = log.trim_strangers(juliet.into(), (0, 0), &|_| false).await.unwrap();
+    assert!(trimmed.is_empty(), "deleted messages count no longer");
+}
+
+async fn a_name_is_found_with_one_reading_of_each_message(g: Fixture) {
+    const ROMEO: &str = "romeo@montague.example";
+    let (juliet, log) = (g.account("juliet").await, g.storage.log());
+    let named = |from: &str, name: usize| LogRow {
+        stanza: name.to_string().into(),
+        ..old(&g, juliet, from, "")
+    };
+    let rows: Vec<_> = (0..300).map(|name| named(ROMEO, name)).collect();
+    append(&g, &[&rows[..], &[named("tybalt@capulet.example", 1000)]].concat()).await;
+    let read = AtomicUsize::new(0);
+    let name_of = |row: &LogRow| {
+        read.fetch_add(1, Ordering::Relaxed);
+        String::from_utf8_lossy(&row.stanza).into_owned()
+    };
+    // Returns the message, and the number of messages that were read for it.
+    let find = async |name: &str| {
+        let conversation = Conversation {
+            owner: juliet.into(),
+            peer: ROMEO,
+            end: log.next_id(),
+            name_of: &name_of,
+        };
+        let found = log.find_named(&conversation, name, conversation.end).await.unwrap();
+        (found.map(|row| row.id), read.swap(0, Ordering::Relaxed))
+    };
+    assert_eq!(find("299").await, (Some(rows[299].id), 50));
+    assert_eq!(find("1000").await, (None, 250));
+    assert_eq!(find("1000").await, (None, 0));
+    assert_eq!(find("0").await, (Some(rows[0].id), 0));
+    let later: Vec<_> = (0..60).map(|name| named(ROMEO, name)).collect();
+    append(&g, &later).await;
+    assert_eq!(find("0").await, (Some(later[0].id), 60));
+    log.index_again_from(later[50].id).await.unwrap();
+    assert_eq!(find("59").await, (Some(later[59].id), 10));
+    log.delete_archived(juliet.into(), None).await.unwrap();
+    assert_eq!(find("0").await, (None, 0));
 }

@@ -67,6 +67,7 @@ fn message(g: &Fixture, room: RoomNumber, text: &str) -> LogRow {
         is_archived: true,
         is_delivered: true,
         expires_at: None,
+        stranger: None,
     }
 }
 
@@ -128,6 +129,7 @@ async fn affiliations_are_changed_together(g: Fixture) {
     let member = RoomAffiliation {
         nick: Some("Nurse 🕯".to_owned()),
         reason: Some("she asked".to_owned()),
+        is_granted: Some(false),
         ..RoomAffiliation::new("nurse@capulet.example", "member")
     };
     let outcast = RoomAffiliation::new("tybalt@capulet.example", "outcast");
@@ -139,7 +141,10 @@ async fn affiliations_are_changed_together(g: Fixture) {
     assert_eq!(all, [owner.clone(), member.clone(), outcast]);
     assert_eq!(rooms.affiliations(garden).await.unwrap(), std::slice::from_ref(&owner));
 
-    let admin = RoomAffiliation::new("nurse@capulet.example", "admin");
+    let admin = RoomAffiliation {
+        is_granted: Some(true),
+        ..RoomAffiliation::new("nurse@capulet.example", "admin")
+    };
     let gone = ["tybalt@capulet.example".to_owned(), "nobody@capulet.example".to_owned()];
     rooms
         .set_affiliations(hall, std::slice::from_ref(&admin), &gone)
@@ -160,6 +165,9 @@ async fn rooms_count_for_their_creator_and_not_for_their_owner(g: Fixture) {
         .unwrap();
     assert_eq!(rooms.count_created(juliet).await.unwrap(), 2);
     assert_eq!(rooms.count_created(nurse).await.unwrap(), 0);
+    for (domain, expected) in [("capulet.example", 2), ("example", 2), ("let.example", 0)] {
+        assert_eq!(rooms.count_created_at(domain).await.unwrap(), expected, "{domain}");
+    }
     rooms.destroy(garden, true, None).await.unwrap();
     assert_eq!(rooms.count_created(juliet).await.unwrap(), 1);
     assert!(g.storage.accounts().delete(account).await.unwrap());

@@ -37,7 +37,10 @@ pub(super) static ROWS: &[Property] = &[
         "roster.max_requests",
         number(1..=10_000),
         |s| &mut s.features.roster.max_requests,
-        StaticText("Contact requests from strangers that may wait for an account's answer; more are ignored."),
+        StaticText(
+            "Contact requests from strangers that may wait for an account's answer; more are refused. Other servers may \
+             use three quarters, one domain a fifth.",
+        ),
     ),
     live(
         "roster.request_bytes",
@@ -54,6 +57,24 @@ pub(super) static ROWS: &[Property] = &[
         StaticText("Contact requests of one account that may wait for an answer."),
     ),
     live(
+        "trust.senders",
+        Kind::List(SENDERS),
+        |s| &mut s.router.trust.senders,
+        StaticText(
+            "Addresses and domains that are strangers to nobody, such as bots and the server of a partner. A domain does \
+             not include its subdomains.",
+        ),
+    ),
+    live(
+        "trust.iq_senders",
+        Kind::Choice(&["contacts", "usual", "everybody"]),
+        |s| &mut s.router.trust.iq_senders,
+        StaticText(
+            "Senders whose requests (IQs) reach a user's client, such as calls and file transfers. usual: contacts, users \
+             of the same host, and others who cannot have guessed the client's address.",
+        ),
+    ),
+    live(
         "offline.policy",
         Kind::Choice(&["store-or-bounce", "always", "store-or-drop", "bounce", "drop"]),
         |s| &mut s.features.offline.policy,
@@ -68,14 +89,14 @@ pub(super) static ROWS: &[Property] = &[
         |s| &mut s.features.offline.max_messages,
         StaticText(
             "Messages stored for one account: offline messages, and those that its clients have not acknowledged. One \
-             sender may use half of this number.",
+             sender may use half of this number, strangers of other servers a quarter, those of one domain a twentieth.",
         ),
     ),
     live(
         "offline.quota_bytes",
         number(1024..=1_073_741_824),
         |s| &mut s.features.offline.max_bytes,
-        StaticText("Bytes of the messages stored for one account. One sender may use half of them."),
+        StaticText("Bytes of the messages stored for one account. They are divided like their number."),
     ),
     live(
         "archive.enabled",
@@ -111,6 +132,42 @@ pub(super) static ROWS: &[Property] = &[
         StaticText(
             "Maximum number of messages in the archive of one account. The oldest messages are deleted first. Hosts \
              and accounts may have limits of their own. 0: no limit.",
+        ),
+    ),
+    live(
+        "archive.max_bytes",
+        number(0..=1 << 40),
+        |s| &mut s.features.archive.max_bytes,
+        StaticText(
+            "Maximum size of the archive of one account, in bytes, without the messages of strangers. The oldest \
+             messages are deleted as new ones arrive. 0: no limit.",
+        ),
+    ),
+    live(
+        "archive.stranger_bytes",
+        number(1 << 20..=1 << 40),
+        |s| &mut s.features.archive.stranger_bytes,
+        StaticText(
+            "Maximum size of the messages of strangers in the archive of one account, in bytes. One remote domain or \
+             local account gets a quarter of it. Those with the most lose their oldest messages.",
+        ),
+    ),
+    live(
+        "archive.room_max_bytes",
+        number(0..=1 << 40),
+        |s| &mut s.features.archive.room_max_bytes,
+        StaticText(
+            "Maximum size of the archive of one room, in bytes, without the messages of strangers. The oldest \
+             messages are deleted as new ones arrive. 0: no limit.",
+        ),
+    ),
+    live(
+        "archive.room_stranger_bytes",
+        number(1 << 20..=1 << 40),
+        |s| &mut s.features.archive.room_stranger_bytes,
+        StaticText(
+            "Maximum size of the messages in the archive of one room that are from users of other domains who are no \
+             members, in bytes. One domain gets a quarter of it. Those with the most lose their oldest messages.",
         ),
     ),
     live(
@@ -312,6 +369,11 @@ const MESSAGE: Check = Check {
         let is_control = |character: char| character.is_control() && !matches!(character, '\r' | '\n' | '\t');
         text.chars().count() <= 8000 && !text.contains(is_control)
     },
+};
+
+const SENDERS: Check = Check {
+    allowed: StaticText("addresses without a resource, and domains"),
+    is_allowed: |text| text.parse::<protocol::Jid>().is_ok_and(|jid| jid.is_bare()),
 };
 
 const URIS: Check = Check {

@@ -1,0 +1,155 @@
+//! The part of an archive that strangers have.
+//!
+//! Their messages have a second row, in `archived_strangers`. So all other messages cost nothing more, and no message of
+//! an earlier version counts as a stranger's.
+
+use super::{Log, LogOwner, LogRow};
+use crate::db::{Sql, Transaction, Value, args, insert_missing, many};
+use crate::{LogId, StorageError};
+
+/// Number of messages that are deleted in one transaction.
+const STEP: i64 = 250;
+
+/// Builds a statement for some messages. It ends with the column that has their IDs.
+macro_rules! for_ids {
+    ($start:literal) => {
+        concat!($start, " IN (", many!("?"), ")")
+    };
+}
+
+impl Log {
+    /// Deletes messages of strangers from an archive until they have `total` bytes together, and each origin has `share`,
+    /// as [`LogRow::archived_bytes`] counts them. The origins with the most bytes lose their oldest messages. Returns these
+    /// origins. Messages of bare JIDs that are no strangers any more (`is_known`) stay, and count no longer.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    #[crate::boxed]
+    pub async fn trim_strangers(
+        &self,
+        owner: LogOwner,
+        (total, share): (u64, u64),
+        is_known: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<Vec<String>, StorageError> {
+        const USAGE: Sql = Sql::differing(
+            "SELECT origin, CAST(SUM(bytes) AS bigint) FROM archived_strangers WHERE owner_kind = ? AND owner_id = ? \
+             GROUP BY origin",
+            "SELECT origin, CAST(SUM(bytes) AS SIGNED) FROM archived_strangers WHERE owner_kind = ? AND owner_id = ? \
+             GROUP BY origin",
+        );
+        self.flush().await?;
+        let (kind, number) = owner.columns();
+        let mut usage = Vec::new();
+        for row in self.db.rows(USAGE, args![kind, number]).await? {
+            usage.push((row.text(0)?, row.int(1)?.unsigned_abs()));
+        }
+        let level = fair_level(usage.iter().map(|(_, bytes)| *bytes).collect(), total).min(share);
+        usage.retain(|(_, bytes)| *bytes > level);
+        for (origin, bytes) in &usage {
+            let mut excess = bytes - level;
+            while excess > 0 {
+                excess = self.delete_oldest_of(owner, origin, excess, is_known).await?;
+            }
+        }
+        Ok(usage.into_iter().map(|(origin, _)| origin).collect())
+    }
+
+    /// Deletes the oldest messages of an origin: one step of `excess` bytes. Returns the bytes for further steps.
+    async fn delete_oldest_of(
+        &self,
+        owner: LogOwner,
+        origin: &str,
+        mut excess: u64,
+        is_known: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<u64, StorageError> {
+        const OLDEST: &str = "SELECT s.id, s.bytes, (SELECT m.peer FROM message_log m WHERE m.id = s.id) \
+                              FROM archived_strangers s WHERE s.owner_kind = ? AND s.owner_id = ? AND s.origin = ? \
+                              ORDER BY s.id LIMIT ?";
+        const UNMARK: &str = for_ids!("DELETE FROM archived_strangers WHERE id");
+        const FORGET_WORDS: Sql = Sql::of_each(
+            for_ids!("DELETE FROM message_words WHERE rowid"),
+            for_ids!("DELETE FROM message_words WHERE id"),
+            for_ids!("DELETE FROM message_words WHERE id"),
+        );
+        // A message that waits for its owner only leaves the archive.
+        const LEAVE: &str = for_ids!("UPDATE message_log SET archived = 0 WHERE id");
+        const DELETE: &str = for_ids!("DELETE FROM message_log WHERE delivered = 1 AND id");
+        let (kind, number) = owner.columns();
+        let rows = self.db.rows(OLDEST, args![kind, number, origin, STEP]).await?;
+        let (mut unmarked, mut deleted) = (Vec::new(), Vec::new());
+        for row in &rows {
+            if excess == 0 {
+                break;
+            }
+            let id: LogId = row.log_id(0)?;
+            excess = excess.saturating_sub(row.int(1)?.unsigned_abs());
+            unmarked.push([Value::from(id)]);
+            if !is_known(&row.maybe_text(2)?.unwrap_or_default()) {
+                deleted.push([Value::from(id)]);
+            }
+        }
+        let mut tx = self.db.begin().await?;
+        tx.lock_words().await?;
+        for statement in [FORGET_WORDS, LEAVE.into(), DELETE.into()] {
+            tx.execute_for_rows(statement, &deleted).await?;
+        }
+        tx.execute_for_rows(UNMARK.into(), &unmarked).await?;
+        tx.commit().await?;
+        Ok(if rows.is_empty() { 0 } else { excess })
+    }
+}
+
+impl Transaction {
+    /// Records which of these new rows are messages of strangers.
+    pub(super) async fn mark_strangers(&mut self, rows: &[LogRow]) -> Result<(), StorageError> {
+        const MARK: Sql = insert_missing!(
+            "INSERT INTO archived_strangers (id, owner_kind, owner_id, origin, bytes) VALUES ",
+            "(?, ?, ?, ?, ?)"
+        );
+        let marks = rows.iter().filter_map(|row| {
+            let (origin, (kind, number)) = (row.stranger.as_deref()?, row.owner.columns());
+            let bytes = i64::try_from(LogRow::archived_bytes(row.stanza.len())).unwrap_or(i64::MAX);
+            Some([
+                Value::from(row.id),
+                kind.into(),
+                number.into(),
+                origin.into(),
+                bytes.into(),
+            ])
+        });
+        let marks: Vec<_> = marks.collect();
+        self.execute_for_rows(MARK, &marks).await
+    }
+}
+
+/// The size to which the largest of these sizes must be cut, so that all fit into the total.
+fn fair_level(mut sizes: Vec<u64>, mut total: u64) -> u64 {
+    sizes.sort_unstable();
+    for (index, size) in sizes.iter().enumerate() {
+        let equal_part = total / (sizes.len() - index) as u64;
+        if *size > equal_part {
+            return equal_part;
+        }
+        total -= size;
+    }
+    u64::MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_largest_origins_are_cut() {
+        for (sizes, expected) in [
+            (vec![], u64::MAX),
+            (vec![40, 60], u64::MAX),
+            (vec![500], 100),
+            (vec![500, 10], 90),
+            (vec![500, 10, 80], 45),
+            (vec![30; 10], 10),
+        ] {
+            assert_eq!(fair_level(sizes.clone(), 100), expected, "{sizes:?}");
+        }
+    }
+}
