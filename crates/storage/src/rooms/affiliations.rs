@@ -11,12 +11,14 @@ use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Sql, Transaction, args, key};
 pub struct RoomAffiliation {
     /// Bare JID, or a domain whose users are all banned.
     pub jid: String,
-    /// `owner`, `admin`, `member` or `outcast`; `none` for a user who is not banned although the domain is.
+    /// `owner`, `admin`, `member` or `outcast`; `none` for an exception from the ban of a domain, or only a nickname.
     pub affiliation: String,
     /// Nickname that only this user may have in the room.
     pub nick: Option<String>,
     /// Reason that an administrator of the room gave.
     pub reason: Option<String>,
+    /// Whether an owner or administrator of the room has made the entry; `None` if that is not known.
+    pub is_granted: Option<bool>,
 }
 
 impl RoomAffiliation {
@@ -28,6 +30,7 @@ impl RoomAffiliation {
             affiliation: affiliation.to_owned(),
             nick: None,
             reason: None,
+            is_granted: None,
         }
     }
 }
@@ -36,7 +39,8 @@ impl Rooms {
     /// Reads all affiliations with a room, sorted by address. Their number is limited by whoever writes them.
     #[crate::boxed]
     pub async fn affiliations(&self, room: RoomNumber) -> Result<Vec<RoomAffiliation>, StorageError> {
-        const ALL: &str = "SELECT jid, affiliation, nick, reason FROM room_affiliations WHERE room_id = ? ORDER BY jid";
+        const ALL: &str =
+            "SELECT jid, affiliation, nick, reason, is_granted FROM room_affiliations WHERE room_id = ? ORDER BY jid";
         let rows = self.db.rows(ALL, args![room.get()]).await?;
         rows.iter()
             .map(|row| {
@@ -45,6 +49,7 @@ impl Rooms {
                     affiliation: row.text(1)?,
                     nick: row.maybe_text(2)?,
                     reason: row.maybe_text(3)?,
+                    is_granted: row.maybe_int(4)?.map(|flag| flag != 0),
                 })
             })
             .collect()
@@ -77,11 +82,12 @@ pub(super) async fn put(
     affiliation: &RoomAffiliation,
 ) -> Result<(), StorageError> {
     const PUT: Sql = Sql::differing(
-        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason) VALUES (?, ?, ?, ?, ?) \
+        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted) VALUES (?, ?, ?, ?, ?, ?) \
          ON CONFLICT (room_id, jid) DO UPDATE SET affiliation = excluded.affiliation, nick = excluded.nick, \
-         reason = excluded.reason",
-        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason) VALUES (?, ?, ?, ?, ?) \
-         ON DUPLICATE KEY UPDATE affiliation = VALUES(affiliation), nick = VALUES(nick), reason = VALUES(reason)",
+         reason = excluded.reason, is_granted = excluded.is_granted",
+        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted) VALUES (?, ?, ?, ?, ?, ?) \
+         ON DUPLICATE KEY UPDATE affiliation = VALUES(affiliation), nick = VALUES(nick), reason = VALUES(reason), \
+         is_granted = VALUES(is_granted)",
     );
     let jid = key(StaticText("the address, in bytes,"), &affiliation.jid, MAX_JID_BYTES)?;
     let nick = affiliation.nick.as_deref();
@@ -92,6 +98,7 @@ pub(super) async fn put(
         affiliation.affiliation.as_str(),
         nick.transpose()?,
         affiliation.reason.as_deref(),
+        affiliation.is_granted.map(i64::from),
     ];
     tx.execute(PUT, values).await.map(|_| ())
 }

@@ -207,6 +207,18 @@ impl Rooms {
         u64::try_from(count).map_err(|_| StorageError::corrupt("a count is negative"))
     }
 
+    /// Counts the rooms that addresses at a domain and its subdomains have created. Destroyed rooms do not count.
+    #[crate::boxed]
+    pub async fn count_created_at(&self, domain: &str) -> Result<u64, StorageError> {
+        const COUNT: &str = "SELECT COUNT(*) FROM rooms WHERE (creator = ? OR creator LIKE ? OR creator LIKE ?) \
+                             AND destroyed_at IS NULL";
+        let (users, subdomains) = (format!("%@{domain}"), format!("%.{domain}"));
+        let values = args![domain, users.as_str(), subdomains.as_str()];
+        let row = self.db.row(COUNT, values).await?;
+        let count = row.map_or(Ok(0), |row| row.int(0))?;
+        u64::try_from(count).map_err(|_| StorageError::corrupt("a count is negative"))
+    }
+
     /// Changes the configuration of a room.
     #[crate::boxed]
     pub async fn configure(&self, room: RoomNumber, config: &RoomConfig) -> Result<(), StorageError> {
