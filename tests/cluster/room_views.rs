@@ -22,6 +22,7 @@ pub(crate) fn lift_limits(fleet: &Fleet) -> Result<()> {
         ("c2s.bytes_per_second", "0"),
         ("muc.user_rate_per_second", "1000"),
         ("muc.room_rate_per_second", "100000"),
+        ("muc.room_bytes_per_second", "100000000"),
     ] {
         fleet.run(1, &["property", "set", property, value])?;
     }

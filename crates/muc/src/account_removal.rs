@@ -9,7 +9,7 @@ use router::{Account, Context, Feature, Session, SharingChange, Xep, async_trait
 
 use crate::Rooms;
 
-/// Removes deleted accounts from rooms, and tells rooms of changed groups and where sessions are.
+/// Removes deleted accounts and blocked people from rooms, and tells rooms of changed groups and where sessions are.
 pub struct RoomAccounts(Rooms);
 
 impl RoomAccounts {
@@ -42,6 +42,10 @@ impl Feature for RoomAccounts {
 
     async fn account_removed(&self, cx: &Context, account: &Arc<Account>) {
         self.0.forget(cx, &account.jid);
+    }
+
+    async fn blocklist_grown(&self, cx: &Context) -> u64 {
+        self.0.remove_blocked(cx).await
     }
 
     async fn sharing_changed(&self, cx: &Context, _change: &SharingChange) {

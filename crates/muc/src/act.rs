@@ -1,15 +1,19 @@
 //! One request on its way through a room. The behaviours check it, change the state, and say who is told. Nothing here
 //! waits for anything, so tests need neither a task nor a database.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
+use limits::Limit;
 use protocol::{
     Condition, Element, ErrorType, Jid, Kind, PresenceType, Stanza, StanzaError, sasl::scram::Hash, xep::muc::Role,
 };
 use storage::LogId;
 
 use crate::{
-    behaviours,
+    behaviours::{self, Strangers},
     logged::{Logged, Origin},
     notice::{Announcement, Cause, Notice},
     occupants::Occupant,
@@ -17,6 +21,7 @@ use crate::{
     rights::{Privileges, Right},
     service::Shared,
     settings::Settings,
+    standing::Standing,
     state::RoomState,
     wire::ANSWER_MAX_BYTES,
 };
@@ -37,6 +42,14 @@ pub(crate) struct Facts {
     pub(crate) origin: Option<Origin>,
     /// Whether this request has created the room.
     pub(crate) is_new_room: bool,
+    /// Position of the sender in the limits of the room, if the request is a presence or an invitation.
+    pub(crate) standing: Standing,
+    /// Places of strangers, if the request is a presence.
+    pub(crate) strangers: Strangers,
+    /// Largest list that the sender's server takes, in bytes, if the request is for one.
+    pub(crate) list_bytes_max: usize,
+    /// The limit at which the act has refused the sender, if any. It outlasts the failed act.
+    pub(crate) exceeded: OnceLock<&'static Limit>,
     /// Data of invited users. Users of other servers are not in it.
     pub(crate) invitees: BTreeMap<Jid, Invitee>,
     /// Whether the recipient of a private message, or of an answer to an invitation, has blocked its sender.
@@ -109,6 +122,10 @@ impl Facts {
             node,
             origin: None,
             is_new_room: false,
+            standing: Standing::Moderator,
+            strangers: Strangers::default(),
+            list_bytes_max: usize::MAX,
+            exceeded: OnceLock::new(),
             invitees: BTreeMap::new(),
             is_blocked: false,
             message: None,

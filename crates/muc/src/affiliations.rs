@@ -1,16 +1,38 @@
 //! Affiliations of users with a room (XEP-0045 §5.2), and reserved nicknames.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, iter::successors};
 
+use limits::{Bound, Limit, Unit};
 use protocol::{Jid, xep::muc::Affiliation};
 use storage::{RoomAffiliation, RoomListUsage};
 
-use crate::nickname::Nickname;
+use crate::{nickname::Nickname, standing::is_within};
 
 /// Maximum number of affiliations of a room.
 const ENTRIES_MAX: usize = 10_000;
 /// Maximum size of all affiliations of a room, in bytes. A running room has them in memory.
 const BYTES_MAX: usize = 256 * 1024;
+/// Bans of users may take this fraction of the maximum even if the lists are full. So may bans of domains.
+const BANS_PART: usize = 4;
+/// Entries that no administrator has made may take this fraction of the maximum.
+const NOT_GRANTED_PART: usize = 2;
+/// The same for those of them at one domain.
+const DOMAIN_PART: usize = 4;
+
+pub(crate) const LISTS: Limit = Limit {
+    name: "muc_lists",
+    subject: "Affiliations of a room",
+    unit: Unit::Bytes,
+    bounds: &[
+        ("room", Bound::Fixed(BYTES_MAX)),
+        ("invited by members", Bound::Fixed(BYTES_MAX / NOT_GRANTED_PART)),
+        (
+            "invited by members, of one domain",
+            Bound::Fixed(BYTES_MAX / DOMAIN_PART),
+        ),
+    ],
+    excess: "The change is refused. Bans of users and bans of domains each find a further quarter.",
+};
 
 /// All affiliations of a room.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,22 +51,37 @@ pub(crate) struct Affiliated {
     /// Nickname that only this user may have.
     pub(crate) nick: Option<Nickname>,
     pub(crate) reason: Option<String>,
+    /// Whether an owner or administrator has made the entry. Others do not beat the ban of a domain.
+    pub(crate) is_granted: bool,
 }
 
 impl Affiliations {
     /// Affiliation of a user, with or without a resource: the higher one of the user's own and that of a group, unless
-    /// the user is banned. A banned domain bans all its users that have neither. Nobody can ban the owners by a group:
-    /// otherwise the creator of a room could keep out those who administer all rooms.
+    /// the user is banned. A banned domain bans all users there and at its subdomains, unless an administrator has
+    /// decided otherwise. Nobody can ban the owners by a group: otherwise the creator of a room could keep out those
+    /// who administer all rooms.
     pub(crate) fn of(&self, user: &Jid) -> Affiliation {
         let affiliation = |entry: &Affiliated| entry.affiliation;
         let own = self.get(user).map(affiliation);
         if own == Some(Affiliation::Outcast) && !self.is_owner_by_group(user) {
             return Affiliation::Outcast;
         }
+        if !self.is_granted(user) && self.is_banned(user.domain()) {
+            return Affiliation::Outcast;
+        }
         let by_group = self.by_groups.get(user.bare_str()).map(affiliation);
-        let highest = own.max(by_group);
-        let highest = highest.or_else(|| self.ban_of_domain(user).map(affiliation));
-        highest.unwrap_or_default()
+        own.max(by_group).unwrap_or_default()
+    }
+
+    /// Whether an owner or administrator has chosen the affiliation of a user, directly or by a group.
+    pub(crate) fn is_granted(&self, user: &Jid) -> bool {
+        self.get(user).is_some_and(|entry| entry.is_granted) || self.by_groups.contains_key(user.bare_str())
+    }
+
+    /// Addresses whose entries no owner or administrator has made.
+    pub(crate) fn not_granted(&self) -> impl Iterator<Item = &Jid> {
+        let entries = self.entries.iter().filter(|(_, entry)| !entry.is_granted);
+        entries.map(|(address, _)| address)
     }
 
     /// Whether a user owns the room as a member of a group.
@@ -58,11 +95,28 @@ impl Affiliations {
         self.get(user).map_or(Affiliation::None, |entry| entry.affiliation)
     }
 
-    /// Entry that bans the whole domain of an address. Any other entry of a domain is for a service there, and not for
-    /// its users.
-    fn ban_of_domain(&self, address: &Jid) -> Option<&Affiliated> {
-        let entry = self.entries.get(address.domain());
-        entry.filter(|entry| entry.affiliation == Affiliation::Outcast)
+    /// Whether a domain is banned. The nearest ban or exception, of the domain or of one above it, decides. Any other
+    /// entry of a domain is for a service there, and not for its users.
+    fn is_banned(&self, domain: &str) -> bool {
+        let mut entries =
+            successors(Some(domain), |domain| parent(domain)).filter_map(|domain| self.entries.get(domain));
+        let nearest = entries.find(|entry| entry.affiliation <= Affiliation::None);
+        nearest.is_some_and(|entry| entry.affiliation == Affiliation::Outcast)
+    }
+
+    /// Whether an entry has no effect, so that it need not be kept.
+    fn is_void(&self, address: &Jid, entry: &Affiliated) -> bool {
+        let above = match address.local() {
+            Some(_) => Some(address.domain()),
+            None => parent(address.domain()),
+        };
+        let is_under_ban = above.is_some_and(|domain| self.is_banned(domain));
+        let is_empty = entry.affiliation == Affiliation::None && entry.nick.is_none();
+        match entry.is_granted {
+            // Under a ban, an empty entry is an exception from it.
+            true => is_empty && !is_under_ban,
+            false => is_empty || is_under_ban && !self.by_groups.contains_key(address),
+        }
     }
 
     /// Entry of a user or a domain.
@@ -95,7 +149,29 @@ impl Affiliations {
         let before = self.get(address);
         let (old, new) = (before.map_or(0, |old| size(address, old)), size(address, entry));
         let is_full = before.is_none() && self.entries.len() >= ENTRIES_MAX;
-        new <= old || !is_full && self.bytes - old + new <= BYTES_MAX
+        let has_space = !is_full && self.bytes - old + new <= BYTES_MAX;
+        let fits = |part: usize, counts: &dyn Fn(&Jid, &Affiliated) -> bool| {
+            let used = self.usage_of(counts);
+            used.entries < (ENTRIES_MAX / part) as u64 && used.bytes + new as u64 <= (BYTES_MAX / part) as u64
+        };
+        let is_domain = |address: &Jid| address.local().is_none();
+        let domain = address.registrable_domain();
+        if new <= old || self.is_void(address, entry) {
+            true
+        } else if entry.affiliation == Affiliation::Outcast {
+            has_space
+                || fits(BANS_PART, &|other, entry| {
+                    is_ban(entry) && is_domain(other) == is_domain(address)
+                })
+        } else if !entry.is_granted && before.is_none() {
+            has_space
+                && fits(NOT_GRANTED_PART, &|_, entry| !entry.is_granted)
+                && fits(DOMAIN_PART, &|other, entry| {
+                    !entry.is_granted && is_within(other, domain)
+                })
+        } else {
+            has_space
+        }
     }
 
     /// Size of the entries, without the members of groups.
@@ -104,6 +180,20 @@ impl Affiliations {
             entries: self.entries.len() as u64,
             bytes: self.bytes as u64,
         }
+    }
+
+    /// Size of the bans.
+    pub(crate) fn usage_of_bans(&self) -> RoomListUsage {
+        self.usage_of(&|_, entry| is_ban(entry))
+    }
+
+    fn usage_of(&self, counts: &dyn Fn(&Jid, &Affiliated) -> bool) -> RoomListUsage {
+        let mut usage = RoomListUsage::default();
+        for (address, entry) in self.entries.iter().filter(|(address, entry)| counts(address, entry)) {
+            usage.entries += 1;
+            usage.bytes += size(address, entry) as u64;
+        }
+        usage
     }
 
     /// Addresses with this affiliation, members of groups last.
@@ -127,16 +217,23 @@ impl Affiliations {
         }
     }
 
-    /// Changes the entry of a bare JID or a domain.
+    /// Changes the entry of a bare JID or a domain. The ban of a domain removes the entries there that no administrator
+    /// has made. Its end removes its exceptions.
     pub(crate) fn set(&mut self, address: &Jid, entry: Affiliated) {
         let address = address.to_bare();
-        if entry.affiliation != Affiliation::None {
-            self.insert(address, entry);
-        } else if address.local().is_some() && self.ban_of_domain(&address).is_some() {
-            // An exception from the ban of the domain.
-            self.insert(address, Affiliated::default());
-        } else {
-            self.remove(&address);
+        self.take(&address);
+        if !self.is_void(&address, &entry) {
+            self.insert(address.clone(), entry);
+        }
+        if address.local().is_none() {
+            let entries = self
+                .entries
+                .iter()
+                .filter(|(other, _)| is_within(other, address.domain()));
+            let void = entries.filter(|(other, entry)| self.is_void(other, entry));
+            for other in void.map(|(other, _)| other.clone()).collect::<Vec<_>>() {
+                self.take(&other);
+            }
         }
     }
 
@@ -158,17 +255,6 @@ impl Affiliations {
         self.bytes = self.entries.iter().map(|(address, entry)| size(address, entry)).sum();
     }
 
-    /// Removes the entry of a user or a domain. With the ban of a domain, its exceptions are removed.
-    pub(crate) fn remove(&mut self, address: &Jid) {
-        self.take(address);
-        if address.local().is_none() {
-            let is_exception = |user: &Jid, entry: &Affiliated| {
-                entry.affiliation == Affiliation::None && user.domain() == address.domain()
-            };
-            self.retain(|user, entry| !is_exception(user, entry));
-        }
-    }
-
     /// Removes the entry of a deleted account, or all entries of a deleted domain.
     pub(crate) fn forget(&mut self, address: &Jid) {
         match address.local() {
@@ -186,8 +272,12 @@ impl Affiliations {
     /// Reads the rows of a room. Rows that are not valid are left out.
     pub(crate) fn from_rows(rows: Vec<RoomAffiliation>) -> Self {
         let entry = |row: RoomAffiliation| {
+            let affiliation = Affiliation::parse(&row.affiliation)?;
+            // Earlier versions let anybody register, which left a member with a nickname and without a reason.
+            let may_be_registered = affiliation == Affiliation::Member && row.nick.is_some() && row.reason.is_none();
             let entry = Affiliated {
-                affiliation: Affiliation::parse(&row.affiliation)?,
+                affiliation,
+                is_granted: row.is_granted.unwrap_or(!may_be_registered),
                 nick: row.nick.as_deref().map(Nickname::new),
                 reason: row.reason,
             };
@@ -215,12 +305,22 @@ impl Affiliations {
             affiliation: entry.affiliation.as_str().to_owned(),
             nick: entry.nick.as_ref().map(|nick| nick.as_str().to_owned()),
             reason: entry.reason.clone(),
+            is_granted: Some(entry.is_granted),
         });
         (
             changed.collect(),
             removed.map(|address| address.as_str().to_owned()).collect(),
         )
     }
+}
+
+/// The domain without its first label.
+fn parent(domain: &str) -> Option<&str> {
+    domain.split_once('.').map(|(_, parent)| parent)
+}
+
+fn is_ban(entry: &Affiliated) -> bool {
+    entry.affiliation == Affiliation::Outcast
 }
 
 /// Size of an entry, in bytes.
@@ -230,10 +330,11 @@ fn size(address: &Jid, entry: &Affiliated) -> usize {
 }
 
 impl Affiliated {
-    /// An affiliation without a nickname or a reason.
+    /// An affiliation that an administrator gives, without a nickname or a reason.
     pub(crate) fn new(affiliation: Affiliation) -> Self {
         Self {
             affiliation,
+            is_granted: true,
             ..Self::default()
         }
     }
@@ -262,12 +363,15 @@ mod tests {
             ("example.org", Affiliation::Outcast),
             ("member@example.org", Affiliation::Member),
             ("lifted@example.org/phone", Affiliation::None),
+            ("staff.example.org", Affiliation::None),
         ]);
         for (user, expected) in [
             ("anybody@example.org/phone", Affiliation::Outcast),
             ("member@example.org", Affiliation::Member),
             ("lifted@example.org", Affiliation::None),
-            ("anybody@sub.example.org", Affiliation::None),
+            ("anybody@a.sub.example.org", Affiliation::Outcast),
+            ("anybody@staff.example.org", Affiliation::None),
+            ("anybody@good-example.org", Affiliation::None),
         ] {
             assert_eq!(affiliations.of(&jid(user)), expected, "{user}");
         }
@@ -335,7 +439,11 @@ mod tests {
         let expected = [
             RoomAffiliation::new("b@x", "admin"),
             RoomAffiliation::new("d@x", "member"),
-        ];
+        ]
+        .map(|row| RoomAffiliation {
+            is_granted: Some(true),
+            ..row
+        });
         assert_eq!((changed.as_slice(), removed), (&expected[..], vec!["c@x".to_owned()]));
         let (all, _) = after.changes_since(&Affiliations::default());
         assert_eq!(Affiliations::from_rows(all), after);

@@ -12,7 +12,7 @@ use protocol::{
 use router::{Context, Flow};
 use storage::RoomList;
 
-use crate::{channel_search, service::Shared};
+use crate::{channel_search, lookups::list_bytes_max, service::Shared};
 
 /// Name of the service for people.
 pub(crate) const TITLE: &str = "Chat rooms";
@@ -51,7 +51,10 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
     let answer = match (payload.name.as_str(), payload.ns.as_str(), kind) {
         ("ping", ns::PING, IqType::Get) => None,
         ("query", ns::DISCO_INFO, IqType::Get) => Some(info()),
-        ("query", ns::DISCO_ITEMS, IqType::Get) => Some(rooms(cx, shared, &service, &payload).await?),
+        ("query", ns::DISCO_ITEMS, IqType::Get) => {
+            let asker = flow.stanza.from.as_ref().unwrap_or(&service);
+            Some(rooms(cx, shared, &service, &payload, list_bytes_max(cx, asker)).await?)
+        }
         ("search", ns::CHANNEL_SEARCH, IqType::Get) => {
             Some(channel_search::answer(cx, shared, &service, flow.sender, &payload).await?)
         }
@@ -71,7 +74,13 @@ fn info() -> Element {
 }
 
 /// The public rooms, sorted by name.
-async fn rooms(cx: &Context, shared: &Shared, service: &Jid, payload: &Element) -> Result<Element, StanzaError> {
+async fn rooms(
+    cx: &Context,
+    shared: &Shared,
+    service: &Jid,
+    payload: &Element,
+    bytes_max: usize,
+) -> Result<Element, StanzaError> {
     let host = shared.host_of(cx, service).ok_or(Condition::ItemNotFound)?;
     let page = PageRequest::find_in(payload)?;
     let after = page.as_ref().map_or(Ok(""), PageRequest::after)?;
@@ -85,13 +94,8 @@ async fn rooms(cx: &Context, shared: &Shared, service: &Jid, payload: &Element) 
     // One more room tells whether there is another page.
     let list = cx.storage().rooms().list(host, RoomList::Public, after, max + 1).await;
     let mut list = list.map_err(|error| cx.unavailable("listing rooms", &error))?;
-    let is_complete = list.len() <= max as usize;
+    let found = list.len();
     list.truncate(max as usize);
-    let info = PageInfo {
-        first: list.first().map(|room| (room.name.clone(), None)),
-        last: list.last().map(|room| room.name.clone()),
-        count: None,
-    };
     let items = list.into_iter().filter_map(|room| {
         Some(Item {
             jid: Jid::from_parts(Some(&room.name), service.domain(), None).ok()?,
@@ -99,10 +103,24 @@ async fn rooms(cx: &Context, shared: &Shared, service: &Jid, payload: &Element) 
             name: Some(if room.title.is_empty() { room.name } else { room.title }),
         })
     });
-    let items = Items {
-        node: None,
-        items: items.collect(),
+    let mut items: Vec<Item> = items.collect();
+    shorten(&mut items, bytes_max);
+    let name = |item: &Item| item.jid.local().unwrap_or_default().to_owned();
+    let info = PageInfo {
+        first: items.first().map(|item| (name(item), None)),
+        last: items.last().map(name),
+        count: None,
     };
-    let set = (page.is_some() || !is_complete).then(|| info.to_element());
-    Ok(items.to_element().children_from(set))
+    let set = (page.is_some() || items.len() < found).then(|| info.to_element());
+    Ok(Items { node: None, items }.to_element().children_from(set))
+}
+
+/// Removes the items at the end of a list that would make it longer than this.
+pub(crate) fn shorten(items: &mut Vec<Item>, bytes_max: usize) {
+    let mut bytes = 0;
+    items.retain(|item| {
+        let element = Element::new("item", "").attr("jid", &item.jid);
+        bytes += element.maybe_attr("name", item.name.as_ref()).to_xml().len();
+        bytes <= bytes_max
+    });
 }

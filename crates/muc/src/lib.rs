@@ -23,7 +23,8 @@
 //! | people, their affiliations and titles | `occupants`, `shared_map`, `nickname`; `affiliations`; `hats` |
 //! | stanzas that the room writes | `notice` |
 //! | messages in the log | `logged` |
-//! | limits of the traffic; time for clients to read | `rate_limiter`, `sender_budgets`; `reading_time` |
+//! | limits of the traffic, by the sender's position | `rates`, `queues`, `standing` |
+//! | time for clients to read, and those that need too much | `reading_time`, `slow_readers` |
 //! | memory for the last messages of all rooms; for their lists | `message_memory`; `list_quota` |
 //! | the task of a room, and taking rooms over | `room` |
 //! | what a node knows, and putting a room together from it | `record`, `merge` |
@@ -57,7 +58,8 @@ mod occupant_counts;
 mod occupants;
 mod ownership;
 mod persist;
-mod rate_limiter;
+mod queues;
+mod rates;
 mod reading_time;
 mod record;
 mod relay;
@@ -66,10 +68,11 @@ mod request;
 mod rights;
 mod room;
 mod room_limit;
-mod sender_budgets;
 mod service;
 mod settings;
 mod shared_map;
+mod slow_readers;
+mod standing;
 mod state;
 mod unloaded;
 mod visits;
@@ -84,4 +87,25 @@ pub use service::Rooms;
 pub use settings::{Creation, LiveSettings, RoomDefaults, Settings};
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[];
+pub const LIMITS: &[&limits::Limit] = &[
+    &rates::USER_STANZAS,
+    &rates::USER_BYTES,
+    &rates::DOMAIN_STANZAS,
+    &rates::PASSED_STANZAS,
+    &rates::PASSED_BYTES,
+    &rates::ANSWER_BYTES,
+    &rates::INVITATIONS,
+    &rates::REQUESTS,
+    &rates::STARTS,
+    &queues::ROOM_QUEUE,
+    &queues::NODE_QUEUE,
+    &slow_readers::UNREAD,
+    &behaviours::PLACES,
+    &affiliations::LISTS,
+    &list_quota::CREATOR_LISTS,
+    &creation::CREATED,
+    &room_limit::ENTERED,
+    &service::LOADING,
+    &message_memory::HISTORY,
+    &visits::UNWRITTEN,
+];

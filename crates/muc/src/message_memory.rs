@@ -3,31 +3,39 @@
 
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
 
-/// Memory of all rooms. Clones share it.
-#[derive(Clone, Default)]
-pub(crate) struct MessageMemory(Arc<Mutex<Usage>>);
+use crate::settings::HISTORY_BYTES;
 
-#[derive(Default)]
-struct Usage {
-    rooms: usize,
-    bytes: usize,
-}
+pub(crate) const HISTORY: Limit = Limit {
+    name: "muc_history",
+    subject: "Last messages of all rooms, in memory",
+    unit: Unit::Bytes,
+    bounds: &[("node", Bound::Fixed(HISTORY_BYTES))],
+    excess: "Rooms with more than an equal share keep fewer, and read the others from the database.",
+};
+
+/// Memory of all rooms. Each of them has a reference to it.
+pub(crate) struct MessageMemory(Arc<Budget<()>>);
 
 /// Part of one room. It is free again when this is dropped.
 pub(crate) struct RoomMemory {
-    memory: MessageMemory,
-    bytes: usize,
+    all: Arc<Budget<()>>,
+    own: Permit<()>,
+}
+
+impl Default for MessageMemory {
+    fn default() -> Self {
+        Self(Arc::new(Budget::new(&HISTORY, UNLIMITED, UNLIMITED)))
+    }
 }
 
 impl MessageMemory {
     /// Adds a room that this node runs from now on.
     pub(crate) fn add_room(&self) -> RoomMemory {
-        self.0.lock().rooms += 1;
         RoomMemory {
-            memory: self.clone(),
-            bytes: 0,
+            all: Arc::clone(&self.0),
+            own: self.0.force((), 0),
         }
     }
 }
@@ -36,20 +44,11 @@ impl RoomMemory {
     /// Reserves memory for messages of this size. Returns the size that they may have: at least an equal share of the
     /// total, and more if the other rooms do not need it.
     pub(crate) fn reserve(&mut self, bytes: usize, total: usize) -> usize {
-        let mut usage = self.memory.0.lock();
-        let others = usage.bytes - self.bytes;
-        let share = total / usage.rooms;
-        self.bytes = bytes.min(share.max(total.saturating_sub(others)));
-        usage.bytes = others + self.bytes;
-        self.bytes
-    }
-}
-
-impl Drop for RoomMemory {
-    fn drop(&mut self) {
-        let mut usage = self.memory.0.lock();
-        usage.rooms -= 1;
-        usage.bytes -= self.bytes;
+        let rooms = Arc::strong_count(&self.all) - 1;
+        let others = self.all.used() - self.own.amount();
+        let max = total.saturating_sub(others).max(total / rooms.max(1));
+        self.own.set(bytes.min(max));
+        self.own.amount()
     }
 }
 

@@ -166,14 +166,32 @@ pub(crate) fn strip(children: &mut Children) {
     children.retain(|child: &mut Child| !is_reserved(child));
 }
 
+/// Beginnings of the namespaces whose elements only a room or a server makes, in any version.
+const RESERVED_NAMESPACES: [&str; 12] = [
+    ns::MUC,
+    ns::DELAY,
+    "jabber:x:delay",
+    "urn:xmpp:occupant-id:",
+    ns::ADDRESSES,
+    "urn:xmpp:hats:",
+    "xmpp:prosody.im/protocol/hats:",
+    MODERATION,
+    ns::MAM_PREFIX,
+    "urn:xmpp:carbons:",
+    "urn:xmpp:mix:",
+    "urn:hearth:",
+];
+/// XEP-0425, in any version.
+const MODERATION: &str = "urn:xmpp:message-moderate:";
+
 fn is_reserved(child: &Child) -> bool {
-    match child.name() {
-        "x" => matches!(child.ns(), ns::MUC | ns::MUC_USER),
-        "delay" => child.is_in(ns::DELAY),
+    let is_moderation = |element: &Element| element.ns.starts_with(MODERATION);
+    let is_reserved_name = match child.name() {
         "stanza-id" => child.is_in(ns::STANZA_IDS),
-        "occupant-id" => child.is_in(ns::OCCUPANT_ID),
-        "addresses" => child.is_in(ns::ADDRESSES),
-        "hats" => child.is_in(ns::HATS),
+        // The note that the archive has in place of a message (XEP-0424 §4).
+        "retracted" => true,
+        "retract" | "apply-to" => child.to_element().elements().any(is_moderation),
         _ => false,
-    }
+    };
+    is_reserved_name || RESERVED_NAMESPACES.iter().any(|start| child.ns().starts_with(start))
 }

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, collections::BTreeSet, ptr, sync::Arc};
 
 use protocol::{Children, Jid, xep::muc::Role};
 
-use crate::{nickname::Nickname, shared_map::SharedMap};
+use crate::{nickname::Nickname, shared_map::SharedMap, standing::is_within};
 
 /// A person in the room. Several devices of one user can share a nickname (XEP-0045 §7.2.8).
 #[derive(Debug, Clone)]
@@ -115,12 +115,12 @@ impl Occupants {
         occupants
     }
 
-    /// Occupants of one user, or of everybody at a domain.
+    /// Occupants of one user, or of everybody at a domain and its subdomains.
     pub(crate) fn of_address(&self, address: &Jid) -> Vec<Arc<Occupant>> {
         if address.local().is_some() {
             return self.of_user(address);
         }
-        let is_there = |occupant: &&Arc<Occupant>| occupant.user.domain() == address.domain();
+        let is_there = |occupant: &&Arc<Occupant>| is_within(&occupant.user, address.domain());
         self.iter().filter(is_there).cloned().collect()
     }
 

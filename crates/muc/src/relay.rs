@@ -16,11 +16,13 @@ use crate::{
     arrival::{ARRIVAL_MAX, Arrivals},
     logged::Origin,
     ownership::Claimed,
+    queues::Reserved,
     reading_time::ReadingTime,
     record::Record,
-    relays::{ClientStanza, QueuedEvent, RelayEvent, StanzaPermit},
+    relays::{ClientStanza, QueuedEvent, RelayEvent},
     room::{Room, RoomEvent, RoomHandle},
     service::Shared,
+    slow_readers::{self, SlowReaders},
     wire::{Content, Delivery, Request, Update},
 };
 
@@ -53,6 +55,7 @@ pub(crate) struct Relay {
     /// Time of the next search for the owner.
     search: Option<(Instant, WorkGuard)>,
     reading_time: ReadingTime,
+    slow_readers: SlowReaders,
     arrivals: Arrivals,
 }
 
@@ -66,7 +69,7 @@ enum Owner {
 struct Waiting {
     request: Request,
     ack_guard: Option<AckGuard>,
-    _permit: StanzaPermit,
+    _reserved: Reserved,
 }
 
 impl Relay {
@@ -88,6 +91,7 @@ impl Relay {
             next_owner: None,
             search: None,
             reading_time: ReadingTime::new(Instant::now()),
+            slow_readers: SlowReaders::default(),
             arrivals: Arrivals::default(),
         }
     }
@@ -125,7 +129,7 @@ impl Relay {
 
     async fn handle(&mut self, event: RelayEvent) {
         match event {
-            RelayEvent::Stanza(stanza) => self.forward(stanza).await,
+            RelayEvent::Stanza(stanza) => _ = self.forward(stanza).await,
             RelayEvent::Packet { node, content } => self.receive(node, content).await,
             RelayEvent::NodesChanged => self.on_nodes_changed(),
             RelayEvent::Check if matches!(self.owner, Owner::Unknown) => self.find_owner().await,
@@ -136,6 +140,7 @@ impl Relay {
             }
             RelayEvent::Forget(address) => self.tell_room(RoomEvent::Forget(address)),
             RelayEvent::GroupsChanged(groups) => self.tell_room(RoomEvent::GroupsChanged(groups)),
+            RelayEvent::RemoveBlocked(answer) => self.tell_room(RoomEvent::RemoveBlocked(answer)),
             RelayEvent::Stop => self.tell_room(RoomEvent::Stop),
         }
     }
@@ -147,17 +152,18 @@ impl Relay {
         }
     }
 
-    /// Sends a client's stanza to the owner, and keeps it until that has handled it.
-    async fn forward(&mut self, from: ClientStanza) {
+    /// Sends a client's stanza to the owner, and keeps it until that has handled it. Returns its number.
+    async fn forward(&mut self, from: ClientStanza) -> i64 {
         let ClientStanza {
             stanza,
             ack_guard,
-            permit,
+            reserved,
         } = from;
+        let number = self.cx.storage().log().next_id().raw();
         let request = Request {
             origin: Origin {
                 process: self.shared.process,
-                number: self.cx.storage().log().next_id().raw(),
+                number,
             },
             stanza,
         };
@@ -165,7 +171,7 @@ impl Relay {
         self.waiting.push_back(Waiting {
             request,
             ack_guard,
-            _permit: permit,
+            _reserved: reserved,
         });
         match self.owner {
             // The search sends it.
@@ -173,6 +179,7 @@ impl Relay {
             Owner::Unknown => self.find_owner().await,
             _ => self.send_or_search(content),
         }
+        number
     }
 
     async fn receive(&mut self, node: Option<u64>, content: Content) {
@@ -367,6 +374,7 @@ impl Relay {
         for device in &update.knowledge.left {
             self.end_visit(device).await;
         }
+        self.slow_readers.update(&update);
         self.record.apply(update.knowledge);
         self.reading_time.begin(&update.deliveries, Instant::now());
         for delivery in update.deliveries {
@@ -382,18 +390,34 @@ impl Relay {
 
     async fn deliver_one(&mut self, Delivery { stanza, to, initiator }: Delivery) {
         let on_behalf = initiator.map(|user| self.cx.on_behalf_of(&user));
-        let cx = on_behalf.as_ref().unwrap_or(&self.cx);
         let to = match to.is_empty() {
             true => self.record.devices.keys().cloned().collect(),
             false => to,
         };
+        let is_checked = self.slow_readers.count(&stanza);
         for recipient in to {
-            if self.arrivals.keep(&recipient, &stanza) {
+            if self.slow_readers.contains(&recipient) || self.arrivals.keep(&recipient, &stanza) {
                 continue;
             }
             self.reading_time.wait_for(&self.cx, &recipient).await;
+            if is_checked && self.record.devices.contains_key(&recipient) && slow_readers::is_slow(&self.cx, &recipient)
+            {
+                self.remove_slow_reader(recipient).await;
+                continue;
+            }
+            let cx = on_behalf.as_ref().unwrap_or(&self.cx);
             cx.send(stanza.clone().to(recipient)).await;
         }
+    }
+
+    async fn remove_slow_reader(&mut self, client: Jid) {
+        let removal = ClientStanza {
+            stanza: slow_readers::removal(&client, &self.room),
+            ack_guard: None,
+            reserved: Reserved::default(),
+        };
+        let number = self.forward(removal).await;
+        self.slow_readers.add(client, number);
     }
 
     async fn send_all(&self, recipient: &Jid, stanzas: Vec<Stanza>) {

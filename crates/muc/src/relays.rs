@@ -1,30 +1,19 @@
 //! The relays of this node: one task for each room that somebody here uses.
 
-use std::{
-    collections::HashMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-};
+use std::{collections::HashMap, sync::Arc};
 
 use parking_lot::Mutex;
-use protocol::{Children, Condition, Jid, Kind, PresenceType, Stanza, StanzaError};
+use protocol::{Jid, Stanza};
 use router::{AckGuard, Context, Flow, WorkGuard};
 use storage::GroupAffiliations;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::{
+    queues::{Queue, Reserved},
     relay::Relay,
-    sender_budgets::Reserved,
     service::Shared,
-    wire::{Content, STANZA_MAX_BYTES},
+    wire::Content,
 };
-
-/// Stanzas of this node's clients that a room has not handled yet.
-const STANZAS_MAX: usize = 1000;
-/// Their bytes.
-const BYTES_MAX: usize = 4 << 20;
 
 /// An event that waits for a task. The work counts as unfinished until the task has handled it.
 pub(crate) struct QueuedEvent<T> {
@@ -48,6 +37,8 @@ pub(crate) enum RelayEvent {
     Forget(Jid),
     /// Groups have changed. It has their affiliations with many rooms, if the database has answered.
     GroupsChanged(Option<Arc<GroupAffiliations>>),
+    /// The block list of the server has grown. The room answers with the number of removed occupants.
+    RemoveBlocked(UnboundedSender<u64>),
     /// This node stops.
     Stop,
 }
@@ -58,7 +49,7 @@ pub(crate) struct ClientStanza {
     /// Delays the acknowledgement until the room has handled the stanza.
     pub(crate) ack_guard: Option<AckGuard>,
     /// Dropped with the stanza.
-    pub(crate) permit: StanzaPermit,
+    pub(crate) reserved: Reserved,
 }
 
 /// All relays.
@@ -67,21 +58,7 @@ pub(crate) struct Relays(Mutex<HashMap<Jid, Entry>>);
 
 struct Entry {
     events: UnboundedSender<QueuedEvent<RelayEvent>>,
-    load: Arc<Load>,
-}
-
-/// Unhandled stanzas of one room. They bound the queues of its tasks.
-#[derive(Default)]
-struct Load {
-    stanzas: AtomicUsize,
-    bytes: AtomicUsize,
-}
-
-/// Permit for one unhandled stanza. It counts until this is dropped.
-pub(crate) struct StanzaPermit {
-    load: Arc<Load>,
-    bytes: usize,
-    _of_sender: Reserved,
+    queue: Queue,
 }
 
 impl Relays {
@@ -92,48 +69,26 @@ impl Relays {
         entry.send(cx, event);
     }
 
-    /// Passes a client's stanza to the relay of a room. After an error it is still in the flow, so that the sender gets
-    /// the answer to it.
-    ///
-    /// # Errors
-    /// `resource-constraint` if the room is too far behind, `policy-violation` if the stanza is too large.
+    /// Passes a client's stanza to the relay of a room.
     pub(crate) fn send_stanza(
         &self,
         cx: &Context,
         shared: &Arc<Shared>,
         room: &Jid,
         flow: &mut Flow<'_>,
-        of_sender: Reserved,
-    ) -> Result<(), StanzaError> {
-        if flow.stanza.size() > STANZA_MAX_BYTES {
-            return Err(StanzaError::with_text(
-                Condition::PolicyViolation,
-                "the stanza is too large for a room",
-            ));
-        }
-        let mut relays = self.0.lock();
-        let entry = get_or_start(&mut relays, cx, shared, room);
-        if entry.load.is_full() {
-            if flow.stanza.kind != Kind::Presence(PresenceType::Unavailable) {
-                let text = "the room is busy; try again later";
-                return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
-            }
-            // A client that leaves does not try again, and would stay in the room. Only its last words are lost.
-            flow.stanza.children = Children::new();
-        }
-        let permit = StanzaPermit::new(&entry.load, flow.stanza.size(), of_sender);
+        reserved: Reserved,
+    ) {
         let stanza = ClientStanza {
             ack_guard: flow.ack_guard(),
             stanza: flow.take_stanza(),
-            permit,
+            reserved,
         };
-        entry.send(cx, RelayEvent::Stanza(stanza));
-        Ok(())
+        self.send(cx, shared, room, RelayEvent::Stanza(stanza));
     }
 
-    /// Whether a room has a relay.
-    pub(crate) fn contains(&self, room: &Jid) -> bool {
-        self.0.lock().contains_key(room)
+    /// The queue of a room; `None` if it has no relay.
+    pub(crate) fn queue_of(&self, room: &Jid) -> Option<Queue> {
+        self.0.lock().get(room).map(|entry| entry.queue.clone())
     }
 
     /// Passes an event to a relay that exists. Returns false if there is none.
@@ -180,13 +135,13 @@ fn get_or_start<'a>(relays: &'a mut HashMap<Jid, Entry>, cx: &Context, shared: &
 }
 
 fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
-    // `Load` bounds the stanzas in the channel, and all other events answer them or are rare.
+    // `Queue` bounds the stanzas in the channel, and all other events answer them or are rare.
     let (events, receiver) = unbounded_channel();
     let relay = Relay::new(cx.clone(), Arc::clone(shared), room.clone(), receiver);
     tokio::spawn(relay.run());
     Entry {
         events,
-        load: Arc::default(),
+        queue: Queue::of_room(),
     }
 }
 
@@ -198,30 +153,5 @@ impl Entry {
         };
         // A relay ends only after it was removed, or by a panic.
         let _ = self.events.send(queued);
-    }
-}
-
-impl Load {
-    fn is_full(&self) -> bool {
-        self.stanzas.load(Ordering::Relaxed) >= STANZAS_MAX || self.bytes.load(Ordering::Relaxed) >= BYTES_MAX
-    }
-}
-
-impl StanzaPermit {
-    fn new(load: &Arc<Load>, bytes: usize, of_sender: Reserved) -> Self {
-        load.stanzas.fetch_add(1, Ordering::Relaxed);
-        load.bytes.fetch_add(bytes, Ordering::Relaxed);
-        Self {
-            load: Arc::clone(load),
-            bytes,
-            _of_sender: of_sender,
-        }
-    }
-}
-
-impl Drop for StanzaPermit {
-    fn drop(&mut self) {
-        self.load.stanzas.fetch_sub(1, Ordering::Relaxed);
-        self.load.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }

@@ -26,6 +26,8 @@ const PRESENCE_MAX_BYTES: usize = 16 * 1024;
 /// Longest reason for a change, in bytes. The room keeps the reasons of bans. SQLite would need a page of 4 KB for each
 /// row above 1,000 bytes.
 const REASON_MAX_BYTES: usize = 500;
+/// Longest text of an invitation or of the answer to one, in bytes. The room sends it in its own name.
+const INVITATION_MAX_BYTES: usize = 2000;
 
 /// Request to a room.
 #[derive(Debug)]
@@ -258,11 +260,16 @@ fn message_to_room(stanza: &Stanza) -> Result<MessageRequest, StanzaError> {
 impl Invitation {
     fn parse(element: &Element) -> Result<Self, StanzaError> {
         let to = element.get("to").and_then(|to| to.parse().ok());
+        let (reason, continuation) = (text_of(element, "reason"), element.find("continue", &element.ns));
+        let thread = continuation.and_then(|continuation| continuation.get("thread"));
+        if reason.as_ref().map_or(0, String::len) + thread.map_or(0, str::len) > INVITATION_MAX_BYTES {
+            return Err(too_much("the reason is too long"));
+        }
         Ok(Self {
             to: to
                 .ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "the address is missing or invalid"))?,
-            reason: text_of(element, "reason"),
-            continuation: element.find("continue", &element.ns).cloned(),
+            reason,
+            continuation: continuation.map(|_| Element::new("continue", ns::MUC_USER).maybe_attr("thread", thread)),
         })
     }
 }

@@ -105,8 +105,9 @@ const RULES: &[Rule] = {
         rule(SeeAddresses, OUTSIDE, Admin, always),
         rule(SeeAddresses, Visitor, ANYBODY, |room, _| room.is_non_anonymous()),
         rule(ReadArchive, Visitor, ANYBODY, always),
-        rule(ReadArchive, OUTSIDE, Member, always),
-        // XEP-0313 §6.1.2: only people who may enter.
+        rule(ReadArchive, OUTSIDE, Owner, always),
+        // XEP-0313 §6.1.2: only people who may enter. All but owners need the password for that.
+        rule(ReadArchive, OUTSIDE, Member, |room, _| !room.is_password_protected),
         rule(ReadArchive, OUTSIDE, ANYBODY, |room, _| {
             !room.is_members_only && !room.is_password_protected
         }),

@@ -10,8 +10,10 @@
 //! | storing and distributing the effects | `changes` |
 //! | messages in memory | `memory` |
 //! | groups whose members have an affiliation | `groups` |
+//! | people on the block list of the server | `blocked` |
 //! | taking over from another node, and lost nodes | `takeover` |
 
+mod blocked;
 mod changes;
 mod groups;
 mod memory;
@@ -41,7 +43,6 @@ use crate::{
     occupant_counts::OccupantCount,
     ownership::RoomClaim,
     persist,
-    rate_limiter::RateLimiter,
     record::Record,
     relays::{QueuedEvent, RelayEvent},
     service::Shared,
@@ -70,6 +71,8 @@ pub(crate) enum RoomEvent {
     Forget(Jid),
     /// Groups have changed. It has their affiliations with many rooms, if the database has answered.
     GroupsChanged(Option<Arc<GroupAffiliations>>),
+    /// The block list of the server has grown. The room answers with the number of removed occupants.
+    RemoveBlocked(UnboundedSender<u64>),
     /// This node stops. Another node has to run the room.
     Stop,
 }
@@ -105,7 +108,6 @@ pub(crate) struct Room {
     memory: RoomMemory,
     /// Record of the people, for administrators.
     visits: Visits,
-    rate_limiter: RateLimiter,
     /// Whether the affiliations by groups have to be read again.
     must_read_groups: bool,
     next_tick: Instant,
@@ -152,7 +154,6 @@ impl Room {
             occupant_count: shared.counts.entry(address),
             memory: shared.messages.add_room(),
             visits: Visits::new(&shared.visits),
-            rate_limiter: RateLimiter::default(),
             must_read_groups: false,
             next_tick: Instant::now() + TICK,
             empty_since: Instant::now(),
@@ -220,7 +221,7 @@ impl Room {
         let Some(host) = self.shared.host_of(&self.cx, &self.state.address) else {
             return Ok(());
         };
-        let _permit = self.shared.loading.acquire().await;
+        let _permit = self.shared.loading.take(self.state.address.to_string(), 1).await;
         let loaded = persist::load(self.cx.storage(), host, &self.state.address).await?;
         if let Some(room) = loaded.filter(|room| room.destroyed.is_none()) {
             self.number = Some(room.number);
@@ -248,6 +249,13 @@ impl Room {
             RoomEvent::NodesChanged => self.on_nodes_changed().await,
             RoomEvent::Forget(address) => self.state.forget(&address),
             RoomEvent::GroupsChanged(groups) => self.on_groups_changed(groups.as_deref()).await,
+            RoomEvent::RemoveBlocked(answer) => {
+                // The block may have stopped waiting.
+                let _ = answer.send(self.remove_blocked().await);
+                if self.takeover.is_none() {
+                    self.delete_if_abandoned().await;
+                }
+            }
             RoomEvent::Stop => {
                 self.hand_over();
                 // Without another node, all visits end now. After a pause, they are confirmed once more.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{Context, Session};
 
@@ -10,6 +11,14 @@ use crate::Rooms;
 
 /// Maximum number of rooms that an account is in, with all its clients on this node.
 const ROOMS_MAX: usize = 1000;
+
+pub(crate) const ENTERED: Limit = Limit {
+    name: "muc_entered",
+    subject: "Rooms that an account is in, on one node",
+    unit: Unit::Count,
+    bounds: &[("account", Bound::Fixed(ROOMS_MAX))],
+    excess: "Entering is refused.",
+};
 
 impl Rooms {
     /// Rooms that a session has entered.
@@ -39,6 +48,8 @@ impl Rooms {
         for session in sessions.iter().filter(|session| session.jid == *sender) {
             session.remove_directed(occupant);
         }
+        ENTERED.count_refusal();
+        cx.note_excess(sender, &ENTERED);
         Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "you are in too many rooms; leave one before you enter another",

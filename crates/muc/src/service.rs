@@ -6,14 +6,16 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
+use limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
 use router::{Context, Flow, Registration, Router, Service, async_trait};
 use storage::{HostId, RoomList, Storage, StorageError};
-use tokio::sync::Semaphore;
+use tokio::{sync::mpsc::unbounded_channel, time::timeout};
 
 use crate::{
     directory,
@@ -22,12 +24,14 @@ use crate::{
     occupant_counts::CountTable,
     ownership::Ownership,
     persist::DAY_MICROS,
+    queues::{self, Queue},
+    rates::Rates,
     relays::{RelayEvent, Relays},
-    sender_budgets::{Sender, SenderBudgets},
     settings::LiveSettings,
+    standing::counts_by_domain,
     unloaded,
     visits::VisitLog,
-    wire::{Content, Message, Packet, Report},
+    wire::{Content, Message, Packet, Report, STANZA_MAX_BYTES},
 };
 
 /// Name of the service among all that talk to other nodes.
@@ -38,6 +42,21 @@ const SECRET: &str = "muc-occupant-ids";
 const PAGE_SIZE: u32 = 500;
 /// Maximum number of rooms that are loaded at the same time. Each can need megabytes for a moment.
 const LOADING_MAX: usize = 8;
+/// Those of them that are read for one sender.
+const LOADING_SHARE: usize = 2;
+/// Time for which a block waits to learn how many occupants it has removed. Slower rooms remove theirs later.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) const LOADING: Limit = Limit {
+    name: "muc_loading",
+    subject: "Rooms that are read from the database at the same time",
+    unit: Unit::Count,
+    bounds: &[
+        ("node", Bound::Fixed(LOADING_MAX)),
+        ("account or remote domain", Bound::Fixed(LOADING_SHARE)),
+    ],
+    excess: "The stanza waits.",
+};
 
 /// The rooms of all hosts. Clones share them.
 #[derive(Clone)]
@@ -59,9 +78,11 @@ pub(crate) struct Shared {
     pub(crate) process: u64,
     pub(crate) archive: OnceLock<Arc<dyn RoomArchive>>,
     pub(crate) relays: Relays,
-    pub(crate) budgets: SenderBudgets,
-    /// Has a permit for each room that may be read from the database now.
-    pub(crate) loading: Semaphore,
+    /// Stanzas that wait for any room.
+    queue: Queue,
+    pub(crate) rates: Rates,
+    /// Rooms that are being read from the database, by the origin of the sender, or by the room if it is started.
+    pub(crate) loading: Budget<String>,
     /// Number of people in the rooms that this node runs.
     pub(crate) counts: CountTable,
     /// Memory for the last messages of these rooms.
@@ -97,8 +118,9 @@ impl Rooms {
             process: u64::from_be_bytes(secure_random::bytes()),
             archive: OnceLock::new(),
             relays: Relays::default(),
-            budgets: SenderBudgets::default(),
-            loading: Semaphore::new(LOADING_MAX),
+            queue: Queue::of_node(),
+            rates: Rates::default(),
+            loading: Budget::new(&LOADING, LOADING_MAX, LOADING_SHARE),
             counts: CountTable::default(),
             messages: MessageMemory::default(),
             list_growth: tokio::sync::Mutex::default(),
@@ -212,15 +234,21 @@ impl Rooms {
         self.0.domains.lock().contains_key(domain)
     }
 
-    /// The sender whose budget counts for a stanza from this address.
-    fn sender_of<'a>(&self, cx: &Context, from: &'a Jid) -> Sender<'a> {
-        if cx.hosts().contains(from.domain()) {
-            Sender::Outside(from.bare_str())
-        } else if from.local().is_some() && self.has_domain(from.domain()) {
-            Sender::Room(from.domain())
-        } else {
-            Sender::Outside(from.domain())
-        }
+    /// Removes the people on the server's block list from the rooms that this node runs. Returns their number.
+    pub(crate) async fn remove_blocked(&self, cx: &Context) -> u64 {
+        // Each room answers once.
+        let (answer, mut answers) = unbounded_channel();
+        let relays = &self.0.shared.relays;
+        relays.notify_all(cx, || RelayEvent::RemoveBlocked(answer.clone()));
+        drop(answer);
+        let mut removed = 0;
+        let counting = async {
+            while let Some(count) = answers.recv().await {
+                removed += count;
+            }
+        };
+        let _ = timeout(REMOVAL_TIMEOUT, counting).await;
+        removed
     }
 
     /// Removes a deleted account from all rooms that are in memory, on all nodes.
@@ -306,6 +334,10 @@ impl Shared {
 
 #[async_trait]
 impl Service for Rooms {
+    fn is_relay(&self) -> bool {
+        true
+    }
+
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let shared = &self.0.shared;
         let Some(to) = flow.stanza.to.clone() else {
@@ -315,8 +347,8 @@ impl Service for Rooms {
             return directory::receive(cx, shared, flow).await;
         }
         let room = to.to_bare();
-        let has_relay = shared.relays.contains(&room);
-        let is_running = has_relay || shared.ownership.owner(room.as_str()).is_some();
+        let queue = shared.relays.queue_of(&room);
+        let is_running = queue.is_some() || shared.ownership.owner(room.as_str()).is_some();
         let is_join = unloaded::is_join(&flow.stanza);
         if is_join {
             self.check_room_limit(cx, &flow.stanza)?;
@@ -325,17 +357,17 @@ impl Service for Rooms {
             return Ok(());
         }
         let from = flow.stanza.from.as_ref().ok_or(Condition::BadRequest)?;
-        // Rooms may be waiting for this client to read their answers.
-        let before_waiting = || {
-            if let Some(session) = cx.sessions(from).iter().find(|session| session.jid == *from) {
-                session.continue_in_background();
-            }
-        };
-        let (sender, budgets) = (self.sender_of(cx, from), &shared.budgets);
-        let reserved = budgets
-            .reserve(sender, &flow.stanza, !has_relay, before_waiting)
-            .await?;
-        shared.relays.send_stanza(cx, shared, &room, flow, reserved)
+        if flow.stanza.size() > STANZA_MAX_BYTES {
+            let text = "the stanza is too large for a room";
+            return Err(StanzaError::with_text(Condition::PolicyViolation, text));
+        }
+        if !is_running && counts_by_domain(cx, from) {
+            shared.rates.of_start(cx.origin(from)).pay(cx, from)?;
+        }
+        let is_from_room = from.local().is_some() && self.has_domain(from.domain());
+        let reserved = queues::reserve(cx, (&shared.queue, queue.as_ref()), &mut flow.stanza, is_from_room).await?;
+        shared.relays.send_stanza(cx, shared, &room, flow, reserved);
+        Ok(())
     }
 
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {

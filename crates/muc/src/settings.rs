@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 
+/// Default of [`Settings::history_bytes`].
+pub(crate) const HISTORY_BYTES: usize = 8 << 20;
+
 /// The current settings, shared by all rooms.
 pub type LiveSettings = Arc<ArcSwap<Settings>>;
 
@@ -33,8 +36,11 @@ pub struct Settings {
     pub user_rate: u32,
     /// Bytes of one user per second, in one room (1,000 to 100,000,000).
     pub user_bytes: u32,
-    /// Messages and presence changes of all users per second, in one room (10 to 100,000).
+    /// Stanzas per second that one room passes on for its members, and as many for other local users (10 to 100,000).
+    /// Strangers have half of it, and those of one domain an eighth.
     pub room_rate: u32,
+    /// The same for the bytes of these stanzas (10,000 to 100,000,000).
+    pub room_bytes: u32,
     /// Maximum size of the last messages that all rooms of one node have in memory, in bytes. No property changes it.
     pub history_bytes: usize,
     /// Configuration of new rooms.
@@ -91,7 +97,8 @@ impl Default for Settings {
             user_rate: 10,
             user_bytes: 65_536,
             room_rate: 200,
-            history_bytes: 8 << 20,
+            room_bytes: 131_072,
+            history_bytes: HISTORY_BYTES,
             defaults: RoomDefaults::default(),
         }
     }

@@ -50,7 +50,7 @@ async fn try_answer(
         (_, Some(sender)) => sender,
     };
     let host = shared.host_of(cx, room).ok_or_else(no_such_room)?;
-    let permit = shared.loading.acquire().await;
+    let permit = shared.loading.take(cx.origin(sender).to_owned(), 1).await;
     let loaded = persist::load_without_messages(cx.storage(), host, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
     // A temporary room without people is left over from a crash, and so is one that is not open yet.

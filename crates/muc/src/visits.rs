@@ -1,19 +1,19 @@
 //! Record of the people in a room, for administrators of the server. The owner of a room writes it, together with other
 //! rooms. Nobody waits for that.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
+use limits::{Batcher, Batches, Bound, Limit, Unit};
 use router::Context;
 use storage::{RoomNumber, RoomVisitor, RoomVisitors, StorageError, VisitorsChange};
 use tokio::time::{Instant, sleep};
 
 use crate::occupants::{Occupant, Occupants};
 
-/// Maximum number of changes that wait for a write. Later ones are not stored. The next confirmation makes up for them.
-const WAITING_MAX: usize = 10_000;
-/// Their bytes. One confirmation may exceed that, because a room may be full.
+/// Maximum size of the changes that wait for a write, in bytes. One confirmation may exceed that.
 const WAITING_BYTES_MAX: usize = 4 << 20;
+/// Memory of a change without its names, in bytes.
+const CHANGE_BYTES: usize = 400;
 /// Number of changes in one transaction.
 const BATCH: usize = 100;
 /// Pause between two writes. The changes meanwhile are written together.
@@ -21,17 +21,17 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// Pause after a write that failed.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Changes of all rooms on this node that are not stored yet. Clones share them.
-#[derive(Clone, Default)]
-pub(crate) struct VisitLog(Arc<Mutex<Waiting>>);
+pub(crate) const UNWRITTEN: Limit = Limit {
+    name: "muc_visits",
+    subject: "Entries and exits of occupants that wait for the database",
+    unit: Unit::Bytes,
+    bounds: &[("node", Bound::Fixed(WAITING_BYTES_MAX))],
+    excess: "The change is not recorded. The next confirmation of the occupants makes up for it.",
+};
 
-#[derive(Default)]
-struct Waiting {
-    changes: Vec<VisitorsChange>,
-    bytes: usize,
-    /// Whether a task writes them.
-    has_writer: bool,
-}
+/// Changes of all rooms on this node that are not stored yet. Clones share them.
+#[derive(Clone)]
+pub(crate) struct VisitLog(Batcher<VisitorsChange>);
 
 /// People in one room, as they were recorded.
 pub(crate) struct Visits {
@@ -65,10 +65,13 @@ impl Visits {
             self.confirm_at = now + storage::Rooms::VISIT_INTERVAL;
         }
         self.recorded = Some(occupants.clone());
-        if !changes.is_empty() {
-            let at = cx.storage().now_micros();
-            let changes = changes.into_iter().map(|people| VisitorsChange { room, at, people });
-            self.log.add(cx, changes.collect());
+        let (at, mut writer) = (cx.storage().now_micros(), None);
+        for people in changes {
+            let bytes = CHANGE_BYTES + size(&people);
+            writer = writer.or(self.log.0.add(VisitorsChange { room, at, people }, bytes));
+        }
+        if let Some(batches) = writer {
+            cx.spawn(write(batches, cx.clone()));
         }
     }
 
@@ -78,41 +81,18 @@ impl Visits {
     }
 }
 
-impl VisitLog {
-    fn add(&self, cx: &Context, changes: Vec<VisitorsChange>) {
-        let mut waiting = self.0.lock();
-        for change in changes {
-            if waiting.changes.len() >= WAITING_MAX || waiting.bytes >= WAITING_BYTES_MAX {
-                monitoring::MUC_VISITS_NOT_RECORDED.increment();
-                break;
-            }
-            waiting.bytes += size(&change.people);
-            waiting.changes.push(change);
-        }
-        if !mem::replace(&mut waiting.has_writer, true) {
-            cx.spawn(write(self.clone(), cx.clone()));
-        }
-    }
-
-    /// Takes everything for writing. If there is nothing, the task that writes ends.
-    fn take(&self) -> Option<Vec<VisitorsChange>> {
-        let mut waiting = self.0.lock();
-        waiting.has_writer = !waiting.changes.is_empty();
-        waiting.bytes = 0;
-        waiting.has_writer.then(|| mem::take(&mut waiting.changes))
-    }
-
-    fn is_empty(&self) -> bool {
-        self.0.lock().changes.is_empty()
+impl Default for VisitLog {
+    fn default() -> Self {
+        Self(Batcher::new(&UNWRITTEN, WAITING_BYTES_MAX))
     }
 }
 
-async fn write(log: VisitLog, cx: Context) {
-    while let Some(changes) = log.take() {
+async fn write(mut batches: Batches<VisitorsChange>, cx: Context) {
+    while let Some(changes) = batches.next() {
         if let Err(error) = store(&cx, &changes).await {
             tracing::warn!(target: "muc", %error, "could not store who was in chat rooms");
             sleep(RETRY_DELAY).await;
-        } else if !log.is_empty() {
+        } else if !batches.is_empty() {
             sleep(PAUSE).await;
         }
     }

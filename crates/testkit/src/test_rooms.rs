@@ -160,6 +160,13 @@ impl Feature for RoomFeature {
         }
     }
 
+    async fn blocklist_grown(&self, cx: &Context) -> u64 {
+        match self.0.get() {
+            Some(rooms) => rooms.blocklist_grown(cx).await,
+            None => 0,
+        }
+    }
+
     async fn sharing_changed(&self, cx: &Context, change: &SharingChange) {
         if let Some(rooms) = self.0.get() {
             rooms.sharing_changed(cx, change).await;

@@ -8,6 +8,7 @@ use std::process::Command;
 pub(super) const ROOM_LIMITS: &str = "\
 muc.max_occupants = 100000
 muc.room_rate_per_second = 100000
+muc.room_bytes_per_second = 100000000
 muc.user_rate_per_second = 1000
 muc.user_bytes_per_second = 10000000
 ";

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Children, PresenceType, StanzaError};
 
-use super::{enter, leave, nicknames};
+use super::{enter, leave, nicknames, places};
 use crate::{act::Act, nickname::Nickname, notice::Cause, occupants::Occupant};
 
 /// Changes the availability of the sender, or the nickname, or both.
@@ -14,6 +14,7 @@ pub(super) fn update(act: &mut Act<'_>, nick: &Nickname) -> Result<(), StanzaErr
         return Ok(());
     };
     let presence = enter::presence(act, act.privileges());
+    places::check_share(act, &presence)?;
     if occupant.nick != *nick {
         return nicknames::change(act, &occupant, nick, presence);
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Children, PresenceType, StanzaError, ns};
 
-use super::{admission, availability, history, nicknames, password, subject};
+use super::{admission, availability, history, nicknames, password, places, subject};
 use crate::{
     act::Act,
     notice::{Announcement, Cause, status, strip},
@@ -20,6 +20,8 @@ pub(super) fn enter(act: &mut Act<'_>, join: &Join) -> Result<(), StanzaError> {
     }
     admission::check(act)?;
     password::check(act, join)?;
+    password::protect_new_room(act, join)?;
+    places::take(act)?;
     let (nick, is_assigned) = nicknames::choose(act, &join.nick)?;
     let mut occupant = match act.room.occupants.named(nick.as_str()) {
         Some(present) => Occupant::clone(present),
@@ -34,6 +36,7 @@ pub(super) fn enter(act: &mut Act<'_>, join: &Join) -> Result<(), StanzaError> {
         },
     };
     let presence = presence(act, act.room.privileges_of(&occupant));
+    places::check_share(act, &presence)?;
     occupant.devices.push(Device {
         jid: act.sender.clone(),
         node: act.facts.node,
@@ -48,6 +51,7 @@ pub(super) fn enter(act: &mut Act<'_>, join: &Join) -> Result<(), StanzaError> {
 /// §7.2.1: a client that enters although it is in the room has lost its synchronization. It gets everything again.
 fn synchronize(act: &mut Act<'_>, present: &Arc<Occupant>, join: &Join) -> Result<(), StanzaError> {
     let presence = presence(act, act.privileges());
+    places::check_share(act, &presence)?;
     let demanded = nicknames::demanded(act.room, act.sender).cloned();
     let nick = demanded.as_ref().unwrap_or(&join.nick);
     let is_known = |device: &Device| device.jid == *act.sender && device.presence == presence;

@@ -12,6 +12,7 @@ use protocol::{
 use super::hats;
 use crate::{
     act::{Act, Answer},
+    directory,
     rights::Right,
     state::RoomState,
 };
@@ -59,7 +60,7 @@ pub(super) fn items(act: &Act<'_>, node: Option<&str>) -> Result<Answer, StanzaE
     let may_list = act.may(Right::ListOccupants);
     let occupants = act.room.occupants.iter();
     let visible = occupants.filter(|occupant| may_list && act.room.is_visible(occupant.role));
-    let items = Items {
+    let mut items = Items {
         node: None,
         items: visible
             .map(|occupant| Item {
@@ -69,6 +70,7 @@ pub(super) fn items(act: &Act<'_>, node: Option<&str>) -> Result<Answer, StanzaE
             })
             .collect(),
     };
+    directory::shorten(&mut items.items, act.facts.list_bytes_max);
     Ok(Answer::Result(items.to_element()))
 }
 

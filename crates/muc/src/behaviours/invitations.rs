@@ -5,10 +5,10 @@ use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns, xep::mu
 use super::{admission, membership};
 use crate::{
     act::{Act, Invitee},
-    affiliations::Affiliated,
     notice::Cause,
     request::Invitation,
     rights::Right,
+    standing::Standing,
 };
 
 /// Invites people. To a room for members, an invitation makes them members.
@@ -20,6 +20,9 @@ pub(super) fn invite(act: &mut Act<'_>, invitations: &[Invitation]) -> Result<()
             "you may not invite others to this room",
         ));
     }
+    if act.facts.standing == Standing::Stranger && act.privileges().affiliation < Affiliation::Member {
+        check_stranger(act, invitations)?;
+    }
     admission::open(act);
     for invitation in invitations {
         invite_one(act, invitation)?;
@@ -27,16 +30,29 @@ pub(super) fn invite(act: &mut Act<'_>, invitations: &[Invitation]) -> Result<()
     Ok(())
 }
 
+/// A stranger invites only people at this server and at the own domain. A third server would blame this one for the
+/// spam, and could not block its author.
+fn check_stranger(act: &Act<'_>, invitations: &[Invitation]) -> Result<(), StanzaError> {
+    let is_at_third_domain = |Invitation { to, .. }: &Invitation| {
+        !act.facts.invitees.contains_key(to.bare_str()) && to.registrable_domain() != act.sender.registrable_domain()
+    };
+    // The owner may have set the password in order to get rid of this occupant.
+    let text = if act.room.config.is_password_protected {
+        "only members may invite others to a room with a password"
+    } else if invitations.iter().any(is_at_third_domain) {
+        "only members may invite people of other servers; send a direct invitation instead"
+    } else {
+        return Ok(());
+    };
+    Err(StanzaError::with_text(Condition::Forbidden, text))
+}
+
 fn invite_one(act: &mut Act<'_>, invitation: &Invitation) -> Result<(), StanzaError> {
     let invitee = invitation.to.to_bare();
-    match act.facts.invitees.get(&invitee) {
-        Some(Invitee::Unknown) => {
-            let text = "there is no account with this address";
-            return Err(StanzaError::with_text(Condition::ItemNotFound, text));
-        }
-        // The inviter does not learn of it.
-        Some(Invitee::Blocking) => return Ok(()),
-        Some(Invitee::Reachable) | None => {}
+    let account = act.facts.invitees.get(&invitee).copied();
+    if account == Some(Invitee::Unknown) {
+        let text = "there is no account with this address";
+        return Err(StanzaError::with_text(Condition::ItemNotFound, text));
     }
     match act.room.affiliations.of(&invitee) {
         Affiliation::Outcast => {
@@ -44,12 +60,17 @@ fn invite_one(act: &mut Act<'_>, invitation: &Invitation) -> Result<(), StanzaEr
             return Err(StanzaError::with_text(Condition::NotAllowed, text));
         }
         Affiliation::None if act.room.config.is_members_only => {
-            let member = Affiliated::new(Affiliation::Member);
+            let mut member = act.room.affiliations.get(&invitee).cloned().unwrap_or_default();
+            member.affiliation = Affiliation::Member;
+            member.is_granted |= act.privileges().affiliation >= Affiliation::Admin;
             membership::set(act, &invitee, member, &Cause::default())?;
         }
         _ => {}
     }
-    send(act, invitation);
+    // The inviter does not learn of a block.
+    if account != Some(Invitee::Blocking) {
+        send(act, invitation);
+    }
     Ok(())
 }
 
@@ -69,9 +90,11 @@ fn send(act: &mut Act<'_>, invitation: &Invitation) {
 
 /// Tells an inviter who is still in the room that somebody does not want to come. The sender does not learn whether the
 /// inviter is there: anybody could find out who is in the room.
-pub(super) fn decline(act: &mut Act<'_>, answer: &Invitation) {
-    if act.privileges().affiliation == Affiliation::Outcast || act.facts.is_blocked {
-        return;
+pub(super) fn decline(act: &mut Act<'_>, answer: &Invitation) -> Result<(), StanzaError> {
+    // Nobody else can have been invited. Without this check, they could write to the people in the room.
+    admission::check(act)?;
+    if act.facts.is_blocked {
+        return Ok(());
     }
     let inviters = act.room.occupants.of_user(&answer.to);
     let reason = answer.reason.iter();
@@ -82,6 +105,7 @@ pub(super) fn decline(act: &mut Act<'_>, answer: &Invitation) {
     for inviter in inviters {
         act.pass_on(inviter.jids(), message.clone());
     }
+    Ok(())
 }
 
 fn from_room(act: &Act<'_>, x: &Element) -> Stanza {

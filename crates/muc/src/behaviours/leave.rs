@@ -13,6 +13,9 @@ use crate::{
     request::Destruction,
 };
 
+/// Longest presence of somebody who leaves whose content the others get, in bytes. No rate limits leaving.
+const LAST_WORDS_BYTES_MAX: usize = 1024;
+
 /// The sender's device leaves. If the creator's last device leaves a room that is not open yet, the room is destroyed
 /// (§10.1.3).
 pub(super) fn leave(act: &mut Act<'_>) {
@@ -24,7 +27,10 @@ pub(super) fn leave(act: &mut Act<'_>) {
     if act.room.is_locked && !has_others && !act.room.occupants.is_empty() {
         return destruction::destroy(act, &Destruction::default());
     }
-    let (sender, presence) = (act.sender, enter::presence(act, act.privileges()));
+    let (sender, mut presence) = (act.sender, enter::presence(act, act.privileges()));
+    if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > LAST_WORDS_BYTES_MAX {
+        presence.clear();
+    }
     remove_device(act, sender, &presence, &Cause::default());
 }
 

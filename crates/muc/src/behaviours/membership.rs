@@ -4,14 +4,14 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use protocol::{
     Condition, Jid, StanzaError,
-    xep::muc::{Affiliation, Item},
+    xep::muc::{Affiliation, Item, Role},
 };
 use storage::RoomAffiliation;
 
 use super::{leave, nicknames, roles};
 use crate::{
     act::Act,
-    affiliations::{Affiliated, Affiliations},
+    affiliations::{Affiliated, Affiliations, LISTS},
     nickname::Nickname,
     notice::{Cause, status},
     occupants::Occupant,
@@ -20,10 +20,16 @@ use crate::{
 
 /// Changes affiliations and roles. If one change is refused, none is made.
 pub(super) fn change_lists(act: &mut Act<'_>, items: &[Item]) -> Result<(), StanzaError> {
+    // Before anything else: other errors would tell who is in the room.
+    let privileges = act.privileges();
+    if privileges.affiliation < Affiliation::Admin && privileges.role < Role::Moderator {
+        return Err(Condition::Forbidden.into());
+    }
     let before = Arc::clone(&act.room.affiliations);
     for item in items {
         match (item.affiliation, item.role) {
-            (Some(affiliation), _) => change(act, item, affiliation)?,
+            (Some(affiliation), None) => change(act, item, affiliation)?,
+            (Some(affiliation), Some(role)) => change_both(act, item, affiliation, role)?,
             (None, Some(role)) => {
                 let nick = item.nick.as_deref().ok_or(Condition::BadRequest)?;
                 roles::change(act, nick, role, item.reason.as_deref())?;
@@ -43,6 +49,24 @@ pub(super) fn check_owners(act: &Act<'_>, before: &Affiliations) -> Result<(), S
     Err(StanzaError::with_text(Condition::Conflict, "the room needs an owner"))
 }
 
+/// Clients that send a list back repeat the roles in it. But a lower role is a kick or a loss of voice, and is not
+/// ignored.
+fn change_both(act: &mut Act<'_>, item: &Item, affiliation: Affiliation, role: Role) -> Result<(), StanzaError> {
+    let nick = item.nick.as_deref().unwrap_or_default();
+    let is_lowered = |act: &Act<'_>| {
+        act.room
+            .occupants
+            .named(nick)
+            .is_some_and(|occupant| role < occupant.role)
+    };
+    let was_lowered = is_lowered(act);
+    change(act, item, affiliation)?;
+    match was_lowered && is_lowered(act) {
+        true => roles::change(act, nick, role, item.reason.as_deref()),
+        false => Ok(()),
+    }
+}
+
 fn change(act: &mut Act<'_>, item: &Item, affiliation: Affiliation) -> Result<(), StanzaError> {
     let address = address(act, item)?;
     let before = act.room.affiliations.of(&address);
@@ -58,7 +82,7 @@ fn change(act: &mut Act<'_>, item: &Item, affiliation: Affiliation) -> Result<()
         ));
     }
     // Removing an entry that does not exist would seem to work, and change nothing.
-    if affiliation == Affiliation::None && before > affiliation && act.room.affiliations.get(&address).is_none() {
+    if affiliation == Affiliation::None && before > affiliation && act.room.affiliations.own(&address) == affiliation {
         return Err(StanzaError::with_text(
             Condition::Conflict,
             "this person has the affiliation as a member of a group",
@@ -74,6 +98,7 @@ fn change(act: &mut Act<'_>, item: &Item, affiliation: Affiliation) -> Result<()
         affiliation,
         nick: reserved_nick(act, &address, item, affiliation)?,
         reason: item.reason.clone().filter(|_| affiliation != Affiliation::None),
+        is_granted: true,
     };
     let cause = Cause {
         reason: item.reason.clone(),
@@ -124,6 +149,7 @@ fn reserved_nick(
 pub(super) fn set(act: &mut Act<'_>, address: &Jid, entry: Affiliated, cause: &Cause) -> Result<(), StanzaError> {
     let affiliations = &act.room.affiliations;
     if !affiliations.has_space(address, &entry) {
+        let _ = act.facts.exceeded.set(&LISTS);
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "the lists of this room are full",
@@ -134,10 +160,40 @@ pub(super) fn set(act: &mut Act<'_>, address: &Jid, entry: Affiliated, cause: &C
         .map(|occupant| (affiliations.of(&occupant.user), occupant))
         .collect();
     Arc::make_mut(&mut act.room.affiliations).set(address, entry);
+    // Hundreds may be banned at once. They need not see each other leave.
+    for (_, occupant) in &concerned {
+        if act.room.affiliations.of(&occupant.user) == Affiliation::Outcast {
+            act.remove(occupant);
+        }
+    }
     for (before, occupant) in concerned {
         apply(act, &occupant, before, cause);
     }
     Ok(())
+}
+
+/// Kicks the occupants that the server has blocked, and removes their entries that no administrator has made.
+pub(crate) fn remove_blocked(act: &mut Act<'_>, is_blocked: impl Fn(&Jid) -> bool) {
+    let entries = act
+        .room
+        .affiliations
+        .not_granted()
+        .filter(|address| is_blocked(address));
+    for address in entries.cloned().collect::<Vec<_>>() {
+        Arc::make_mut(&mut act.room.affiliations).set(&address, Affiliated::default());
+    }
+    let occupants = act.room.occupants.iter().filter(|occupant| is_blocked(&occupant.user));
+    let occupants: Vec<_> = occupants.cloned().collect();
+    for occupant in &occupants {
+        act.remove(occupant);
+    }
+    let cause = Cause {
+        reason: Some("The server has blocked this address.".to_owned()),
+        ..Cause::code(status::KICKED)
+    };
+    for occupant in &occupants {
+        leave::remove(act, occupant, &cause);
+    }
 }
 
 /// Replaces the affiliations that people have as members of groups.

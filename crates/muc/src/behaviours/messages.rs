@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Kind, Stanza, StanzaError};
+use protocol::{Condition, Kind, Stanza, StanzaError, ns};
 
 use super::{admission, slow_mode};
 use crate::{
     act::Act,
-    logged::{Logged, is_kept},
+    logged::{Logged, is_kept, is_subject_change},
     notice::{Notice, occupant_id, strip},
     occupants::Occupant,
     rights::Right,
@@ -35,6 +35,9 @@ pub(super) fn send_to_all(act: &mut Act<'_>, occupant: &Occupant) {
         from: Some(occupant.address.clone()),
         ..act.stanza.clone()
     };
+    // The room has checked the author for the first retraction only, and not in a change of the subject.
+    let mut is_checked = !is_subject_change(&stanza);
+    (stanza.children).retain(|child| !child.is("retract", ns::RETRACT) || std::mem::take(&mut is_checked));
     strip(&mut stanza.children);
     publish(act, stanza.child(&occupant_id(&occupant.id)));
 }

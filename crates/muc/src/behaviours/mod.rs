@@ -17,6 +17,7 @@ mod messages;
 mod moderated;
 mod nicknames;
 mod password;
+mod places;
 mod private_messages;
 mod queries;
 mod registration;
@@ -32,7 +33,9 @@ use protocol::{
 
 pub(crate) use history::needs_older;
 pub(crate) use leave::remove_device;
-pub(crate) use membership::change_groups;
+pub(crate) use membership::{change_groups, remove_blocked};
+pub(crate) use places::{PLACES, Strangers};
+pub(crate) use retraction::moderate;
 pub(crate) use slow_mode::Pauses;
 
 use crate::{
@@ -72,10 +75,7 @@ fn message(act: &mut Act<'_>, request: MessageRequest) -> Result<(), StanzaError
         MessageRequest::ChangeSubject => subject::change(act),
         MessageRequest::WritePrivately(nick) => private_messages::send(act, &nick),
         MessageRequest::Invite(invitations) => invitations::invite(act, &invitations),
-        MessageRequest::Decline(answer) => {
-            invitations::decline(act, &answer);
-            Ok(())
-        }
+        MessageRequest::Decline(answer) => invitations::decline(act, &answer),
         MessageRequest::SubmitForm(form) => match form.form_type() {
             Some(REQUEST_FORM) => moderated::submit(act, &form),
             Some(REGISTER_FORM) => registration::decide(act, &form),
@@ -106,7 +106,7 @@ fn iq(act: &mut Act<'_>, request: IqRequest) -> Result<Answer, StanzaError> {
         IqRequest::Unregister => registration::unregister(act)?,
         IqRequest::ReadAvatar => return Ok(avatar::read(act)),
         IqRequest::SetAvatar(vcard) => avatar::set(act, vcard)?,
-        IqRequest::Moderate { message, reason } => retraction::moderate(act, message, reason.as_deref())?,
+        IqRequest::Moderate { message, reason } => moderate(act, message, reason.as_deref())?,
         IqRequest::Create { form, .. } => configuration::create(act, &form)?,
         IqRequest::ForgetMessages(before) => history::forget(act, before),
         // The task of the room passes these on.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use protocol::{
-    Child, Children, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, element::Node, ns, sasl::scram::Hash,
+    Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, element::Node, ns, sasl::scram::Hash,
 };
 
 use crate::{
@@ -92,23 +92,53 @@ pub(super) fn answer(act: &mut Act<'_>, nick: &str) {
             ..act.stanza.clone()
         };
         if !act.room.sees_addresses(&asker) {
-            hide_address(&mut answer.children, target);
+            hide_address(&mut answer, target, act.sender.is_bare());
         }
         act.tell(device, answer.id(id));
     }
 }
 
-/// Replaces each text in an answer that contains the occupant's real address by the address in the room. Answers
-/// contain the real address, for example, as the publisher of an item, as the origin of an error, or in the URI of a
-/// vCard.
-fn hide_address(children: &mut Children, target: &Occupant) {
-    for child in children {
-        let mut element = child.to_element();
-        hide_in(&mut element, target);
-        *child = Child::from_element(&element);
+/// Removes the occupant's real address from an answer. `is_of_account`: the server has answered, and not the client.
+///
+/// Answers repeat parts of their requests. If those were compared with the address, the asker could test guesses. So
+/// only stored data is compared; other fields that may have the address are replaced whatever they say.
+fn hide_address(answer: &mut Stanza, target: &Occupant, is_of_account: bool) {
+    if let Some(error) = StanzaError::of(answer) {
+        let plain = StanzaError {
+            text: None,
+            application: (error.application).map(|detail| Box::new(Element::new(&detail.name, &detail.ns))),
+            ..error
+        };
+        answer.children.clear();
+        answer.children.push(Child::from_element(&plain.to_element()));
+        return;
+    }
+    for child in &mut answer.children {
+        let mut payload = child.to_element();
+        match child.ns() {
+            ns::VCARD if is_of_account => hide_in(&mut payload, target),
+            ns::PUBSUB if is_of_account => {
+                let items = named(&mut payload, "items").flat_map(|items| named(items, "item"));
+                items.for_each(|item| hide_in(item, target));
+            }
+            ns::DISCO_ITEMS => {
+                named(&mut payload, "item").for_each(|item| item.set_attr("jid", target.address.as_str()))
+            }
+            _ => continue,
+        }
+        *child = Child::from_element(&payload);
     }
 }
 
+/// The children of an element that have this name.
+fn named<'a>(element: &'a mut Element, name: &'a str) -> impl Iterator<Item = &'a mut Element> {
+    element.nodes.iter_mut().filter_map(move |node| match node {
+        Node::Element(child) if child.name == name => Some(child),
+        _ => None,
+    })
+}
+
+/// Replaces each text that contains the occupant's real address by the address in the room.
 fn hide_in(element: &mut Element, target: &Occupant) {
     let shown = target.address.as_str();
     let is_real = |text: &str| text.to_lowercase().contains(target.user.as_str());

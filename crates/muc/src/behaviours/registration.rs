@@ -52,33 +52,27 @@ fn check(act: &Act<'_>) -> Result<(), StanzaError> {
     ))
 }
 
-/// Registers the sender. If members may do more than the sender, an administrator decides.
+/// Reserves a nickname for a member. About anybody else an administrator decides: membership outlasts the defences that
+/// an owner may need later, such as a room only for members.
 pub(super) fn register(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
     check(act)?;
     let nick = form.get(NICKNAME).unwrap_or_default();
     let nick = Nickname::parse(nick, &act.room.address)
         .map_err(|_| StanzaError::with_text(Condition::BadRequest, "a valid nickname is needed"))?;
-    nicknames::check_free(act.room, &nick, act.sender)?;
-    if needs_approval(act) {
+    let is_member = act.privileges().affiliation >= Affiliation::Member;
+    // A conflict would tell others who is in the room.
+    if is_member || act.may(Right::ListOccupants) {
+        nicknames::check_free(act.room, &nick, act.sender)?;
+    }
+    if !is_member {
         return ask_administrators(act, &nick);
     }
-    reserve(act, act.sender, nick)
-}
-
-/// Whether membership would let the sender enter the room, read its messages or speak in it.
-fn needs_approval(act: &Act<'_>) -> bool {
-    let has_voice = act.room.default_role(Affiliation::None) >= Role::Participant;
-    act.privileges().affiliation == Affiliation::None && !(has_voice && act.may(Right::ReadArchive))
-}
-
-/// Gives a user a nickname, and membership if the user has no affiliation.
-fn reserve(act: &mut Act<'_>, user: &Jid, nick: Nickname) -> Result<(), StanzaError> {
-    let affiliation = act.room.affiliations.own(user).max(Affiliation::Member);
+    // The affiliation stays, so that one by a group still ends with the group.
     let entry = Affiliated {
         nick: Some(nick),
-        ..Affiliated::new(affiliation)
+        ..act.room.affiliations.get(act.sender).cloned().unwrap_or_default()
     };
-    membership::set(act, user, entry, &Cause::default())
+    membership::set(act, act.sender, entry, &Cause::default())
 }
 
 /// Takes the sender's nickname and membership back. Owners and administrators stay what they are.
@@ -86,11 +80,18 @@ pub(super) fn unregister(act: &mut Act<'_>) -> Result<(), StanzaError> {
     if act.privileges().affiliation == Affiliation::Outcast {
         return Err(Condition::Forbidden.into());
     }
-    let affiliation = match act.room.affiliations.own(act.sender) {
+    let Some(own) = act.room.affiliations.get(act.sender) else {
+        return Ok(());
+    };
+    let affiliation = match own.affiliation {
         Affiliation::Member => Affiliation::None,
         other => other,
     };
-    membership::set(act, act.sender, Affiliated::new(affiliation), &Cause::default())
+    let entry = Affiliated {
+        is_granted: own.is_granted,
+        ..Affiliated::new(affiliation)
+    };
+    membership::set(act, act.sender, entry, &Cause::default())
 }
 
 /// §9.9: asks the administrators in the room.
@@ -148,5 +149,9 @@ pub(super) fn decide(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> 
     }
     let nick = Nickname::parse(form.get(NICKNAME).unwrap_or_default(), &act.room.address)?;
     nicknames::check_free(act.room, &nick, &user)?;
-    reserve(act, &user, nick)
+    let entry = Affiliated {
+        nick: Some(nick),
+        ..Affiliated::new(Affiliation::Member)
+    };
+    membership::set(act, &user, entry, &Cause::default())
 }

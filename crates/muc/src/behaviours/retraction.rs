@@ -25,7 +25,7 @@ pub(super) fn retract(act: &mut Act<'_>, id: LogId) -> Result<(), StanzaError> {
 }
 
 /// A moderator retracts a message of anybody, or an administrator of the server does.
-pub(super) fn moderate(act: &mut Act<'_>, id: LogId, reason: Option<&str>) -> Result<(), StanzaError> {
+pub(crate) fn moderate(act: &mut Act<'_>, id: LogId, reason: Option<&str>) -> Result<(), StanzaError> {
     let moderator = moderator(act)?;
     let message = find(act, id).ok_or(Condition::ItemNotFound)?;
     let note = retracted(act)

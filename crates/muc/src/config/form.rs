@@ -25,6 +25,12 @@ const VALIDATE: &str = "http://jabber.org/protocol/xdata-validate";
 const SUGGESTED_LIMITS: [u32; 6] = [10, 20, 50, 100, 200, 500];
 /// Value of a limit that is not set.
 const NO_LIMIT: &str = "none";
+const PASSWORD: &str = "muc#roomconfig_roomsecret";
+const ASKS_FOR_PASSWORD: &str = "muc#roomconfig_passwordprotectedroom";
+/// Fields with which clients turn the archive off at Prosody and at ejabberd.
+const ARCHIVE_FIELDS: [&str; 2] = ["muc#roomconfig_enablearchiving", "mam"];
+/// Field of ejabberd for a protection that this server does not have.
+const CAPTCHA: &str = "captcha_protected";
 
 impl Config {
     /// Whether there is a setting with this name in forms.
@@ -41,10 +47,10 @@ impl Config {
         form
     }
 
-    /// Changes the settings that the form has; the others stay.
+    /// Changes the settings that the form has; the others stay. A password alone protects the room.
     ///
     /// # Errors
-    /// `not-acceptable` if a value is invalid. Nothing is changed then.
+    /// `not-acceptable` if a value is invalid, or a protection would be left out. Nothing is changed then.
     pub(crate) fn changed_by(&self, form: &Form) -> Result<Self, StanzaError> {
         let mut config = self.clone();
         for setting in SETTINGS {
@@ -52,10 +58,33 @@ impl Config {
                 setting.set(&mut config, &field.values)?;
             }
         }
-        if config.is_password_protected && config.password.is_empty() {
-            return Err(refused("a room that asks for a password needs one"));
+        if form.find(PASSWORD).is_some() && form.find(ASKS_FOR_PASSWORD).is_none() {
+            config.is_password_protected |= !config.password.is_empty();
         }
-        Ok(config)
+        if ARCHIVE_FIELDS.iter().any(|var| form.get_bool(var) == Some(false)) {
+            config.is_archived = false;
+        }
+        if form.get_bool(CAPTCHA) == Some(true) {
+            return Err(refused(
+                "this server has no CAPTCHA; make the room moderated or only for members",
+            ));
+        }
+        match (config.is_password_protected, config.password.is_empty()) {
+            (true, true) => Err(refused("a room that asks for a password needs one")),
+            (false, false) if config.password != self.password => Err(refused(
+                "the new password would protect nothing; turn \"Ask for a password\" on, or leave the password empty",
+            )),
+            _ => Ok(config),
+        }
+    }
+
+    /// Sets a password that everybody needs, unless it is empty.
+    ///
+    /// # Errors
+    /// `not-acceptable` if it is too long.
+    pub(crate) fn with_password(&self, password: &str) -> Result<Self, StanzaError> {
+        let field = Field::new(PASSWORD, FieldKind::TextPrivate).value(password);
+        self.changed_by(&Form::new(FormKind::Submit).field(field))
     }
 
     /// The settings as XML, for the database. Hats have rows of their own.
@@ -238,6 +267,7 @@ mod tests {
             ("muc#roomconfig_presencebroadcast", "none"),
             ("muc#roomconfig_roomname", "x".repeat(TEXT_MAX_BYTES + 1).as_str()),
             ("muc#roomconfig_passwordprotectedroom", "1"),
+            ("captcha_protected", "1"),
         ] {
             let form = Form::new(FormKind::Submit).field(Field::new(var, FieldKind::TextSingle).value(value));
             let error = Config::default().changed_by(&form).unwrap_err();

@@ -16,8 +16,10 @@ use crate::{
     list_quota,
     logged::Origin,
     lookups,
-    notice::Notice,
+    notice::{Notice, Recipients},
+    rates::{Traffic, Way},
     request::{IqRequest, PresenceRequest, Request},
+    standing::Standing,
     wire,
 };
 
@@ -58,17 +60,31 @@ impl Room {
         sender: &Jid,
         stanza: &Stanza,
     ) -> Result<(), StanzaError> {
-        let settings = self.shared.settings.load_full();
-        let request = Request::decode(stanza, &self.state.address)?;
-        let act = self.cx.storage().log().next_id();
-        let is_unlimited = matches!(
-            request,
-            Request::Presence(PresenceRequest::Leave) | Request::Undelivered
-        );
-        if !is_unlimited && !is_service(sender, &self.state.address) {
-            self.rate_limiter
-                .count(sender, stanza.size(), act.timestamp(), &settings)?;
+        let (cx, shared, room) = (self.cx.clone(), Arc::clone(&self.shared), self.state.address.clone());
+        let (settings, is_from_service) = (shared.settings.load_full(), is_service(sender, &room));
+        let request = Request::decode(stanza, &room);
+        let way = request.as_ref().map(|request| Way::of(request, &self.state, sender));
+        let traffic = Traffic {
+            cx: &cx,
+            settings: &settings,
+            room: &room,
+            sender,
+            standing: Standing::of(&cx, &self.state, sender),
+            way: way.unwrap_or(Way::Room),
+            bytes: stanza.size(),
+        };
+        if !is_from_service {
+            shared.rates.of_sending(&traffic).pay(&cx, sender)?;
         }
+        let request = request?;
+        // The costs are paid after the rights are checked. Until then, this saves work that would be thrown away.
+        let costs = shared.rates.of_passing_on(&traffic, &request);
+        costs.check(&cx, sender)?;
+        // The stanza may have been waiting when its sender was blocked.
+        if matches!(request, Request::Presence(PresenceRequest::Join(_))) && cx.blocklist().blocks(sender) {
+            return Err(Condition::Forbidden.into());
+        }
+        let act = self.cx.storage().log().next_id();
         if let Request::Presence(PresenceRequest::Join(join)) = &request
             && needs_older(&self.state, join.history, act)
         {
@@ -116,14 +132,22 @@ impl Room {
             facts: &facts,
             output: Output::default(),
         };
-        let output = act_of_sender.run(request)?;
+        let output = act_of_sender.run(request);
+        if let Some(limit) = facts.exceeded.get().copied() {
+            limit.count_refusal();
+            cx.note_excess(sender, limit);
+        }
+        let output = output?;
+        costs.pay(&cx, sender)?;
+        if let Some(asker) = asker(&output).filter(|_| traffic.way == Way::Answer) {
+            shared.rates.of_answer(&traffic, asker).pay(&cx, sender)?;
+        }
         let Some(number) = self.number else {
             // The room does not exist any more, but the sender does not know that yet.
             self.answer(output.notices, (node, origin.number));
             return Ok(());
         };
-        let shared = Arc::clone(&self.shared);
-        let _quota = match is_service(sender, &self.state.address) {
+        let _quota = match is_from_service {
             true => None,
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
         };
@@ -134,6 +158,14 @@ impl Room {
     fn begin(&mut self, created: Created) {
         (self.number, self.state) = (Some(created.number), created.state);
         self.must_read_groups = true;
+    }
+}
+
+/// The device that gets an answer.
+fn asker(output: &Output) -> Option<&Jid> {
+    match &output.notices.first()?.to {
+        Recipients::These(to) => to.first(),
+        Recipients::Everybody => None,
     }
 }
 

@@ -101,6 +101,7 @@ impl Room {
             self.synchronize(*node, record);
         }
         self.find_devices().await;
+        self.remove_blocked().await;
         self.delete_if_abandoned().await;
         for (node, request) in takeover.requests {
             // There may be thousands. The next owner gets the others again.

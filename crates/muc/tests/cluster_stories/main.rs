@@ -2,6 +2,7 @@
 //! with Alice, Bob and Carol on the nodes 1, 2 and 3. Alice has created the room, so her node owns it.
 
 mod counts;
+mod floods;
 mod loss;
 mod moves;
 mod order;

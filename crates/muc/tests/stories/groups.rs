@@ -10,6 +10,7 @@ use testkit::{
 
 use crate::support::{
     CRONE, ROOM, SECOND, WICCA, change_lists, configure, coven, done, list, presence, present, read_list, refused,
+    register,
 };
 
 const GROUP: &str = "witches";
@@ -101,4 +102,23 @@ async fn people_have_the_affiliation_of_a_group_as_long_as_they_are_members() {
         &format!("<item affiliation='none' role='none' jid='{WICCA}'/>"),
         &[110, 321],
     ));
+}
+
+#[tokio::test]
+async fn a_registered_nickname_does_not_make_the_affiliation_of_a_group_last() {
+    let (server, mut crone, mut wicca, _hag) = coven().await;
+    let member = jid("wiccarocks@localhost");
+    let group = TestGroup::create(&server.harness.router, "localhost", GROUP, ShownTo::Nobody, &[]).await;
+    group.add(&[&member]).await;
+    appoint_group(&server).await;
+    crone.sends(&configure(&[("muc#roomconfig_membersonly", "1")])).await;
+    wicca.skips();
+    wicca.asks(&register("wicca"), &done("r", WICCA)).await;
+    group.remove(&member).await;
+    notice_changes(&server).await;
+    wicca.skips();
+    assert_eq!(
+        refused(&mut wicca, &join(SECOND)).await,
+        Condition::RegistrationRequired
+    );
 }

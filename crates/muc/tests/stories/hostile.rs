@@ -5,9 +5,9 @@ use std::{iter, ops::Range, sync::Arc};
 use muc::Settings;
 use protocol::{Condition, Kind, PresenceType};
 use storage::{Role, RoomAffiliation};
-use testkit::refusals::response_error;
+use testkit::{refusals::response_error, test_rooms::accept_defaults};
 
-use crate::support::{ROOM, SECOND, THIRD, change_lists, configure, coven, read_list};
+use crate::support::{ROOM, SECOND, THIRD, change_lists, configure, coven, read_list, refusal, refused_entry, says};
 
 /// Item 163: the lists have real addresses, and the configuration has the password.
 #[tokio::test]
@@ -133,9 +133,9 @@ async fn the_lists_in_all_rooms_of_one_creator_have_a_quota() {
 }
 
 #[tokio::test]
-async fn somebody_can_leave_a_room_that_is_busy() {
+async fn somebody_can_leave_a_room_that_another_user_floods() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
-    // On this one thread, the room gets no turn until all of these are sent.
+    // On this one thread, the room gets no turn unless a sender waits.
     let flood = async {
         for _ in 0..=1000 {
             hag.sends_at_once(&format!("<presence to='{THIRD}'/>")).await;
@@ -148,5 +148,57 @@ async fn somebody_can_leave_a_room_that_is_busy() {
     let mut seen = iter::from_fn(|| crone.next_stanza());
     let left = seen.find(|stanza| stanza.kind == Kind::Presence(PresenceType::Unavailable));
     let left = left.expect("the second witch has left").to_xml();
-    assert!(left.contains(SECOND) && !left.contains("Bye"), "{left}");
+    assert!(left.contains(SECOND) && left.contains("Bye"), "{left}");
+}
+
+#[tokio::test]
+async fn a_protection_that_an_owner_asks_for_is_given_or_refused() {
+    let (server, mut crone, _wicca, mut hag) = coven().await;
+    let mut guest = server.online("guest@localhost/a").await;
+    let (password, asks) = ("muc#roomconfig_roomsecret", "muc#roomconfig_passwordprotectedroom");
+    let useless = configure(&[(asks, "0"), (password, "toil")]);
+    assert_eq!(
+        response_error(&mut crone, &useless).await,
+        Some(Condition::NotAcceptable)
+    );
+    crone.sends(&configure(&[(password, "toil")])).await;
+    assert_eq!(
+        refused_entry(&mut guest, &format!("{ROOM}/guest")).await,
+        Condition::NotAuthorized
+    );
+    assert_eq!(
+        response_error(&mut crone, &useless).await,
+        None,
+        "it turns the password off"
+    );
+
+    crone
+        .sends(&configure(&[("muc#roomconfig_enablearchiving", "0")]))
+        .await;
+    let read = format!("<iq type='set' id='q' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>");
+    assert_eq!(
+        response_error(&mut crone, &read).await,
+        Some(Condition::ServiceUnavailable)
+    );
+
+    crone
+        .sends(&change_lists(
+            "<item nick='thirdwitch' affiliation='none' role='visitor'/>",
+        ))
+        .await;
+    hag.skips();
+    says(&mut hag, "<body>hi</body>").await;
+    assert_eq!(refusal(&mut hag), Condition::Forbidden);
+
+    let heath = "heath@conference.localhost";
+    let create = format!(
+        "<presence to='{heath}/crone'><x xmlns='http://jabber.org/protocol/muc'>\
+         <password>toil</password></x></presence>"
+    );
+    crone.sends(&create).await;
+    crone.sends(&accept_defaults(heath)).await;
+    assert_eq!(
+        refused_entry(&mut guest, &format!("{heath}/guest")).await,
+        Condition::NotAuthorized
+    );
 }

@@ -22,5 +22,6 @@ mod queries;
 mod registration;
 mod retraction;
 mod server_administrators;
+mod strangers;
 mod subject;
 mod support;

@@ -122,3 +122,56 @@ async fn a_public_node_of_an_occupant_is_read_through_the_room() {
     );
     assert!(!answer.contains("wiccarocks"), "{answer}");
 }
+
+/// Clients repeat the node of a request (XEP-0030 §3.2), and some repeat the whole request in an error.
+#[tokio::test]
+async fn an_answer_does_not_tell_whether_a_guessed_address_is_right() {
+    let (_server, _crone, mut wicca, mut hag) = coven().await;
+    let error = "<error type='cancel'><item-not-found xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
+    for (kind, template, more) in [
+        (
+            "result",
+            "<query xmlns='http://jabber.org/protocol/disco#info' node='GUESS'/>",
+            "",
+        ),
+        (
+            "result",
+            "<query xmlns='http://jabber.org/protocol/disco#items'><item jid='GUESS'/></query>",
+            "",
+        ),
+        (
+            "result",
+            "<vCard xmlns='vcard-temp'><JABBERID>GUESS</JABBERID></vCard>",
+            "",
+        ),
+        ("error", "<query xmlns='urn:example'>GUESS</query>", error),
+    ] {
+        let mut answers = Vec::new();
+        for guess in ["wiccarocks@localhost", "hecate@localhost"] {
+            hag.sends(&version(SECOND)).await;
+            let id = wicca.next_stanza().and_then(|request| request.id).expect("a request");
+            let repeated = template.replace("GUESS", guess);
+            wicca
+                .sends(&format!(
+                    "<iq type='{kind}' id='{id}' to='{THIRD}'>{repeated}{more}</iq>"
+                ))
+                .await;
+            answers.push(hag.next_stanza().expect("the answer").to_xml().replace(guess, "GUESS"));
+        }
+        assert_eq!(answers[0], answers[1]);
+    }
+}
+
+#[tokio::test]
+async fn a_vcard_names_no_real_address() {
+    let (_server, _crone, mut wicca, mut hag) = coven().await;
+    let card = "<vCard xmlns='vcard-temp'><NICKNAME>Wicca</NICKNAME><URL>xmpp:wiccarocks@localhost</URL></vCard>";
+    wicca.sends(&format!("<iq type='set' id='c'>{card}</iq>")).await;
+    hag.skips();
+    hag.sends(&format!(
+        "<iq type='get' id='c' to='{SECOND}'><vCard xmlns='vcard-temp'/></iq>"
+    ))
+    .await;
+    let answer = hag.next_stanza().expect("an answer").to_xml();
+    assert!(answer.contains("Wicca") && !answer.contains("wiccarocks"), "{answer}");
+}

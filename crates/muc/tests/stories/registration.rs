@@ -4,31 +4,25 @@ use protocol::Condition;
 use testkit::test_rooms::{RoomHarness, join};
 
 use crate::support::{
-    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, configure, coven, done, presence, refused, refused_entry, says,
+    CRONE, FIRST, HAG, ROOM, change_lists, configure, coven, done, refused, refused_entry, register, says,
 };
-
-fn register(nick: &str) -> String {
-    format!(
-        "<iq type='set' id='r' to='{ROOM}'><query xmlns='jabber:iq:register'><x xmlns='jabber:x:data' type='submit'>\
-         <field var='FORM_TYPE'><value>http://jabber.org/protocol/muc#register</value></field>\
-         <field var='muc#register_roomnick'><value>{nick}</value></field></x></query></iq>"
-    )
-}
 
 fn read() -> String {
     format!("<iq type='get' id='r' to='{ROOM}'><query xmlns='jabber:iq:register'/></iq>")
 }
 
 #[tokio::test]
-async fn whoever_registers_becomes_a_member_with_an_own_nickname() {
+async fn a_member_registers_an_own_nickname() {
     let (server, mut crone, mut wicca, mut hag) = coven().await;
+    crone
+        .sends(&change_lists("<item affiliation='member' jid='hag66@localhost'/>"))
+        .await;
+    wicca.skips();
+    hag.skips();
     hag.sends(&read()).await;
     let form = hag.next_stanza().expect("a form").to_xml();
     assert!(form.contains("muc#register_roomnick"), "{form}");
     hag.sends(&register("oldhag")).await;
-    let item = "<item affiliation='member' role='participant'/>";
-    wicca.receives(&presence(&format!("from='{THIRD}' to='{WICCA}'"), "", item, &[]));
-    hag.next_stanza();
     hag.receives(&done("r", HAG));
     hag.asks(
         &read(),
@@ -103,7 +97,7 @@ async fn an_administrator_decides_who_becomes_a_member_of_a_room_for_members() {
     assert!(!first.kind.is_error(), "{}", first.to_xml());
 }
 
-/// Members have voice, and read the messages without the password.
+/// Members have voice, and may enter a room for members.
 #[tokio::test]
 async fn nobody_gets_more_rights_by_registering() {
     let (server, mut crone, ..) = coven().await;

@@ -80,3 +80,35 @@ async fn a_moderator_retracts_the_message_of_somebody_else() {
     let history = history(&server).await;
     assert!(!history.contains("potions"), "{history}");
 }
+
+#[tokio::test]
+async fn marks_that_only_a_room_makes_are_not_passed_on() {
+    let (_server, _crone, mut wicca, mut hag) = coven().await;
+    says(&mut wicca, "<body>mine</body>").await;
+    let others = format!(
+        "<retract xmlns='urn:xmpp:message-retract:1' id='{}'/>",
+        next_id(&mut wicca)
+    );
+    let unknown = "<retract xmlns='urn:xmpp:message-retract:1' id='x'/>";
+    for (mark, kept) in [
+        (
+            "<retract xmlns='urn:xmpp:message-retract:1' id='x'>\
+             <moderated xmlns='urn:xmpp:message-moderate:1'/></retract>",
+            "",
+        ),
+        (
+            "<apply-to xmlns='urn:xmpp:fasten:0' id='x'><moderated xmlns='urn:xmpp:message-moderate:0'/></apply-to>",
+            "",
+        ),
+        ("<moderated xmlns='urn:xmpp:message-moderate:0'/>", ""),
+        ("<retracted xmlns='urn:xmpp:message-retract:1'/>", ""),
+        ("<result xmlns='urn:xmpp:mam:2' id='x'/>", ""),
+        ("<sent xmlns='urn:xmpp:carbons:2'/>", ""),
+        ("<x xmlns='jabber:x:delay' stamp='20020910T23:08:25'/>", ""),
+        ("<origin xmlns='urn:hearth:room' process='1' number='1'/>", ""),
+        (others.as_str(), unknown),
+    ] {
+        says(&mut hag, &format!("<body>hi</body>{kept}{mark}")).await;
+        wicca.receives(&groupchat(THIRD, WICCA, &format!("<body>hi</body>{kept}")));
+    }
+}

@@ -118,6 +118,15 @@ pub(crate) fn configure(fields: &[(&str, &str)]) -> String {
     )
 }
 
+/// Registers with the room.
+pub(crate) fn register(nick: &str) -> String {
+    format!(
+        "<iq type='set' id='r' to='{ROOM}'><query xmlns='jabber:iq:register'><x xmlns='jabber:x:data' type='submit'>\
+         <field var='FORM_TYPE'><value>http://jabber.org/protocol/muc#register</value></field>\
+         <field var='muc#register_roomnick'><value>{nick}</value></field></x></query></iq>"
+    )
+}
+
 /// Empty result of a request.
 pub(crate) fn done(id: &str, to: &str) -> String {
     format!("<iq type='result' id='{id}' from='{ROOM}' to='{to}'/>")

@@ -143,7 +143,19 @@ pub(super) static ROWS: &[Property] = &[
         "muc.room_rate_per_second",
         number(10..=100_000),
         |s| &mut s.muc.room_rate,
-        StaticText("Messages and changes that all users together may send to one room."),
+        StaticText(
+            "Messages and changes that one room passes on for its members, and as many for other local users. \
+             Strangers have half of it, and those of one domain an eighth.",
+        ),
+    ),
+    live(
+        "muc.room_bytes_per_second",
+        number(10_000..=100_000_000),
+        |s| &mut s.muc.room_bytes,
+        StaticText(
+            "Bytes that one room passes on for its members, and as many for other local users. \
+             Strangers have half of it, and those of one domain an eighth.",
+        ),
     ),
 ];
 

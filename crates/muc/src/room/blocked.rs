@@ -1,0 +1,70 @@
+//! People on the block list of the server. The router stops their stanzas; the room removes them, and what they have
+//! left.
+
+use protocol::{Jid, PresenceType, Stanza, StanzaError, ns};
+use storage::LogId;
+
+use super::Room;
+use crate::{
+    act::{Act, Facts},
+    behaviours::{moderate, remove_blocked},
+    logged::Logged,
+};
+
+/// Age of the oldest message that is retracted, in microseconds. A block may also hit people who wrote in good faith.
+const RETRACTED_MICROS: i64 = 3_600_000_000;
+
+impl Room {
+    /// Kicks blocked occupants, deletes the memberships that no administrator gave them, and retracts their recent
+    /// messages that are in memory. Returns the number of occupants. During a takeover it does nothing: its end calls
+    /// this.
+    pub(super) async fn remove_blocked(&mut self) -> u64 {
+        if self.takeover.is_some() || self.number.is_none() {
+            return 0;
+        }
+        let before = self.state.occupants.len();
+        if let Err(error) = self.try_remove_blocked().await {
+            tracing::warn!(target: "muc", room = %self.state.address, ?error, "could not remove blocked people");
+        }
+        (before - self.state.occupants.len()) as u64
+    }
+
+    async fn try_remove_blocked(&mut self) -> Result<(), StanzaError> {
+        let cx = self.cx.clone();
+        let is_blocked = |address: &Jid| cx.blocklist().blocks(address);
+        let has_occupants = self.state.occupants.iter().any(|occupant| is_blocked(&occupant.user));
+        if has_occupants || self.state.affiliations.not_granted().any(is_blocked) {
+            self.act_as_service(|act| {
+                remove_blocked(act, is_blocked);
+                Ok(())
+            })
+            .await?;
+        }
+        let since = cx.storage().log().next_id().timestamp() - RETRACTED_MICROS;
+        let is_spam = |message: &Logged| {
+            message.id.timestamp() >= since
+                && is_blocked(&message.sender)
+                && !message.stanza.has("retracted", ns::RETRACT)
+        };
+        let messages = self.state.messages.iter().filter(|message| is_spam(message));
+        let messages: Vec<LogId> = messages.map(|message| message.id).collect();
+        // The oldest come first: each announcement pushes one message out of the memory.
+        for message in messages {
+            self.act_as_service(|act| moderate(act, message, None)).await?;
+        }
+        Ok(())
+    }
+
+    async fn act_as_service(
+        &mut self,
+        change: impl FnOnce(&mut Act<'_>) -> Result<(), StanzaError>,
+    ) -> Result<(), StanzaError> {
+        let facts = Facts::of_room(&self.shared, self.cx.node());
+        let stanza = Stanza::presence(PresenceType::Available).from(self.state.address.to_domain());
+        let (mut after, now) = (self.state.clone(), self.cx.storage().log().next_id());
+        let mut act = Act::of_room(&mut after, &stanza, now, &facts);
+        change(&mut act)?;
+        let output = act.output;
+        self.commit(after, now, output, None).await
+    }
+}
