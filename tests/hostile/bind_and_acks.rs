@@ -307,10 +307,11 @@ async fn a_client_that_does_not_read_is_disconnected() {
             .to(to.clone())
             .child(&body)
             .to_xml();
-        // Some come back to their sender, because they have no room.
+        // One after another, so that they fill the socket: those that find no room in the inbox are dropped.
         let mut tybalt = fixture.server.user("tybalt").await;
         for _ in 0..160 {
             tybalt.send(&message).await;
+            tybalt.all().await;
         }
         fixture.expect_chat_works("item 112").await;
         until(|| fixture.server.router.directory().find(&to).is_none()).await;

@@ -242,3 +242,25 @@ async fn resources_are_kept_exactly_as_clients_name_them() {
         "1023 bytes are the maximum"
     );
 }
+
+#[tokio::test]
+async fn requests_of_remote_strangers_reach_only_a_resource_that_the_server_has_chosen() {
+    let server = Server::start().await;
+    let account = server.account("juliet").await;
+    for (resource, is_delivered) in [("", true), ("phone", false)] {
+        let mut juliet = bind(&server, &account, resource).await.expect("the resource is free");
+        let head = format!(
+            "type='get' id='q' from='tybalt@elsewhere.example/x' to='{}'",
+            juliet.jid
+        );
+        let request = format!("<iq {head}><query xmlns='urn:x'/></iq>");
+        let request = protocol::Stanza::parse(request.as_bytes()).expect("it is valid");
+        server.router.route(request).await;
+        let received = juliet.all().await;
+        assert_eq!(
+            received.iter().any(|it| it.get("id") == Some("q")),
+            is_delivered,
+            "{received:?}"
+        );
+    }
+}

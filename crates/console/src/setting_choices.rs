@@ -25,6 +25,13 @@ const CHOICES: &[(&str, &str, Label)] = &[
     ("archive.default", "always", Label("All messages")),
     ("archive.default", "never", Label("No messages")),
     ("archive.default", "roster", Label("Messages of contacts")),
+    ("trust.iq_senders", "contacts", Label("Contacts only")),
+    (
+        "trust.iq_senders",
+        "usual",
+        Label("Contacts, colleagues, and others who know its address"),
+    ),
+    ("trust.iq_senders", "everybody", Label("Everybody")),
     ("muc.creation", "everybody", Label("Everybody")),
     ("muc.creation", "local", Label("Users of this server")),
     ("muc.creation", "administrators", Label("Administrators of this server")),

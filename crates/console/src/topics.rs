@@ -56,7 +56,7 @@ pub(crate) const TOPICS: &[Topic] = &[
         slug: "privacy",
         title: Label("Privacy"),
         about: Label("What strangers can find out."),
-        prefixes: &["vcard.audience", "search.", "version."],
+        prefixes: &["vcard.audience", "search.", "trust.", "version."],
     },
     Topic {
         slug: "offline",

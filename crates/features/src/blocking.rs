@@ -19,21 +19,25 @@ use crate::{
         audience::{addressed, available, fetch_presence, hide, send_to_session, show, unavailable},
         push,
     },
-    errors, reports,
+    errors,
+    offline::Quota,
+    reports,
 };
 
 /// Manages block lists, and filters stanzas in both directions.
 pub(crate) struct Blocking {
     settings: LiveSettings,
+    quota: Arc<Quota>,
 }
 
 /// Flag of sessions that requested the block list, and so get its changes (§3.3).
 const INTERESTED: &str = ns::BLOCKING;
 
 impl Blocking {
-    pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
+    pub(crate) fn new(settings: &LiveSettings, quota: &Arc<Quota>) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
+            quota: quota.clone(),
         })
     }
 }
@@ -168,7 +172,7 @@ async fn list(request: &Request) -> Answer {
 }
 
 impl Blocking {
-    /// §3.3: adds addresses to the block list.
+    /// §3.3: adds addresses to the block list, and deletes their messages and requests that wait.
     async fn block(&self, cx: &Context, account: &Account, jids: &[Jid]) -> Answer {
         if jids.is_empty() {
             return Err(StanzaError::with_text(Condition::BadRequest, "no address to block"));
@@ -190,6 +194,11 @@ impl Blocking {
             hide(cx, account, contact).await;
         }
         end_directed(cx, account).await;
+        // After an error the block still holds: replays leave out what a blocked address has sent.
+        if let Err(error) = cx.remove_waiting(account, &|sender| is_blocked(account, sender)).await {
+            tracing::warn!(target: "blocking", %error, "could not delete the messages and requests of a blocked address");
+        }
+        self.quota.forget(account.id);
         Ok(None)
     }
 

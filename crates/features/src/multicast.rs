@@ -6,7 +6,7 @@ use protocol::{
     Condition, Kind, MessageType, PresenceType, StanzaError, ns,
     xep::multicast::{Addresses, BadAddresses},
 };
-use router::{Context, Copies, Feature, Flow, Xep};
+use router::{Context, Copies, Feature, Flow, Trust, Xep};
 
 use crate::LiveSettings;
 
@@ -69,6 +69,14 @@ fn can_be_copied(kind: Kind) -> bool {
 }
 
 fn check(cx: &Context, flow: &Flow<'_>, addresses: &Addresses) -> Result<(), StanzaError> {
+    // One stanza of a spammer would become many.
+    let mut senders = flow.stanza.from.iter();
+    if flow.sender.is_none() && !senders.any(|from| cx.trust_of_server(from) == Trust::Trusted) {
+        return Err(StanzaError::with_text(
+            Condition::Forbidden,
+            "only users of this server may name several recipients; send a stanza to each",
+        ));
+    }
     for to in addresses.recipients() {
         let is_local = cx.hosts().contains(to.domain());
         if is_local && to.local().is_none() {

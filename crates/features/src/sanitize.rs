@@ -38,10 +38,11 @@ impl Feature for Sanitize {
     }
 }
 
-/// Only the client's own server may send roster pushes (RFC 6121 §2.1.6) and pushes of block lists.
+/// Only the client's own server may send roster pushes (RFC 6121 §2.1.6) and pushes of block lists. Nobody
+/// may ask a client for these lists.
 fn refuse_forged_push(flow: &Flow<'_>) -> FilterResult {
     let stanza = &flow.stanza;
-    let is_push = stanza.kind == Kind::Iq(IqType::Set)
+    let is_push = matches!(stanza.kind, Kind::Iq(IqType::Get | IqType::Set))
         && stanza.to.as_ref().is_some_and(|to| !to.is_bare())
         && stanza
             .children

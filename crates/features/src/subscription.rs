@@ -13,8 +13,9 @@ use crate::{
     contact::{
         Outcome, SharedContactRule, State,
         audience::{available, hide, send_to_session, show},
-        check_roster_limit, end_subscriptions, is_stranger, push,
+        check_roster_limit, end_subscriptions, push,
         push_order::{self, StoredEdit},
+        requests::{self, RequestsForNobody},
         roster_quota,
     },
     errors,
@@ -30,12 +31,14 @@ const TYPES: [PresenceType; 4] = [
 /// Handles subscription stanzas, and stores requests until they are answered.
 pub(crate) struct Subscription {
     settings: LiveSettings,
+    for_nobody: RequestsForNobody,
 }
 
 impl Subscription {
     pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
+            for_nobody: RequestsForNobody::default(),
         })
     }
 }
@@ -68,10 +71,9 @@ impl Feature for Subscription {
         account: Option<&Arc<Account>>,
         stanza: Stanza,
     ) -> Result<(), StanzaError> {
-        // RFC 6121 §8.5.1: an account that does not exist ignores it.
         match account {
-            Some(account) => self.received(cx, account, stanza).await,
-            None => Ok(()),
+            Some(account) if !account.is_anonymous => self.received(cx, account, stanza).await,
+            _ => self.received_by_nobody(cx, &stanza),
         }
     }
 
@@ -79,8 +81,8 @@ impl Feature for Subscription {
         Some(Element::new("sub", ns::PRE_APPROVAL))
     }
 
-    async fn session_available(&self, _cx: &Context, session: &Arc<Session>) {
-        resend_requests(session);
+    async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
+        resend_requests(cx, session);
     }
 
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
@@ -157,6 +159,21 @@ impl Subscription {
         Ok(())
     }
 
+    /// §8.5.1: an account that does not exist ignores subscription stanzas, and so does a guest.
+    fn received_by_nobody(&self, cx: &Context, stanza: &Stanza) -> Result<(), StanzaError> {
+        let (Some(from), Some(to), Kind::Presence(kind)) = (&stanza.from, &stanza.to, stanza.kind) else {
+            return Ok(());
+        };
+        let (from, settings) = (from.to_bare(), self.settings.load());
+        match self
+            .for_nobody
+            .receive(cx, &to.to_bare(), &from, kind, &settings.roster)
+        {
+            true => Ok(()),
+            false => Err(requests::refuse(cx, &from)),
+        }
+    }
+
     /// Handles a subscription stanza from a contact (§3.1.3, §3.1.6, §3.2.3, §3.3.3, §3.4.2).
     async fn received(&self, cx: &Context, account: &Account, stanza: Stanza) -> Result<(), StanzaError> {
         let (Some(from), Kind::Presence(kind)) = (&stanza.from, stanza.kind) else {
@@ -164,21 +181,36 @@ impl Subscription {
         };
         let contact = from.to_bare();
         let settings = self.settings.load().roster.clone();
-        let is_flood = || kind == PresenceType::Subscribe && has_too_many_requests(account, &contact, &settings);
-        if contact == account.jid || account.is_anonymous || is_flood() {
+        if contact == account.jid {
             return Ok(());
         }
         let stanza = stanza.from(contact.clone()).to(account.jid.clone());
         let request = request(&stanza, settings.request_bytes);
         let is_invited = kind == PresenceType::Subscribe && use_invitation(cx, account, &contact, &stanza).await;
+        let has_room = || kind != PresenceType::Subscribe || requests::has_room(cx, account, &contact, &settings);
+        if !is_invited && !has_room() {
+            return Err(requests::refuse(cx, &contact));
+        }
+        let mut is_refused = false;
         let step = |state: State| {
             if is_invited {
-                state.received_invited()
-            } else {
-                state.received(kind)
+                return state.received_invited();
+            }
+            // Again, under the lock of the roster: many requests may have waited for it.
+            is_refused = !has_room();
+            match is_refused {
+                true => Outcome {
+                    state,
+                    is_routed: false,
+                    is_auto_approved: false,
+                },
+                false => state.received(kind),
             }
         };
         let (change, edit) = change(cx, account, &contact, &settings, request, step).await?;
+        if is_refused {
+            return Err(requests::refuse(cx, &contact));
+        }
         // §3.1.6: clients get the stanza before the push.
         if change.outcome.is_routed {
             deliver(cx, account, kind, &stanza);
@@ -382,15 +414,6 @@ fn check_asks(account: &Account, contact: &Jid, settings: &RosterSettings) -> Re
     ))
 }
 
-/// Whether the account has the maximum number of requests from strangers. More are ignored, so that they do not fill
-/// the database.
-fn has_too_many_requests(account: &Account, contact: &Jid, settings: &RosterSettings) -> bool {
-    let Some(profile) = account.loaded() else { return false };
-    let contacts = profile.contacts();
-    contacts.get(contact.as_str()).is_none()
-        && contacts.iter().filter(|(_, item)| is_stranger(item)).count() >= settings.max_requests
-}
-
 /// The request as it is stored (§3.1.3). If it is too large, its contents are left out.
 fn request(stanza: &Stanza, max_bytes: usize) -> Option<Vec<u8>> {
     if stanza.kind != Kind::Presence(PresenceType::Subscribe) {
@@ -420,22 +443,27 @@ fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza:
         _ => push::interested(cx, account).collect(),
     };
     for session in sessions {
-        send_to_session(&session, stanza.clone());
+        // A request that finds no room is stored, and the next session gets it.
+        if cx.admit(&session, stanza).is_continue() {
+            send_to_session(&session, stanza.clone());
+        }
     }
 }
 
 /// §3.1.3: sends unanswered requests again whenever the account becomes available.
-fn resend_requests(session: &Session) {
+fn resend_requests(cx: &Context, session: &Session) {
     let Some(profile) = session.account.loaded() else {
         return;
     };
     let requests: Vec<Vec<u8>> = profile
         .contacts()
         .iter()
+        .filter(|(jid, _)| !profile.blocked().matches(jid))
         .filter_map(|(_, item)| item.pending_in.clone())
         .collect();
     for request in requests {
         match Stanza::parse(&request) {
+            Ok(stanza) if cx.blocklist().refuses(&stanza) => {}
             Ok(stanza) => send_to_session(session, stanza),
             Err(error) => {
                 tracing::error!(target: "subscription", ?error, "a stored subscription request is not valid XML");

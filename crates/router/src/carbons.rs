@@ -184,6 +184,9 @@ impl Router {
         }
         let copy = copy_with_id(account, direction, message, row);
         for session in &recipients.local {
+            if !self.admit(session, &copy).is_continue() {
+                continue;
+            }
             if direction == Carbon::Received {
                 session.note_archive_read(row);
             }

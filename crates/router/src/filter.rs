@@ -24,6 +24,14 @@ pub enum FilterResult {
     Refuse(StanzaError),
 }
 
+impl FilterResult {
+    /// Whether the stanza goes on.
+    #[must_use]
+    pub fn is_continue(&self) -> bool {
+        matches!(self, Self::Continue)
+    }
+}
+
 /// Phase of a filter, in the order in which they run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {

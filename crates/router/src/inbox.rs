@@ -16,12 +16,13 @@
 mod deferred;
 mod delivery;
 mod held;
+mod parts;
 mod permit;
 mod remote;
 mod shared;
 
 use std::{
-    collections::{HashMap, VecDeque},
+    collections::{BTreeMap, HashMap, VecDeque},
     task::{Context, Poll, Waker},
 };
 
@@ -35,6 +36,7 @@ pub(crate) use deferred::split_rows;
 pub use delivery::{Delivery, Refused};
 use held::Held;
 pub(crate) use held::Remaining;
+pub(crate) use parts::Part;
 pub use permit::InboxPermit;
 pub use shared::{INBOX_BYTES_OWN, INBOX_BYTES_SHARED};
 use shared::{SharedPart, StateLock};
@@ -86,6 +88,8 @@ struct State {
     waker: Option<Waker>,
     /// Memory from the account, for what exceeds [`INBOX_BYTES_OWN`].
     shared: SharedPart,
+    /// Fill that senders have added while the inbox was crowded, by their class and their hash.
+    shares: BTreeMap<(Part, u64), u64>,
 }
 
 /// Event for the session.
@@ -143,7 +147,7 @@ impl Inbox {
         !state.overflow.is_empty() || state.held.has_rows()
     }
 
-    /// Queues a stanza. If the queue is full, a stanza with a row in the message log waits there.
+    /// Queues a stanza. If the queue is nearly full, a stanza with a row in the message log waits there.
     ///
     /// # Errors
     /// If the session has ended, or if the queue is full and the stanza has no row. In the second case the session is
@@ -154,6 +158,7 @@ impl Inbox {
             return Err(Refused::Closed(delivery));
         }
         let (space, bytes_max) = (state.free_space(self.capacity), state.bytes_max());
+        let is_for_log = delivery.log_id.is_some() && state.is_nearly_full(delivery.stanza.size(), self.capacity);
         let State {
             queue,
             overflow,
@@ -164,7 +169,7 @@ impl Inbox {
         let refused = match deferred_direct {
             Some(deferred_direct) => deferred_direct.put(delivery, space),
             None if held.must_wait(&delivery) => held.put(delivery, space, bytes_max),
-            None if !overflow.is_empty() || queue.len() >= space => {
+            None if is_for_log || !overflow.is_empty() || queue.len() >= space => {
                 overflow.put_row_only(delivery, space.saturating_sub(queue.len()))
             }
             None => {
@@ -205,12 +210,19 @@ impl Inbox {
 
     /// Moves overflowed stanzas to the queue, up to the first row that is missing in `read`, or until the queue has too
     /// many bytes.
-    pub(crate) fn refill(&self, mut read: HashMap<LogId, Stanza>) {
+    pub(crate) fn refill(&self, read: HashMap<LogId, Stanza>) {
+        self.refill_without(read, &[]);
+    }
+
+    /// Like [`Self::refill`], but passes over rows that were removed from the log.
+    pub(crate) fn refill_without(&self, mut read: HashMap<LogId, Stanza>, removed: &[LogId]) {
         let mut state = self.state.lock();
         state.is_reading = false;
         let bytes_max = state.bytes_max();
         while state.queue_bytes < bytes_max
-            && let Some(next) = state.overflow.pop_if(|row| read.contains_key(&row))
+            && let Some(next) = state
+                .overflow
+                .pop_if(|row| read.contains_key(&row) || removed.contains(&row))
         {
             let delivery = match next {
                 Waiting::Whole(delivery) => Some(delivery),

@@ -9,6 +9,14 @@ use protocol::{
     },
 };
 
+/// Elements with encrypted messages: of OMEMO, and of PGP in its new and its old form.
+const ENCRYPTED: [(&str, &str); 4] = [
+    ("encrypted", "eu.siacs.conversations.axolotl"),
+    ("encrypted", "urn:xmpp:omemo:2"),
+    ("openpgp", "urn:xmpp:openpgp:0"),
+    ("x", "jabber:x:encrypted"),
+];
+
 /// Whether a message should be stored: a chat or normal message with content, unless its sender forbids it (XEP-0334
 /// `no-store`). Chat states alone, headlines, errors and messages of rooms are not stored (XEP-0160 §3). Copies and
 /// stored messages that a client has asked for are not stored again.
@@ -61,6 +69,20 @@ pub fn is_transient(stanza: &Stanza) -> bool {
         return false;
     }
     carbons::copied(stanza).map_or_else(|| is_state(stanza), |(_, copied)| is_state(&copied))
+}
+
+/// Whether a message has something from one person for another: a text, an invitation, or a call (XEP-0353). Typing
+/// notifications, receipts and the like are not.
+#[must_use]
+pub fn has_readable_content(message: &Stanza) -> bool {
+    message.children.iter().any(|child| match child.name() {
+        "body" => child.is_in(ns::CLIENT),
+        "propose" => child.ns().starts_with(ns::JINGLE_MESSAGE_PREFIX),
+        "x" if child.is_in(ns::CONFERENCE) => true,
+        // Without a payload, OMEMO only exchanges keys.
+        "encrypted" if !child.to_element().elements().any(|part| part.name == "payload") => false,
+        name => ENCRYPTED.iter().any(|(known, ns)| *known == name && child.is_in(ns)),
+    })
 }
 
 /// Whether a message is a copy of another one, or was sent because the client has asked for it: from an archive, or

@@ -37,6 +37,12 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
+    /// Whether the service sends accounts what others have written, as chat rooms do. Accounts then do not
+    /// [trust](crate::Trust) it.
+    fn is_relay(&self) -> bool {
+        false
+    }
+
     /// Name of the service among all services that talk to other nodes.
     fn name(&self) -> &'static str {
         ""
@@ -179,6 +185,12 @@ impl Services {
         self.hosts.contains(domain) || self.others.by_domain.load().contains_key(domain)
     }
 
+    /// Whether the domain belongs to a [relay](Service::is_relay).
+    pub(crate) fn is_relay(&self, domain: &str) -> bool {
+        let others = self.others.by_domain.load();
+        others.get(domain).is_some_and(|service| service.is_relay())
+    }
+
     /// The service of the domain.
     pub(crate) fn find(&self, domain: &str) -> Option<Arc<dyn Service>> {
         if self.hosts.contains(domain) {
@@ -217,6 +229,10 @@ impl Router {
     /// Hands a stanza to the service of its recipient's domain. Without a recipient it is for the sender's own account
     /// (RFC 6120 §10.3).
     pub(crate) async fn dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        // The stanza of a local client was checked before its filters ran.
+        if flow.sender.is_none() && !self.blocklist().check(flow)? {
+            return Ok(());
+        }
         if self.take_answer(&flow.stanza) {
             return Ok(());
         }

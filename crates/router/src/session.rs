@@ -59,6 +59,8 @@ pub struct Session {
     /// Recipients of directed presence, each with the bytes by which its presence exceeds the usual size.
     directed: Mutex<HashMap<Jid, usize>>,
     recipients: Mutex<RecentRecipients>,
+    /// Recipients of the client's IQ requests.
+    asked: Mutex<RecentRecipients>,
     /// Messages from the client of which the account's other clients have copies.
     pub(crate) copied: Mutex<CopiedMessages>,
     /// Stored messages that the client reads from the archive.
@@ -148,6 +150,7 @@ impl Session {
             presence: Mutex::default(),
             directed: Mutex::default(),
             recipients: Mutex::default(),
+            asked: Mutex::default(),
             copied: Mutex::default(),
             archive_reads: Mutex::default(),
             flags: Mutex::default(),

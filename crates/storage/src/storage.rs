@@ -5,11 +5,11 @@ use std::sync::Arc;
 use crate::db::{Db, args};
 use crate::migrate::Inspection;
 use crate::{
-    Accounts, Acme, Administrators, ApiTokens, Archives, AuditLog, Backups, Blocking, Clock, Cluster, ConsoleSessions,
-    DatabaseKind, Devices, Diagnostics, DismissedWarnings, FailedLogins, Files, Groups, Hosts, Invitations, Log,
-    LogClock, NodeHistory, Options, PrivateXml, Properties, Pubsub, PushServices, ReportedWarnings, Reports, Rooms,
-    Roster, SecondFactors, Secrets, Statistics, StorageError, StoredCertificates, Tokens, Vcards, log,
-    login_cache::LoginCache, migrate,
+    Accounts, Acme, Administrators, ApiTokens, Archives, AuditLog, Backups, Blocking, Blocklist, Clock, Cluster,
+    ConsoleSessions, DatabaseKind, Devices, Diagnostics, DismissedWarnings, FailedLogins, Files, Groups, HeldMessages,
+    Hosts, Invitations, Log, LogClock, NodeHistory, Options, PrivateXml, Properties, Pubsub, PushServices,
+    ReportedWarnings, Reports, Rooms, Roster, SecondFactors, Secrets, Statistics, StorageError, StoredCertificates,
+    StrangerPolicies, Tokens, Vcards, Waiting, log, login_cache::LoginCache, migrate,
 };
 
 /// An open database. Clones share it.
@@ -45,8 +45,13 @@ struct Inner {
     vcards: Vcards,
     private: PrivateXml,
     blocking: Blocking,
+    correspondents: crate::Correspondents,
+    blocklist: Blocklist,
+    waiting: Waiting,
     push_services: PushServices,
     reports: Reports,
+    held: HeldMessages,
+    stranger_policies: StrangerPolicies,
     properties: Properties,
     pubsub: Pubsub,
     rooms: Rooms,
@@ -104,8 +109,13 @@ impl Storage {
             vcards: Vcards::new(db.clone()),
             private: PrivateXml::new(db.clone()),
             blocking: Blocking::new(db.clone()),
+            correspondents: crate::Correspondents::new(db.clone()),
+            blocklist: Blocklist::new(db.clone(), Arc::clone(&clock)),
+            waiting: Waiting::new(db.clone(), log.clone()),
             push_services: PushServices::new(db.clone(), Arc::clone(&clock)),
             reports: Reports::new(db.clone()),
+            held: HeldMessages::new(db.clone(), Arc::clone(&clock)),
+            stranger_policies: StrangerPolicies::new(db.clone()),
             properties: Properties::new(db.clone(), Arc::clone(&clock)),
             rooms: Rooms::new(db.clone(), Arc::clone(&clock), log.clone()),
             pubsub: Pubsub::new(db.clone(), Arc::clone(&clock)),
@@ -293,6 +303,24 @@ impl Storage {
         &self.inner.blocking
     }
 
+    /// The block list of the server, and shared block lists.
+    #[must_use]
+    pub fn blocklist(&self) -> &Blocklist {
+        &self.inner.blocklist
+    }
+
+    /// Everything that waits for accounts, for its removal after a block.
+    #[must_use]
+    pub fn waiting(&self) -> &Waiting {
+        &self.inner.waiting
+    }
+
+    /// Addresses that users have written to.
+    #[must_use]
+    pub fn correspondents(&self) -> &crate::Correspondents {
+        &self.inner.correspondents
+    }
+
     /// XEP-0357 push services.
     #[must_use]
     pub fn push_services(&self) -> &PushServices {
@@ -303,6 +331,18 @@ impl Storage {
     #[must_use]
     pub fn reports(&self) -> &Reports {
         &self.inner.reports
+    }
+
+    /// Held messages of strangers.
+    #[must_use]
+    pub fn held(&self) -> &HeldMessages {
+        &self.inner.held
+    }
+
+    /// Policies for the messages of strangers.
+    #[must_use]
+    pub fn stranger_policies(&self) -> &StrangerPolicies {
+        &self.inner.stranger_policies
     }
 
     /// System properties.

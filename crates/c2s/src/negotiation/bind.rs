@@ -45,10 +45,8 @@ impl Negotiation {
     ) -> Result<Result<Arc<Session>, StanzaError>, ConnectionError> {
         let authenticated = self.authenticated.as_ref().ok_or_else(not_authorized)?;
         let account = self.find_account(authenticated);
-        let resource = match resource {
-            Some("") | None => random_id(),
-            Some(resource) => resource.to_owned(),
-        };
+        let requested = resource.filter(|resource| !resource.is_empty());
+        let resource = requested.map_or_else(random_id, str::to_owned);
         let full = match full_jid(&account.jid, &resource) {
             Ok(full) => full,
             Err(error) => return Ok(Err(error)),
@@ -57,6 +55,10 @@ impl Negotiation {
         let policy = self.settings.conflict_policy;
         match self.server.router.bind(&account, full, client, policy).await {
             Err(error) if error.condition == Condition::NotAuthorized => Err(outdated_login().into()),
+            Ok(session) if requested.is_none() => {
+                session.set_flag(router::UNGUESSABLE_RESOURCE);
+                Ok(Ok(session))
+            }
             result => Ok(result),
         }
     }

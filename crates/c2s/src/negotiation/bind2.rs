@@ -12,6 +12,8 @@ use crate::{bound_stream::BoundStream, stream_management::StreamManagement};
 const TAG_MAX_BYTES: usize = 64;
 /// Bytes of the hash that makes a client's resource unique.
 const SUFFIX_BYTES: usize = 9;
+/// Length in bytes from which the id of a client is taken to be random. XEP-0388 asks for a UUID.
+const RANDOM_ID_BYTES: usize = 32;
 
 impl Negotiation {
     /// Binds a resource made of the client's tag and its id, and enables the requested features. The reply is
@@ -29,6 +31,9 @@ impl Negotiation {
             Ok(session) => session,
             Err(error) => return Ok((Element::new("failed", ns::BIND2).child(error.to_element()), None)),
         };
+        if client.is_none_or(|id| id.len() >= RANDOM_ID_BYTES) {
+            session.set_flag(router::UNGUESSABLE_RESOURCE);
+        }
         let mut bound = BoundStream::new(&self.server, session);
         let mut reply = Element::new("bound", ns::BIND2);
         if let Some(enable) = request.find("enable", ns::STREAM_MANAGEMENT) {

@@ -3,6 +3,7 @@
 pub(crate) mod audience;
 pub(crate) mod push;
 pub(crate) mod push_order;
+pub(crate) mod requests;
 mod state;
 
 use protocol::{Condition, Jid, PresenceType, Stanza, StanzaError};
@@ -45,10 +46,13 @@ pub(crate) fn check_roster_limit(
     ))
 }
 
-/// Quota of one roster: contacts, and requests from strangers.
+/// Quota of one roster: contacts, and requests of strangers and of known senders. `requests` divides it.
 pub(crate) fn roster_quota(settings: &RosterSettings) -> ListQuota {
     ListQuota {
-        items: settings.max_items.saturating_add(settings.max_requests),
+        items: settings
+            .max_items
+            .saturating_add(settings.max_requests)
+            .saturating_mul(2),
         bytes: settings.max_bytes,
     }
 }

@@ -1,5 +1,6 @@
 //! XEP-0160: Offline Messages. Messages that no session takes wait in the account's message log.
 
+mod parts;
 mod quota;
 
 use std::{sync::Arc, time::Duration};
@@ -12,6 +13,7 @@ use router::{
 use storage::{LogId, LogRow};
 
 use crate::{LiveSettings, OfflinePolicy, OfflineSettings};
+pub(crate) use parts::STORED;
 pub(crate) use quota::Quota;
 
 /// Maximum number of messages that a session gets before it asks for more. Well below the size of its inbox.
@@ -85,7 +87,7 @@ impl Feature for Offline {
                 monitoring::OFFLINE_MESSAGES_DROPPED.increment();
                 FilterResult::Drop
             }
-            _ => FilterResult::Refuse(bounce()),
+            _ => FilterResult::Refuse(quota_full(message)),
         }
     }
 
@@ -142,22 +144,20 @@ async fn handle_undelivered(
 ) -> Result<Option<LogId>, StanzaError> {
     let settings = feature.settings.load().offline.clone();
     let decision = decide(settings.policy, &message.stanza);
-    let account = match (decision, account) {
+    let (quota, stanza) = (&feature.quota, &message.stanza);
+    let has_room = match (decision, account) {
         (Decision::Bounce, _) => return Err(bounce()),
-        (Decision::Drop, _) | (_, None) => return drop_message(message.ack_guard),
+        (Decision::Drop, _) => return drop_message(message.ack_guard),
         (_, Some(account)) if account.is_anonymous => return Err(bounce()),
-        (Decision::Store, Some(account)) => account,
-        (Decision::StoreWithinQuota, Some(account)) => {
-            if !message.is_counted && !feature.quota.take(cx, account, &message.stanza, &settings).await? {
-                return match settings.policy {
-                    OfflinePolicy::StoreOrDrop => drop_message(message.ack_guard),
-                    _ => Err(bounce()),
-                };
-            }
-            account
-        }
+        (Decision::Store, _) => true,
+        (_, Some(account)) => message.is_counted || quota.take(cx, account, stanza, &settings).await?,
+        (_, None) => (stanza.to.as_ref()).is_none_or(|to| quota.take_missing(cx, to, stanza, &settings)),
     };
-    feature.store(cx, account, message).await
+    match account {
+        Some(account) if has_room => feature.store(cx, account, message).await,
+        _ if has_room || settings.policy == OfflinePolicy::StoreOrDrop => drop_message(message.ack_guard),
+        _ => Err(quota_full(stanza)),
+    }
 }
 
 fn drop_message(ack_guard: Option<AckGuard>) -> Result<Option<LogId>, StanzaError> {
@@ -172,6 +172,15 @@ fn drop_message(ack_guard: Option<AckGuard>) -> Result<Option<LogId>, StanzaErro
 fn bounce() -> StanzaError {
     monitoring::OFFLINE_MESSAGES_BOUNCED.increment();
     Condition::ServiceUnavailable.into()
+}
+
+/// Like [`bounce`], for a message that finds no room. A chat room would remove an occupant for the usual error.
+fn quota_full(message: &Stanza) -> StanzaError {
+    let error = bounce();
+    match message.has("x", ns::MUC_USER) {
+        true => Condition::ResourceConstraint.into(),
+        false => error,
+    }
 }
 
 impl Offline {
@@ -269,8 +278,12 @@ fn send_row(cx: &Context, session: &Session, row: &LogRow) -> SendResult {
     let Some(stanza) = read_stored(account, row) else {
         return SendResult::Skipped;
     };
+    if cx.blocklist().refuses(&stanza) {
+        cx.discard_row(session, row.id);
+        return SendResult::Skipped;
+    }
     let is_read = row.is_archived && session.reads_from_archive(row.id);
-    if is_read || is_from_blocked(account, &stanza) {
+    if is_read || is_from_blocked(cx, account, &stanza) {
         cx.storage().log().acknowledge(account.id, [row.id]);
         session.release_row(row.id);
         return SendResult::Skipped;
@@ -289,11 +302,14 @@ fn send_row(cx: &Context, session: &Session, row: &LogRow) -> SendResult {
 
 /// Whether the sender is blocked. Then the message is not delivered, even if it is older than the block (XEP-0191
 /// §3.3).
-fn is_from_blocked(account: &Account, stanza: &Stanza) -> bool {
-    match (account.loaded(), &stanza.from) {
-        (Some(profile), Some(from)) => profile.blocked().matches(from),
-        _ => false,
-    }
+fn is_from_blocked(cx: &Context, account: &Account, stanza: &Stanza) -> bool {
+    let author = cx.author(stanza);
+    let mut senders = stanza.from.iter().chain(author.as_deref());
+    senders.any(|sender| {
+        account
+            .loaded()
+            .is_some_and(|profile| profile.blocked().matches(sender))
+    })
 }
 
 #[cfg(test)]

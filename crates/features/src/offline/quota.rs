@@ -1,5 +1,5 @@
-//! Quota of stored messages for each account. Messages that sessions have and not acknowledged yet count, too. One sender
-//! may use half of it, so that a stranger cannot keep others from writing.
+//! Quota of stored messages for each account. Messages that sessions have and not acknowledged yet count, too. `parts`
+//! divides it among the senders.
 //!
 //! Counts come from the database and are cached for a short time. Live chat does not wait for them: until an account's
 //! messages are counted, those in flight tell how much is stored at least.
@@ -12,10 +12,11 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza, StanzaError};
-use router::{Account, Context};
+use router::{Account, Context, Trust};
 use storage::{AccountId, LogUsage, StorageError};
 
-use crate::OfflineSettings;
+use super::parts::{Claim, Part, STORED, parts_of_stored};
+use crate::{OfflineSettings, missing_accounts::MissingAccounts};
 
 /// Time for which a count is cached.
 const CACHE_TIME: Duration = Duration::from_secs(10);
@@ -26,97 +27,34 @@ const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of accounts with cached counts.
 const MAX_COUNTS: usize = 10_000;
-/// Maximum number of senders in the counts of one account.
-const MAX_SENDERS: usize = 1000;
 /// Messages in flight are not counted while they use less than this part of the quota.
 const UNCOUNTED_PART: u64 = 8;
+/// Other nodes store messages, too. So a node counts again when remote strangers have added this part of the quota.
+const CLUSTER_PART: u64 = 100;
 
 /// Cached counts of the messages that are stored for accounts.
 #[derive(Default)]
 pub(crate) struct Quota {
-    counts: Mutex<HashMap<AccountId, Count>>,
+    accounts: Mutex<HashMap<AccountId, Arc<Cached>>>,
+    missing: MissingAccounts<Count>,
 }
 
-/// Usage of one account, and of those senders that were asked about.
+#[derive(Default)]
+struct Cached {
+    count: Mutex<Count>,
+    /// Locked while the database counts. Otherwise many senders at once would each find the same room.
+    counting: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// Usage of one account.
+#[derive(Default)]
 struct Count {
-    total: Usage,
-    senders: HashMap<Jid, Usage>,
-}
-
-#[derive(Clone, Copy)]
-struct Usage {
-    counted: LogUsage,
+    counted: HashMap<Part, LogUsage>,
+    /// Stands for every part while the database has not answered.
+    estimate: LogUsage,
+    counted_at: Option<Instant>,
     /// Messages since then. Some of them may be delivered already.
-    added: LogUsage,
-    counted_at: Instant,
-}
-
-/// Cached usage of an account and of one sender.
-#[derive(Clone, Copy)]
-struct Known {
-    total: Usage,
-    of_sender: Usage,
-}
-
-impl Usage {
-    fn now(counted: LogUsage) -> Self {
-        Self {
-            counted,
-            added: LogUsage::default(),
-            counted_at: Instant::now(),
-        }
-    }
-
-    fn add(&mut self, size: u64) {
-        self.added.rows += 1;
-        self.added.bytes = self.added.bytes.saturating_add(size);
-    }
-
-    /// The most that may be stored now.
-    fn max(&self) -> LogUsage {
-        LogUsage {
-            rows: self.counted.rows + self.added.rows,
-            bytes: self.counted.bytes.saturating_add(self.added.bytes),
-        }
-    }
-}
-
-impl Known {
-    fn now(total: LogUsage, of_sender: LogUsage) -> Self {
-        Self {
-            total: Usage::now(total),
-            of_sender: Usage::now(of_sender),
-        }
-    }
-
-    /// Age of the older count.
-    fn age(&self) -> Duration {
-        self.total.counted_at.min(self.of_sender.counted_at).elapsed()
-    }
-
-    /// Whether there is room for a message, even if nothing was delivered since the count.
-    fn has_space(&self, size: u64, settings: &OfflineSettings) -> bool {
-        has_space(self.total.max(), self.of_sender.max(), size, settings)
-    }
-
-    /// Whether the count itself left no room, a moment ago.
-    fn is_full(&self, size: u64, settings: &OfflineSettings) -> bool {
-        self.age() < RECOUNT_INTERVAL && !has_space(self.total.counted, self.of_sender.counted, size, settings)
-    }
-}
-
-/// Whether a message of this size has room in the quota, and in its sender's half of it.
-fn has_space(total: LogUsage, of_sender: LogUsage, size: u64, settings: &OfflineSettings) -> bool {
-    let fits = |usage: LogUsage, max_rows: u64, max_bytes: u64| {
-        usage.rows < max_rows && usage.bytes.saturating_add(size) <= max_bytes
-    };
-    let (rows, bytes) = (settings.max_messages, settings.max_bytes);
-    fits(total, rows, bytes) && fits(of_sender, rows.div_ceil(2), bytes.div_ceil(2))
-}
-
-/// Bare JID of the sender.
-fn sender_of(message: &Stanza, account: &Account) -> Jid {
-    message.from.as_ref().unwrap_or(&account.jid).to_bare()
+    added: HashMap<Part, LogUsage>,
 }
 
 impl Quota {
@@ -134,28 +72,17 @@ impl Quota {
         message: &Stanza,
         settings: &OfflineSettings,
     ) -> Result<bool, StanzaError> {
-        let (sender, size) = (sender_of(message, account), message.size() as u64);
-        if self.is_full(account.id, size, settings) {
-            return Ok(false);
+        let claim = Claim::of(cx, account, message, settings);
+        match self.of(account.id).take(cx, account, &claim, settings).await {
+            Ok(has_room) => Ok(report(cx, &claim, has_room)),
+            Err(StorageError::Unavailable(_)) => Ok(true),
+            Err(error) => Err(cx.unavailable("counting stored messages", &error)),
         }
-        let is_free = match self.cached(account.id, &sender) {
-            Some(known) if known.age() < CACHE_TIME && known.has_space(size, settings) => true,
-            Some(known) if known.is_full(size, settings) => false,
-            _ => match self.count(cx, account, &sender).await {
-                Ok((total, of_sender)) => has_space(total, of_sender, size, settings),
-                Err(StorageError::Unavailable(_)) => true,
-                Err(error) => return Err(cx.unavailable("counting stored messages", &error)),
-            },
-        };
-        if is_free {
-            self.add(account.id, &sender, size);
-        }
-        Ok(is_free)
     }
 
     /// Like [`Self::take`], for a message that sessions get. Waits for the database only if the quota seems to be full.
     pub(super) async fn take_live(
-        self: &Arc<Self>,
+        &self,
         cx: &Context,
         account: &Arc<Account>,
         message: &Stanza,
@@ -167,172 +94,175 @@ impl Quota {
         if is_little && !account.may_have_waiting() {
             return true;
         }
-        let (sender, size) = (sender_of(message, account), message.size() as u64);
-        if self.is_full(account.id, size, settings) {
-            return false;
-        }
-        let cached = self.cached(account.id, &sender);
-        let known = cached.unwrap_or_else(|| Known::now(in_flight, in_flight));
-        let is_free = if known.has_space(size, settings) {
-            if cached.is_none() || known.age() >= CACHE_TIME {
-                self.count_later(cx, account, &sender, known);
+        let (claim, cached) = (Claim::of(cx, account, message, settings), self.of(account.id));
+        let (has_room, is_old) = {
+            let mut count = cached.count.lock();
+            if count.counted_at.is_none() {
+                count.estimate = in_flight;
             }
-            true
-        } else if cached.is_some() && known.is_full(size, settings) {
-            false
-        } else {
-            let counted = self.count(cx, account, &sender).await;
-            let (total, of_sender) = counted.unwrap_or((in_flight, in_flight));
-            has_space(total, of_sender, size, settings)
+            let has_room = !count.is_outrun(cx, &claim, settings) && count.take(&claim);
+            (has_room, !count.is_newer_than(CACHE_TIME))
         };
-        if is_free {
-            self.add(account.id, &sender, size);
+        if !has_room {
+            let taken = cached.take(cx, account, &claim, settings).await;
+            return report(cx, &claim, taken.unwrap_or_else(|_| cached.count.lock().take(&claim)));
         }
-        is_free
+        if is_old && let Ok(counting) = cached.counting.clone().try_lock_owned() {
+            let (cx, account) = (cx.clone(), account.clone());
+            tokio::spawn(async move {
+                // An error leaves the estimate, until the next count.
+                let _ = cached.recount(&cx, &account).await;
+                drop(counting);
+            });
+        }
+        true
     }
 
-    /// Whether the quota had no room for anybody a moment ago. So messages of many senders are not counted one by one.
-    fn is_full(&self, account: AccountId, size: u64, settings: &OfflineSettings) -> bool {
-        let counts = self.counts.lock();
-        counts.get(&account).is_some_and(|count| {
-            let is_new = count.total.counted_at.elapsed() < RECOUNT_INTERVAL;
-            is_new && !has_space(count.total.counted, LogUsage::default(), size, settings)
-        })
+    /// Like [`Self::take`], for an account that does not exist.
+    pub(super) fn take_missing(&self, cx: &Context, to: &Jid, message: &Stanza, settings: &OfflineSettings) -> bool {
+        let nobody = Account::anonymous(to.to_bare());
+        let claim = Claim::of(cx, &nobody, message, settings);
+        let has_room = self
+            .missing
+            .take(&nobody.jid, &claim.sender, |count| count.take(&claim));
+        report(cx, &claim, has_room)
     }
 
     /// Removes the cached counts of an account, because messages are being delivered or deleted.
     pub(crate) fn forget(&self, account: AccountId) {
-        self.counts.lock().remove(&account);
+        self.accounts.lock().remove(&account);
     }
 
-    fn cached(&self, account: AccountId, sender: &Jid) -> Option<Known> {
-        let counts = self.counts.lock();
-        let count = counts.get(&account)?;
-        Some(Known {
-            total: count.total,
-            of_sender: *count.senders.get(sender)?,
-        })
-    }
-
-    /// Adds a message that will be stored to the cached counts.
-    fn add(&self, account: AccountId, sender: &Jid, size: u64) {
-        if let Some(count) = self.counts.lock().get_mut(&account) {
-            count.total.add(size);
-            if let Some(of_sender) = count.senders.get_mut(sender) {
-                of_sender.add(size);
+    /// The counts of an account. If too many are cached, they are for one use.
+    fn of(&self, account: AccountId) -> Arc<Cached> {
+        let mut accounts = self.accounts.lock();
+        if accounts.len() >= MAX_COUNTS && !accounts.contains_key(&account) {
+            accounts.retain(|_, cached| cached.count.lock().is_newer_than(CACHE_TIME));
+            if accounts.len() >= MAX_COUNTS {
+                return Arc::default();
             }
         }
-    }
-
-    /// Counts the stored messages in a task of its own. Until then the old counts are valid.
-    fn count_later(self: &Arc<Self>, cx: &Context, account: &Arc<Account>, sender: &Jid, mut known: Known) {
-        let now = Instant::now();
-        (known.total.counted_at, known.of_sender.counted_at) = (now, now);
-        self.cache(account.id, sender, known);
-        let (quota, cx, account, sender) = (self.clone(), cx.clone(), account.clone(), sender.clone());
-        tokio::spawn(async move {
-            // An error leaves the estimate, until the next count.
-            let _ = quota.count(&cx, &account, &sender).await;
-        });
-    }
-
-    /// Counts the stored messages of an account, and those among them that come from this sender. If the database does
-    /// not answer, the messages in flight are taken for all of them for a while.
-    async fn count(&self, cx: &Context, account: &Account, sender: &Jid) -> Result<(LogUsage, LogUsage), StorageError> {
-        let log = cx.storage().log();
-        let counting = log.usage_with_sender(account.id.into(), sender.as_str());
-        let counted = tokio::time::timeout(COUNT_TIMEOUT, counting).await;
-        let counted = counted.unwrap_or_else(|_| {
-            Err(StorageError::timed_out(
-                "stored messages were not counted within 2 seconds",
-            ))
-        });
-        let in_flight = account.in_flight_usage();
-        let (total, of_sender) = counted.as_ref().copied().unwrap_or((in_flight, in_flight));
-        self.cache(account.id, sender, Known::now(total, of_sender));
-        counted
-    }
-
-    fn cache(&self, account: AccountId, sender: &Jid, known: Known) {
-        let mut counts = self.counts.lock();
-        if counts.len() >= MAX_COUNTS {
-            counts.retain(|_, count| count.total.counted_at.elapsed() < CACHE_TIME);
-        }
-        if counts.len() >= MAX_COUNTS && !counts.contains_key(&account) {
-            return;
-        }
-        let count = counts.entry(account).or_insert_with(|| Count {
-            total: known.total,
-            senders: HashMap::new(),
-        });
-        count.total = known.total;
-        if count.senders.len() >= MAX_SENDERS {
-            count.senders.clear();
-        }
-        count.senders.insert(sender.clone(), known.of_sender);
+        accounts.entry(account).or_default().clone()
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_full_quota_is_not_counted_for_each_sender() {
-        let settings = OfflineSettings {
-            max_messages: 5,
-            ..OfflineSettings::default()
-        };
-        let (quota, account) = (Quota::default(), AccountId::new(1));
-        let sender: Jid = "romeo@localhost".parse().expect("it is valid");
-        assert!(!quota.is_full(account, 1, &settings), "it is unknown");
-        for (rows, expected) in [(4, false), (5, true)] {
-            let total = LogUsage { rows, bytes: 0 };
-            quota.cache(account, &sender, Known::now(total, LogUsage::default()));
-            assert_eq!(quota.is_full(account, 1, &settings), expected, "{rows}");
+/// Tells the operator of a refusal, and returns `has_room`.
+fn report(cx: &Context, claim: &Claim, has_room: bool) -> bool {
+    if !has_room {
+        STORED.count_refusal();
+        if claim.trust.is_stranger() {
+            cx.note_excess(&claim.sender, &STORED);
         }
     }
+    has_room
+}
 
-    #[test]
-    fn messages_since_the_last_count_fill_no_quota_without_a_new_count() {
-        let settings = OfflineSettings {
-            max_messages: 10,
-            ..OfflineSettings::default()
+impl Cached {
+    /// Counts a message if there is room. Asks the database if the cached count does not tell.
+    async fn take(
+        &self,
+        cx: &Context,
+        account: &Account,
+        claim: &Claim,
+        settings: &OfflineSettings,
+    ) -> Result<bool, StorageError> {
+        let try_take = || self.count.lock().try_take(cx, claim, settings);
+        if let Some(has_room) = try_take() {
+            return Ok(has_room);
+        }
+        let _counting = self.counting.lock().await;
+        if let Some(has_room) = try_take() {
+            return Ok(has_room);
+        }
+        self.recount(cx, account).await?;
+        Ok(self.count.lock().take(claim))
+    }
+
+    /// Counts the stored messages. If the database does not answer, the messages in flight are taken for all of them for
+    /// a while. The caller holds `counting`.
+    async fn recount(&self, cx: &Context, account: &Account) -> Result<(), StorageError> {
+        let included = self.count.lock().added.clone();
+        let counted = tokio::time::timeout(COUNT_TIMEOUT, count_stored(cx, account)).await;
+        let late = |_| {
+            Err(StorageError::timed_out(
+                "stored messages were not counted within 2 seconds",
+            ))
         };
-        let usage = |rows| LogUsage { rows, bytes: 0 };
-        for (counted, added, has_space, is_full) in [(0, 4, true, false), (0, 5, false, false), (5, 0, false, true)] {
-            let mut known = Known::now(usage(counted), usage(counted));
-            for _ in 0..added {
-                known.of_sender.add(0);
+        let (counted, estimate, result) = match counted.unwrap_or_else(late) {
+            Ok(counted) => (counted, LogUsage::default(), Ok(())),
+            Err(error) => (HashMap::new(), account.in_flight_usage(), Err(error)),
+        };
+        let mut count = self.count.lock();
+        (count.counted, count.estimate, count.counted_at) = (counted, estimate, Some(Instant::now()));
+        count.added.retain(|part, added| {
+            let included = included.get(part).copied().unwrap_or_default();
+            (added.rows, added.bytes) = (added.rows - included.rows, added.bytes - included.bytes);
+            added.rows > 0
+        });
+        result
+    }
+}
+
+async fn count_stored(cx: &Context, account: &Account) -> Result<HashMap<Part, LogUsage>, StorageError> {
+    let mut counted = HashMap::new();
+    for (peer, usage) in cx.storage().log().usage_by_peer(account.id.into()).await? {
+        for part in parts_of_stored(cx, account, &peer).await {
+            add(counted.entry(part).or_default(), usage);
+        }
+    }
+    Ok(counted)
+}
+
+impl Count {
+    /// Like [`Self::take`]; `None` if the database has to count first.
+    fn try_take(&mut self, cx: &Context, claim: &Claim, settings: &OfflineSettings) -> Option<bool> {
+        if self.is_newer_than(CACHE_TIME) && !self.is_outrun(cx, claim, settings) && self.take(claim) {
+            return Some(true);
+        }
+        let is_full = self.is_newer_than(RECOUNT_INTERVAL) && !claim.fits(|part| self.counted(part));
+        is_full.then_some(false)
+    }
+
+    /// Adds a message if there is room for it, even if nothing was delivered since the count.
+    fn take(&mut self, claim: &Claim) -> bool {
+        let has_room = claim.fits(|part| {
+            let mut usage = self.counted(part);
+            add(&mut usage, self.added(part));
+            usage
+        });
+        if has_room {
+            let (rows, bytes) = (1, claim.size);
+            for (part, _) in &claim.parts {
+                add(self.added.entry(*part).or_default(), LogUsage { rows, bytes });
             }
-            assert_eq!(known.has_space(1, &settings), has_space, "{counted} + {added}");
-            assert_eq!(known.is_full(1, &settings), is_full, "{counted} + {added}");
         }
+        has_room
     }
 
-    #[test]
-    fn one_sender_may_use_half_of_the_quota() {
-        let settings = OfflineSettings {
-            max_messages: 5,
-            max_bytes: 1001,
-            ..OfflineSettings::default()
-        };
-        let usage = |rows, bytes| LogUsage { rows, bytes };
-        for (total, of_sender, expected) in [
-            (usage(0, 0), usage(0, 0), true),
-            (usage(4, 0), usage(2, 0), true),
-            (usage(5, 0), usage(0, 0), false),
-            (usage(3, 0), usage(3, 0), false),
-            (usage(1, 901), usage(0, 0), true),
-            (usage(1, 902), usage(0, 0), false),
-            (usage(1, 401), usage(1, 401), true),
-            (usage(1, 402), usage(1, 402), false),
-        ] {
-            assert_eq!(
-                has_space(total, of_sender, 100, &settings),
-                expected,
-                "{total:?} {of_sender:?}"
-            );
+    /// Whether a flood by way of several nodes may have made the count useless for this sender.
+    fn is_outrun(&self, cx: &Context, claim: &Claim, settings: &OfflineSettings) -> bool {
+        if claim.trust != Trust::RemoteStranger || cx.is_standalone() {
+            return false;
         }
+        let added = self.added(Part::RemoteStrangers);
+        added.rows >= settings.max_messages.div_ceil(CLUSTER_PART)
+            || added.bytes >= settings.max_bytes.div_ceil(CLUSTER_PART)
     }
+
+    fn is_newer_than(&self, age: Duration) -> bool {
+        self.counted_at.is_some_and(|at| at.elapsed() < age)
+    }
+
+    fn counted(&self, part: Part) -> LogUsage {
+        self.counted.get(&part).copied().unwrap_or(self.estimate)
+    }
+
+    fn added(&self, part: Part) -> LogUsage {
+        self.added.get(&part).copied().unwrap_or_default()
+    }
+}
+
+fn add(usage: &mut LogUsage, more: LogUsage) {
+    usage.rows += more.rows;
+    usage.bytes += more.bytes;
 }

@@ -1,7 +1,11 @@
 //! Tasks that notify push services. There is one at most for each subject, such as a service.
 
-use std::{collections::HashMap, hash::Hash};
+use std::{
+    collections::{HashMap, hash_map::Entry},
+    hash::Hash,
+};
 
+use limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::xep::push_notifications::Summary;
 use storage::AccountId;
@@ -11,76 +15,79 @@ const JOBS_MAX: usize = 10_000;
 /// Maximum number of tasks of one account. It has at most 16 services, but the tasks of replaced ones may still run.
 const JOBS_OF_ACCOUNT_MAX: usize = 64;
 
-/// The running tasks. What arrives for the subject of a running task is handled together, after that.
-pub(super) struct Jobs<K>(Mutex<State<K>>);
+pub(crate) const TASKS: Limit = Limit {
+    name: "push_tasks",
+    subject: "Push notifications that wait for the database, and as many that wait for their service",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(JOBS_MAX)),
+        ("account", Bound::Fixed(JOBS_OF_ACCOUNT_MAX)),
+    ],
+    excess: "The message waits without a notification. Strangers cause none while half of the places are taken.",
+};
 
-struct State<K> {
-    /// Subjects of each account, with what has arrived for them.
-    accounts: HashMap<AccountId, HashMap<K, Option<Summary>>>,
-    count: usize,
+/// The running tasks. What arrives for the subject of a running task is handled together, after that.
+pub(super) struct Jobs<K> {
+    running: Mutex<HashMap<(AccountId, K), Job>>,
+    budget: Budget<AccountId>,
+}
+
+struct Job {
+    /// Summary of what has arrived since the task has begun its work.
+    arrived: Option<Summary>,
+    _permit: Permit<AccountId>,
 }
 
 impl<K> Default for Jobs<K> {
     fn default() -> Self {
-        Self(Mutex::new(State {
-            accounts: HashMap::new(),
-            count: 0,
-        }))
+        Self {
+            running: Mutex::default(),
+            budget: Budget::new(&TASKS, JOBS_MAX, JOBS_OF_ACCOUNT_MAX),
+        }
     }
 }
 
-impl<K: Eq + Hash> Jobs<K> {
+impl<K: Eq + Hash + Clone> Jobs<K> {
     /// Adds a summary. Returns it if the caller has to start a task.
     pub(super) fn begin(&self, account: AccountId, subject: K, summary: Summary) -> Option<Summary> {
-        let mut state = self.0.lock();
-        if let Some(waiting) = state.waiting(account, &subject) {
-            let earlier = waiting.as_ref().map_or(0, |earlier| earlier.messages);
-            *waiting = Some(Summary {
-                messages: earlier.saturating_add(summary.messages),
-                ..summary
-            });
-            return None;
+        match self.running.lock().entry((account, subject)) {
+            Entry::Occupied(job) => {
+                let arrived = &mut job.into_mut().arrived;
+                let earlier = arrived.as_ref().map_or(0, |earlier| earlier.messages);
+                *arrived = Some(Summary {
+                    messages: earlier.saturating_add(summary.messages),
+                    ..summary
+                });
+                None
+            }
+            Entry::Vacant(place) => {
+                place.insert(Job {
+                    arrived: None,
+                    _permit: self.budget.try_take(account, 1).ok()?,
+                });
+                Some(summary)
+            }
         }
-        let of_account = state.accounts.get(&account).map_or(0, HashMap::len);
-        if state.count >= JOBS_MAX || of_account >= JOBS_OF_ACCOUNT_MAX {
-            monitoring::PUSH_NOTIFICATIONS_DROPPED.increment();
-            return None;
-        }
-        state.count += 1;
-        state.accounts.entry(account).or_default().insert(subject, None);
-        Some(summary)
     }
 
     /// Returns the summary of what has arrived meanwhile. If there is none, the task ends.
     pub(super) fn next(&self, account: AccountId, subject: &K) -> Option<Summary> {
-        let mut state = self.0.lock();
-        let next = state.waiting(account, subject).and_then(Option::take);
+        let (key, mut running) = ((account, subject.clone()), self.running.lock());
+        let next = running.get_mut(&key)?.arrived.take();
         if next.is_none() {
-            state.remove(account, subject);
+            running.remove(&key);
         }
         next
     }
 
     /// Ends a task that has no more use.
     pub(super) fn stop(&self, account: AccountId, subject: &K) {
-        self.0.lock().remove(account, subject);
-    }
-}
-
-impl<K: Eq + Hash> State<K> {
-    /// What has arrived for a task; `None` if there is no such task.
-    fn waiting(&mut self, account: AccountId, subject: &K) -> Option<&mut Option<Summary>> {
-        self.accounts.get_mut(&account)?.get_mut(subject)
+        self.running.lock().remove(&(account, subject.clone()));
     }
 
-    fn remove(&mut self, account: AccountId, subject: &K) {
-        let Some(subjects) = self.accounts.get_mut(&account) else {
-            return;
-        };
-        self.count -= usize::from(subjects.remove(subject).is_some());
-        if subjects.is_empty() {
-            self.accounts.remove(&account);
-        }
+    /// Whether half of the tasks run.
+    pub(super) fn is_half_full(&self) -> bool {
+        self.budget.used() >= JOBS_MAX / 2
     }
 }
 

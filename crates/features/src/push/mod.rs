@@ -1,6 +1,7 @@
 //! XEP-0357: Push Notifications. When a message waits, the push service of the client's app wakes it.
 
 mod jobs;
+mod strangers;
 mod summary;
 
 use std::{sync::Arc, time::Duration};
@@ -15,6 +16,9 @@ use storage::{AccountId, PushService, PushServiceId, StorageError};
 
 use crate::{LiveSettings, errors};
 use jobs::Jobs;
+pub(crate) use jobs::TASKS;
+pub(crate) use strangers::OF_STRANGERS;
+use strangers::StrangerRates;
 
 /// Time that a push service has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,6 +31,7 @@ pub(crate) struct Push {
     settings: LiveSettings,
     lookups: Arc<Jobs<Target>>,
     notifications: Arc<Jobs<PushServiceId>>,
+    strangers: Arc<StrangerRates>,
 }
 
 /// Resource of the client that a message waits for; `None`: any client.
@@ -45,6 +50,7 @@ impl Push {
             settings: settings.clone(),
             lookups: Arc::default(),
             notifications: Arc::default(),
+            strangers: Arc::default(),
         })
     }
 }
@@ -72,6 +78,10 @@ impl Feature for Push {
         }
         let account = errors::owner(request)?;
         let parsed = PushRequest::parse(&request.payload)?;
+        if matches!(&parsed, PushRequest::Enable { service, .. } if !can_be_service(&request.cx, service)) {
+            let text = "this address cannot be a push service; name the service of the app, without a resource";
+            return Err(StanzaError::with_text(Condition::NotAllowed, text));
+        }
         change(request, account.id, &parsed).await.map_err(|error| {
             errors::storage(&request.cx, "changing push services", &error, Condition::NotAcceptable)
         })?;
@@ -85,6 +95,18 @@ impl Feature for Push {
         let Some(summary) = summary::summary(stanza, &self.settings.load().push) else {
             return;
         };
+        let sender = cx.sender_of(account, stanza);
+        if sender.trust.is_stranger() {
+            if self.lookups.is_half_full() || self.notifications.is_half_full() {
+                return TASKS.count_refusal();
+            }
+            if !self
+                .strangers
+                .try_spend(account.id, sender.trust, cx.origin(&sender.jid))
+            {
+                return;
+            }
+        }
         let target = session.map(|session| session.resource().to_owned());
         if let Some(summary) = self.lookups.begin(account.id, target.clone(), summary) {
             let (push, cx) = (self.clone(), cx.on_behalf_of(&account.jid));
@@ -95,6 +117,12 @@ impl Feature for Push {
             tokio::spawn(async move { push.find_services(&cx, &recipient, target, summary).await });
         }
     }
+}
+
+/// Whether an address may get notifications. They come from the host, which everybody here trusts. So they must reach
+/// no client: not directly, and not by way of a room.
+fn can_be_service(cx: &Context, address: &Jid) -> bool {
+    address.is_bare() && !cx.hosts().contains(address.domain()) && !cx.is_relay(address)
 }
 
 async fn change(request: &Request, account: AccountId, parsed: &PushRequest) -> Result<(), StorageError> {
@@ -151,7 +179,7 @@ impl Push {
     async fn send(&self, cx: &Context, recipient: &Recipient, mut service: PushService, summary: Summary) {
         let mut next = Some(summary);
         while let Some(summary) = next {
-            let result = match notification(&recipient.host, &service, &summary) {
+            let result = match notification(cx, &recipient.host, &service, &summary) {
                 Some(notification) => cx.request(notification, ANSWER_TIMEOUT).await.map(|_| ()),
                 None => Err(RequestError::Refused(Condition::JidMalformed.into())),
             };
@@ -164,12 +192,15 @@ impl Push {
 }
 
 /// The request for a service; `None` if the present rules refuse its address.
-fn notification(host: &Jid, service: &PushService, summary: &Summary) -> Option<Stanza> {
+fn notification(cx: &Context, host: &Jid, service: &PushService, summary: &Summary) -> Option<Stanza> {
     let options = service.options.as_deref();
     let options = options.and_then(|xml| tree::parse(xml, ns::CLIENT).ok());
-    let request = Stanza::iq(IqType::Set)
-        .from(host.clone())
-        .to(service.service.parse().ok()?);
+    let to = service
+        .service
+        .parse::<Jid>()
+        .ok()
+        .filter(|to| can_be_service(cx, to))?;
+    let request = Stanza::iq(IqType::Set).from(host.clone()).to(to);
     Some(request.child(&summary.publish_to(&service.node, options)))
 }
 

@@ -7,6 +7,7 @@ use protocol::{
         push_notifications::Summary,
     },
 };
+use router::has_readable_content;
 
 use crate::{PushSettings, PushText};
 
@@ -15,17 +16,8 @@ const PLACEHOLDER: &str = "New message";
 /// Maximum length of a text, in characters. The services of phone vendors take 4 KiB.
 const TEXT_MAX_CHARS: usize = 500;
 
-/// Elements with encrypted messages: of OMEMO, and of PGP in its new and its old form.
-const ENCRYPTED: [(&str, &str); 4] = [
-    ("encrypted", "eu.siacs.conversations.axolotl"),
-    ("encrypted", "urn:xmpp:omemo:2"),
-    ("openpgp", "urn:xmpp:openpgp:0"),
-    ("x", "jabber:x:encrypted"),
-];
 /// XEP-0166: start of a call or a file transfer.
 const JINGLE: &str = "urn:xmpp:jingle:1";
-/// XEP-0353: calls that ring on all clients.
-const CALLS: &str = "urn:xmpp:jingle-message:0";
 
 /// The summary of a waiting stanza; `None` if the user need not see it now. A copy of a received message (XEP-0280) is
 /// announced like the message. The user knows what another client has sent.
@@ -56,24 +48,13 @@ fn summary_of(stanza: &Stanza, settings: &PushSettings) -> Option<Summary> {
 /// Whether a stanza is a message for a person, or a call. Typing notifications, receipts and the like are not.
 fn is_for_user(stanza: &Stanza) -> bool {
     match stanza.kind {
-        Kind::Message(MessageType::Normal | MessageType::Chat) => stanza.children.iter().any(is_content),
+        Kind::Message(MessageType::Normal | MessageType::Chat) => has_readable_content(stanza),
         Kind::Message(MessageType::Groupchat) => stanza.has("body", ns::CLIENT) && !stanza.has("subject", ns::CLIENT),
         Kind::Iq(IqType::Set) => {
             let action = stanza.find("jingle", JINGLE).and_then(|jingle| jingle.attr("action"));
             action.as_deref() == Some("session-initiate")
         }
         _ => false,
-    }
-}
-
-fn is_content(child: &Child) -> bool {
-    match child.name() {
-        "body" => child.is_in(ns::CLIENT),
-        "propose" => child.is_in(CALLS),
-        "x" if child.is_in(ns::CONFERENCE) => true,
-        // Without a payload, OMEMO only exchanges keys.
-        "encrypted" if !child.to_element().elements().any(|part| part.name == "payload") => false,
-        name => ENCRYPTED.iter().any(|(known, ns)| *known == name && child.is_in(ns)),
     }
 }
 

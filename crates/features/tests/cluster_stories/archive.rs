@@ -135,7 +135,11 @@ async fn a_message_and_its_copies_go_to_a_node_together() {
     romeo
         .sends("<message type='chat' to='juliet@localhost'><body>hi</body></message>")
         .await;
-    assert_eq!(cluster.frames() - before, 1);
+    assert_eq!(
+        cluster.frames() - before,
+        2,
+        "the other frame says that he has written to her"
+    );
     cluster.settle().await;
     assert_eq!(received(&mut juliet), "m");
     assert_eq!(others.each_mut().map(received), ["r", "r"]);

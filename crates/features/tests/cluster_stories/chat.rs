@@ -103,14 +103,12 @@ async fn iq_requests_reach_clients_on_other_nodes_and_responses_return() {
 #[tokio::test]
 async fn requests_of_a_stranger_reach_only_a_client_on_another_node_that_has_written_to_them() {
     let cluster = ClusterHarness::open(2).await;
-    let mut tybalt = cluster.harness(1).online("tybalt@localhost/street").await;
+    let mut tybalt = cluster.harness(1).online("tybalt@example.net/street").await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
     let request = "<iq type='get' id='q' to='juliet@localhost/balcony'><query xmlns='urn:x'/></iq>";
     for has_written in [false, true] {
         if has_written {
-            juliet
-                .sends("<message type='chat' to='tybalt@localhost'><body>hi</body></message>")
-                .await;
+            juliet.sends("<message type='chat' to='tybalt@example.net'/>").await;
         }
         cluster.settle().await;
         tybalt.skips();

@@ -1,6 +1,7 @@
 //! Features in a cluster: presence, messages and rosters between nodes, without duplicates.
 
 mod archive;
+mod blocklist;
 mod chat;
 mod conflict;
 mod contacts;
@@ -16,3 +17,5 @@ mod server_requests;
 mod services;
 mod shared_rosters;
 mod stanza_ids;
+mod strangers;
+mod trust;

@@ -259,9 +259,9 @@ async fn a_missing_row_closes_the_stream_only_once_its_node_confirms_the_loss() 
     log.flush().await.unwrap();
     // Node 2 cannot tell whether the row is deleted or not written yet.
     cluster.cut(2, 1);
-    // The overflow is read 100 rows at a time. The last read lacks a row.
+    // The overflow begins at seven eighths of the inbox, and is read 100 rows at a time. The last read lacks a row.
     let mut received = 0;
-    while received < 4_096 + 900 {
+    while received < 3_584 + 1_400 {
         received += ids(&mut juliet).len();
         cluster.settle().await;
     }

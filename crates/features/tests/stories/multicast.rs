@@ -119,27 +119,23 @@ async fn a_stanza_with_a_bad_address_reaches_nobody() {
 }
 
 #[tokio::test]
-async fn other_servers_reach_users_here_but_cannot_use_the_server_as_a_relay() {
+async fn other_servers_are_not_offered_multicast_and_cannot_use_it() {
     let harness = Harness::open().await;
+    let others = testkit::other_servers::OtherServers::of(&harness.router);
     let mut juliet = harness.online(JULIET).await;
-    let from = "from='rosaline@elsewhere.example/x' to='localhost'";
-    let here = "<address type='to' jid='juliet@localhost'/>";
-    let there = "<address type='to' jid='paris@third.example'/>";
-    for (addresses, is_delivered) in [(here.to_owned(), true), (format!("{here}{there}"), false)] {
-        harness
-            .arrives(&format!(
-                "<message {from}>{}<body>hi</body></message>",
-                list(&addresses)
-            ))
-            .await;
-        if is_delivered {
-            juliet.receives(&format!(
-                "<message from='rosaline@elsewhere.example/x' to='juliet@localhost'><body>hi</body>{}</message>",
-                list("<address type='to' jid='juliet@localhost' delivered='true'/>")
-            ));
-        }
-        juliet.receives_nothing();
-    }
+    let head = "from='rosaline@elsewhere.example/x' to='localhost'";
+    let addresses = list("<address type='to' jid='juliet@localhost'/>");
+    harness
+        .arrives(&format!("<message {head}>{addresses}<body>hi</body></message>"))
+        .await;
+    let query = "<query xmlns='http://jabber.org/protocol/disco#info'/>";
+    harness
+        .arrives(&format!("<iq type='get' id='1' {head}>{query}</iq>"))
+        .await;
+    juliet.receives_nothing();
+    let answers: Vec<String> = others.take().iter().map(protocol::Stanza::to_xml).collect();
+    assert!(answers[0].contains("<forbidden "), "{answers:?}");
+    assert!(answers[1].contains("<feature ") && !answers[1].contains(protocol::ns::ADDRESSES));
 }
 
 #[tokio::test]

@@ -84,7 +84,7 @@ async fn one_sender_may_use_half_of_the_quota() {
         ..OfflineSettings::default()
     })
     .await;
-    harness.account("juliet@localhost").await;
+    harness.make_contacts("juliet@localhost", "paris@localhost").await;
     for sender in [ROMEO, "paris@localhost/church"] {
         let mut sender = harness.online(sender).await;
         for _ in 0..5 {

@@ -1,18 +1,51 @@
 //! XEP-0357: Push Notifications.
 
+use std::{collections::VecDeque, sync::Arc};
+
 use features::{PushSettings, PushText, Settings};
 use protocol::{Condition, Stanza, xep::data_forms::Form};
+use router::Router;
 use storage::PushService;
 use testkit::{
+    other_servers::OtherServers,
     refusals::refused,
-    test_router::{Client, Harness},
+    test_rooms::RoomHarness,
+    test_router::{Client, Harness, jid},
 };
 
 use crate::offline::{JULIET, ROMEO, says};
 
-/// A client that plays the push service.
-const APP: &str = "app@localhost/push";
+const APP: &str = "push.example";
 const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
+
+/// The push service, on another server.
+struct App {
+    router: Arc<Router>,
+    others: OtherServers,
+    arrived: VecDeque<Stanza>,
+}
+
+impl App {
+    fn of(harness: &Harness) -> Self {
+        Self {
+            router: harness.router.clone(),
+            others: OtherServers::of(&harness.router),
+            arrived: VecDeque::new(),
+        }
+    }
+
+    fn next_stanza(&mut self) -> Option<Stanza> {
+        let stanzas = self.others.take().into_iter();
+        self.arrived
+            .extend(stanzas.filter(|stanza| stanza.to == Some(jid(APP))));
+        self.arrived.pop_front()
+    }
+
+    async fn sends(&self, xml: &str) {
+        let stanza = Stanza::parse(xml.as_bytes()).expect("it is valid");
+        self.router.route(stanza.from(jid(APP))).await;
+    }
+}
 
 /// What the service gets.
 struct Notification {
@@ -48,7 +81,7 @@ async fn enables(client: &mut Client, node: &str, inside: &str) {
 }
 
 /// The next notification. A separate task sends it.
-async fn notification(app: &mut Client) -> Notification {
+async fn notification(app: &mut App) -> Notification {
     let stanza = loop {
         match app.next_stanza() {
             Some(stanza) => break stanza,
@@ -72,12 +105,12 @@ impl Notification {
         self.summary.get("last-message-body")
     }
 
-    async fn accept(&self, app: &mut Client) {
+    async fn accept(&self, app: &App) {
         app.sends(&format!("<iq type='result' id='{}' to='localhost'/>", self.id))
             .await;
     }
 
-    async fn refuse(&self, app: &mut Client, kind: &str, condition: &str) {
+    async fn refuse(&self, app: &App, kind: &str, condition: &str) {
         let error = format!("<error type='{kind}'><{condition} xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>");
         app.sends(&format!(
             "<iq type='error' id='{}' to='localhost'>{error}</iq>",
@@ -104,7 +137,7 @@ async fn until(harness: &Harness, is_stored: impl Fn(&[PushService]) -> bool) {
 #[tokio::test]
 async fn a_message_for_an_offline_account_wakes_its_app() {
     let harness = Harness::open().await;
-    let (mut app, mut romeo) = (harness.client(APP).await, harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.client(JULIET).await;
     let options = "<x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'>\
                    <value>http://jabber.org/protocol/pubsub#publish-options</value></field>\
@@ -128,7 +161,7 @@ async fn a_message_for_an_offline_account_wakes_its_app() {
 #[tokio::test]
 async fn only_messages_that_no_client_shows_are_announced() {
     let harness = with_texts().await;
-    let (mut app, mut romeo) = (harness.client(APP).await, harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.online(JULIET).await;
     enables(&mut juliet, "n", "").await;
     says(&mut romeo, "juliet@localhost", "seen").await;
@@ -147,7 +180,7 @@ async fn only_messages_that_no_client_shows_are_announced() {
 #[tokio::test]
 async fn a_lost_client_is_woken_without_the_others() {
     let harness = with_texts().await;
-    let mut app = harness.client(APP).await;
+    let mut app = App::of(&harness);
     let mut phone = harness.client("juliet@localhost/phone").await;
     let mut tablet = harness.client("juliet@localhost/tablet").await;
     enables(&mut phone, "phone", "").await;
@@ -164,14 +197,14 @@ async fn a_lost_client_is_woken_without_the_others() {
         waits(client, node);
         let notification = notification(&mut app).await;
         assert_eq!((notification.node.as_str(), notification.text()), (node, Some(node)));
-        notification.accept(&mut app).await;
+        notification.accept(&app).await;
     }
 }
 
 #[tokio::test]
 async fn a_slow_service_gets_later_messages_together() {
     let harness = with_texts().await;
-    let (mut app, mut romeo) = (harness.client(APP).await, harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     juliet.leaves().await;
@@ -181,11 +214,11 @@ async fn a_slow_service_gets_later_messages_together() {
     let (mut announced, mut last) = (0, String::new());
     while announced < 4 {
         let notification = notification(&mut app).await;
-        app.receives_nothing();
+        assert!(app.next_stanza().is_none());
         let count = notification.summary.get("message-count").expect("a number");
         announced += count.parse::<u32>().expect("a number");
         last = notification.text().unwrap_or_default().to_owned();
-        notification.accept(&mut app).await;
+        notification.accept(&app).await;
     }
     assert_eq!((announced, last.as_str()), (4, "four"));
 }
@@ -194,7 +227,7 @@ async fn a_slow_service_gets_later_messages_together() {
 #[tokio::test]
 async fn a_service_that_refuses_a_client_is_forgotten_and_one_that_is_down_is_not() {
     let harness = Harness::open().await;
-    let (mut app, mut romeo) = (harness.client(APP).await, harness.client(ROMEO).await);
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     for (kind, condition) in [
@@ -206,43 +239,71 @@ async fn a_service_that_refuses_a_client_is_forgotten_and_one_that_is_down_is_no
         ("wait", "resource-constraint"),
     ] {
         says(&mut romeo, "juliet@localhost", "one").await;
-        notification(&mut app).await.refuse(&mut app, kind, condition).await;
+        notification(&mut app).await.refuse(&app, kind, condition).await;
         until(&harness, |found| found.len() == 1 && found[0].is_failing).await;
         says(&mut romeo, "juliet@localhost", "two").await;
-        notification(&mut app).await.accept(&mut app).await;
+        notification(&mut app).await.accept(&app).await;
         until(&harness, |found| found.len() == 1 && !found[0].is_failing).await;
     }
     for condition in ["item-not-found", "feature-not-implemented", "not-allowed"] {
         enables(&mut juliet, "n", "").await;
         says(&mut romeo, "juliet@localhost", "three").await;
-        notification(&mut app).await.refuse(&mut app, "cancel", condition).await;
+        notification(&mut app).await.refuse(&app, "cancel", condition).await;
         until(&harness, <[PushService]>::is_empty).await;
     }
 }
 
-/// Notifications come from the host, which may change every node of its publish-subscribe service.
+/// Notifications come from the host. They would pass block lists and the rule for strangers, and the host may change
+/// every node of its publish-subscribe service.
 #[tokio::test]
-async fn nobody_publishes_with_the_rights_of_the_host() {
-    let harness = Harness::open().await;
+async fn no_account_and_no_room_here_can_be_a_push_service() {
+    let rooms = RoomHarness::open().await;
+    let harness = &rooms.harness;
     let (mut juliet, mut romeo) = (harness.client(JULIET).await, harness.client(ROMEO).await);
-    let request = |kind: &str, content: &str| {
-        format!("<iq type='{kind}' id='p' to='pubsub.localhost'><pubsub xmlns='{PUBSUB}'>{content}</pubsub></iq>")
-    };
-    romeo.sends(&request("set", "<create node='news'/>")).await;
-    juliet
-        .asks(
-            "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='pubsub.localhost' node='news'/></iq>",
-            &format!("<iq type='result' id='e' to='{JULIET}'/>"),
-        )
-        .await;
+    let (account, services) = (juliet.session.account.id, harness.router.storage().push_services());
+    for service in [
+        ROMEO,
+        "romeo@localhost",
+        "example.net",
+        "pubsub.localhost",
+        "ball@conference.localhost/romeo",
+        "rosaline@elsewhere.example/phone",
+    ] {
+        let enable = format!("<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{service}' node='n'/></iq>");
+        assert_eq!(refused(&mut juliet, &enable).await, Condition::NotAllowed, "{service}");
+        // An earlier version has stored it.
+        let stored = services.enable(account, service, "n", "balcony", None).await;
+        stored.expect("the database answers");
+    }
     juliet.leaves().await;
     says(&mut romeo, "juliet@localhost", "hi").await;
-    // The service refuses the notification, and so it is forgotten.
-    until(&harness, <[PushService]>::is_empty).await;
-    romeo.skips();
-    romeo.sends(&request("get", "<items node='news'/>")).await;
-    let items = romeo.next_stanza().expect("an answer").to_xml();
-    assert!(items.contains("type='result'") && !items.contains("<item "), "{items}");
+    until(harness, <[PushService]>::is_empty).await;
+    romeo.receives_nothing();
+}
+
+#[tokio::test]
+async fn a_domain_wakes_a_phone_a_few_times_and_others_still_do() {
+    let harness = with_texts().await;
+    let mut app = App::of(&harness);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.leaves().await;
+    let spam = (0..40).map(|number| (format!("s{number}@junk.example"), "spam"));
+    for (from, text) in spam.chain([("rosaline@elsewhere.example".to_owned(), "honest")]) {
+        let message = format!("<message from='{from}' to='juliet@localhost'><body>{text}</body></message>");
+        harness.arrives(&message).await;
+    }
+    let mut announced = 0;
+    loop {
+        let notification = notification(&mut app).await;
+        let count = notification.summary.get("message-count").expect("a number");
+        announced += count.parse::<u32>().expect("a number");
+        if notification.text() == Some("honest") {
+            break;
+        }
+        notification.accept(&app).await;
+    }
+    assert_eq!(announced, 10 + 1);
 }
 
 #[tokio::test]

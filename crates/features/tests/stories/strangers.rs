@@ -82,23 +82,19 @@ async fn requests_of_a_stranger_reach_only_a_client_that_has_written_to_them() {
     let request = "<iq type='get' id='q' to='juliet@localhost/balcony'><query xmlns='jabber:iq:version'/></iq>";
     for (written, is_answered) in [
         (&[][..], false),
-        (
-            &["<message type='chat' to='tybalt@localhost'><body>hi</body></message>"],
-            true,
-        ),
-        (&["<message to='tybalt@localhost/street'/>"], true),
-        (&["<presence to='tybalt@localhost'/>"], true),
+        (&["<message type='chat' to='tybalt@example.net'/>"], true),
+        (&["<message to='tybalt@example.net/street'/>"], true),
+        (&["<presence to='tybalt@example.net'/>"], true),
         (
             &[
-                "<presence to='tybalt@localhost'/>",
-                "<presence type='unavailable' to='tybalt@localhost'/>",
+                "<presence to='tybalt@example.net'/>",
+                "<presence type='unavailable' to='tybalt@example.net'/>",
             ],
             false,
         ),
         // These do not tell the resource.
-        (&["<presence type='subscribe' to='tybalt@localhost'/>"], false),
         (
-            &["<iq type='get' id='v' to='tybalt@localhost'><vCard xmlns='vcard-temp'/></iq>"],
+            &["<iq type='get' id='v' to='tybalt@example.net'><vCard xmlns='vcard-temp'/></iq>"],
             false,
         ),
         (
@@ -107,7 +103,7 @@ async fn requests_of_a_stranger_reach_only_a_client_that_has_written_to_them() {
         ),
     ] {
         let harness = Harness::open().await;
-        let mut tybalt = harness.online("tybalt@localhost/street").await;
+        let mut tybalt = harness.online("tybalt@example.net/street").await;
         let mut chamber = harness.online("juliet@localhost/chamber").await;
         let mut juliet = harness.online("juliet@localhost/balcony").await;
         for stanza in written {

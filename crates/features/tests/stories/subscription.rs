@@ -170,7 +170,7 @@ async fn an_oversized_request_is_stored_without_its_content() {
 }
 
 #[tokio::test]
-async fn requests_beyond_the_limit_are_ignored() {
+async fn requests_beyond_the_limit_are_refused() {
     let limits = RosterSettings {
         max_requests: 2,
         max_items: 1,
@@ -183,10 +183,12 @@ async fn requests_beyond_the_limit_are_ignored() {
     .await;
     let mut juliet = harness.online(JULIET).await;
     for number in 0..3 {
-        let mut stranger = harness.client(&format!("stranger{number}@localhost/x")).await;
+        let mut stranger = harness.online(&format!("stranger{number}@localhost/x")).await;
         stranger
             .sends("<presence type='subscribe' to='juliet@localhost'/>")
             .await;
+        let is_refused = std::iter::from_fn(|| stranger.next_stanza()).any(|it| it.kind.is_error());
+        assert_eq!(is_refused, number == 2);
     }
     for number in 0..2 {
         juliet.receives(&format!(

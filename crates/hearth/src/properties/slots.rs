@@ -12,8 +12,8 @@ use ldap::{BindPasswords, DirectoryList};
 use mail::Encryption;
 use muc::Creation;
 use ops::{SecondFactorRule, Value};
-use protocol::xep::external_services::ExternalService;
-use router::ConflictPolicy;
+use protocol::{Jid, xep::external_services::ExternalService};
+use router::{ConflictPolicy, IqSenders};
 use s2s::{DomainName, Route};
 use storage::ArchiveRule;
 use transport::{Network, TlsVersion};
@@ -72,6 +72,8 @@ choices!(OfflinePolicy {
 
 choices!(ArchiveRule { "always" => Always, "never" => Never, "roster" => Roster });
 
+choices!(IqSenders { "contacts" => Contacts, "usual" => Usual, "everybody" => Everybody });
+
 choices!(PushText { "none" => None, "placeholder" => Placeholder, "full" => Full });
 
 choices!(VcardAudience { "contacts" => Contacts, "everybody" => Everybody });
@@ -100,7 +102,15 @@ choices!(Method {
     "dns" => Dns,
 });
 
-lists!(Network, IpAddr, ExternalService, DomainName, Route, ComponentSecret);
+lists!(
+    Jid,
+    Network,
+    IpAddr,
+    ExternalService,
+    DomainName,
+    Route,
+    ComponentSecret
+);
 
 /// Implements [`Slot`] for types that are printed and parsed as text.
 macro_rules! texts {

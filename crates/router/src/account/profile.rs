@@ -7,7 +7,9 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use protocol::Jid;
-use storage::{AccountId, ArchivePreferences, RosterItem, Storage, StorageError, Subscription};
+use storage::{ArchivePreferences, RosterItem, Storage, StorageError, StrangerPolicy, Subscription};
+
+use super::Account;
 
 /// Roster, block list and archive preferences, loaded with the account's first stanza.
 #[derive(Debug)]
@@ -15,6 +17,7 @@ pub struct Profile {
     pub(super) contacts: ArcSwap<Contacts>,
     pub(super) blocked: ArcSwap<Blocked>,
     pub(super) archive: ArcSwapOption<ArchivePreferences>,
+    pub(super) strangers: ArcSwapOption<StrangerPolicy>,
 }
 
 /// The roster: contacts, and subscription requests from strangers.
@@ -34,11 +37,16 @@ pub struct Blocked {
 }
 
 impl Profile {
-    pub(crate) async fn load(id: AccountId, storage: &Storage) -> Result<Self, StorageError> {
+    pub(crate) async fn load(account: &Account, storage: &Storage) -> Result<Self, StorageError> {
+        let id = account.id;
+        account
+            .correspondents
+            .add_stored(&storage.correspondents().list(id).await?);
         let (items, version) = storage.roster().load(id).await?;
         let blocked = storage.blocking().list(id).await?;
         let archive = storage.archives().preferences(id).await?;
-        Ok(Self::of(items, version, &blocked, archive))
+        let strangers = storage.stranger_policies().of_account(id).await?;
+        Ok(Self::of(items, version, &blocked, archive).with_strangers(strangers))
     }
 
     pub(crate) fn of(
@@ -58,7 +66,18 @@ impl Profile {
             contacts: ArcSwap::from_pointee(contacts),
             blocked: ArcSwap::from_pointee(Blocked::of(blocked)),
             archive: ArcSwapOption::from_pointee(archive),
+            strangers: ArcSwapOption::empty(),
         }
+    }
+
+    pub(crate) fn with_strangers(self, policy: Option<StrangerPolicy>) -> Self {
+        self.strangers.store(policy.map(Arc::new));
+        self
+    }
+
+    /// The user's policy for the messages of strangers; `None` if that of the host applies.
+    pub(crate) fn strangers(&self) -> Option<StrangerPolicy> {
+        self.strangers.load().as_deref().copied()
     }
 
     /// Number of contacts and blocked addresses.

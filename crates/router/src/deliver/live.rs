@@ -10,8 +10,8 @@ use super::{
     recipients::{Recipients, Route, find_route},
 };
 use crate::{
-    Account, Delivery, Flow, Router, Session, SessionEntry, carbons::CopyRecipients, message_rules::should_store,
-    message_store, peers::Entries,
+    Account, Delivery, FilterResult, Flow, Router, Session, SessionEntry, carbons::CopyRecipients,
+    message_rules::should_store, message_store, peers::Entries,
 };
 
 /// Result of delivering a message to live sessions.
@@ -51,15 +51,26 @@ pub(super) fn deliver_live(
     flow: &mut Flow<'_>,
     account: &Arc<Account>,
     to: &Jid,
-    recipients: &Recipients,
+    mut recipients: Recipients,
 ) -> Result<DeliveryOutcome, StanzaError> {
     let can_store = !account.is_anonymous && should_store(&flow.stanza);
+    if !can_store {
+        match recipients.keep_admitted(router, &flow.stanza) {
+            FilterResult::Continue => {}
+            FilterResult::Drop => return Ok(DeliveryOutcome::Done),
+            FilterResult::Refuse(error) => return Err(error),
+        }
+    }
+    let bytes = flow.stanza.size();
+    let is_crowded = |session: &Arc<Session>| router.is_crowded_for(session, &flow.stanza, bytes);
     let is_archived = can_store && router.is_archived(account, &flow.stanza, LogDirection::Received);
     let id = MessageId {
         id: router.storage().log().next_id(),
-        is_stored: is_archived || can_store && recipients.need_row(flow.number.is_some()),
+        is_stored: is_archived
+            || can_store
+                && (recipients.need_row(flow.number.is_some() || flow.held_id.is_some())
+                    || recipients.local.iter().any(is_crowded)),
     };
-    let bytes = flow.stanza.size();
     if let Some(row) = id.row() {
         let (sessions, nodes) = (recipients.generations(), recipients.nodes());
         account.in_flight().start_and_store(row, &sessions, nodes, bytes, || {
@@ -68,7 +79,7 @@ pub(super) fn deliver_live(
         message_store::add_stanza_id(account, &mut flow.stanza, row);
     }
     message_store::throttle_sender(router, flow);
-    let taken = send_to_recipients(router, flow, account, id, recipients);
+    let taken = send_to_recipients(router, flow, account, id, &recipients);
     if taken.by_recipient {
         return Ok(DeliveryOutcome::Done);
     }

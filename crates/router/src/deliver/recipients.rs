@@ -4,7 +4,7 @@ use protocol::{Jid, Kind, MessageType, Stanza};
 use smallvec::SmallVec;
 
 use crate::{
-    Flow, Router,
+    FilterResult, Flow, Router,
     carbons::{self, CopyRecipients},
     directory::Sessions,
     message_rules::is_second_hand,
@@ -144,6 +144,26 @@ impl Recipients {
             is_here || sender == Some(jid) || self.remote.iter().any(|entry| entry.jid == *jid)
         });
         self.copies = copies;
+    }
+
+    /// Leaves out the sessions on this node that do not [admit](Router::admit) a message. Returns the decision of the
+    /// last one if no recipient is left.
+    pub(super) fn keep_admitted(&mut self, router: &Router, message: &Stanza) -> FilterResult {
+        let mut refusal = FilterResult::Continue;
+        for sessions in [&mut self.copies.local, &mut self.local] {
+            sessions.retain(|session| match router.admit(session, message) {
+                FilterResult::Continue => true,
+                other => {
+                    refusal = other;
+                    false
+                }
+            });
+        }
+        if self.is_empty() {
+            refusal
+        } else {
+            FilterResult::Continue
+        }
     }
 
     /// Generations of the sessions on this node.

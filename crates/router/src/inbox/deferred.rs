@@ -75,6 +75,10 @@ impl DeferredQueue {
         self.waiting.len()
     }
 
+    pub(super) fn stanzas(&self) -> usize {
+        self.stanzas
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }

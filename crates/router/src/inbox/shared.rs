@@ -51,18 +51,23 @@ impl Drop for SharedPart {
     }
 }
 
-/// Lock of an inbox's state. Each release updates the account's counter.
+/// Lock of an inbox's state. Each release updates the account's counter, and the numbers that need no lock.
 #[derive(Debug, Default)]
-pub(super) struct StateLock(Mutex<State>);
+pub(super) struct StateLock {
+    state: Mutex<State>,
+    /// Number of the stanzas that wait, and their size in bytes.
+    pub(super) stanzas: AtomicUsize,
+    pub(super) bytes: AtomicUsize,
+}
 
 impl StateLock {
     pub(super) fn lock(&self) -> StateGuard<'_> {
-        StateGuard(self.0.lock())
+        StateGuard(self.state.lock(), self)
     }
 }
 
 /// Locked state of an inbox.
-pub(super) struct StateGuard<'a>(MutexGuard<'a, State>);
+pub(super) struct StateGuard<'a>(MutexGuard<'a, State>, &'a StateLock);
 
 impl Deref for StateGuard<'_> {
     type Target = State;
@@ -80,8 +85,10 @@ impl DerefMut for StateGuard<'_> {
 
 impl Drop for StateGuard<'_> {
     fn drop(&mut self) {
-        let used = self.0.bytes().saturating_sub(INBOX_BYTES_OWN);
-        self.0.shared.set_used(used);
+        let bytes = self.0.bytes();
+        self.0.shared.set_used(bytes.saturating_sub(INBOX_BYTES_OWN));
+        self.1.bytes.store(bytes, Ordering::Relaxed);
+        self.1.stanzas.store(self.0.stanzas(), Ordering::Relaxed);
     }
 }
 

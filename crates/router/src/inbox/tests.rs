@@ -70,8 +70,8 @@ fn inbox_beside_full_ones() -> (Inbox, Vec<Inbox>) {
     let account = Arc::default();
     let others: Vec<_> = (0..2).map(|_| Inbox::new(100).sharing(&account)).collect();
     for inbox in &others {
-        for number in 1..=5 {
-            inbox.push(large(number)).unwrap();
+        for _ in 0..4 {
+            inbox.push(large(0)).unwrap();
         }
         assert!(inbox.waiting_bytes() >= INBOX_BYTES_MAX);
     }
@@ -212,13 +212,14 @@ fn stanzas_forwarded_by_the_old_node_come_before_direct_ones() {
 }
 
 #[test]
-fn beyond_the_size_limit_only_rows_are_kept() {
+fn near_the_size_limit_only_rows_are_kept() {
     let inbox = Inbox::new(100);
     for number in 1..=6 {
         inbox.push(large(number)).unwrap();
     }
-    assert!(inbox.waiting_bytes() >= INBOX_BYTES_MAX && inbox.waiting_bytes() < INBOX_BYTES_MAX * 3 / 2);
-    assert_eq!(ids(inbox.take()), ["1", "2", "3", "4", ".5", ".6"]);
+    // A stanza that cannot wait in the log still finds room.
+    inbox.push(delivery("x")).unwrap();
+    assert_eq!(ids(inbox.take()), ["1", "2", "3", ".4", ".5", ".6", "x"]);
     assert_eq!(inbox.waiting_bytes(), 0);
     inbox.push(large(7)).unwrap();
     assert_eq!(ids(inbox.close_and_take()), ["7"]);

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, Stanza, xep::carbons::Carbon};
+use protocol::{Condition, Jid, Stanza, StanzaError, xep::carbons::Carbon};
 use storage::LogId;
 
 use super::frame::{self, Frame, HOPS_MAX, RowOutcome, Target};
-use crate::{Delivery, Router, Session, carbons::waiting_row};
+use crate::{Delivery, FilterResult, Router, Session, carbons::waiting_row};
 
 /// Row of a stanza, and the row that must be delivered before it.
 #[derive(Clone, Copy)]
@@ -42,13 +42,18 @@ impl Router {
         hops: u8,
         stanza: &Stanza,
     ) {
-        let (mut account, mut copy, mut taken_by) = (None, None, None);
+        let (mut account, mut copy, mut taken_by, mut refusal) = (None, None, None, None);
         for (target, is_copy) in to.iter() {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             account = account.or_else(|| Some(jid.clone()));
             let Some(session) = self.session_of(target.generation, &jid) else {
                 continue;
             };
+            let decision = position.row.is_none().then(|| self.admit(&session, stanza));
+            if let Some(decision) = decision.filter(|decision| !decision.is_continue()) {
+                refusal = refusal.or((!is_copy).then_some(decision));
+                continue;
+            }
             let stanza = if is_copy {
                 let copy = copy.get_or_insert_with(|| Carbon::Received.of(stanza, &session.account.jid));
                 copy.clone().to(jid)
@@ -65,7 +70,11 @@ impl Router {
                 self.notify_released(&session.account, &[(node, 0)], row, RowOutcome::Disconnected);
             }
             (None, Some(row), Some(account)) => self.return_row(node, 0, &account, row),
-            (None, None, _) if !to.to.is_empty() => self.reroute(stanza.clone(), hops.saturating_add(1)).await,
+            (None, None, _) if !to.to.is_empty() => match refusal {
+                Some(FilterResult::Refuse(error)) => self.spawn_bounce(stanza, &error),
+                Some(_) => {}
+                None => self.reroute(stanza.clone(), hops.saturating_add(1)).await,
+            },
             _ => {}
         }
     }
@@ -92,14 +101,16 @@ impl Router {
         let row = waiting_row(&copy);
         for target in to {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
-            if let Some(session) = self.session_of(target.generation, &jid) {
+            if let Some(session) = self.session_of(target.generation, &jid)
+                && self.admit(&session, &copy).is_continue()
+            {
                 session.note_archive_read(row);
                 let _ = session.inbox.push_remote(Delivery::new(copy.clone().to(jid)));
             }
         }
     }
 
-    /// Handles a request from somebody who does not see the session's presence: see `iq`.
+    /// Handles a request of a stranger, who has to know the session's full JID: see `iq`.
     pub(super) async fn on_stranger_request(self: &Arc<Self>, node: u64, to: &Target<'_>, hops: u8, request: &[u8]) {
         let Some(request) = frame::stanza(node, request) else {
             return;
@@ -108,18 +119,24 @@ impl Router {
         let Some(session) = full.and_then(|full| self.session_of(to.generation, &full)) else {
             return self.reroute(request, hops.saturating_add(1)).await;
         };
-        if !session.has_written_to_sender(&request) {
-            let router = self.clone();
-            let answer = request.bounce(&Condition::ServiceUnavailable.into());
-            return self.cluster_state().spawn(async move {
-                if let Some(answer) = answer {
-                    router.route(answer).await;
-                }
-            });
+        if !session.is_known_to_sender(&request) {
+            return self.spawn_bounce(&request, &Condition::ServiceUnavailable.into());
+        }
+        if let FilterResult::Refuse(error) = self.admit(&session, &request) {
+            return self.spawn_bounce(&request, &error);
         }
         if let Err(refused) = session.inbox.push_remote(Delivery::new(request)) {
             self.reroute(*refused.into_delivery().stanza, hops.saturating_add(1))
                 .await;
+        }
+    }
+
+    /// Answers a stanza with an error. The next frame does not wait for that.
+    fn spawn_bounce(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
+        if let Some(answer) = stanza.bounce(error) {
+            let router = self.clone();
+            self.cluster_state()
+                .spawn(async move { router.route_bounce(answer).await });
         }
     }
 

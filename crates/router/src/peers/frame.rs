@@ -103,8 +103,8 @@ pub(crate) enum Frame<'a> {
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// IQ request for a session from somebody who does not see its presence. The session gets it only if it has written
-    /// to the sender.
+    /// IQ request for a session from a stranger. The session gets it only if the sender cannot have guessed its full
+    /// JID.
     StrangerRequest {
         #[serde(borrow)]
         to: Target<'a>,

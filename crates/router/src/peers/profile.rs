@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size of an answer, which every link accepts. An account with more data waits for the database.
 const ANSWER_MAX_BYTES: usize = 1000 * 1024;
 
-/// Answer to [`Request::Profile`].
+/// Answer to [`Request::Profile`]. The account's policy for strangers follows it.
 #[derive(Serialize, Deserialize)]
 struct ProfileReply {
     contacts: Vec<RosterItem>,
@@ -37,7 +37,7 @@ impl Profile {
         cluster_state: &ClusterState,
         storage: &Storage,
     ) -> Result<Self, StorageError> {
-        let query = Self::load(account.id, storage);
+        let query = Self::load(account, storage);
         if cluster_state.is_standalone() {
             return query.await;
         }
@@ -62,13 +62,20 @@ async fn ask_nodes(account: &Account, cluster_state: &ClusterState) -> Option<Pr
     let nodes = cluster_state.nodes_of(&account.jid);
     let answers = cluster_state.peers().ask(nodes, request, REQUEST_TIMEOUT).await;
     answers.into_iter().find_map(|(node, answer)| {
-        let reply: Option<ProfileReply> = frame::decode(node, &answer.ok()?)?;
+        let answer = answer.ok()?;
+        let (reply, rest) = postcard::take_from_bytes::<Option<ProfileReply>>(&answer).ok()?;
+        // An earlier version sends nothing after the reply.
+        let strangers = if rest.is_empty() {
+            None
+        } else {
+            frame::decode(node, rest)?
+        };
         let ProfileReply {
             contacts,
             blocked,
             archive,
         } = reply?;
-        Some(Profile::of(contacts, 0, &blocked, archive))
+        Some(Profile::of(contacts, 0, &blocked, archive).with_strangers(strangers))
     })
 }
 
@@ -90,7 +97,8 @@ impl Router {
                 blocked: profile.blocked().addresses().map(str::to_owned).collect(),
                 archive: profile.archive().as_deref().cloned(),
             });
-        let answer = frame::encode(&reply);
+        let strangers = account.and_then(|account| account.loaded()?.strangers());
+        let answer = frame::encode(&(reply, strangers));
         if answer.len() > ANSWER_MAX_BYTES {
             frame::encode(&None::<ProfileReply>)
         } else {

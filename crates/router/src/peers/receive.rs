@@ -14,7 +14,7 @@ use super::{
     deliver::{Addressed, LogPosition, delivery},
     frame::{self, Frame, RowOutcome},
 };
-use crate::{Account, Flow, Router, Waiting, presence};
+use crate::{Account, Flow, Router, Waiting, correspondents, presence};
 
 impl Router {
     /// Handles a new or changed session of another node. Must be called within the router's tokio runtime.
@@ -170,7 +170,13 @@ impl Router {
     }
 
     async fn on_feature_message(self: &Arc<Self>, node: u64, feature: &str, accounts: &[&str], message: &[u8]) {
-        let (Some(stanza), Some(feature)) = (frame::stanza(node, message), self.features().named(feature)) else {
+        let Some(stanza) = frame::stanza(node, message) else {
+            return;
+        };
+        if feature == correspondents::NAME {
+            return self.on_correspondent(accounts, &stanza).await;
+        }
+        let Some(feature) = self.features().named(feature) else {
             return;
         };
         let cx = self.context();

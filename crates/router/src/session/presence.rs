@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use protocol::{Jid, Stanza};
+use protocol::{Jid, Kind, Stanza};
 
 use super::Session;
 
@@ -130,6 +130,21 @@ impl Session {
     /// Notes that the client has become unavailable to `to`.
     pub(crate) fn remove_recipient(&self, to: &Jid) {
         self.recipients.lock().remove(to);
+    }
+
+    /// Notes that the client has sent an IQ request to `to`.
+    pub(crate) fn add_asked(&self, to: &Jid) {
+        self.asked.lock().add(to);
+    }
+
+    /// Whether a stanza is an answer of somebody whom the client has asked.
+    pub(crate) fn has_asked_for(&self, stanza: &Stanza) -> bool {
+        let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
+        is_answer
+            && stanza
+                .from
+                .as_ref()
+                .is_some_and(|from| self.asked.lock().contains(from))
     }
 
     /// Whether the client has sent its full JID to the sender of this stanza.

@@ -55,7 +55,8 @@ impl Sharing {
         self.current().sees(viewer, other) && !self.is_guest(viewer)
     }
 
-    fn is_guest(&self, bare: &str) -> bool {
+    /// Whether a guest on any node has this bare JID.
+    pub(crate) fn is_guest(&self, bare: &str) -> bool {
         let local = self.directory.sessions(bare);
         let is_remote_guest = || {
             self.cluster_state

@@ -110,18 +110,16 @@ impl Log {
         }
     }
 
-    /// Number and size of an owner's undelivered messages, and of those among them that come from `sender` (a bare JID).
+    /// Number and size of an owner's undelivered messages for each sender (a bare JID), in no order.
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn usage_with_sender(&self, owner: LogOwner, sender: &str) -> Result<(LogUsage, LogUsage), StorageError> {
-        const USAGE: Sql = Sql::differing(usage_with_sender!("bigint"), usage_with_sender!("SIGNED"));
+    pub async fn usage_by_peer(&self, owner: LogOwner) -> Result<Vec<(String, LogUsage)>, StorageError> {
+        const USAGE: Sql = Sql::differing(usage_by_peer!("bigint"), usage_by_peer!("SIGNED"));
         self.flush().await?;
         let (kind, number) = owner.columns();
-        let Some(row) = self.db.row(USAGE, args![sender, sender, kind, number]).await? else {
-            return Ok(<(LogUsage, LogUsage)>::default());
-        };
-        Ok((read_usage(&row, 0)?, read_usage(&row, 2)?))
+        let rows = self.db.rows(USAGE, args![kind, number]).await?;
+        rows.iter().map(|row| Ok((row.text(0)?, read_usage(row, 1)?))).collect()
     }
 
     /// Row of an owner with this ID, delivered or not.
@@ -230,17 +228,13 @@ macro_rules! usage {
 }
 use usage;
 
-macro_rules! usage_with_sender {
+macro_rules! usage_by_peer {
     ($integer:literal) => {
         concat!(
-            "SELECT COUNT(*), CAST(COALESCE(SUM(LENGTH(stanza)), 0) AS ",
+            "SELECT peer, COUNT(*), CAST(SUM(LENGTH(stanza)) AS ",
             $integer,
-            "), CAST(COALESCE(SUM(CASE WHEN peer = ? THEN 1 ELSE 0 END), 0) AS ",
-            $integer,
-            "), CAST(COALESCE(SUM(CASE WHEN peer = ? THEN LENGTH(stanza) ELSE 0 END), 0) AS ",
-            $integer,
-            ") FROM message_log WHERE owner_kind = ? AND owner_id = ? AND delivered = 0"
+            ") FROM message_log WHERE owner_kind = ? AND owner_id = ? AND delivered = 0 GROUP BY peer"
         )
     };
 }
-use usage_with_sender;
+use usage_by_peer;

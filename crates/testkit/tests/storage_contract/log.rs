@@ -26,7 +26,7 @@ on_every_database!(
     a_message_is_stored_byte_for_byte,
     a_message_expires,
     usage_counts_messages_and_bytes,
-    usage_tells_the_part_of_one_sender,
+    usage_tells_the_part_of_each_sender,
     thousands_of_concurrent_messages_are_all_written,
     writing_the_same_message_twice_writes_it_once,
     two_messages_with_one_id_are_not_both_accepted,
@@ -393,7 +393,7 @@ async fn usage_counts_messages_and_bytes(g: Fixture) {
     );
 }
 
-async fn usage_tells_the_part_of_one_sender(g: Fixture) {
+async fn usage_tells_the_part_of_each_sender(g: Fixture) {
     let (juliet, log) = (g.account("juliet").await, g.storage.log());
     let from = |peer: &str, size: usize| LogRow {
         peer: peer.to_owned(),
@@ -407,16 +407,10 @@ async fn usage_tells_the_part_of_one_sender(g: Fixture) {
         delivered(archived(from("romeo@localhost", 7))),
     ];
     append(&g, &rows).await;
-    let all = LogUsage { rows: 3, bytes: 3210 };
-    for (sender, rows, bytes) in [
-        ("romeo@localhost", 2, 3010),
-        ("paris@localhost", 1, 200),
-        ("nobody@localhost", 0, 0),
-        ("Romeo@localhost", 0, 0),
-    ] {
-        let usage = log.usage_with_sender(juliet.into(), sender).await.unwrap();
-        assert_eq!(usage, (all, LogUsage { rows, bytes }), "{sender}");
-    }
+    let mut usage = log.usage_by_peer(juliet.into()).await.unwrap();
+    usage.sort_by(|one, other| one.0.cmp(&other.0));
+    let of = |peer: &str, rows, bytes| (peer.to_owned(), LogUsage { rows, bytes });
+    assert_eq!(usage, [of("paris@localhost", 1, 200), of("romeo@localhost", 2, 3010)]);
 }
 
 async fn thousands_of_concurrent_messages_are_all_written(g: Fixture) {

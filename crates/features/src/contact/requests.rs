@@ -1,0 +1,89 @@
+//! Quota of the subscription requests that wait for one account's answer. A quarter stays free for local accounts.
+
+use std::collections::HashSet;
+
+use limits::{Bound, Limit, Unit};
+use protocol::{Condition, ErrorType, Jid, PresenceType, StanzaError};
+use router::{Account, Context, Trust};
+
+use super::is_stranger;
+use crate::{RosterSettings, missing_accounts::MissingAccounts};
+
+/// Divisors of the quota: the part that remote strangers leave free, and the part of one domain.
+const LOCAL_PART: usize = 4;
+const DOMAIN_PART: usize = 5;
+
+pub(crate) const REQUESTS: Limit = Limit {
+    name: "roster_requests",
+    subject: "Contact requests of strangers that wait for an answer",
+    unit: Unit::Count,
+    bounds: &[
+        ("account", Bound::Property("roster.max_requests")),
+        ("remote domain", Bound::PartOf("roster.max_requests", DOMAIN_PART)),
+    ],
+    excess: "The sender gets an error. Remote strangers leave a quarter free for local accounts. Requests of contacts and \
+             trusted senders do not count.",
+};
+
+/// Senders of the requests for accounts that do not exist.
+#[derive(Default)]
+pub(crate) struct RequestsForNobody(MissingAccounts<HashSet<Jid>>);
+
+impl RequestsForNobody {
+    /// Counts or withdraws a request as a real account would. Returns false if there is no room for it.
+    pub(crate) fn receive(&self, cx: &Context, to: &Jid, from: &Jid, kind: PresenceType, max: &RosterSettings) -> bool {
+        let nobody = Account::anonymous(to.clone());
+        self.0.take(to, from, |waiting| match kind {
+            PresenceType::Subscribe if !waiting.contains(from) => {
+                fits(cx, &nobody, from, waiting.iter(), max) && waiting.insert(from.clone())
+            }
+            PresenceType::Unsubscribe => {
+                waiting.remove(from);
+                true
+            }
+            _ => true,
+        })
+    }
+}
+
+/// Whether an account has room for a request of this bare JID.
+pub(crate) fn has_room(cx: &Context, account: &Account, from: &Jid, settings: &RosterSettings) -> bool {
+    let Some(profile) = account.loaded() else { return true };
+    let contacts = profile.contacts();
+    let waiting = contacts.iter().filter(|(_, item)| is_stranger(item));
+    contacts.get(from.as_str()).is_some() || fits(cx, account, from, waiting.map(|(jid, _)| jid), settings)
+}
+
+/// Counts a request that has found no room, and returns the error for its sender.
+pub(crate) fn refuse(cx: &Context, from: &Jid) -> StanzaError {
+    REQUESTS.count_refusal();
+    cx.note_excess(from, &REQUESTS);
+    let text = "too many contact requests wait for this address; try again later";
+    StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait)
+}
+
+fn fits<'a>(
+    cx: &Context,
+    account: &Account,
+    from: &Jid,
+    waiting: impl Iterator<Item = &'a Jid>,
+    settings: &RosterSettings,
+) -> bool {
+    let (trust, max) = (cx.trust(account, from), settings.max_requests);
+    if !trust.is_stranger() {
+        // At its first start, a gateway asks for a whole roster.
+        return waiting.count() < settings.max_items + max;
+    }
+    let origin = cx.origin(from);
+    let (mut strangers, mut remote, mut of_origin) = (0, 0, 0);
+    for other in waiting {
+        let trust = cx.trust(account, other);
+        if trust.is_stranger() {
+            strangers += 1;
+            remote += usize::from(trust == Trust::RemoteStranger);
+            of_origin += usize::from(cx.origin(other) == origin);
+        }
+    }
+    let has_remote_room = trust == Trust::LocalStranger || remote < max - max / LOCAL_PART;
+    strangers < max && has_remote_room && of_origin < max.div_ceil(DOMAIN_PART)
+}

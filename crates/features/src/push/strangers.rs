@@ -1,0 +1,52 @@
+//! Rates at which strangers may wake a user's devices. Their further messages wait without a notification.
+
+use limits::{Bound, KeyedRate, Limit, Rate, Unit};
+use router::Trust;
+use storage::AccountId;
+use tokio::time::Instant;
+
+const REMOTE_DOMAIN: Rate = Rate::per(1, 600, 10);
+const REMOTE_STRANGERS: Rate = Rate::per(1, 120, 40);
+const LOCAL_SENDER: Rate = Rate::per(1, 30, 100);
+const LOCAL_STRANGERS: Rate = Rate::per(1, 10, 300);
+
+pub(crate) const OF_STRANGERS: Limit = Limit {
+    name: "push_strangers",
+    subject: "Push notifications for one user that strangers cause",
+    unit: Unit::Count,
+    bounds: &[
+        ("all local strangers", Bound::Rate(LOCAL_STRANGERS)),
+        ("local stranger", Bound::Rate(LOCAL_SENDER)),
+        ("all remote strangers", Bound::Rate(REMOTE_STRANGERS)),
+        ("remote domain", Bound::Rate(REMOTE_DOMAIN)),
+    ],
+    excess: "The message waits without a notification.",
+};
+
+/// The rates of all accounts.
+pub(super) struct StrangerRates {
+    by_origin: KeyedRate<(AccountId, String)>,
+    together: KeyedRate<(AccountId, Trust)>,
+}
+
+impl Default for StrangerRates {
+    fn default() -> Self {
+        Self {
+            by_origin: KeyedRate::new(&OF_STRANGERS),
+            together: KeyedRate::new(&OF_STRANGERS),
+        }
+    }
+}
+
+impl StrangerRates {
+    /// Counts a notification that a stranger of this origin causes. Returns false if there have been too many.
+    pub(super) fn try_spend(&self, account: AccountId, trust: Trust, origin: &str) -> bool {
+        let (of_origin, of_all) = match trust {
+            Trust::RemoteStranger => (REMOTE_DOMAIN, REMOTE_STRANGERS),
+            _ => (LOCAL_SENDER, LOCAL_STRANGERS),
+        };
+        let (key, now) = ((account, origin.to_owned()), Instant::now().into_std());
+        self.by_origin.try_spend(&key, of_origin, now, 1).is_ok()
+            && self.together.try_spend(&(account, trust), of_all, now, 1).is_ok()
+    }
+}

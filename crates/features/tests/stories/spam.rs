@@ -1,0 +1,250 @@
+//! Floods of messages and contact requests for a user who is offline. They must not shut anybody else out.
+
+use std::{ops::Range, sync::Arc};
+
+use protocol::{Condition, Kind, PresenceType, StanzaError};
+use testkit::{
+    other_servers::OtherServers,
+    test_rooms::RoomHarness,
+    test_router::{Client, Harness},
+};
+
+use crate::offline::{JULIET, ROMEO, says};
+
+const HONEST: &str = "rosaline@elsewhere.example";
+
+/// A server on which Juliet is offline, and Romeo is her contact.
+async fn server() -> (Harness, OtherServers) {
+    let harness = Harness::open().await;
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+    let others = OtherServers::of(&harness.router);
+    (harness, others)
+}
+
+fn message(from: &str, bytes: usize) -> String {
+    let text = "x".repeat(bytes);
+    format!("<message type='chat' from='{from}' to='juliet@localhost'><body>{text}</body></message>")
+}
+
+fn request(from: &str) -> String {
+    format!("<presence type='subscribe' from='{from}' to='juliet@localhost'/>")
+}
+
+/// Each of these domains sends so many stanzas, from invented addresses at invented subdomains.
+async fn flood(harness: &Harness, domains: Range<usize>, each: usize, stanza: impl Fn(&str) -> String) {
+    for domain in domains {
+        for number in 0..each {
+            let from = format!("s{number}@d{number}.junk{domain}.example");
+            harness.arrives(&stanza(&from)).await;
+        }
+    }
+}
+
+/// Juliet logs in. Returns the senders of the messages that she gets, and those of the requests.
+async fn waiting(harness: &Harness) -> [Vec<String>; 2] {
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    let (mut messages, mut requests) = (Vec::new(), Vec::new());
+    loop {
+        let before = messages.len();
+        while let Some(stanza) = juliet.next_stanza() {
+            let from = stanza.from.iter().map(|from| from.bare_str().to_owned());
+            match stanza.kind {
+                Kind::Message(_) => messages.extend(from),
+                Kind::Presence(PresenceType::Subscribe) => requests.extend(from),
+                _ => {}
+            }
+        }
+        harness.router.settled().await;
+        if messages.len() == before {
+            juliet.leaves().await;
+            return [messages, requests];
+        }
+    }
+}
+
+fn count(senders: &[String], end: &str) -> usize {
+    senders.iter().filter(|sender| sender.ends_with(end)).count()
+}
+
+async fn writes_and_asks(client: &mut Client) {
+    says(client, "juliet@localhost", "hi").await;
+    client.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
+}
+
+#[tokio::test]
+async fn an_honest_stranger_gets_through_while_three_domains_flood() {
+    let (harness, others) = server().await;
+    flood(&harness, 0..3, 25, |from| message(from, 170_000)).await;
+    flood(&harness, 0..3, 60, |from| message(from, 10)).await;
+    flood(&harness, 0..3, 60, request).await;
+    let refused = others.take().len();
+    harness.arrives(&message(HONEST, 1000)).await;
+    harness.arrives(&request(HONEST)).await;
+    others.receive_nothing();
+    let [messages, requests] = waiting(&harness).await;
+    assert_eq!([count(&messages, "junk0.example"), count(&messages, HONEST)], [50, 1]);
+    assert_eq!([count(&requests, "junk0.example"), count(&requests, HONEST)], [40, 1]);
+    assert_eq!(refused, 3 * (25 + 60 + 60 - 50 - 40), "each refused stanza is answered");
+}
+
+#[tokio::test]
+async fn a_contact_and_a_new_colleague_get_through_while_any_number_of_domains_flood() {
+    let (harness, others) = server().await;
+    let mut juliet = harness.client(JULIET).await;
+    says(&mut juliet, HONEST, "hi").await;
+    juliet.leaves().await;
+    flood(&harness, 0..300, 1, |from| message(from, 10)).await;
+    flood(&harness, 0..300, 1, request).await;
+    let error = others.take().pop().and_then(|answer| StanzaError::of(&answer));
+    assert_eq!(error.map(|error| error.condition), Some(Condition::ResourceConstraint));
+    writes_and_asks(&mut harness.client("paris@localhost/x").await).await;
+    says(&mut harness.client(ROMEO).await, "juliet@localhost", "hi").await;
+    harness.arrives(&message(HONEST, 10)).await;
+    harness.arrives(&request(HONEST)).await;
+    let [messages, requests] = waiting(&harness).await;
+    assert_eq!(messages[250..], ["paris@localhost", "romeo@localhost", HONEST]);
+    assert_eq!(requests.len(), 150 + 2);
+    assert_eq!([count(&requests, "paris@localhost"), count(&requests, HONEST)], [1, 1]);
+}
+
+#[tokio::test]
+async fn local_strangers_leave_room_for_contacts() {
+    let (harness, _others) = server().await;
+    for number in 0..900 {
+        harness
+            .arrives(&message(&format!("s{}@localhost", number / 600), 1))
+            .await;
+    }
+    harness.arrives(&message("s2@localhost", 1)).await;
+    harness.arrives(&message("romeo@localhost", 1)).await;
+    let [messages, _] = waiting(&harness).await;
+    let counts = ["s0", "s1", "s2", "romeo"].map(|name| count(&messages, &format!("{name}@localhost")));
+    assert_eq!(counts, [500, 300, 0, 1]);
+}
+
+#[tokio::test]
+async fn many_senders_at_the_same_moment_get_no_more_than_their_part() {
+    let (harness, _others) = server().await;
+    let (harness, mut tasks) = (Arc::new(harness), tokio::task::JoinSet::new());
+    for number in 0..200 {
+        let from = format!("s{number}@junk.example");
+        for xml in [message(&from, 1), request(&from)] {
+            let harness = harness.clone();
+            tasks.spawn(async move { harness.arrives(&xml).await });
+        }
+    }
+    tasks.join_all().await;
+    assert_eq!(waiting(&harness).await.map(|senders| senders.len()), [50, 40]);
+}
+
+#[tokio::test]
+async fn guests_share_the_part_of_one_domain_also_after_they_have_left() {
+    let (harness, _others) = server().await;
+    for number in 0..3 {
+        let mut guest = harness.guest(&format!("{number:032}@localhost/x")).await;
+        for _ in 0..30 {
+            let to_juliet = message("", 1).replace("from='' ", "");
+            guest.sends(&to_juliet).await;
+        }
+        guest.leaves().await;
+    }
+    assert_eq!(waiting(&harness).await[0].len(), 50);
+}
+
+#[tokio::test]
+async fn invitations_of_remote_strangers_to_local_rooms_count_as_one_domain() {
+    let rooms = RoomHarness::open().await;
+    let harness = &rooms.harness;
+    harness.account("juliet@localhost").await;
+    let invitation = |inviter: &str| {
+        let room = inviter.replace('@', "-");
+        let x = format!("<x xmlns='http://jabber.org/protocol/muc#user'><invite from='{inviter}'/></x>");
+        format!("<message from='{room}@conference.localhost' to='juliet@localhost'>{x}</message>")
+    };
+    flood(harness, 0..10, 10, invitation).await;
+    harness.arrives(&invitation("paris@localhost")).await;
+    let mut juliet = harness.client(JULIET).await;
+    let block = "<block xmlns='urn:xmpp:blocking'><item jid='s0@d0.junk0.example'/></block>";
+    juliet.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
+    juliet.leaves().await;
+    let [messages, _] = waiting(harness).await;
+    assert_eq!(
+        messages.len(),
+        50 - 1 + 1,
+        "the invitation of a blocked sender is left out"
+    );
+    assert_eq!(count(&messages, "paris-localhost@conference.localhost"), 1);
+}
+
+#[tokio::test]
+async fn a_gateway_sends_a_long_history_and_a_whole_roster_at_its_first_start() {
+    let (harness, _others) = server().await;
+    let gateway = OtherServers::default();
+    let _domain = harness
+        .router
+        .services()
+        .register("irc.localhost", Arc::new(gateway.clone()));
+    for _ in 0..2000 {
+        harness.arrives(&message("channel@irc.localhost", 1)).await;
+    }
+    for number in 0..300 {
+        harness.arrives(&request(&format!("n{number}@irc.localhost"))).await;
+    }
+    gateway.receive_nothing();
+    writes_and_asks(&mut harness.client("paris@localhost/x").await).await;
+    assert_eq!(waiting(&harness).await.map(|senders| senders.len()), [2001, 301]);
+}
+
+#[tokio::test]
+async fn refusals_do_not_tell_whether_an_account_exists() {
+    let (harness, others) = server().await;
+    let mut answers = Vec::new();
+    for name in ["juliet", "nobody"] {
+        let to = |xml: String| xml.replace("juliet", name);
+        flood(&harness, 0..1, 1, |from| to(message(from, 220_000))).await;
+        flood(&harness, 0..1, 55, |from| to(message(from, 1))).await;
+        flood(&harness, 0..1, 45, |from| to(request(from))).await;
+        // Repeated requests take no room, and one that is withdrawn frees its own.
+        flood(&harness, 0..1, 2, |from| to(request(from))).await;
+        flood(&harness, 0..1, 1, |from| {
+            to(request(from).replace("subscribe", "unsubscribe"))
+        })
+        .await;
+        for from in ["a@junk0.example", "b@junk0.example"] {
+            harness.arrives(&to(request(from))).await;
+        }
+        let taken = others.take().into_iter();
+        answers.push(
+            taken
+                .map(|answer| answer.to_xml().replace(name, "X"))
+                .collect::<Vec<_>>(),
+        );
+    }
+    assert_eq!(answers[0].len(), 1 + 5 + 5 + 1);
+    assert_eq!(answers[0], answers[1]);
+}
+
+#[tokio::test]
+async fn a_block_removes_the_messages_and_requests_that_wait() {
+    let (harness, _others) = server().await;
+    for from in (0..60)
+        .map(|number| format!("s{number}@junk.example"))
+        .chain([HONEST.to_owned()])
+    {
+        harness.arrives(&message(&from, 1)).await;
+        harness.arrives(&request(&from)).await;
+    }
+    let mut juliet = harness.client(JULIET).await;
+    for change in ["block", "unblock"] {
+        let change = format!("<{change} xmlns='urn:xmpp:blocking'><item jid='junk.example'/></{change}>");
+        juliet.sends(&format!("<iq type='set' id='b'>{change}</iq>")).await;
+    }
+    juliet.leaves().await;
+    harness.arrives(&message("new@junk.example", 1)).await;
+    harness.arrives(&request("new@junk.example")).await;
+    for mut senders in waiting(&harness).await {
+        senders.sort();
+        assert_eq!(senders, ["new@junk.example", HONEST]);
+    }
+}

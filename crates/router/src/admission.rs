@@ -1,0 +1,122 @@
+//! Admission to the inbox of a session. A full inbox ends the session, so only trusted senders may fill it.
+//!
+//! Each class of senders has a part of the inbox, and a sender that floods has a share of that. Messages that can be
+//! stored are not refused here. In a crowded inbox they get a row in the log, and so count against the account's quota.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use limits::{Bound, Limit, Unit};
+use protocol::{Condition, ErrorType, Kind, MessageType, Stanza, StanzaError, ns};
+
+use crate::{Context, FilterResult, Router, Sender, Session, Trust, expects_answer, inbox::Part};
+
+const REMOTE_STRANGERS: Part = Part { free: 6, max: 12 };
+const LOCAL_STRANGERS: Part = Part { free: 16, max: 20 };
+/// Large, because a room sends the presence of all its occupants at once.
+const CONTACTS: Part = Part { free: 24, max: 28 };
+/// A local room removes an occupant who does not keep up, which usually happens before.
+const LOCAL_ROOMS: Part = Part { free: 28, max: 28 };
+
+pub(crate) const INBOX: Limit = Limit {
+    name: "sessions_inbox",
+    subject: "Stanzas that wait for a client and cannot be stored, such as presence",
+    unit: Unit::Count,
+    bounds: &[("session", Bound::Property("sessions.inbox_stanzas"))],
+    excess: "Remote strangers fill three eighths of it at most, local strangers five eighths, contacts and rooms seven \
+             eighths. The same holds for its 4 MiB. Further stanzas of them are refused, and the session stays.",
+};
+
+impl Router {
+    /// Decides whether a session gets a stanza that has no row in the message log.
+    #[must_use]
+    pub fn admit(&self, session: &Session, stanza: &Stanza) -> FilterResult {
+        let size = stanza.size();
+        if session.inbox.is_nearly_empty(size) {
+            return FilterResult::Continue;
+        }
+        let mut sender = self.sender_of(&session.account, stanza);
+        if sender.trust.is_stranger() && session.has_asked_for(stanza) {
+            sender.trust = Trust::Contact;
+        }
+        let Some(part) = self.part_of(&sender, stanza) else {
+            return FilterResult::Continue;
+        };
+        if session.inbox.admit(part, self.share_of(&sender, stanza), size) {
+            return FilterResult::Continue;
+        }
+        INBOX.count_refusal();
+        // A contact is refused only when the client is far behind, which need not be the contact's fault.
+        if sender.trust.is_stranger() {
+            self.note_excess(&sender.jid, &INBOX);
+        }
+        refusal(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Refuse)
+    }
+
+    /// Whether a message that can be stored exceeds what is free for its sender in a session's inbox.
+    pub(crate) fn is_crowded_for(&self, session: &Session, message: &Stanza, size: usize) -> bool {
+        if session.inbox.is_nearly_empty(size) {
+            return false;
+        }
+        let sender = self.sender_of(&session.account, message);
+        let part = self.part_of(&sender, message).unwrap_or(CONTACTS);
+        session.inbox.is_crowded(part, size)
+    }
+
+    /// The part of an inbox for a stanza; `None` if it may take all.
+    fn part_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> Option<Part> {
+        match sender.trust {
+            Trust::Trusted => None,
+            Trust::Contact if self.is_relay(&sender.jid) => (!is_own_presence(stanza)).then_some(LOCAL_ROOMS),
+            Trust::Contact => Some(CONTACTS),
+            Trust::LocalStranger => Some(LOCAL_STRANGERS),
+            Trust::RemoteStranger => Some(REMOTE_STRANGERS),
+        }
+    }
+
+    /// Key of the share that a stanza is counted for.
+    fn share_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        match sender.trust {
+            Trust::RemoteStranger => self.origin(&sender.jid).hash(&mut hasher),
+            _ => (sender.jid.bare_str(), is_own_presence(stanza)).hash(&mut hasher),
+        }
+        hasher.finish()
+    }
+}
+
+/// Whether a room tells an occupant about themselves (XEP-0045 §7.2.2). Without that, a client does not know whether it
+/// is in the room.
+fn is_own_presence(stanza: &Stanza) -> bool {
+    let is_presence = matches!(stanza.kind, Kind::Presence(_));
+    let x = stanza.find("x", ns::MUC_USER).filter(|_| is_presence);
+    x.is_some_and(|x| {
+        x.to_element()
+            .elements()
+            .any(|status| status.get("code") == Some("110"))
+    })
+}
+
+/// The error for the sender of a refused stanza, if it gets one.
+fn refusal(trust: Trust, stanza: &Stanza) -> Option<StanzaError> {
+    match stanza.kind {
+        // As for an account that is offline: a stranger must not learn that it is not.
+        Kind::Message(_) if trust.is_stranger() => {
+            let has_text = expects_answer(stanza) && stanza.has("body", ns::CLIENT);
+            has_text.then(|| Condition::ServiceUnavailable.into())
+        }
+        // A room may take an error for a sign that the occupant is gone.
+        Kind::Message(MessageType::Groupchat) | Kind::Presence(_) => None,
+        Kind::Message(_) | Kind::Iq(_) => expects_answer(stanza).then(|| {
+            let text = "too many stanzas wait for the recipient; try again later";
+            StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait)
+        }),
+    }
+}
+
+impl Context {
+    /// Decides whether a session gets a stanza of somebody else: [`Router::admit`].
+    #[must_use]
+    pub fn admit(&self, session: &Session, stanza: &Stanza) -> FilterResult {
+        self.router.admit(session, stanza)
+    }
+}

@@ -1,0 +1,190 @@
+//! Correspondents: addresses outside the roster that a user has written to, and rooms that the user has entered. They
+//! count as [contacts](Trust::Contact).
+//!
+//! Only the first stanza to an address costs anything. Memory and the other nodes learn of it at once, because the answer
+//! may come at once. The database follows, and nobody waits for it.
+
+use std::{
+    collections::HashSet,
+    hash::{BuildHasher, RandomState},
+    sync::Arc,
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use limits::{Batches, Bound, Limit, Unit};
+use protocol::{IqType, Jid, Kind, MessageType, PresenceType, Stanza, ns};
+use storage::{Correspondent, Storage, StorageError};
+use tokio::time::sleep;
+
+use crate::{
+    Flow, Router, Trust,
+    message_rules::has_readable_content,
+    peers::frame::{self, Frame},
+};
+
+/// Name in a [`Frame::FeatureMessage`]. Nodes of earlier versions ignore a feature that they do not know.
+pub(crate) const NAME: &str = "correspondents";
+
+const PER_ACCOUNT: usize = storage::Correspondents::MAX_PER_ACCOUNT;
+/// Maximum number of new correspondents that wait for the database.
+pub(crate) const UNWRITTEN_MAX: usize = 20_000;
+/// New correspondents in one commit.
+const COMMIT_ROWS: usize = 100;
+/// Pause after each batch, so that the next one is larger.
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+pub(crate) const REMEMBERED: Limit = Limit {
+    name: "trust_correspondents",
+    subject: "Addresses outside the roster that count as contacts, because the user has written to them",
+    unit: Unit::Count,
+    bounds: &[("account", Bound::Fixed(PER_ACCOUNT))],
+    excess: "The oldest one is a stranger again, until the user writes to it.",
+};
+
+pub(crate) const UNWRITTEN: Limit = Limit {
+    name: "trust_unwritten",
+    subject: "Addresses that users have written to, and that wait for the database",
+    unit: Unit::Count,
+    bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
+    excess: "The address counts as a contact only while the account is in memory.",
+};
+
+/// Correspondents of one account. Reading takes no lock.
+#[derive(Debug, Default)]
+pub(crate) struct Correspondents {
+    /// Hashes of the addresses, oldest first. They take 8 KB at most, however long the addresses are.
+    hashes: ArcSwap<Vec<u64>>,
+    hasher: RandomState,
+}
+
+impl Correspondents {
+    pub(crate) fn contains(&self, address: &str) -> bool {
+        let hashes = self.hashes.load();
+        !hashes.is_empty() && hashes.contains(&self.hasher.hash_one(address))
+    }
+
+    /// Adds the addresses of the database, oldest first. Those that are only in memory are newer.
+    pub(crate) fn add_stored(&self, addresses: &[String]) {
+        let hashes = addresses.iter().map(|address| self.hasher.hash_one(address.as_str()));
+        let stored: Vec<u64> = hashes.collect();
+        if !stored.is_empty() {
+            self.hashes.rcu(|known| newest(&stored, known));
+        }
+    }
+
+    fn add(&self, address: &Jid) {
+        let hash = self.hasher.hash_one(address.as_str());
+        self.hashes.rcu(|known| newest(known, &[hash]));
+    }
+}
+
+/// The newest hashes of both lists, each once.
+fn newest(older: &[u64], newer: &[u64]) -> Vec<u64> {
+    let mut added: HashSet<&u64> = newer.iter().collect();
+    added.retain(|hash| !older.contains(hash));
+    let added = newer.iter().filter(|hash| added.contains(hash));
+    let mut all: Vec<u64> = older.iter().chain(added).copied().collect();
+    all.drain(..all.len().saturating_sub(PER_ACCOUNT));
+    all
+}
+
+impl Router {
+    /// Makes the recipient of a client's stanza a correspondent, if it is a stranger and the user has chosen it.
+    pub(crate) fn note_correspondent(&self, flow: &Flow<'_>) {
+        let (Some(session), Some(to)) = (flow.sender, &flow.stanza.to) else {
+            return;
+        };
+        let account = &session.account;
+        // A private message in a local room is for one occupant. The others there stay strangers.
+        let is_private = !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.is_relay(to);
+        let address = if is_private { to.as_str() } else { to.bare_str() };
+        if account.knows(address) || !self.is_chosen(&flow.stanza, to) || self.trust(account, to) == Trust::Trusted {
+            return;
+        }
+        let address = if is_private { to.clone() } else { to.to_bare() };
+        account.correspondents.add(&address);
+        if account.is_anonymous {
+            return;
+        }
+        let correspondent = Correspondent {
+            account: account.id,
+            jid: address.to_string(),
+            id: self.storage().log().next_id(),
+        };
+        if let Some(batches) = self.new_correspondents.add(correspondent, 1) {
+            tokio::spawn(write(self.storage().clone(), batches));
+        }
+        self.cluster_state().send_all(&Frame::FeatureMessage {
+            feature: NAME,
+            accounts: vec![account.jid.as_str()],
+            stanza: &frame::bytes(&Stanza::message(MessageType::Normal).to(address)),
+        });
+    }
+
+    /// Whether a person has chosen the recipient. Clients send errors, receipts, markers, keys and most requests by
+    /// themselves, also to a spammer.
+    fn is_chosen(&self, stanza: &Stanza, to: &Jid) -> bool {
+        match stanza.kind {
+            Kind::Message(MessageType::Error | MessageType::Headline) => false,
+            Kind::Message(_) => has_readable_content(stanza),
+            Kind::Presence(PresenceType::Available) => stanza.has("x", ns::MUC),
+            // A subscription at a service of another server. At ours, owners of nodes can subscribe people unasked.
+            Kind::Iq(IqType::Set) if to.local().is_none() && !self.is_relay(to) => {
+                let request = stanza.find("pubsub", ns::PUBSUB);
+                request.is_some_and(|request| request.to_element().find("subscribe", ns::PUBSUB).is_some())
+            }
+            Kind::Presence(_) | Kind::Iq(_) => false,
+        }
+    }
+
+    /// Adds a correspondent that another node has noted: the recipient of `notice`.
+    pub(crate) async fn on_correspondent(self: &Arc<Self>, accounts: &[&str], notice: &Stanza) {
+        for jid in accounts.iter().filter_map(|account| account.parse::<Jid>().ok()) {
+            // An account with a session is found without the database.
+            let account = match self.has_sessions(&jid) {
+                true => self.accounts().find(&jid).await.ok().flatten(),
+                false => self.accounts().cached(jid.as_str()),
+            };
+            if let (Some(account), Some(address)) = (account, &notice.to) {
+                account.correspondents.add(address);
+            }
+        }
+    }
+}
+
+async fn write(storage: Storage, batches: Batches<Correspondent>) {
+    for batch in batches {
+        for rows in batch.chunks(COMMIT_ROWS) {
+            while let Err(error) = storage.correspondents().add(rows).await {
+                tracing::warn!(target: "router", %error, "could not store the addresses that users have written to");
+                if !matches!(error, StorageError::Unavailable(_)) {
+                    break;
+                }
+                sleep(RETRY_DELAY).await;
+            }
+        }
+        sleep(WRITE_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn the_newest_correspondents_stay_also_when_the_database_is_read_again() {
+        let correspondents = Correspondents::default();
+        let stored: Vec<String> = (0..PER_ACCOUNT).map(|number| format!("{number}.example")).collect();
+        correspondents.add(&"new.example".parse().unwrap());
+        for _ in 0..2 {
+            correspondents.add_stored(&stored);
+            assert_eq!(correspondents.hashes.load().len(), PER_ACCOUNT);
+            for (address, expected) in [("0.example", false), ("1.example", true), ("new.example", true)] {
+                assert_eq!(correspondents.contains(address), expected, "{address}");
+            }
+        }
+    }
+}
