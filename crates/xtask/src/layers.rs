@@ -46,6 +46,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("hearth", Layer(6)),
     ("testkit", Tool),
     ("bench", Tool),
+    ("fuzz", Tool),
     ("tests", Tool),
     ("xtask", Tool),
 ];

@@ -31,8 +31,11 @@ cargo xtask manual           build the manual, which the console then shows at /
 cargo xtask test [FILTER]…   run all tests, or those whose name, file or crate contains a FILTER; first installs what
                              they need: database servers and a terminal client from Debian (apt, as root or with
                              sudo), everything else in target/tools
-cargo xtask soak [FILTER]…   run the long form of the tests for faults and load, against the release build; takes hours
+cargo xtask soak [FILTER]…   run the long form of the tests for faults and load, against the release build; takes hours;
+                             without a FILTER, then fuzz
     --from COMMIT            before the filters: build this commit, too; the test `rolling` upgrades a cluster from it
+cargo xtask soak fuzz [TARGET]…
+                             fuzz all targets of crates/fuzz, or these, for ten minutes each
 cargo xtask cluster          run three servers on this machine as a cluster, with PostgreSQL and two accounts, until
                              Ctrl-C; their data is in target/cluster
     --nodes N                number of servers, 1 to 9
@@ -81,6 +84,8 @@ fn main() -> ExitCode {
         ["xeps"] => status(xeps::write()),
         ["manual"] => status(manual::manual()),
         ["test", filters @ ..] => status(test::test(filters)),
+        ["soak"] => status(test::soak(None, &[]).and_then(|has_passed| Ok(test::fuzz(&[])? && has_passed))),
+        ["soak", "fuzz", targets @ ..] => status(test::fuzz(targets)),
         ["soak", "--from", commit, filters @ ..] => status(test::soak(Some(commit), filters)),
         ["soak", filters @ ..] if !filters.contains(&"--from") => status(test::soak(None, filters)),
         ["cluster", options @ ..] => match cluster::Options::parse(options) {

@@ -4,6 +4,7 @@
 mod databases;
 mod disk;
 mod earlier;
+mod fuzz;
 mod report;
 mod system;
 pub(crate) mod tools;
@@ -17,6 +18,7 @@ use std::time::Instant;
 use anyhow::{Context, Result};
 
 use self::databases::Databases;
+pub(crate) use self::fuzz::fuzz;
 use self::report::Report;
 use crate::command::{self, cargo};
 use crate::metadata::{Crate, Metadata};

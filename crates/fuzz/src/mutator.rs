@@ -1,0 +1,189 @@
+//! Mutations that keep the form of XML and JSON. An input with a database takes many milliseconds, so few of them may
+//! be wasted on errors of syntax.
+
+use std::ops::Range;
+
+use crate::Target;
+
+/// Values at the edges of what parsers and databases take, and the addresses that the targets know.
+const VALUES: &str = "|0|1|-1|true|false|max|null|255|65536|2147483648|4294967295|4294967296|9223372036854775807|\
+    -9223372036854775808|18446744073709551615|99999999999999999999|1e99|0000-01-01T00:00:00Z|1969-12-31T23:59:59Z|\
+    9999-12-31T23:59:60.9999999999-23:59| |&#9;&#10;&#13;|&lt;&amp;&apos;&quot;]]&gt;|ẞİ\u{202e}ǆ🌹|\u{ad}|%25_\\|=|\
+    ..|../x|/|$long|$long$long$long|$id|localhost|localhost/r|example.net|conference.localhost|pubsub.localhost|\
+    upload.localhost|proxy.localhost|vera@localhost|vera@localhost/desk|nobody@localhost|guest@localhost|\
+    hall@conference.localhost|hall@conference.localhost/Hidden|hall@conference.localhost/Vera|\
+    vault@conference.localhost|vault@conference.localhost/x|remote.example|paris@remote.example/r|diary";
+
+/// Lines of an input for each mutation of it.
+const LINES_PER_MUTATION: usize = 5;
+
+/// libFuzzer's mutation of bytes: it gets a buffer, the length of its content, and the longest result.
+type MutateBytes = fn(&mut [u8], usize, usize) -> usize;
+
+/// Mutates inputs that consist of lines. The committed corpus is its dictionary.
+pub struct Mutator {
+    /// All lines of the corpus.
+    lines: Vec<Vec<u8>>,
+    mutate_bytes: MutateBytes,
+}
+
+/// A sequence of random numbers that libFuzzer can repeat (SplitMix64).
+struct Random(u64);
+
+impl Mutator {
+    /// Reads the corpus of a target.
+    #[must_use]
+    pub fn new(target: &Target, mutate_bytes: MutateBytes) -> Self {
+        let lines = target.corpus().into_iter().flat_map(|(_, input)| lines(&input));
+        Self {
+            lines: lines.collect(),
+            mutate_bytes,
+        }
+    }
+
+    /// Returns the input with a few changes.
+    #[must_use]
+    pub fn mutate(&self, input: &[u8], seed: u32) -> Vec<u8> {
+        let (mut lines, random) = (lines(input), &mut Random(seed.into()));
+        for _ in 0..=random.below(lines.len() / LINES_PER_MUTATION + 1) {
+            let (at, other) = (random.below(lines.len()), random.below(lines.len()));
+            // The model is a line of the input itself, or one of the corpus.
+            let first = random.below(self.lines.len());
+            let model = [&lines[other], &self.lines[first]][random.below(2)].clone();
+            match random.below(16) {
+                0 if lines.len() > 1 => drop(lines.remove(at)),
+                1 => lines.insert(at, model),
+                2 => {
+                    let some = self.lines[first..].iter().take(1 + random.below(6));
+                    lines.splice(at..at, some.cloned());
+                }
+                _ => {
+                    if let Some((range, new)) = self.change(&lines[at], &model, random) {
+                        lines[at].splice(range, new);
+                    }
+                }
+            }
+        }
+        lines.join(&b'\n')
+    }
+
+    /// Chooses a part of a line, and its replacement.
+    fn change(&self, line: &[u8], model: &[u8], random: &mut Random) -> Option<(Range<usize>, Vec<u8>)> {
+        let (value, element) = (random.one_of(values(line)), random.one_of(elements(line)));
+        Some(match random.below(13) {
+            0 => (0..line.len(), self.mutated(line)),
+            1 => (first_word(line), model[first_word(model)].to_vec()),
+            2 => (element?, Vec::new()),
+            3 => (element.clone()?, line[element?].repeat(2 + random.below(3))),
+            4 => {
+                let start = element?.start;
+                (start..start, model[random.one_of(elements(model))?].to_vec())
+            }
+            5 => (random.one_of(attributes(line))?, Vec::new()),
+            6 => {
+                let start = random.one_of(attributes(line))?.start;
+                (start..start, model[random.one_of(attributes(model))?].to_vec())
+            }
+            7 => (value.clone()?, self.mutated(&line[value?])),
+            8 | 9 => (value?, random.one_of(VALUES.split('|').collect())?.into()),
+            10 => (value?, model[random.one_of(values(model))?].to_vec()),
+            // The same attribute, with a value that it has elsewhere.
+            _ => {
+                let attribute = random.one_of(attributes(line))?;
+                let name = line[attribute.clone()].split_inclusive(|byte| *byte == b'=').next()?;
+                let mut others = attributes(model);
+                others.retain(|other| model[other.clone()].starts_with(name));
+                (attribute, model[random.one_of(others)?].to_vec())
+            }
+        })
+    }
+
+    fn mutated(&self, bytes: &[u8]) -> Vec<u8> {
+        let mut buffer = bytes.to_vec();
+        let length_max = bytes.len() + 32;
+        buffer.resize(length_max, 0);
+        let length = (self.mutate_bytes)(&mut buffer, bytes.len(), length_max);
+        buffer.truncate(length);
+        buffer
+    }
+}
+
+fn lines(input: &[u8]) -> Vec<Vec<u8>> {
+    input.split(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect()
+}
+
+fn first_word(line: &[u8]) -> Range<usize> {
+    0..line.iter().take_while(|byte| **byte != b' ').count()
+}
+
+/// Texts in quotes or between tags, and numbers.
+fn values(line: &[u8]) -> Vec<Range<usize>> {
+    let mut values = [between(line, b'\'', b'\''), between(line, b'"', b'"')].concat();
+    values.extend(between(line, b'>', b'<').into_iter().filter(|text| !text.is_empty()));
+    let mut start = 0;
+    for word in line.split(|byte| b" ,:[]{}".contains(byte)) {
+        if !word.is_empty() && word.iter().all(u8::is_ascii_digit) {
+            values.push(start..start + word.len());
+        }
+        start += word.len() + 1;
+    }
+    values
+}
+
+/// Attributes, each with the space before it. Namespaces are left out: the server ignores unknown ones.
+fn attributes(line: &[u8]) -> Vec<Range<usize>> {
+    let with_name = |value: Range<usize>| {
+        let start = line[..value.start].iter().rposition(|byte| *byte == b' ')?;
+        (!line[start..].starts_with(b" xmlns")).then_some(start..value.end + 1)
+    };
+    between(line, b'\'', b'\'').into_iter().filter_map(with_name).collect()
+}
+
+/// Elements inside of other elements.
+fn elements(line: &[u8]) -> Vec<Range<usize>> {
+    let (mut elements, mut open) = (Vec::new(), Vec::new());
+    for tag in between(line, b'<', b'>') {
+        if !line[tag.clone()].starts_with(b"/") {
+            open.push(tag.start - 1);
+        }
+        let is_end = line[tag.clone()].starts_with(b"/") || line[tag.clone()].ends_with(b"/");
+        if is_end
+            && let Some(start) = open.pop()
+            && !open.is_empty()
+        {
+            elements.push(start..tag.end + 1);
+        }
+    }
+    elements
+}
+
+/// The parts between these two bytes.
+fn between(line: &[u8], open: u8, close: u8) -> Vec<Range<usize>> {
+    let (mut parts, mut start) = (Vec::new(), None);
+    for (at, byte) in line.iter().enumerate() {
+        match start {
+            None if *byte == open => start = Some(at + 1),
+            Some(first) if *byte == close => {
+                parts.push(first..at);
+                start = None;
+            }
+            _ => {}
+        }
+    }
+    parts
+}
+
+impl Random {
+    /// A number below `end`; 0 if there is none.
+    fn below(&mut self, end: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        usize::try_from(mixed >> 33).unwrap_or_default() % end.max(1)
+    }
+
+    fn one_of<T>(&mut self, choices: Vec<T>) -> Option<T> {
+        let at = self.below(choices.len());
+        choices.into_iter().nth(at)
+    }
+}

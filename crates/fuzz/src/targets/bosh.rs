@@ -1,0 +1,103 @@
+//! BOSH (XEP-0124, XEP-0206), from the socket to the router. `http` describes the server and more steps.
+//!
+//! | step | meaning |
+//! |---|---|
+//! | `post BODY` | A request on a new connection. |
+//! | `abort` | The client closes the connection of its oldest open request. |
+//! | `raw BYTES` | Any bytes on a new connection. |
+//!
+//! `$sid` is the last session id, and `$previd` the last id for resumption. `$rid` is the next request id. `$same`
+//! repeats the last one, and `$ahead` skips one.
+//!
+//! Rules:
+//! - Each request gets a response, or its connection is closed.
+//! - The body of a response is well-formed, and browsers run no scripts in it.
+
+use super::http::Web;
+use crate::{
+    runtime::{self, Patience},
+    script::{self, fill, find},
+    socket::Socket,
+    xml::assert_well_formed,
+};
+
+/// A BOSH client.
+#[derive(Default)]
+struct Requests {
+    open: Vec<Socket>,
+    sid: String,
+    previd: String,
+    rid: u64,
+}
+
+/// Returns whether a message was delivered.
+pub(crate) fn run(input: &[u8]) -> bool {
+    runtime::run(async |time| {
+        let (mut web, mut requests) = (Web::start(time).await, Requests::default());
+        for (word, argument) in script::steps(input) {
+            match word {
+                "post" => requests.post(&web, &argument),
+                "abort" if !requests.open.is_empty() => drop(requests.open.remove(0)),
+                "raw" => {
+                    let mut socket = web.connect();
+                    socket.send(&fill(&argument, "$sid", &requests.sid));
+                    web.settle().await;
+                    socket.close().await;
+                }
+                _ => web.step(word, &argument).await,
+            }
+            web.settle().await;
+            requests.receive();
+        }
+        let mut patience = Patience::default();
+        while !requests.open.is_empty() {
+            patience.wait("a request gets no response").await;
+            requests.receive();
+        }
+        // The session ends by itself.
+        runtime::wait(b"200").await;
+        web.settle().await;
+        web.has_delivered
+    })
+}
+
+impl Requests {
+    fn post(&mut self, web: &Web, body: &[u8]) {
+        self.rid += u64::from(find(body, "$rid").is_some());
+        let mut body = fill(&fill(body, "$sid", &self.sid), "$previd", &self.previd);
+        for (name, rid) in [("$rid", self.rid), ("$same", self.rid), ("$ahead", self.rid + 2)] {
+            body = fill(&body, name, &rid.to_string());
+        }
+        let length = body.len();
+        let head = format!("POST /http-bind HTTP/1.1\r\nConnection: close\r\nContent-Length: {length}\r\n");
+        self.open.push(web.request(&head, &body));
+    }
+
+    fn receive(&mut self) {
+        self.open.iter_mut().for_each(Socket::receive);
+        let closed: Vec<Socket> = self.open.extract_if(.., |socket| socket.is_closed).collect();
+        closed.iter().for_each(|socket| self.check(&socket.received));
+    }
+
+    fn check(&mut self, response: &[u8]) {
+        let Some(head_bytes) = find(response, "\r\n\r\n") else {
+            return;
+        };
+        let (head, body) = (
+            String::from_utf8_lossy(&response[..head_bytes]),
+            &response[head_bytes + 4..],
+        );
+        // A header of the input may have spoiled the request, or made two of it.
+        if !body.starts_with(b"<") || !head.contains(&format!("content-length: {}\r", body.len())) {
+            return;
+        }
+        assert_well_formed(body);
+        assert!(head.contains("content-security-policy: sandbox"), "no sandbox: {head}");
+        if let Some(sid) = script::last_attribute(body, "sid") {
+            self.sid = sid;
+        }
+        if let Some(enabled) = find(body, "<enabled ") {
+            self.previd = script::last_attribute(&body[enabled..], "id").unwrap_or_default();
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! The HTTP listener for chat clients, for the targets `bosh` and `websocket`.
+//!
+//! The input knows the password of `romeo@localhost`, and may log in to `example.net` as a guest. `juliet@localhost` is
+//! online, and returns each message to its sender. Both targets have these steps:
+//!
+//! | step | meaning |
+//! |---|---|
+//! | `header LINE` | Later requests have this header, too. The input is a listed proxy. |
+//! | `balancer BYTES` | Later connections come through a load balancer, which sends this PROXY header. |
+//! | `wait SECONDS` | Time passes. |
+//!
+//! Rule: Juliet gets stanzas only from Romeo and from guests.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use arc_swap::ArcSwap;
+use protocol::{Kind, MessageType};
+use testkit::test_router::jid;
+use tokio_util::sync::CancellationToken;
+use transport::{ConnectionLimiter, ConnectionLimits, ListenerSettings, Network};
+use web::{Bosh, ClientListener, ClientPages, DirectTlsPorts, HttpSettings};
+
+use crate::{
+    runtime::{self, Time, settle},
+    server::{self, Client, Server},
+    socket::{self, Socket},
+};
+
+/// A server with an HTTP listener.
+pub(super) struct Web {
+    _server: Server,
+    pages: ClientPages,
+    address: SocketAddr,
+    juliet: Client,
+    headers: Vec<u8>,
+    proxy_header: Vec<u8>,
+    /// Whether Juliet has got a message.
+    pub(super) has_delivered: bool,
+}
+
+impl Web {
+    pub(super) async fn start(time: &Time) -> Self {
+        let server = Server::start(time.open_database().await).await;
+        server.account(&jid("romeo@localhost")).await;
+        let (router, authenticator) = (server.router.clone(), server.authenticator.clone());
+        let clients = c2s::Server::new(router, authenticator, server::tls().1, Arc::default());
+        let pages = ClientPages {
+            bosh: Bosh::new(clients.clone(), ConnectionLimiter::new(ConnectionLimits::default())),
+            clients,
+            settings: Arc::new(ArcSwap::from_pointee(HttpSettings {
+                proxies: Network::loopback(),
+                ..HttpSettings::default()
+            })),
+            direct_tls: DirectTlsPorts::default(),
+            others: Default::default(),
+            for_browsers: Default::default(),
+        };
+        Self {
+            address: listen(&pages, ListenerSettings::default()),
+            pages,
+            juliet: server.online("juliet@localhost/balcony").await,
+            headers: Vec::new(),
+            proxy_header: Vec::new(),
+            has_delivered: false,
+            _server: server,
+        }
+    }
+
+    /// Runs one of the steps that both targets have.
+    pub(super) async fn step(&mut self, word: &str, argument: &[u8]) {
+        match word {
+            "header" => self.headers.extend([argument, b"\r\n"].concat()),
+            "balancer" if self.proxy_header.is_empty() => {
+                let settings = ListenerSettings {
+                    balancers: Network::loopback(),
+                    ..ListenerSettings::default()
+                };
+                (self.address, self.proxy_header) = (listen(&self.pages, settings), argument.to_vec());
+            }
+            "wait" => runtime::wait(argument).await,
+            _ => {}
+        }
+    }
+
+    pub(super) fn connect(&self) -> Socket {
+        let mut socket = Socket::connect(self.address);
+        socket.send(&self.proxy_header);
+        socket
+    }
+
+    /// Sends a request on a new connection. `head` is its first line, and its own headers.
+    pub(super) fn request(&self, head: &str, body: &[u8]) -> Socket {
+        let mut socket = self.connect();
+        socket.send(&[head.as_bytes(), b"Host: localhost\r\n", &self.headers, b"\r\n", body].concat());
+        socket
+    }
+
+    /// Lets the server settle, and Juliet answer.
+    pub(super) async fn settle(&mut self) {
+        settle().await;
+        for mut stanza in self.juliet.receive() {
+            let from = stanza.from.take().expect("a stanza has a sender");
+            let is_known = from.bare_str() == "romeo@localhost" || from.domain() != "localhost";
+            assert!(is_known, "Juliet gets a stanza from {from}: {}", stanza.to_xml());
+            if stanza.kind == Kind::Message(MessageType::Chat) {
+                self.has_delivered = true;
+                self.juliet.send(stanza.to(from)).await;
+            }
+        }
+    }
+}
+
+fn listen(pages: &ClientPages, settings: ListenerSettings) -> SocketAddr {
+    let listener = socket::listener(settings);
+    let address = listener.local_addr();
+    let listener = ClientListener { listener, tls: None };
+    tokio::spawn(web::serve_clients(listener, pages.clone(), CancellationToken::new()));
+    address
+}

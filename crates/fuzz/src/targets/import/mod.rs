@@ -1,0 +1,152 @@
+//! `hearth account import`: XEP-0227 with its includes, Openfire's own format, and lines of JSON.
+//!
+//! The input is a folder of files, each after a line `=== NAME`. The first one is imported.
+//!
+//! Rules:
+//! - Nothing is read from outside the folder, not even through the symbolic link `link.xml` in it.
+//! - The account `vera@localhost`, which exists already, does not change.
+//! - The export of an imported account is well-formed, and so is all that its user gets after a login.
+
+// The command's reader. It is part of the server's binary, which no crate can depend on.
+#[path = "../../../../hearth/src/cli/portable/archive_file.rs"]
+mod archive_file;
+#[path = "../../../../hearth/src/cli/portable/files.rs"]
+mod files;
+#[path = "../../../../hearth/src/cli/portable/openfire.rs"]
+mod openfire;
+#[path = "../../../../hearth/src/cli/portable/user_reader.rs"]
+mod user_reader;
+
+use std::{fs, io::Cursor, os::unix::fs::symlink, path::Path};
+
+use futures_util::TryStreamExt;
+use ops::{AccountRecord, Accounts, Page};
+use protocol::{Element, Jid, ns};
+use testkit::test_router::jid;
+
+use crate::{
+    runtime, script,
+    server::{Server, root},
+    xml::assert_well_formed,
+};
+use archive_file::ArchiveFile;
+use files::{AccountReader, Found};
+
+const EXISTING: &str = "vera@localhost";
+/// Text that is only in the file outside the folder.
+const SECRET: &str = "zq7-secret";
+/// Most imported accounts that log in.
+const LOGINS_MAX: u32 = 4;
+/// Stanzas with which a client reads its data.
+const LOGIN: [&str; 7] = [
+    "<iq type='get' id='a'><query xmlns='jabber:iq:roster'/></iq>",
+    "<presence/>",
+    "<iq type='get' id='b'><vCard xmlns='vcard-temp'/></iq>",
+    "<iq type='get' id='c'><blocklist xmlns='urn:xmpp:blocking'/></iq>",
+    "<iq type='set' id='d'><query xmlns='urn:xmpp:mam:2'/></iq>",
+    "<iq type='get' id='e'><query xmlns='jabber:iq:private'><storage xmlns='storage:bookmarks'/></query></iq>",
+    "<iq type='get' id='f'><pubsub xmlns='http://jabber.org/protocol/pubsub'><items node='diary'/></pubsub></iq>",
+];
+
+/// Returns whether an account was created.
+pub(crate) fn run(input: &[u8]) -> bool {
+    let files = script::files(input);
+    let Some((_, first)) = files.first() else { return false };
+    runtime::run(async |time| {
+        let server = Server::start(time.open_database().await).await;
+        server.account(&jid(EXISTING)).await;
+        let before = export(&server.accounts, EXISTING).await;
+        if first.trim_ascii_start().starts_with(b"<") {
+            import_folder(&server.accounts, &files).await;
+        } else {
+            let lines = first.split(|byte| *byte == b'\n');
+            let records: Vec<AccountRecord> = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
+            let imported = server.accounts.import(&root(), &records).await;
+            imported.expect("wrong records are part of the result");
+        }
+        assert_eq!(export(&server.accounts, EXISTING).await, before);
+        let page = Page {
+            host: Some("localhost".to_owned()),
+            limit: LOGINS_MAX,
+            ..Page::default()
+        };
+        let accounts = server.accounts.export(&root(), &page).await;
+        let accounts = accounts.expect("the accounts can be listed");
+        for account in accounts.iter().filter(|account| account.jid != EXISTING) {
+            export(&server.accounts, &account.jid).await;
+            log_in(&server, &account.jid).await;
+        }
+        accounts.len() > 1
+    })
+}
+
+async fn import_folder(accounts: &Accounts, files: &[(String, Vec<u8>)]) {
+    let outside = tempfile::tempdir().expect("there is a place for temporary files");
+    let (folder, secret) = (outside.path().join("export"), outside.path().join("outside.xml"));
+    let user = format!("<user xmlns='{}' name='{SECRET}' password='x'/>", ns::PORTABLE);
+    fs::create_dir(&folder).expect("the folder is created");
+    fs::write(&secret, user).expect("the file is written");
+    symlink(&secret, folder.join("link.xml")).expect("the link is created");
+    let first = folder.join("first.xml");
+    fs::write(&first, &files[0].1).expect("the file is written");
+    for (name, content) in &files[1..] {
+        if name.chars().all(char::is_alphanumeric) {
+            // The name may be too long.
+            let _ = fs::write(folder.join(format!("{name}.xml")), content);
+        }
+    }
+    let has_secret = files.iter().any(|(_, content)| script::find(content, "zq7").is_some());
+    import_file(accounts, &first, has_secret).await;
+}
+
+/// Imports as the command does: one account at a time, and its archive in between.
+async fn import_file(accounts: &Accounts, path: &Path, has_secret: bool) {
+    let source = Box::new(Cursor::new(fs::read(path).expect("the file is there")));
+    for found in AccountReader::new(Some(path), source, Some("localhost".to_owned())) {
+        let (host, user, archive) = match found {
+            Found::Account { host, user, archive } => (host, user, archive),
+            Found::Problem { place, why } => {
+                assert!(!why.is_empty(), "{place} is refused without a reason");
+                continue;
+            }
+        };
+        let address = files::address(&host, &user);
+        let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
+        let document = Element::new("server-data", ns::PORTABLE).child(host).to_xml();
+        assert!(has_secret || !document.contains(SECRET), "a file outside was read");
+        if let Some(archive) = archive {
+            import_archive(accounts, &address, &document, archive).await;
+        }
+        let _ = accounts.import_portable(&root(), &document).await;
+    }
+}
+
+async fn import_archive(accounts: &Accounts, address: &str, document: &str, archive: ArchiveFile) {
+    let incomplete = accounts.expecting_archives(true);
+    let created = incomplete.import_portable(&root(), document).await;
+    if created.is_ok_and(|imported| imported.created == 1) {
+        let mut parts = archive.into_parts().expect("the temporary file is there");
+        while let Some(part) = parts.next_part().expect("the temporary file can be read") {
+            let _ = accounts.import_archive(&root(), address, &part).await;
+        }
+    }
+}
+
+async fn export(accounts: &Accounts, address: &str) -> String {
+    let parts = accounts.export_portable(&root(), address).await;
+    let document = parts.expect("an account can be exported").try_collect().await;
+    let document: String = document.expect("its archive can be exported");
+    assert_well_formed(document.as_bytes());
+    document
+}
+
+async fn log_in(server: &Server, address: &str) {
+    let full: Jid = format!("{address}/r").parse().expect("an account has a valid address");
+    let Some(mut client) = server.client(&full).await else {
+        return;
+    };
+    for stanza in LOGIN {
+        client.send_xml(stanza).await;
+        client.receive();
+    }
+}

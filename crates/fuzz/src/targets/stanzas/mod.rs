@@ -1,0 +1,266 @@
+//! Stanzas of many senders, through all features and services.
+//!
+//! | step | meaning |
+//! |---|---|
+//! | `JID STANZA` | A local client sends the stanza, and logs in first if necessary. Or it comes from another server. |
+//! | `JID leaves`, `JID drops` | The client's session ends, with or without an acknowledgement of its last messages. |
+//! | `wait SECONDS` | Time passes. |
+//!
+//! Recipients answer requests at once: with the next step if that is their answer, else with an error. `$id` is the
+//! last stanza id that anybody got, and `$sessionid` and `$subid` are the last values of these attributes.
+//!
+//! Before the input, `secrets.txt` runs. It gives `vera@localhost` private data, a contact and two rooms.
+//!
+//! Rules:
+//! - Each request gets exactly one answer.
+//! - All output is well-formed.
+//! - Stanzas for other servers have a sender of this server.
+//! - Nobody gets a stanza with a forged sender or stanza id, or one of Vera's secrets: see `rules`.
+
+mod rules;
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    iter::Peekable,
+};
+
+use protocol::{Condition, IqType, Jid, Kind, Stanza, ns};
+use router::SenderQueues;
+use testkit::other_servers::OtherServers;
+
+use crate::{
+    runtime::{self, Patience, settle},
+    script,
+    server::{Client, Server},
+    xml::assert_well_formed,
+};
+use rules::{KEEPER, RESERVED, Rules};
+
+/// Most sessions at a time.
+const CLIENTS_MAX: usize = 12;
+/// Most requests that one step may cause. More are a loop.
+const REQUESTS_MAX: usize = 1000;
+
+/// A server, and everybody who talks to it.
+struct Stage {
+    server: Server,
+    clients: Vec<Client>,
+    other_servers: OtherServers,
+    from_other_servers: SenderQueues,
+    rules: Rules,
+    /// Whether the steps are those of `secrets.txt`.
+    is_setup: bool,
+    /// Values for `$id` and the like.
+    values: BTreeMap<&'static str, String>,
+    /// Requests of the steps so far, by id: the sender, and whether it has got the answer.
+    requests: BTreeMap<String, (Jid, bool)>,
+    /// Requests that wait for an answer of their recipient.
+    to_answer: VecDeque<(Jid, Stanza)>,
+    has_result: bool,
+}
+
+/// Returns whether a request of the input has succeeded.
+pub(crate) fn run(input: &[u8]) -> bool {
+    runtime::run(async |time| {
+        let mut stage = Stage::new(Server::start(time.open_database().await).await);
+        stage.play(include_bytes!("secrets.txt")).await;
+        (stage.is_setup, stage.has_result) = (false, false);
+        stage.play(input).await;
+        stage.has_result
+    })
+}
+
+impl Stage {
+    fn new(server: Server) -> Self {
+        Self {
+            clients: Vec::new(),
+            other_servers: OtherServers::of(&server.router),
+            from_other_servers: SenderQueues::new(&server.router, |task| drop(tokio::spawn(task))),
+            rules: Rules::default(),
+            is_setup: true,
+            values: BTreeMap::new(),
+            requests: BTreeMap::new(),
+            to_answer: VecDeque::new(),
+            has_result: false,
+            server,
+        }
+    }
+
+    async fn play(&mut self, script: &[u8]) {
+        let mut steps = script::steps(script).peekable();
+        while let Some((word, argument)) = steps.next() {
+            let request = match (self.sender(word), argument.as_slice()) {
+                _ if word == "wait" => {
+                    runtime::wait(&argument).await;
+                    None
+                }
+                (Some(sender), b"leaves" | b"drops") => {
+                    self.end(&sender, argument == b"leaves").await;
+                    None
+                }
+                (Some(sender), xml) => self.step(&sender, xml).await,
+                (None, _) => continue,
+            };
+            let mut patience = Patience::default();
+            self.answer_requests(&mut steps).await;
+            while request.as_ref().is_some_and(|id| self.is_awaited(id)) {
+                let xml = String::from_utf8_lossy(&argument);
+                patience.wait(&format!("{word} gets no answer to {xml}")).await;
+                self.answer_requests(&mut steps).await;
+            }
+        }
+    }
+
+    /// The sender of a step; `None` if the input must not act for it.
+    fn sender(&self, word: &str) -> Option<Jid> {
+        let sender = word.parse::<Jid>().ok()?;
+        let is_reserved = sender.bare_str() == KEEPER || sender.as_str().contains(RESERVED);
+        (self.is_setup || !is_reserved).then_some(sender)
+    }
+
+    fn parse(&self, xml: &[u8]) -> Option<Stanza> {
+        let stanza = Stanza::parse(xml).ok()?;
+        if !self.is_setup && stanza.to_xml().contains(RESERVED) {
+            return None;
+        }
+        let fill = |xml: Vec<u8>, (name, value): (&&str, &String)| script::fill(&xml, &format!("${name}"), value);
+        Stanza::parse(&self.values.iter().fold(xml.to_vec(), fill)).ok()
+    }
+
+    /// Sends the stanza of a step. Returns its id if it is a request.
+    async fn step(&mut self, sender: &Jid, xml: &[u8]) -> Option<String> {
+        let mut stanza = self.parse(xml)?;
+        if !self.is_setup {
+            self.rules.mark(&mut stanza, sender);
+        }
+        let id = is_request(&stanza).then(|| format!("{RESERVED}-{}", self.requests.len()));
+        if let Some(id) = &id {
+            stanza = stanza.id(id);
+            self.requests.insert(id.clone(), (sender.clone(), false));
+        }
+        self.send(sender, stanza).await?;
+        id
+    }
+
+    /// Passes a stanza to the router; `None` if no stream would do so.
+    async fn send(&mut self, sender: &Jid, stanza: Stanza) -> Option<()> {
+        if !self.is_local(sender) {
+            stanza.to.as_ref().filter(|to| self.is_local(to))?;
+            self.from_other_servers.push(stanza.from(sender.clone())).await.ok()?;
+            settle().await;
+            return Some(());
+        }
+        if self.position(sender).is_none() && self.clients.len() < CLIENTS_MAX {
+            self.clients.push(self.server.client(sender).await?);
+        }
+        self.rules.has_owner_acted |= sender.local() == Some("chief");
+        let position = self.position(sender)?;
+        self.clients[position].send(stanza).await;
+        Some(())
+    }
+
+    async fn end(&mut self, client: &Jid, acknowledges: bool) {
+        let Some(position) = self.position(client) else { return };
+        let mut client = self.clients.remove(position);
+        if acknowledges {
+            client.acknowledge();
+        }
+        client.end().await;
+    }
+
+    /// Receives all stanzas, and answers the requests among them.
+    async fn answer_requests<'a>(&mut self, steps: &mut Peekable<impl Iterator<Item = (&'a str, Vec<u8>)>>) {
+        for _ in 0..REQUESTS_MAX {
+            self.receive();
+            let Some((recipient, request)) = self.to_answer.pop_front() else {
+                let Some(closed) = self.clients.iter().position(|client| client.is_closed) else {
+                    return;
+                };
+                self.clients.remove(closed).end().await;
+                continue;
+            };
+            let next = steps
+                .peek()
+                .filter(|(word, _)| self.sender(word).as_ref() == Some(&recipient));
+            let next = next.and_then(|(_, xml)| self.parse(xml));
+            let answer = match next.filter(|next| matches!(next.kind, Kind::Iq(IqType::Result | IqType::Error))) {
+                Some(mut answer) => {
+                    steps.next();
+                    (answer.id, answer.to) = (request.id, request.from);
+                    answer
+                }
+                None => {
+                    let refusal = request.bounce(&Condition::FeatureNotImplemented.into());
+                    refusal.expect("a request can be refused")
+                }
+            };
+            self.send(&recipient, answer).await;
+        }
+        panic!("the server sends requests without end");
+    }
+
+    fn receive(&mut self) {
+        let mut deliveries = Vec::new();
+        for client in &mut self.clients {
+            let recipient = client.session.jid.clone();
+            deliveries.extend(client.receive().into_iter().map(|stanza| (recipient.clone(), stanza)));
+        }
+        for stanza in self.other_servers.take() {
+            let xml = stanza.to_xml();
+            assert_well_formed(xml.as_bytes());
+            let is_ours = stanza.from.as_ref().is_some_and(|from| self.is_local(from));
+            assert!(is_ours, "another server gets a foreign sender: {xml}");
+            deliveries.push((stanza.to.clone().expect("it has a recipient"), stanza));
+        }
+        for (recipient, stanza) in deliveries {
+            self.rules.check(&recipient, &stanza);
+            self.note_values(&stanza);
+            if is_request(&stanza) {
+                self.to_answer.push_back((recipient, stanza));
+            } else if matches!(stanza.kind, Kind::Iq(_)) {
+                self.note_answer(&recipient, &stanza);
+            }
+        }
+    }
+
+    fn note_values(&mut self, stanza: &Stanza) {
+        let xml = stanza.to_xml();
+        let id = stanza.find("stanza-id", ns::STANZA_IDS).and_then(|id| id.attr("id"));
+        self.values.extend(id.map(|id| ("id", id)));
+        for name in ["sessionid", "subid"] {
+            let value = script::last_attribute(xml.as_bytes(), name);
+            self.values.extend(value.map(|value| (name, value)));
+        }
+    }
+
+    fn note_answer(&mut self, recipient: &Jid, answer: &Stanza) {
+        let Some((sender, is_answered)) = answer.id.as_ref().and_then(|id| self.requests.get_mut(id.as_str())) else {
+            return;
+        };
+        let xml = answer.to_xml();
+        assert_eq!(sender, recipient, "somebody else gets the answer {xml}");
+        assert!(!*is_answered, "{recipient} gets a second answer: {xml}");
+        *is_answered = true;
+        let is_result = answer.kind == Kind::Iq(IqType::Result);
+        assert!(is_result || !self.is_setup, "secrets.txt fails: {xml}");
+        self.has_result |= is_result;
+    }
+
+    /// Whether the sender of a request still waits for the answer.
+    fn is_awaited(&self, id: &str) -> bool {
+        let (sender, is_answered) = &self.requests[id];
+        !is_answered && (!self.is_local(sender) || self.position(sender).is_some())
+    }
+
+    fn position(&self, client: &Jid) -> Option<usize> {
+        self.clients.iter().position(|other| other.session.jid == *client)
+    }
+
+    fn is_local(&self, address: &Jid) -> bool {
+        self.server.router.services().is_local(address.domain())
+    }
+}
+
+fn is_request(stanza: &Stanza) -> bool {
+    matches!(stanza.kind, Kind::Iq(kind) if kind.is_request())
+}

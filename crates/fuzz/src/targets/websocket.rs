@@ -1,0 +1,102 @@
+//! WebSocket (RFC 6455, RFC 7395), from the socket to the router. `http` describes the server and more steps.
+//!
+//! | step | meaning |
+//! |---|---|
+//! | `connect` | A new connection with its handshake. An earlier one is lost. |
+//! | `text TEXT` | A text message in one frame. |
+//! | `frame BYTES` | A frame: its first byte, with the flags and the opcode, and its payload. |
+//! | `raw BYTES` | Any bytes. |
+//!
+//! `$previd` is the last id for resumption.
+//!
+//! Rules:
+//! - The server sends only valid frames, and none after its Close frame. Each text is one well-formed element.
+//! - It closes the connection after the client.
+
+use super::http::Web;
+use crate::{
+    runtime,
+    script::{self, fill, find},
+    socket::Socket,
+    xml::assert_well_formed,
+};
+
+const HANDSHAKE: &str = "GET /ws HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n\
+    Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Protocol: xmpp\r\n";
+/// First bytes of whole frames (RFC 6455 §5.2).
+const TEXT: u8 = 0x81;
+const CLOSE: u8 = 0x88;
+const PONG: u8 = 0x8a;
+const MASK: [u8; 4] = [1, 2, 3, 4];
+
+/// Returns whether a message was delivered.
+pub(crate) fn run(input: &[u8]) -> bool {
+    runtime::run(async |time| {
+        let (mut web, mut connection) = (Web::start(time).await, None::<Socket>);
+        let mut previd = String::new();
+        for (word, argument) in script::steps(input) {
+            match (word, &mut connection) {
+                ("connect", _) => {
+                    if let Some(mut lost) = connection.replace(web.request(HANDSHAKE, b"")) {
+                        lost.receive();
+                        previd = check(&lost.received).unwrap_or(previd);
+                    }
+                }
+                ("text", Some(socket)) => socket.send(&frame(TEXT, &fill(&argument, "$previd", &previd))),
+                ("frame", Some(socket)) if !argument.is_empty() => socket.send(&frame(argument[0], &argument[1..])),
+                ("raw", Some(socket)) => socket.send(&argument),
+                _ => web.step(word, &argument).await,
+            }
+            web.settle().await;
+        }
+        if let Some(mut socket) = connection {
+            socket.close().await;
+            check(&socket.received);
+        }
+        web.settle().await;
+        web.has_delivered
+    })
+}
+
+fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
+    let mut frame = vec![first];
+    match (u8::try_from(payload.len()), u16::try_from(payload.len())) {
+        (Ok(length @ ..126), _) => frame.push(0x80 | length),
+        (_, Ok(length)) => frame.extend([&[0x80 | 126][..], &length.to_be_bytes()].concat()),
+        _ => frame.extend([&[0x80 | 127][..], &(payload.len() as u64).to_be_bytes()].concat()),
+    }
+    frame.extend(MASK);
+    frame.extend(payload.iter().zip(MASK.iter().cycle()).map(|(byte, mask)| byte ^ mask));
+    frame
+}
+
+/// Checks all that the server has sent on a connection. Returns the id for resumption, if there is one.
+fn check(received: &[u8]) -> Option<String> {
+    let head_bytes = find(received, "\r\n\r\n").filter(|_| received.starts_with(b"HTTP/1.1 101"))?;
+    let (mut rest, mut previd) = (&received[head_bytes + 4..], None);
+    while let Some((first, payload)) = next_frame(&mut rest) {
+        match first {
+            TEXT => assert_well_formed(payload),
+            CLOSE => assert!(rest.is_empty(), "bytes after the Close frame: {rest:?}"),
+            PONG => assert!(payload.len() <= 125, "a control frame is too long"),
+            _ => panic!("a frame begins with {first:#x}"),
+        }
+        if payload.starts_with(b"<enabled ") {
+            previd = script::last_attribute(payload, "id");
+        }
+    }
+    previd
+}
+
+/// Takes a frame of the server: its first byte and its payload. `None` if it is not complete.
+fn next_frame<'a>(bytes: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
+    let (first, length) = (*bytes.split_off_first()?, *bytes.split_off_first()?);
+    let number = |digits: &[u8]| digits.iter().fold(0, |number, digit| number << 8 | usize::from(*digit));
+    let length = match length {
+        ..126 => usize::from(length),
+        126 => number(bytes.split_off(..2)?),
+        127 => number(bytes.split_off(..8)?),
+        _ => panic!("a frame of the server has a mask"),
+    };
+    Some((first, bytes.split_off(..length)?))
+}
