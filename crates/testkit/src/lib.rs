@@ -9,6 +9,7 @@ pub mod insecure_tls;
 pub mod interests;
 pub mod invitations;
 pub mod other_servers;
+pub mod peer;
 pub mod refusals;
 pub mod s3;
 pub mod server;

@@ -6,8 +6,9 @@ mod exchange;
 mod failures;
 mod guests;
 mod hostile;
-mod peer;
 mod secret;
 mod sizes;
 mod strangers;
 mod test_server;
+
+use testkit::peer;

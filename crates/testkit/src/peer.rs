@@ -1,4 +1,6 @@
-//! The other end of a stream, played by the test.
+//! Another server at the end of a stream, played by the test. Each step panics if it fails.
+
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
 use std::{
     io,
@@ -19,36 +21,38 @@ use tokio::{
 use transport::Io;
 
 /// Beginning of a stream header. The attributes `to`, `from` and `version` follow.
-pub(crate) const HEADER: &str = "<stream:stream xmlns='jabber:server' xmlns:db='jabber:server:dialback' \
+pub const HEADER: &str = "<stream:stream xmlns='jabber:server' xmlns:db='jabber:server:dialback' \
     xmlns:stream='http://etherx.jabber.org/streams'";
 /// Features of a server with dialback.
 const FEATURES: &str = "<stream:features><dialback xmlns='urn:xmpp:features:dialback'/></stream:features>";
 /// The stream feature for acknowledgements.
-pub(crate) const ACKS: &str = "<sm xmlns='urn:xmpp:sm:3'/>";
+pub const ACKS: &str = "<sm xmlns='urn:xmpp:sm:3'/>";
 /// Timeout for every step. Generous, because the machine may be busy.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// An unencrypted connection.
-pub(crate) struct Peer(Box<dyn Connection>);
+pub struct Peer(Box<dyn Connection>);
 
 impl Peer {
-    pub(crate) async fn connect(address: SocketAddr) -> Self {
+    /// Connects to a server.
+    pub async fn connect(address: SocketAddr) -> Self {
         Self::over(TcpStream::connect(address).await.unwrap())
     }
 
-    pub(crate) async fn accept(listener: &TcpListener) -> Self {
+    /// Accepts the next connection.
+    pub async fn accept(listener: &TcpListener) -> Self {
         Self::over(listener.accept().await.unwrap().0)
     }
 
     /// Connects from another address of the loopback network, such as `[127, 0, 1, 1]`.
-    pub(crate) async fn connect_from(source: [u8; 4], address: SocketAddr) -> Self {
+    pub async fn connect_from(source: [u8; 4], address: SocketAddr) -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind((source, 0).into()).unwrap();
         Self::over(socket.connect(address).await.unwrap())
     }
 
     /// Accepts a stream with these features and with any dialback key, up to its first stanza.
-    pub(crate) async fn accept_stream(listener: &TcpListener, features: &str) -> Self {
+    pub async fn accept_stream(listener: &TcpListener, features: &str) -> Self {
         let mut peer = Self::accept(listener).await;
         peer.next().await.unwrap();
         peer.send(&format!(
@@ -76,23 +80,30 @@ impl Peer {
         )))
     }
 
-    pub(crate) async fn send(&mut self, xml: &str) {
+    /// Sends raw XML.
+    pub async fn send(&mut self, xml: &str) {
         self.0.write_xml(xml.as_bytes());
         // The other end may have closed the connection. What it has sent before can still be read.
         let _ = self.0.flush().await;
     }
 
     /// The next frame, or the end of the connection.
-    pub(crate) async fn next(&mut self) -> io::Result<Frame> {
-        let frame = timeout(DEADLINE, self.0.next_frame()).await;
-        match frame.expect("something comes in time") {
+    pub async fn next(&mut self) -> io::Result<Frame> {
+        let frame = timeout(DEADLINE, self.next_without_deadline()).await;
+        frame.expect("something comes in time")
+    }
+
+    /// Like [`Self::next`], for a stream that may be quiet for long.
+    pub async fn next_without_deadline(&mut self) -> io::Result<Frame> {
+        match self.0.next_frame().await {
             Ok(frame) => Ok(frame),
             Err(ConnectionError::Lost(error)) => Err(error),
             Err(ConnectionError::Stream(error)) => panic!("invalid XML: {error:?}"),
         }
     }
 
-    pub(crate) async fn element(&mut self) -> Element {
+    /// The next element that is no stanza.
+    pub async fn element(&mut self) -> Element {
         match self.next().await.unwrap() {
             Frame::Element(element) => element,
             other => panic!("expected an element and received {other:?}"),
@@ -100,7 +111,7 @@ impl Peer {
     }
 
     /// Opens a stream as this domain. Returns the features.
-    pub(crate) async fn open(&mut self, from: &str, to: &str) -> Element {
+    pub async fn open(&mut self, from: &str, to: &str) -> Element {
         self.send(&format!("{HEADER} from='{from}' to='{to}' version='1.0'>"))
             .await;
         assert!(matches!(self.next().await.unwrap(), Frame::Open(_)));
@@ -108,13 +119,13 @@ impl Peer {
     }
 
     /// Answers the header of a server that has connected.
-    pub(crate) async fn answer_header(&mut self) {
+    pub async fn answer_header(&mut self) {
         assert!(matches!(self.next().await.unwrap(), Frame::Open(_)));
         self.send(&format!("{HEADER} id='x' version='1.0'>{FEATURES}")).await;
     }
 
     /// Condition of the error that ends the stream.
-    pub(crate) async fn stream_error(&mut self) -> StreamCondition {
+    pub async fn stream_error(&mut self) -> StreamCondition {
         loop {
             match self.next().await.unwrap() {
                 Frame::Element(element) if element.is("error", ns::STREAM) => {
@@ -128,7 +139,7 @@ impl Peer {
 }
 
 /// Starts a server that confirms every dialback key, as one does that belongs to an attacker.
-pub(crate) async fn confirming_server() -> SocketAddr {
+pub async fn confirming_server() -> SocketAddr {
     let (listener, address) = listener().await;
     tokio::spawn(async move {
         loop {
@@ -146,7 +157,8 @@ pub(crate) async fn confirming_server() -> SocketAddr {
     address
 }
 
-pub(crate) async fn listener() -> (TcpListener, SocketAddr) {
+/// A listener at a free port, and its address.
+pub async fn listener() -> (TcpListener, SocketAddr) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let address = listener.local_addr().unwrap();
     (listener, address)

@@ -1,0 +1,342 @@
+//! Three hostile domains attack one user and one room, with all that we know of. Everybody else goes on, the console names
+//! the domains, and one click for each ends it. All limits have their defaults.
+
+mod remote;
+
+use std::{
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use testkit::{client::Connect, peer::listener, wire::WireEvent};
+use tests::support::process::{DOMAIN, Home, Server};
+use tokio::{
+    sync::mpsc::{UnboundedSender, unbounded_channel},
+    task::block_in_place,
+    time::sleep,
+};
+
+use crate::{
+    browser::Browser,
+    cluster::{self, Fleet},
+    fixture::{PASSWORD, POLL_INTERVAL},
+    health_warnings::until_warnings,
+};
+use remote::{Remote, SILENT_DOMAINS};
+
+const HOSTILE: [&str; 3] = ["flood.example", "junk.example", "spam.example"];
+const HONEST: &str = "verona.example";
+const JULIET: &str = "juliet@localhost";
+/// It has a negative priority. So messages for the account are stored while it is attacked, too.
+const LAPTOP: &str = "juliet@localhost/laptop";
+const ROOMS: &str = "conference.localhost";
+const ROOM: &str = "square@conference.localhost";
+/// It is in Juliet's private profile.
+const TELEPHONE: &str = "+39 045 1597";
+/// Timeout for each step. Generous, because the attack keeps the machine busy.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_hostile_domains_shut_nobody_out_and_one_click_ends_each() -> Result<()> {
+    let world = World::start().await;
+    let server = block_in_place(|| world.configure(Home::new()?).start())?;
+    server.home().add_account("owner", PASSWORD)?;
+    let grant = ["admin", "grant", "owner@localhost", "--role", "owner"];
+    server.home().hearth(&grant, "")?;
+    siege(&world, [&server; 3]).await.with_context(|| server.home().log())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_same_holds_in_a_cluster_of_three() -> Result<()> {
+    let world = World::start().await;
+    let fleet = Fleet::with(3, |_, home| world.configure(home)).await?;
+    let servers = [0, 1, 2].map(|number| &fleet.servers[number]);
+    block_in_place(|| {
+        servers[0].home().hearth(&["cluster", "enable"], "")?;
+        let mut consoles = (0..3).map(|number| fleet.logged_in(number));
+        consoles.try_for_each(|mut it| cluster::until(&mut it, "/cluster", "one of 3 members", TIMEOUT).map(drop))
+    })?;
+    let logs = || servers.map(|server| server.home().log()).join("\n\n");
+    siege(&world, servers).await.with_context(logs)
+}
+
+/// The story. People and domains are spread over the servers.
+async fn siege(world: &World, servers: [&Server; 3]) -> Result<()> {
+    let [juliet, owner, nurse, benvolio] = settle(servers).await?;
+    let s2s = |number: usize| servers[number].addresses().s2s.unwrap();
+    let mut attacks = Vec::new();
+    for (remote, number) in world.hostile.iter().zip(0..) {
+        attacks.push(remote.attack(1 + number, s2s(number.into())).await);
+    }
+    for remote in &world.hostile {
+        juliet.seen.until(&["id='talk'", remote.domain]).await?;
+        for attack in ["id='store'", "id='ask'", "id='invite'"] {
+            remote.received.until(&[attack, "type='error'"]).await?;
+        }
+    }
+
+    // All that the domains can fill is full now, and they go on.
+    nurse.send(&chat(LAPTOP, "Madam!"));
+    nurse.send(&chat(JULIET, "Your mother is coming"));
+    nurse.send(&format!(
+        "<message to='{ROOM}' type='groupchat'><body>Peace!</body></message>"
+    ));
+    benvolio.send(&format!("<presence to='{JULIET}' type='subscribe'/>"));
+    benvolio.send(&chat(JULIET, "I am new here"));
+    for words in ["Madam!", "Peace!", "from='benvolio@localhost'"] {
+        juliet.seen.until(&[words]).await?;
+    }
+    let troll = format!("eve0@n0.{}", HOSTILE[0]);
+    let ban = format!("<item jid='{troll}' affiliation='outcast'/>");
+    let ban = format!("<query xmlns='http://jabber.org/protocol/muc#admin'>{ban}</query>");
+    owner.set(ROOM, &ban).await?;
+    juliet.seen.until(&["code='301'", HOSTILE[0]]).await?;
+
+    let mut friar = world.honest.connect(9, s2s(0), &[HONEST.to_owned()]).await;
+    let from = format!("from='laurence@{HONEST}/cell'");
+    let visit = format!(
+        "<message {from} to='{JULIET}' type='chat'><body>Come to my cell</body></message>\
+         <presence {from} to='{JULIET}' type='subscribe'/>{}\
+         <message {from} to='{ROOM}' type='groupchat'><body>Benedicite</body></message>",
+        enter("friar").replace("<presence", &format!("<presence {from}"))
+    );
+    friar.send(&visit).await;
+    juliet.seen.until(&["type='subscribe'", HONEST]).await?;
+    juliet.seen.until(&["Benedicite"]).await?;
+    benvolio.send(&chat(&format!("romeo@{HONEST}"), "Good morrow"));
+    world.honest.received.until(&["Good morrow"]).await?;
+    ensure!(attacks.iter().all(|has_ended| !*has_ended.lock().unwrap()));
+
+    block_in_place(|| block_in_the_console(servers[2]))?;
+    until(|| attacks.iter().all(|has_ended| *has_ended.lock().unwrap())).await?;
+    check_cleaned_up(servers[1], &owner).await?;
+
+    let still_there = format!("<message {from} to='{ROOM}' type='groupchat'><body>All is well</body></message>");
+    friar.send(&still_there).await;
+    for person in [&juliet, &owner, &nurse] {
+        person.seen.until(&["All is well"]).await?;
+    }
+    benvolio.ask("get", DOMAIN, "<ping xmlns='urn:xmpp:ping'/>").await?;
+    for person in [&nurse, &benvolio] {
+        ensure!(
+            person.seen.all(&["type='error'"]).is_empty(),
+            "{:?}",
+            person.seen.all(&["type='error'"])
+        );
+    }
+    ensure!(nurse.seen.all(&["id='multicast'"]).is_empty());
+    ensure!(juliet.seen.all(&["id='talk'", "<moderated"]).is_empty());
+    ensure!(
+        world.honest.received.all(&["<invite"]).is_empty(),
+        "the room has passed spam on"
+    );
+    ensure!(world.hostile.iter().all(|it| it.received.all(&[TELEPHONE]).is_empty()));
+    Ok(())
+}
+
+/// Makes the accounts, Juliet's data and the room. Returns Juliet, the owner, her contact and a new colleague.
+async fn settle(servers: [&Server; 3]) -> Result<[Person; 4]> {
+    for name in ["juliet", "nurse", "benvolio"] {
+        servers[0].home().add_account(name, PASSWORD)?;
+    }
+    let juliet = Person::log_in(servers[0], "juliet", "laptop", -1).await?;
+    let owner = Person::log_in(servers[1], "owner", "desk", 0).await?;
+    let nurse = Person::log_in(servers[2], "nurse", "phone", 0).await?;
+    let benvolio = Person::log_in(servers[1], "benvolio", "phone", 0).await?;
+    let contact = "<query xmlns='jabber:iq:roster'><item jid='nurse@localhost'/></query>";
+    juliet.set(JULIET, contact).await?;
+    let card = format!("<vcard xmlns='urn:ietf:params:xml:ns:vcard-4.0'><tel><text>{TELEPHONE}</text></tel></vcard>");
+    let poem = "<poem xmlns='urn:example'/>";
+    for (node, access, payload) in [("urn:xmpp:vcard4", "presence", card.as_str()), ("poems", "open", poem)] {
+        let publish = format!(
+            "<pubsub xmlns='http://jabber.org/protocol/pubsub'><publish node='{node}'><item id='current'>{payload}</item>\
+             </publish><publish-options><x xmlns='jabber:x:data' type='submit'><field var='pubsub#access_model'>\
+             <value>{access}</value></field></x></publish-options></pubsub>"
+        );
+        juliet.set(JULIET, &publish).await?;
+    }
+    owner.send(&enter("owner"));
+    let open = "<query xmlns='http://jabber.org/protocol/muc#owner'><x xmlns='jabber:x:data' type='submit'/></query>";
+    owner.set(ROOM, open).await?;
+    for (person, nick) in [(&juliet, "juliet"), (&nurse, "nurse")] {
+        person.send(&enter(nick));
+        person.seen.until(&["code='110'"]).await?;
+    }
+    Ok([juliet, owner, nurse, benvolio])
+}
+
+/// The overview names the three domains and nobody else. Each has a button, after which its warning ends.
+fn block_in_the_console(server: &Server) -> Result<()> {
+    let mut console = Browser::new(server.addresses().admin.unwrap());
+    console.log_in("owner", PASSWORD).redirects_to("/");
+    let shown = until_warnings(&mut console, |shown| HOSTILE.iter().all(|it| shown.contains(it)))?;
+    ensure!(!shown.contains(HONEST) && !shown.contains("@localhost"), "{shown}");
+    for domain in HOSTILE {
+        let button = format!("name=\"jid\" value=\"{domain}\"");
+        console.get("/abuse").says(200, &button);
+        let blocked = console.post("/abuse", "/blocklist/add", &[("jid", domain), ("back", "/abuse")]);
+        let notice = console.get(blocked.header("location"));
+        for removed in ["is blocked", "contact requests", "messages"] {
+            notice.says(200, removed);
+        }
+    }
+    until_warnings(&mut console, |shown| !HOSTILE.iter().any(|it| shown.contains(it))).map(drop)
+}
+
+/// Juliet's phone gets all that honest people have left, and nothing else. Nobody of the domains is in the room or its lists,
+/// or follows her poems.
+async fn check_cleaned_up(server: &Server, owner: &Person) -> Result<()> {
+    let phone = Person::log_in(server, "juliet", "phone", 0).await?;
+    for words in ["Your mother is coming", "I am new here", "Come to my cell"] {
+        phone.seen.until(&[words]).await?;
+    }
+    for asker in ["benvolio", HONEST] {
+        phone.seen.until(&["type='subscribe'", asker]).await?;
+    }
+    phone.send(&enter("juliet").replace("/>", "><history maxstanzas='0'/></x>"));
+    phone.seen.until(&["code='110'"]).await?;
+    let followers = "<pubsub xmlns='http://jabber.org/protocol/pubsub#owner'><subscriptions node='poems'/></pubsub>";
+    phone.ask("get", JULIET, followers).await?;
+    let members = "<query xmlns='http://jabber.org/protocol/muc#admin'><item affiliation='member'/></query>";
+    let members = owner.ask("get", ROOM, members).await?;
+    for domain in HOSTILE {
+        let left = phone.seen.all(&[domain]);
+        ensure!(left.is_empty() && !members.contains(domain), "{left:?} {members}");
+    }
+    Ok(())
+}
+
+fn chat(to: &str, text: &str) -> String {
+    format!("<message to='{to}' type='chat'><body>{text}</body></message>")
+}
+
+fn enter(nick: &str) -> String {
+    format!("<presence to='{ROOM}/{nick}'><x xmlns='http://jabber.org/protocol/muc'/></presence>")
+}
+
+async fn until(condition: impl Fn() -> bool) -> Result<()> {
+    let began = Instant::now();
+    while !condition() {
+        ensure!(began.elapsed() < TIMEOUT, "it has not happened in time");
+        sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// The other servers.
+struct World {
+    hostile: Vec<Remote>,
+    honest: Remote,
+    routes: String,
+    _silent: tokio::net::TcpListener,
+}
+
+impl World {
+    async fn start() -> Self {
+        let (mut hostile, honest, (silent, address)) = (Vec::new(), Remote::start(HONEST).await, listener().await);
+        for domain in HOSTILE {
+            hostile.push(Remote::start(domain).await);
+        }
+        let mut routes: Vec<String> = hostile.iter().chain([&honest]).flat_map(Remote::routes).collect();
+        routes.extend((0..SILENT_DOMAINS).map(|number| format!("silent{number}.example={address}")));
+        Self {
+            hostile,
+            honest,
+            routes: routes.join(","),
+            _silent: silent,
+        }
+    }
+
+    /// Lets a server find the others, and talk to them without TLS.
+    fn configure(&self, home: Home) -> Home {
+        home.with("HEARTH_PROPERTIES__S2S__ROUTES", &self.routes)
+            .with("HEARTH_PROPERTIES__S2S__TLS_REQUIRED", "false")
+            .with("HEARTH_PROPERTIES__S2S__CERTIFICATES_REQUIRED", "false")
+    }
+}
+
+/// Stanzas that somebody has received, without their padding. Clones share them.
+#[derive(Clone, Default)]
+struct Seen(Arc<Mutex<Vec<String>>>);
+
+impl Seen {
+    fn add(&self, xml: &str) {
+        let xml = xml.split("xxxxxxxx").next().unwrap_or_default();
+        self.0.lock().unwrap().push(xml.replace('"', "'"));
+    }
+
+    /// Those that contain all of these texts.
+    fn all(&self, words: &[&str]) -> Vec<String> {
+        let seen = self.0.lock().unwrap();
+        let found = seen.iter().filter(|xml| words.iter().all(|word| xml.contains(word)));
+        found.cloned().collect()
+    }
+
+    /// Waits for one that contains all of these texts.
+    async fn until(&self, words: &[&str]) -> Result<String> {
+        let waited = until(|| !self.all(words).is_empty()).await;
+        let last = || self.0.lock().unwrap().last().cloned();
+        waited.with_context(|| format!("no stanza with {words:?}; the last one: {:?}", last()))?;
+        Ok(self.all(words).remove(0))
+    }
+}
+
+/// A client that reads all the time, at 2 MB a second.
+struct Person {
+    outgoing: UnboundedSender<String>,
+    seen: Seen,
+}
+
+impl Person {
+    async fn log_in(server: &Server, name: &str, resource: &str, priority: i8) -> Result<Self> {
+        let connect = Connect::DirectTls(server.addresses().c2s_tls);
+        let stream = connect.log_in(&format!("{name}@{DOMAIN}").parse()?, PASSWORD).await;
+        let client = stream.map_err(|it| anyhow!("{it:?}"))?.bind(resource).await;
+        let mut wire = client.map_err(|it| anyhow!("{it:?}"))?.wire;
+        let ((outgoing, mut to_send), seen) = (unbounded_channel::<String>(), Seen::default());
+        let person = Self {
+            outgoing,
+            seen: seen.clone(),
+        };
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    Some(xml) = to_send.recv() => wire.send(xml).await,
+                    event = wire.next() => {
+                        let WireEvent::Element(element) = event else { return seen.add("disconnected") };
+                        let xml = element.to_xml();
+                        seen.add(&xml);
+                        if xml.len() > 2000 {
+                            sleep(Duration::from_millis(xml.len() as u64 / 2000)).await;
+                        }
+                    }
+                    // `next` does not wait for long.
+                    () = sleep(Duration::from_secs(1)) => {}
+                }
+            }
+        });
+        person
+            .ask("get", &format!("{name}@{DOMAIN}"), "<query xmlns='jabber:iq:roster'/>")
+            .await?;
+        person.send(&format!("<presence><priority>{priority}</priority></presence>"));
+        Ok(person)
+    }
+
+    fn send(&self, xml: &str) {
+        self.outgoing.send(xml.to_owned()).expect("nobody is disconnected");
+    }
+
+    /// Sends a request that must succeed, and returns its result.
+    async fn ask(&self, kind: &str, to: &str, payload: &str) -> Result<String> {
+        let id = format!("id='own{}'", self.seen.all(&["id='own"]).len());
+        self.send(&format!("<iq type='{kind}' {id} to='{to}'>{payload}</iq>"));
+        let answer = self.seen.until(&[&id]).await?;
+        ensure!(answer.contains("type='result'"), "{answer}");
+        Ok(answer)
+    }
+
+    async fn set(&self, to: &str, payload: &str) -> Result<()> {
+        self.ask("set", to, payload).await.map(drop)
+    }
+}
