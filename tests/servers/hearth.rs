@@ -5,7 +5,7 @@ use protocol::ns;
 use testkit::client::Connect;
 use tests::support::{ports, process::DOMAIN};
 
-use crate::people::{PASSWORD, POLL_INTERVAL, configured, meet, online, start_server, visit_room};
+use crate::people::{PASSWORD, configured, meet, online, start_server, visit_room};
 
 /// Domain of the other server.
 const VERONA: &str = "verona.test";
@@ -34,18 +34,14 @@ async fn people_on_two_servers_meet_and_a_blocked_domain_is_gone() -> Result<()>
     let listed = near.home().hearth(&["s2s", "list"], "")?;
     assert!(listed.contains(VERONA) && listed.contains("open"), "{listed}");
     near.home().hearth(&["s2s", "block", VERONA], "")?;
-    // The running server reads the new setting a moment later. Until then it tries to open another connection.
-    loop {
-        let question = format!("<message to='{account}' type='chat' id='b'><body>Romeo?</body></message>");
-        juliet.send(question).await;
-        let answer = juliet.receive(|it| it.get("id") == Some("b")).await;
-        let error = answer.find("error", ns::CLIENT).unwrap();
-        if error.find("not-allowed", ns::STANZA_ERRORS).is_some() {
-            break;
-        }
-        let is_early = error.find("remote-server-timeout", ns::STANZA_ERRORS).is_some();
-        assert!(is_early, "{}", answer.to_xml());
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
+    let question = format!("<message to='{account}' type='chat' id='b'><body>Romeo?</body></message>");
+    juliet.send(question).await;
+    let answer = juliet.receive(|it| it.get("id") == Some("b")).await;
+    let error = answer.find("error", ns::CLIENT).unwrap();
+    assert!(
+        error.find("not-allowed", ns::STANZA_ERRORS).is_some(),
+        "{}",
+        answer.to_xml()
+    );
     Ok(())
 }

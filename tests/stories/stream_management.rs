@@ -77,6 +77,18 @@ async fn a_client_that_resumes_gets_missed_messages_once() {
 }
 
 #[tokio::test]
+async fn a_client_that_resumes_gets_nothing_of_a_sender_who_was_blocked_meanwhile() {
+    let server = Server::start().await;
+    let lost = SmClient::user(&server, "juliet").await.cut();
+    for (from, body) in [("seller@spam.example", 1), ("nurse@verona.example", 2)] {
+        let message = protocol::Stanza::parse(chat(&lost.jid, body).as_bytes()).unwrap();
+        server.router.route(message.from(from.parse().unwrap())).await;
+    }
+    server.router.blocklist().set_configured(["spam.example".to_owned()]);
+    assert_eq!(bodies(&lost.resume(&server).await.all().await), [2]);
+}
+
+#[tokio::test]
 async fn a_resumed_session_has_the_address_of_its_new_connection() {
     let server = Server::start().await;
     let juliet = SmClient::user(&server, "juliet").await;

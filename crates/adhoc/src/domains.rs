@@ -1,7 +1,6 @@
-//! XEP-0133 §4.11, §4.12: domains that users cannot talk to, and the only domains that they can. Both lists are system
-//! properties.
+//! XEP-0133 §4.11, §4.12: the block list of the server, and the only domains that users can talk to.
 
-use ops::{OpsError, ValueScope};
+use ops::{OpsError, PAGE_MAX, ValueScope};
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 
 use super::{
@@ -12,62 +11,61 @@ use super::{
 
 type Filled = Vec<Form>;
 
-/// A list of domains.
-struct DomainList {
-    property: &'static str,
-    /// Field in the form.
-    var: &'static str,
-    title: &'static str,
-    instruction: &'static str,
-}
-
-const BLOCKED: DomainList = DomainList {
-    property: "s2s.blocked",
-    var: "blacklistjids",
-    title: "Blocked domains",
-    instruction: "Users cannot talk to people at these domains and their subdomains.",
-};
-const ALLOWED: DomainList = DomainList {
-    property: "s2s.allowed",
-    var: "whitelistjids",
-    title: "Allowed domains",
-    instruction: "Users can only talk to people at these domains and their subdomains. An empty list allows all.",
-};
+/// Field with the blocked JIDs.
+const BLOCKED_FIELD: &str = "blacklistjids";
+/// Field with the allowed domains.
+const ALLOWED_FIELD: &str = "whitelistjids";
+/// Property with the allowed domains.
+const ALLOWED: &str = "s2s.allowed";
 
 pub(super) async fn ask_blocked(caller: Caller, _: Filled) -> Result<Form, OpsError> {
-    ask(&caller, &BLOCKED).await
+    let field = Field::new(BLOCKED_FIELD, FieldKind::JidMulti).label("Addresses and domains");
+    Ok(empty_form("Block list")
+        .instruction("Users cannot talk to these addresses, or to people at these domains and their subdomains.")
+        .field(field.values_from(blocked(&caller).await?)))
 }
 
 /// §4.11.
 pub(super) async fn set_blocked(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    set(&caller, &BLOCKED, &filled).await
+    let (present, wanted) = (blocked(&caller).await?, last(&filled)?.values(BLOCKED_FIELD));
+    let blocklist = &caller.services.blocklist;
+    let mut kept = Vec::new();
+    for jid in wanted.iter().filter(|jid| !jid.is_empty()) {
+        kept.push(match present.contains(jid) {
+            true => jid.clone(),
+            false => blocklist.block(&caller.actor, jid, "").await?.jid,
+        });
+    }
+    for jid in present.iter().filter(|jid| !kept.contains(jid)) {
+        blocklist.remove(&caller.actor, jid).await?;
+    }
+    Ok(Report::note(format!("Entries in the list: {}.", kept.len())))
 }
 
+/// The blocked JIDs and domains. A form has only the first page of a long list, and does not change the others.
+async fn blocked(caller: &Caller) -> Result<Vec<String>, OpsError> {
+    let entries = caller.services.blocklist.list(&caller.actor, "", PAGE_MAX).await?;
+    let blocked = entries.into_iter().filter(|entry| !entry.is_exempt);
+    Ok(blocked.map(|entry| entry.jid).collect())
+}
+
+/// The form has the present list. If that is encrypted, it has only a placeholder, which cannot be stored.
 pub(super) async fn ask_allowed(caller: Caller, _: Filled) -> Result<Form, OpsError> {
-    ask(&caller, &ALLOWED).await
+    let property = caller.services.properties.get(&caller.actor, ALLOWED).await?;
+    let present = property.value.to_string();
+    let domains = present.split(',').filter(|domain| !domain.is_empty());
+    let field = Field::new(ALLOWED_FIELD, FieldKind::JidMulti).label("Domains");
+    Ok(empty_form("Allowed domains")
+        .instruction("Users can only talk to people at these domains and their subdomains. An empty list allows all.")
+        .field(field.values_from(domains)))
 }
 
 /// §4.12.
 pub(super) async fn set_allowed(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    set(&caller, &ALLOWED, &filled).await
-}
-
-/// The form has the present list. If that is encrypted, it has only a placeholder, which cannot be stored.
-async fn ask(caller: &Caller, list: &DomainList) -> Result<Form, OpsError> {
-    let property = caller.services.properties.get(&caller.actor, list.property).await?;
-    let present = property.value.to_string();
-    let domains = present.split(',').filter(|domain| !domain.is_empty());
-    let field = Field::new(list.var, FieldKind::JidMulti).label("Domains");
-    Ok(empty_form(list.title)
-        .instruction(list.instruction)
-        .field(field.values_from(domains)))
-}
-
-async fn set(caller: &Caller, list: &DomainList, filled: &[Form]) -> Result<Report, OpsError> {
-    let domains = last(filled)?.values(list.var).join(",");
+    let domains = last(&filled)?.values(ALLOWED_FIELD).join(",");
     let properties = &caller.services.properties;
     let set = properties
-        .set(&caller.actor, ValueScope::Cluster, list.property, &domains)
+        .set(&caller.actor, ValueScope::Cluster, ALLOWED, &domains)
         .await?;
     let count = set.value.as_list().unwrap_or_default().len();
     Ok(Report::note(format!("Domains in the list: {count}.")))

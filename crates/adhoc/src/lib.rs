@@ -1,6 +1,6 @@
 //! XEP-0050: Ad-Hoc Commands, and XEP-0133: Service Administration. Administrators manage the server from their chat
 //! client, with the same functions of `ops` and the same permissions as in the console. Administrators of a group add
-//! and remove its members. Other users can only invite contacts (XEP-0401).
+//! and remove its members. All users can invite contacts (XEP-0401), and decide about the messages of strangers.
 //!
 //! | to find | look in |
 //! |---|---|
@@ -27,13 +27,14 @@ mod rooms;
 mod roster;
 mod running;
 mod shutdown;
+mod strangers;
 mod table;
 
 use std::sync::{Arc, OnceLock};
 
 use ops::{
-    Accounts, Actor, Administrators, Clustering, Groups, Invitations, Logins, OpsError, Properties, Role, Rooms,
-    Sessions,
+    Accounts, Actor, Administrators, Blocklist, Clustering, Groups, Invitations, Logins, OpsError, Properties, Role,
+    Rooms, Sessions,
 };
 use protocol::{
     Condition, Jid, StanzaError, ns,
@@ -52,6 +53,8 @@ pub struct Services {
     pub accounts: Accounts,
     /// Administrators and their roles.
     pub administrators: Administrators,
+    /// The block list of the server.
+    pub blocklist: Blocklist,
     /// The cluster, and this server in it.
     pub clustering: Clustering,
     /// Groups.

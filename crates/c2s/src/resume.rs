@@ -329,6 +329,9 @@ pub(crate) async fn synchronize(
     let held = client_state.activate();
     // Those from before `<enable/>` come first. The client does not count them, and may not have received them.
     for mut delivery in unwritten.drain(..).chain(unacked).chain(held) {
+        if server.discard_if_blocked(session, &delivery) {
+            continue;
+        }
         // XEP-0198 §5: a stanza that is sent again has its original time.
         delivery.add_delay();
         outbox.push(delivery);

@@ -107,7 +107,11 @@ impl PageRequest {
 
     /// Answers a successful change: redirects to a page that shows this notice.
     pub(crate) fn done(&self, path: &str, notice: Label) -> Response {
-        let notice = notice.translate();
+        self.done_saying(path, notice.translate())
+    }
+
+    /// Like [`PageRequest::done`], with a notice that is translated already.
+    pub(crate) fn done_saying(&self, path: &str, notice: &str) -> Response {
         let signature = self.user.token.sign(notice);
         Redirect::to(&address(path, &[("done", notice), ("signature", &signature)])).into_response()
     }

@@ -116,7 +116,9 @@ impl OfflineRetrieval {
         });
         for row in rows {
             let sender: Option<Jid> = row.peer_address().parse().ok();
-            if is_blocked(&session.account, sender.as_ref()) {
+            if cx.blocklist().refuses_row(&row) {
+                cx.discard_row(session, row.id);
+            } else if is_blocked(&session.account, sender.as_ref()) {
                 delete(cx, session, row.id);
             } else {
                 list.insert(row.id, sender);

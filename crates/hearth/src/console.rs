@@ -20,6 +20,7 @@ pub(crate) fn command_services(services: &Services) -> adhoc::Services {
     adhoc::Services {
         accounts: services.accounts.clone(),
         administrators: services.administrators.clone(),
+        blocklist: services.blocklist.clone(),
         clustering: services.clustering.clone(),
         groups: services.groups.clone(),
         invitations: services.invitations.clone(),

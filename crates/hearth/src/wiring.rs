@@ -6,10 +6,11 @@ use arc_swap::ArcSwap;
 use auth::{Authenticator, SystemRandom, TokenPepper};
 use cluster::link::LinkSettings;
 use ops::{
-    Accounts, Acme, Administrators, Audit, Backups, Certificates, ClusterLive, Clustering, ComponentControl,
+    Accounts, Acme, Administrators, Audit, Backups, Blocklist, Certificates, ClusterLive, Clustering, ComponentControl,
     Components, ConsoleSettings, Databases, Directories, Files, Groups, Hosts, InvitationParts, Invitations, Lockouts,
     Logins, Logs, Mail, Pins, Properties, RemoteServerControl, RemoteServers, RoomControl, Rooms, Sealing,
-    SecondFactors, ServerFiles, ServerLive, Servers, Services, SessionControl, Sessions, Tokens, Vault, Warnings,
+    SecondFactors, Senders, ServerFiles, ServerLive, Servers, Services, SessionControl, Sessions, Tokens, Vault,
+    Warnings,
 };
 use storage::{Host, Storage, StorageError, SystemClock};
 
@@ -88,6 +89,8 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) properties: &'a Properties,
     pub(crate) authenticator: &'a Authenticator,
     pub(crate) directories: &'a ldap::Directories,
+    /// Router of the running server.
+    pub(crate) router: Option<Arc<router::Router>>,
     pub(crate) live: Arc<dyn SessionControl>,
     pub(crate) cluster: Arc<dyn ClusterLive>,
     pub(crate) components: Arc<dyn ComponentControl>,
@@ -112,6 +115,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         properties,
         authenticator,
         directories,
+        router,
         live,
         cluster,
         components,
@@ -151,6 +155,13 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         mail: Mail::new(mailer, accounts.clone(), invitations.clone(), audit.clone()),
         accounts,
         backups: Backups::new(storage.clone(), links.files.clone(), server_files, audit.clone()),
+        blocklist: Blocklist::new(
+            storage.clone(),
+            properties.clone(),
+            router,
+            Arc::clone(&remote_servers),
+            audit.clone(),
+        ),
         files: Files::new(storage.clone(), links.files.clone(), audit.clone()),
         invitations,
         groups: Groups::new(storage.clone(), Arc::clone(&live), audit.clone()),
@@ -193,9 +204,10 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         ),
         logs: Logs::new(Arc::clone(&cluster), audit.clone()),
         properties: properties.clone(),
-        remote_servers: RemoteServers::new(properties.clone(), remote_servers, audit.clone()),
+        remote_servers: RemoteServers::new(remote_servers, audit.clone()),
         rooms: Rooms::new(storage.clone(), rooms, audit.clone()),
         second_factors: SecondFactors::new(storage.clone(), audit.clone(), sealing.clone()),
+        senders: Senders::new(storage.clone(), Arc::clone(&live)),
         sessions: Sessions::new(storage.clone(), live, cluster, audit.clone()),
         warnings: Warnings::new(storage.clone(), clustering.clone(), servers.clone(), audit.clone()),
         servers,

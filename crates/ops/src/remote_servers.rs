@@ -1,18 +1,12 @@
-//! Connections with the servers of other domains: their state, closing them, and blocked domains.
+//! Connections with the servers of other domains: their state, tests of them, and closing them.
 
 use std::{future::ready, pin::Pin, sync::Arc, time::Duration};
 
-use text::text;
-
-use crate::{Actor, Audit, OpsError, Properties, audit::AuditAction, hosts::prepared};
-
-/// Property with the domains that this server does not talk to.
-const BLOCKED: &str = "s2s.blocked";
+use crate::{Actor, Audit, OpsError, audit::AuditAction, hosts::prepared};
 
 /// Operations on connections with the servers of other domains.
 #[derive(Clone)]
 pub struct RemoteServers {
-    properties: Properties,
     live: Arc<dyn RemoteServerControl>,
     audit: Audit,
 }
@@ -94,14 +88,10 @@ pub enum DomainProof {
 }
 
 impl RemoteServers {
-    /// Operations on the connections of the running servers (`live`), and on the domains that `properties` block.
+    /// Operations on the connections of the running servers (`live`).
     #[must_use]
-    pub fn new(properties: Properties, live: Arc<dyn RemoteServerControl>, audit: Audit) -> Self {
-        Self {
-            properties,
-            live,
-            audit,
-        }
+    pub fn new(live: Arc<dyn RemoteServerControl>, audit: Audit) -> Self {
+        Self { live, audit }
     }
 
     /// Lists the connections of all nodes.
@@ -144,64 +134,6 @@ impl RemoteServers {
             self.live.test(&prepared(domain)?).await
         };
         let action = AuditAction::new("s2s.test", domain);
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Domains that this server does not talk to. Empty if the property is encrypted, because it is never shown then.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or the database fails.
-    #[crate::boxed]
-    pub async fn blocked(&self, actor: &Actor) -> Result<Vec<String>, OpsError> {
-        let property = self.properties.get(actor, BLOCKED).await?;
-        Ok(property.value.as_list().unwrap_or_default().to_vec())
-    }
-
-    /// Has this server not talk to a domain and its subdomains, and closes the connections.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, the text is not a domain, the property is pinned, or the database fails.
-    #[crate::boxed]
-    pub async fn block(&self, actor: &Actor, domain: &str) -> Result<(), OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            let domain = prepared(domain)?;
-            let add = |blocked: &mut Vec<String>| {
-                if !blocked.contains(&domain) {
-                    blocked.push(domain.clone());
-                }
-                Ok(())
-            };
-            self.properties.change_list(actor, BLOCKED, add).await?;
-            match self.live.close(&domain).await {
-                Ok(_) | Err(OpsError::NoServer) => Ok(()),
-                Err(error) => Err(error),
-            }
-        };
-        let action = AuditAction::new("s2s.block", domain);
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Has this server talk to a domain again.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, the domain is not blocked, the property is pinned, or the database fails.
-    #[crate::boxed]
-    pub async fn unblock(&self, actor: &Actor, domain: &str) -> Result<(), OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            let domain = prepared(domain)?;
-            let remove = |blocked: &mut Vec<String>| {
-                let before = blocked.len();
-                blocked.retain(|other| *other != domain);
-                if blocked.len() == before {
-                    return Err(OpsError::Field(text!("{domain} is not blocked")));
-                }
-                Ok(())
-            };
-            self.properties.change_list(actor, BLOCKED, remove).await
-        };
-        let action = AuditAction::new("s2s.unblock", domain);
         self.audit.record(actor, action, work).await
     }
 }

@@ -1,9 +1,9 @@
 //! All operations together.
 
 use crate::{
-    Accounts, Acme, Administrators, Audit, Backups, Certificates, ChatPage, Clustering, Components, Databases,
-    Directories, Files, Groups, Hosts, Invitations, Lockouts, Logins, Logs, Mail, Properties, RemoteServers, Rooms,
-    SecondFactors, Servers, Sessions, Tokens, Warnings,
+    Accounts, Acme, Administrators, Audit, Backups, Blocklist, Certificates, ChatPage, Clustering, Components,
+    Databases, Directories, Files, Groups, Hosts, Invitations, Lockouts, Logins, Logs, Mail, Properties, RemoteServers,
+    Rooms, SecondFactors, Senders, Servers, Sessions, Tokens, Warnings,
 };
 
 /// All operations for administrators. The console, the REST API and ad-hoc commands share them.
@@ -19,6 +19,8 @@ pub struct Services {
     pub audit: Audit,
     /// Backups.
     pub backups: Backups,
+    /// The block list of the server.
+    pub blocklist: Blocklist,
     /// TLS certificates of hosts.
     pub certificates: Certificates,
     /// The chat page.
@@ -55,6 +57,8 @@ pub struct Services {
     pub rooms: Rooms,
     /// Second factors of administrators.
     pub second_factors: SecondFactors,
+    /// Senders that write to strangers or hit limits.
+    pub senders: Senders,
     /// The server itself.
     pub servers: Servers,
     /// Live sessions.

@@ -29,7 +29,7 @@ impl Router {
             let (mut wanted, mut seen) = (session.inbox.next_rows(OVERFLOW_BATCH), HashSet::new());
             wanted.retain(|row| seen.insert(*row));
             let rows = router.read_rows(&session.account, &wanted).await;
-            let Some((rows, has_gap)) = rows.unwrap_or_else(|error| {
+            let Some((rows, missing)) = rows.unwrap_or_else(|error| {
                 tracing::warn!(target: "router", %error, "could not read messages for a slow client; retrying in 1 s");
                 None
             }) else {
@@ -41,8 +41,10 @@ impl Router {
                 Some((row.id, carbons::for_session(&session, message)))
             });
             let read: HashMap<_, _> = read.collect();
-            let has_gap = has_gap || read.len() < rows.len();
-            session.inbox.refill(read);
+            let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(|row| router.may_be_removed(*row));
+            let has_gap = !lost.is_empty() || read.len() < rows.len();
+            session.inbox.refill_without(read, &removed);
+            removed.into_iter().for_each(|row| session.release_row(row));
             if has_gap {
                 session.inbox.close_after_gap();
             }
@@ -50,25 +52,27 @@ impl Router {
     }
 
     /// Reads these rows of the account's log in order, until a page is full. Another client may have acknowledged some;
-    /// these are still in the archive. Also returns whether one of the rows is deleted. Returns
+    /// these are still in the archive. Also returns the rows that are deleted. Returns
     /// `None` if rows are missing and another node may still write them.
     async fn read_rows(
         &self,
         account: &Account,
         wanted: &[LogId],
-    ) -> Result<Option<(Vec<LogRow>, bool)>, StorageError> {
+    ) -> Result<Option<(Vec<LogRow>, Vec<LogId>)>, StorageError> {
         let read = async || {
             let (rows, rest) = self.storage().log().get_page(account.id.into(), wanted).await?;
-            let has_gap = rows.len() + rest.len() < wanted.len();
-            Ok::<_, StorageError>((rows, has_gap))
+            let mut missing = wanted[..wanted.len() - rest.len()].to_vec();
+            missing.retain(|id| rows.iter().all(|row| row.id != *id));
+            Ok::<_, StorageError>((rows, missing))
         };
-        if let complete @ (_, false) = read().await? {
-            return Ok(Some(complete));
+        let (rows, missing) = read().await?;
+        if missing.is_empty() {
+            return Ok(Some((rows, missing)));
         }
         // All nodes are asked: the one that appended the row may have another ID by now.
         let flush_status = self.flush_status(self.cluster_state().peers().nodes()).await;
-        let (rows, has_gap) = read().await?;
-        Ok((!has_gap || flush_status == FlushStatus::All).then_some((rows, has_gap)))
+        let (rows, missing) = read().await?;
+        Ok((missing.is_empty() || flush_status == FlushStatus::All).then_some((rows, missing)))
     }
 }
 

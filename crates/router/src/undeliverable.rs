@@ -13,7 +13,7 @@ impl Router {
             && let Some(answer) = stanza.bounce(error)
         {
             monitoring::STANZAS_RETURNED.with(error.condition.as_str()).increment();
-            self.route(answer).await;
+            self.route_bounce(answer).await;
         }
     }
 }

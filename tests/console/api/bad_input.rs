@@ -226,6 +226,8 @@ const FIELDS: &[&str] = &[
     "/history?name=",
     "/history?after=",
     "/reports?after=",
+    "/blocklist?after=",
+    "/blocklist/",
     "/invitations?after=",
     "/rooms?text=",
     "/rooms?after=",

@@ -395,6 +395,7 @@ fn fill_path(path: &str, jid: &str, host: &str) -> String {
     path.replace("{jid}", &percent(jid))
         .replace("/hosts/{host}/archive", &format!("/hosts/{host}/archive"))
         .replace("/hosts/{host}/statistics", &format!("/hosts/{host}/statistics"))
+        .replace("/hosts/{host}/strangers", &format!("/hosts/{host}/strangers"))
         // Other requests about a host always name the other one.
         .replace("/hosts/{host}", &format!("/hosts/{OTHER}"))
         .replace("{host}", host)

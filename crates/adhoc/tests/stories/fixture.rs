@@ -44,6 +44,13 @@ impl Fixture {
         commands.serve(Services {
             accounts: Accounts::new(storage.clone(), live.clone(), authenticator.clone(), audit.clone()),
             administrators: administrators.clone(),
+            blocklist: ops::Blocklist::new(
+                storage.clone(),
+                properties.clone(),
+                Some(harness.router.clone()),
+                Arc::new(ops::NoRemoteServers),
+                audit.clone(),
+            ),
             clustering: Clustering::new(storage.clone(), properties.clone(), Arc::new(NoCluster)),
             groups: Groups::new(storage.clone(), live.clone(), audit.clone()),
             invitations: Invitations::new(InvitationParts {

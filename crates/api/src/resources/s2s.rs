@@ -56,6 +56,11 @@ pub struct RemoteConnection {
     pub waiting: usize,
     /// Reason why the last attempt to connect has failed.
     pub failure: Option<String>,
+    /// Stanzas that the other domain has sent to strangers in the last 30 to 60 minutes, as in `/senders`. All
+    /// subdomains of its registrable domain count together.
+    pub stanzas_to_strangers: u64,
+    /// Times that it has hit a limit in that time.
+    pub limits_hit: u64,
 }
 
 /// State of a connection.
@@ -98,8 +103,10 @@ pub struct ConnectionTest {
 #[utoipa::path(get, path = "/s2s", responses((status = 200, body = RemoteConnectionList)))]
 async fn list(caller: Caller) -> Outcome<Json<RemoteConnectionList>> {
     let found = caller.services.remote_servers.connections(&caller.actor).await?;
+    let senders = caller.services.senders.list(&caller.actor).await?;
+    let connections = found.connections.into_iter();
     Ok(Json(RemoteConnectionList {
-        connections: found.connections.into_iter().map(RemoteConnection::from).collect(),
+        connections: connections.map(|it| RemoteConnection::of(it, &senders)).collect(),
         is_complete: found.is_complete,
     }))
 }
@@ -123,27 +130,30 @@ async fn close(caller: Caller, PathParam(domain): PathParam) -> Outcome<Json<Clo
     Ok(Json(ClosedConnections { closed_connections }))
 }
 
-/// Blocks a domain and its subdomains: it is added to the property `s2s.blocked`, and its connections are closed.
+/// Blocks a domain and its subdomains, as `PUT /blocklist/{address}` does.
 #[utoipa::path(put, path = "/s2s/{domain}/blocked",
     params(("domain" = String, Path, description = "The other domain.")),
     responses((status = 204)))]
 async fn block(caller: Caller, PathParam(domain): PathParam) -> Outcome<NoContent> {
-    caller.services.remote_servers.block(&caller.actor, &domain).await?;
+    caller.services.blocklist.block(&caller.actor, &domain, "").await?;
     Ok(NoContent)
 }
 
-/// Unblocks a domain: it is removed from the property `s2s.blocked`.
+/// Unblocks a domain, as `DELETE /blocklist/{address}` does.
 #[utoipa::path(delete, path = "/s2s/{domain}/blocked",
     params(("domain" = String, Path, description = "The other domain.")),
     responses((status = 204)))]
 async fn unblock(caller: Caller, PathParam(domain): PathParam) -> Outcome<NoContent> {
-    caller.services.remote_servers.unblock(&caller.actor, &domain).await?;
+    caller.services.blocklist.remove(&caller.actor, &domain).await?;
     Ok(NoContent)
 }
 
-impl From<ops::RemoteConnection> for RemoteConnection {
-    fn from(connection: ops::RemoteConnection) -> Self {
+impl RemoteConnection {
+    fn of(connection: ops::RemoteConnection, senders: &ops::SenderList) -> Self {
+        let (stanzas_to_strangers, limits_hit) = senders.of_domain(&connection.remote);
         Self {
+            stanzas_to_strangers,
+            limits_hit,
             node: connection.node,
             remote: connection.remote,
             local: connection.local,

@@ -43,6 +43,8 @@ impl ConnectedStream {
             return Ok(Some(Disconnect::Claimed(claim)));
         }
         self.send_late_ack();
+        let (server, session) = (&self.server, &self.bound.session);
+        self.bound.due.retain(|due| !server.discard_if_blocked(session, due));
         self.bound.hold_back(self.settings.held_presences);
         self.write_due();
         let must_ask = |outbox: &Outbox<Delivery>| {

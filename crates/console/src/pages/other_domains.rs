@@ -1,4 +1,4 @@
-//! `/s2s`: connections with the servers of other domains, tests of them, and domains that are blocked.
+//! `/s2s`: connections with the servers of other domains, and tests of them.
 
 use askama::Template;
 use axum::response::Response;
@@ -19,8 +19,6 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::get("/s2s", Needs::Server, page),
         Route::post("/s2s/test", Needs::Owner, test),
         Route::post("/s2s/close", Needs::Owner, close),
-        Route::post("/s2s/block", Needs::Owner, block),
-        Route::post("/s2s/unblock", Needs::Owner, unblock),
     ]
 }
 
@@ -34,8 +32,6 @@ struct Page {
     /// Whether all servers of the cluster have answered.
     is_complete: bool,
     has_several_servers: bool,
-    blocked: Vec<String>,
-    typed: String,
     /// Domain in the form for a test.
     tested: String,
     error: Option<String>,
@@ -45,6 +41,8 @@ struct Row {
     connection: RemoteConnection,
     /// Name of the server that has it.
     node: String,
+    /// Stanzas that the domain has sent to strangers, and times that it has hit a limit.
+    counts: (u64, u64),
 }
 
 /// Maximum number of connections on the page.
@@ -67,18 +65,6 @@ async fn close(request: PageRequest) -> Response {
     after(&request, closed, Label("The connections with the domain are closed.")).await
 }
 
-async fn block(request: PageRequest) -> Response {
-    let (servers, domain) = (&request.services().remote_servers, request.form.get("domain"));
-    let blocked = servers.block(request.actor(), &domain).await;
-    after(&request, blocked, Label("The domain is blocked.")).await
-}
-
-async fn unblock(request: PageRequest) -> Response {
-    let (servers, domain) = (&request.services().remote_servers, request.form.get("domain"));
-    let unblocked = servers.unblock(request.actor(), &domain).await;
-    after(&request, unblocked, Label("The domain is not blocked any more.")).await
-}
-
 async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
     match result {
         Ok(()) => request.done("/s2s", notice),
@@ -88,15 +74,19 @@ async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Labe
 
 async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
     let servers = &request.services().remote_servers;
-    let found = servers.connections(request.actor()).await;
-    let (found, blocked) = match (found, servers.blocked(request.actor()).await) {
-        (Ok(found), Ok(blocked)) => (found, blocked),
-        (Err(error), _) | (_, Err(error)) => return request.refuse(&error).await,
+    let found = match servers.connections(request.actor()).await {
+        Ok(found) => found,
+        Err(error) => return request.refuse(&error).await,
+    };
+    let senders = match request.services().senders.list(request.actor()).await {
+        Ok(senders) => senders,
+        Err(error) => return request.refuse(&error).await,
     };
     let names = node_names(request).await;
     let more = found.connections.len().saturating_sub(ROWS_MAX) as u64;
     let rows = found.connections.into_iter().take(ROWS_MAX).map(|connection| Row {
         node: name(&names, connection.node),
+        counts: senders.of_domain(&connection.remote),
         connection,
     });
     let page = Page {
@@ -105,8 +95,6 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         more,
         is_complete: found.is_complete,
         has_several_servers: names.len() > 1,
-        blocked,
-        typed: request.form.get("domain"),
         tested: request.form.get("tested"),
         error: wrong.as_ref().map(translate_message),
     };

@@ -37,6 +37,11 @@ struct Page {
 struct Row {
     info: ReportInfo,
     reason: String,
+    /// The reported address without its resource.
+    bare: String,
+    domain: String,
+    /// Whether the domain is a host of this server. An account there is locked, not blocked.
+    is_local: bool,
 }
 
 /// Reports per page.
@@ -68,6 +73,10 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         Ok(rows) => rows,
         Err(error) => return request.refuse(&error).await,
     };
+    let hosts = match accounts.hosts(request.actor()).await {
+        Ok(hosts) => hosts,
+        Err(error) => return request.refuse(&error).await,
+    };
     let next = cut_page(&mut rows, PAGE).map(|row| row.id);
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
@@ -76,13 +85,15 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
             address("/reports", &[("before", before)])
         }),
         error: wrong.map(|error| translate_message(&error)),
-        rows: rows.into_iter().map(Row::from).collect(),
+        rows: rows.into_iter().map(|info| Row::new(info, &hosts)).collect(),
     };
     (status, rendered(&page)).into_response()
 }
 
-impl From<ReportInfo> for Row {
-    fn from(info: ReportInfo) -> Self {
+impl Row {
+    fn new(info: ReportInfo, hosts: &[String]) -> Self {
+        let bare = info.jid.split_once('/').map_or(info.jid.as_str(), |(bare, _)| bare);
+        let domain = bare.split_once('@').map_or(bare, |(_, domain)| domain);
         let reason = match info.reason.as_str() {
             "spam" => t("spam"),
             "abuse" => t("other abuse"),
@@ -91,6 +102,9 @@ impl From<ReportInfo> for Row {
         };
         Self {
             reason: reason.to_owned(),
+            bare: bare.to_owned(),
+            domain: domain.to_owned(),
+            is_local: hosts.iter().any(|host| host == domain),
             info,
         }
     }

@@ -156,6 +156,7 @@ impl AdminBackend {
             properties: &properties,
             authenticator: &authenticator,
             directories: &directories,
+            router: None,
             live: Arc::new(NoSessions),
             cluster: Arc::new(NoCluster),
             components: Arc::new(NoComponents),

@@ -7,7 +7,9 @@ use text::counted;
 
 use super::{
     AdminBackend, Failure, Output,
-    backend::{delete, get, post, put},
+    backend::{delete, get, post},
+    blocklist::{self, BlocklistCommand, Entry},
+    output::or_dash,
 };
 
 #[derive(Debug, Subcommand)]
@@ -24,12 +26,12 @@ pub(crate) enum S2sCommand {
         /// Domain, such as example.org.
         domain: String,
     },
-    /// Block a domain and its subdomains: users cannot talk to people there.
+    /// Block a domain and its subdomains, as `hearth blocklist add` does.
     Block {
         /// Domain, such as example.org.
         domain: String,
     },
-    /// Unblock a domain.
+    /// Unblock a domain, as `hearth blocklist remove` does.
     Unblock {
         /// Domain, such as example.org.
         domain: String,
@@ -42,7 +44,15 @@ pub(crate) async fn run(command: S2sCommand, backend: &mut AdminBackend, output:
             let list: RemoteConnectionList = backend.send(get(&["s2s"])).await?;
             output.table(
                 &list.connections,
-                ["DOMAIN", "WITH", "DIRECTION", "STATE", "SINCE"],
+                [
+                    "DOMAIN",
+                    "WITH",
+                    "DIRECTION",
+                    "STATE",
+                    "SINCE",
+                    "TO STRANGERS",
+                    "LIMITS HIT",
+                ],
                 row,
             );
             if !list.is_complete {
@@ -63,20 +73,16 @@ pub(crate) async fn run(command: S2sCommand, backend: &mut AdminBackend, output:
             };
             backend.print(delete(&["s2s", &domain]), output, line).await
         }
-        S2sCommand::Block { domain } => {
-            let line = |_: &()| format!("{domain} is blocked");
-            let request = put(&["s2s", &domain, "blocked"], Value::Null);
-            backend.print(request, output, line).await
+        S2sCommand::Block { domain: address } => {
+            blocklist::run(BlocklistCommand::Add(Entry { address, reason: None }), backend, output).await
         }
-        S2sCommand::Unblock { domain } => {
-            let line = |_: &()| format!("{domain} is not blocked any more");
-            let request = delete(&["s2s", &domain, "blocked"]);
-            backend.print(request, output, line).await
+        S2sCommand::Unblock { domain: address } => {
+            blocklist::run(BlocklistCommand::Remove { address }, backend, output).await
         }
     }
 }
 
-fn row(connection: &RemoteConnection) -> [String; 5] {
+fn row(connection: &RemoteConnection) -> [String; 7] {
     let state = match (connection.state, connection.proof) {
         (ConnectionState::Open, Some(DomainProof::Certificate)) => "open, proved by certificate".to_owned(),
         (ConnectionState::Open, _) => "open, proved by DNS".to_owned(),
@@ -91,5 +97,7 @@ fn row(connection: &RemoteConnection) -> [String; 5] {
         if connection.is_incoming { "incoming" } else { "outgoing" }.to_owned(),
         state,
         connection.since.map_or_else(String::new, |since| since.to_string()),
+        or_dash(connection.is_incoming.then_some(connection.stanzas_to_strangers)),
+        or_dash(connection.is_incoming.then_some(connection.limits_hit)),
     ]
 }

@@ -31,6 +31,7 @@ mod reports;
 mod rooms;
 mod second_factor;
 mod secrets;
+mod senders;
 mod tokens;
 mod transfer;
 mod warnings;

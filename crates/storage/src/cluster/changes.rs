@@ -1,4 +1,4 @@
-//! Notifications of changes to properties, groups, certificates, the registry and the cluster's row.
+//! Notifications of changes to properties, groups, certificates, the block list, the registry and the cluster's row.
 //!
 //! One task reads a few version numbers every second. It also reads them at once after a change by this process, or
 //! after a notification from the database. A lost notification delays a change by one second at most.
@@ -28,6 +28,8 @@ pub struct Versions {
     pub groups: i64,
     /// Version of the shared certificates and of requests for new ones.
     pub certificates: i64,
+    /// Version of the block list of the server.
+    pub blocklist: i64,
 }
 
 /// A subscription to changes.
@@ -125,7 +127,8 @@ impl Watchers {
     async fn versions(&self) -> Result<Versions, StorageError> {
         const VERSIONS: &str = "SELECT (SELECT value FROM counters WHERE name = 'properties'), version, \
              (SELECT value FROM counters WHERE name = 'groups'), \
-             (SELECT value FROM counters WHERE name = 'certificates') FROM cluster WHERE id = 1";
+             (SELECT value FROM counters WHERE name = 'certificates'), \
+             (SELECT value FROM counters WHERE name = 'blocklist') FROM cluster WHERE id = 1";
         let row = with_timeout(&self.db, self.db.row(VERSIONS, args![])).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("the cluster's row is missing"))?;
         Ok(Versions {
@@ -133,6 +136,7 @@ impl Watchers {
             cluster: row.int(1)?,
             groups: row.int(2)?,
             certificates: row.int(3)?,
+            blocklist: row.maybe_int(4)?.unwrap_or(0),
         })
     }
 }

@@ -1,0 +1,87 @@
+//! Shared block lists (RTBL): keeps a copy of each list that the server follows. [`router::rtbl`] has their format.
+//!
+//! One node subscribes to the lists and fetches them at intervals (`fetch`). Notifications of changes (XEP-0060 §7.1.2)
+//! arrive at any node, which stores them. All nodes read the copies from the database.
+
+mod fetch;
+
+use limits::{Bound, Limit, Unit};
+use protocol::{Element, Stanza, ns};
+use router::{Context, Feature, async_trait, rtbl};
+use storage::{JidHash, SharedListState, StorageError};
+
+pub use fetch::fetch_shared_blocklists;
+
+/// Maximum number of entries of one list. Each takes about 50 bytes on every node.
+const ENTRIES_MAX: u32 = 100_000;
+
+pub(crate) const ENTRIES: Limit = Limit {
+    name: "blocklist_shared_entries",
+    subject: "Entries of a shared block list",
+    unit: Unit::Count,
+    bounds: &[("list", Bound::Fixed(ENTRIES_MAX as usize))],
+    excess: "Further entries block nobody. The state of the list says so.",
+};
+
+/// Time between two fetches of a list, in microseconds. A fetch finds changes whose notifications were lost.
+const INTERVAL_MICROS: i64 = 3600 * 1_000_000;
+/// Time until the next fetch after a failure, in microseconds.
+const RETRY_MICROS: i64 = 300 * 1_000_000;
+
+/// Applies the notifications of shared block lists.
+pub(crate) struct SharedBlocklists;
+
+#[async_trait]
+impl Feature for SharedBlocklists {
+    fn name(&self) -> &'static str {
+        "shared_blocklists"
+    }
+
+    async fn host_message(&self, cx: &Context, message: &Stanza) -> bool {
+        let (Some(from), Some(event)) = (&message.from, message.find("event", ns::PUBSUB_EVENT)) else {
+            return false;
+        };
+        // An error can quote a notification that was sent in the name of the host.
+        if message.kind.is_error() {
+            return false;
+        }
+        let event = event.to_element();
+        let Some(change) = event.elements().next() else {
+            return false;
+        };
+        // Only the service of a list can change it.
+        let list = change
+            .get("node")
+            .and_then(|node| cx.blocklist().shared_list(from, node));
+        let Some(list) = list else { return false };
+        if let Err(error) = apply(cx, list, change).await {
+            tracing::warn!(target: "features", %error, "could not change a shared block list; the next fetch will");
+        }
+        true
+    }
+}
+
+/// Stores a change: published and retracted items, or the end of all items.
+async fn apply(cx: &Context, list: i64, change: &Element) -> Result<(), StorageError> {
+    let blocklist = cx.storage().blocklist();
+    let entries = |name: &str| -> Vec<JidHash> {
+        let named = change.elements().filter(|child| child.is(name, ns::PUBSUB_EVENT));
+        named.filter_map(|child| rtbl::entry(child.get("id")?)).collect()
+    };
+    let (removed, added) = match change.name.as_str() {
+        "items" => (entries("retract"), entries("item")),
+        "purge" | "delete" => (Vec::from_iter(blocklist.shared_entries(list).await?), Vec::new()),
+        _ => return Ok(()),
+    };
+    let has_room = blocklist.change_shared(list, &removed, &added, ENTRIES_MAX).await?;
+    let state = if change.name == "delete" {
+        SharedListState::Deleted
+    } else if has_room {
+        return Ok(());
+    } else {
+        ENTRIES.count_refusal();
+        SharedListState::TooLong
+    };
+    let due_at = cx.storage().now_micros() + RETRY_MICROS;
+    blocklist.set_shared_state(list, state, "", None, due_at).await
+}

@@ -1,0 +1,43 @@
+//! The block list of the server holds on all nodes at once.
+
+use std::time::Duration;
+
+use testkit::{other_servers::OtherServers, test_cluster::ClusterHarness};
+
+const SELLER: &str = "seller@spam.example";
+
+#[tokio::test]
+async fn a_block_on_one_node_holds_and_cleans_up_on_the_others() {
+    let cluster = ClusterHarness::open(3).await;
+    let _others = [1, 2, 3].map(|node| OtherServers::of(&cluster.harness(node).router));
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    juliet
+        .sends(&format!("<presence type='subscribe' to='{SELLER}'/>"))
+        .await;
+    cluster.settle().await;
+    for (kind, from) in [("subscribed", SELLER), ("subscribe", "other@spam.example")] {
+        let presence = format!("<presence type='{kind}' from='{from}' to='juliet@localhost'/>");
+        cluster.harness(2).arrives(&presence).await;
+    }
+    cluster.settle().await;
+    juliet.skips();
+
+    let router = &cluster.harness(1).router;
+    let version = router
+        .storage()
+        .blocklist()
+        .put("spam.example", false, "", "test", 9)
+        .await;
+    let (mut removed, is_everywhere) = router.refresh_blocklist_everywhere(version.unwrap()).await.unwrap();
+    let message = format!("<message type='chat' from='{SELLER}' to='juliet@localhost'><body>Buy</body></message>");
+    cluster.harness(3).arrives(&message).await;
+    router.remove_blocked(&mut removed, Duration::MAX).await.unwrap();
+    cluster.settle().await;
+    assert_eq!((is_everywhere, removed.presences, removed.requests), (true, 1, 1));
+    juliet.receives(&format!(
+        "<presence type='unavailable' from='{SELLER}' to='juliet@localhost/balcony'/>"
+    ));
+    juliet.receives_nothing();
+    let profile = juliet.session.account.profile(router.storage()).await.unwrap();
+    assert!(profile.contacts().get("other@spam.example").is_none());
+}

@@ -1,0 +1,192 @@
+//! Changes of the block list. Each node reads them from the database. The node of an administrator also asks the others
+//! to do so at once.
+
+use std::{
+    collections::HashSet,
+    mem,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use protocol::{Condition, StanzaError};
+use storage::StorageError;
+
+use super::{Blocklist, Hits, Removed, Rules};
+use crate::{Context, Flow, Router, Service};
+
+/// Name of the service among all that talk to other nodes.
+pub(super) const NAME: &str = "blocklist";
+/// Time in which another node must have applied a change.
+const NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval at which hits are stored.
+const HITS_INTERVAL: Duration = Duration::from_secs(10);
+/// Delay before the list is read again after an error.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The rules that sessions and rooms of this node were last checked with, and what was removed then.
+#[derive(Default)]
+pub(super) struct Applied {
+    rules: Arc<Rules>,
+    removed: Removed,
+}
+
+impl Blocklist<'_> {
+    /// Replaces the normalised domains that the settings block. [`Router::refresh_blocklist`] then removes their
+    /// occupants and presence.
+    pub fn set_configured(self, domains: impl IntoIterator<Item = String>) {
+        let configured = Arc::new(domains.into_iter().collect::<HashSet<_>>());
+        if configured != self.router.blocklist.rules.load().configured {
+            self.change(|rules| rules.configured = configured.clone());
+        }
+    }
+
+    fn change(self, change: impl Fn(&mut Rules)) {
+        let state = &self.router.blocklist;
+        // The lock keeps two changes from overtaking each other.
+        let _one_at_a_time = state.hits.lock();
+        let mut rules = Rules::clone(&state.rules.load());
+        change(&mut rules);
+        let has_rules = !rules.is_empty();
+        state.rules.store(Arc::new(rules));
+        state.has_rules.store(has_rules, Ordering::Release);
+        state.needs_clean_up.store(has_rules, Ordering::Release);
+        self.router.note_block();
+    }
+}
+
+impl Router {
+    /// Reads the block list if it has changed, and removes the occupants and the presence of newly blocked JIDs.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn refresh_blocklist(self: &Arc<Self>) -> Result<(), StorageError> {
+        let mut applied = self.blocklist.applied.lock().await;
+        let stored = self.blocklist.rules.load().stored.clone();
+        let version = self.storage().blocklist().version().await?;
+        if version != stored.version {
+            let stored = Arc::new(stored.reload(self.storage(), version).await?);
+            self.blocklist().change(|rules| rules.stored = stored.clone());
+        }
+        let rules = self.blocklist.rules.load_full();
+        if !Arc::ptr_eq(&rules, &applied.rules) {
+            let removed = match rules.is_empty() {
+                true => Removed::default(),
+                false => self.remove_live(&applied.rules).await,
+            };
+            *applied = Applied { rules, removed };
+        }
+        Ok(())
+    }
+
+    /// Makes all nodes apply the block list and store their hits. Returns the occupants and presence that they have
+    /// removed for the change with this version, and whether all have answered. A node of version 0.1.0 never does.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn refresh_blocklist_everywhere(
+        self: &Arc<Self>,
+        version: Option<i64>,
+    ) -> Result<(Removed, bool), StorageError> {
+        let version = version.unwrap_or(i64::MAX);
+        let (request, nodes) = (version.to_be_bytes(), self.context().nodes());
+        let asked = nodes
+            .into_iter()
+            .map(|node| self.ask_service(node, NAME, &request, NODE_TIMEOUT));
+        let (here, answers) = tokio::join!(self.apply_here(version), join_all(asked));
+        let (mut removed, mut have_all_answered) = (here?, true);
+        for answer in answers {
+            match answer
+                .ok()
+                .and_then(|answer| postcard::from_bytes::<(u64, u64)>(&answer).ok())
+            {
+                Some((occupants, presences)) => {
+                    removed.occupants += occupants;
+                    removed.presences += presences;
+                }
+                None => have_all_answered = false,
+            }
+        }
+        Ok((removed, have_all_answered))
+    }
+
+    /// Applies the changes of the block list, and stores its hits, until the storage is closed.
+    pub async fn follow_blocklist(self: Arc<Self>) {
+        let mut changes = self.storage().cluster().changes();
+        let mut ticks = tokio::time::interval(HITS_INTERVAL);
+        loop {
+            tokio::select! {
+                _ = ticks.tick() => self.store_hits().await,
+                versions = changes.changed() => {
+                    let Some(versions) = versions else { return };
+                    if versions.blocklist != self.blocklist.rules.load().stored.version {
+                        self.apply_blocklist().await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Like [`Self::refresh_blocklist`], but retries until the database answers.
+    pub async fn apply_blocklist(self: &Arc<Self>) {
+        while let Err(error) = self.refresh_blocklist().await {
+            if matches!(error, StorageError::Closed) {
+                return;
+            }
+            tracing::warn!(target: "router", %error, "could not read the block list; retrying in 1 s");
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Returns what this node has removed for the change with this version. It may have noticed the change by itself.
+    async fn apply_here(self: &Arc<Self>, version: i64) -> Result<Removed, StorageError> {
+        self.refresh_blocklist().await?;
+        self.store_hits().await;
+        let mut applied = self.blocklist.applied.lock().await;
+        let is_for_change = applied.rules.stored.version >= version;
+        Ok(if is_for_change {
+            mem::take(&mut applied.removed)
+        } else {
+            Removed::default()
+        })
+    }
+
+    async fn store_hits(&self) {
+        let Hits { entries, lists } = mem::take(&mut *self.blocklist.hits.lock());
+        if entries.is_empty() && lists.is_empty() {
+            return;
+        }
+        let (entries, lists) = (Vec::from_iter(entries), Vec::from_iter(lists));
+        if let Err(error) = self.storage().blocklist().add_hits(&entries, &lists).await {
+            tracing::warn!(target: "router", %error, "could not store the latest hits of the block list");
+        }
+    }
+}
+
+/// Answers the requests of other nodes. It has no domain.
+pub(crate) struct BlocklistService;
+
+#[async_trait]
+impl Service for BlocklistService {
+    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        Err(Condition::ServiceUnavailable.into())
+    }
+
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    /// A user on another node has blocked somebody.
+    async fn node_message(&self, cx: &Context, _node: u64, _message: Bytes) {
+        cx.router.note_block();
+    }
+
+    async fn node_request(&self, cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
+        let version = i64::from_be_bytes(request.as_ref().try_into().ok()?);
+        let removed = cx.router.apply_here(version).await.ok()?;
+        let answer = postcard::to_allocvec(&(removed.occupants, removed.presences));
+        answer.ok().map(Bytes::from)
+    }
+}

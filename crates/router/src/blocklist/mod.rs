@@ -1,0 +1,214 @@
+//! The block list of the server: no stanza passes between this server and the JIDs and domains on it.
+//!
+//! | topic | file |
+//! |---|---|
+//! | the check of each stanza | here |
+//! | the list in memory, and the rule that decides | `rules` |
+//! | entries of shared lists | `rtbl` |
+//! | changes of the list, on all nodes; counts of hits | `changes` |
+//! | removal of what blocked senders have left | `removal` |
+//!
+//! Domains of this server are never blocked, whatever a list says.
+
+mod changes;
+mod removal;
+pub mod rtbl;
+mod rules;
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicI64, Ordering},
+    },
+};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
+use storage::LogRow;
+
+use crate::{Context, Flow, Router, expects_answer};
+pub(crate) use changes::BlocklistService;
+pub use removal::Removed;
+pub use rules::BlockRule;
+use rules::Rules;
+
+/// Answers questions about the block list of the server, from memory.
+#[derive(Clone, Copy)]
+pub struct Blocklist<'a> {
+    router: &'a Router,
+}
+
+/// The block list of one node.
+#[derive(Default)]
+pub(crate) struct BlocklistState {
+    rules: ArcSwap<Rules>,
+    /// Whether there are rules. Most servers have none, and each stanza asks.
+    has_rules: AtomicBool,
+    /// Allows one refresh at a time.
+    applied: tokio::sync::Mutex<changes::Applied>,
+    hits: Mutex<Hits>,
+    /// Whether the rules have changed since this node has last removed what waits.
+    needs_clean_up: AtomicBool,
+    /// Time of the last block by an administrator, a shared list or a user, in microseconds since 1970.
+    blocked_at: AtomicI64,
+}
+
+/// Hits that are not stored yet: of entries, and of shared lists by their ids.
+#[derive(Default)]
+struct Hits {
+    entries: HashMap<String, u32>,
+    lists: HashMap<i64, u32>,
+}
+
+impl Blocklist<'_> {
+    /// Whether a JID is blocked: itself, by its domain, or by a shared list.
+    #[must_use]
+    pub fn blocks(self, jid: &Jid) -> bool {
+        self.rule(jid).is_some_and(|rule| rule.is_block())
+    }
+
+    /// The rule that decides about a JID; `None` if there is none.
+    #[must_use]
+    pub fn rule(self, jid: &Jid) -> Option<BlockRule> {
+        if !self.has_rules() || self.router.services().is_local(jid.domain()) {
+            return None;
+        }
+        self.router.blocklist.rules.load().find(jid.bare_str())
+    }
+
+    /// Whether streams with a normalised domain are refused. They are not if a JID there is exempt. Counts a refusal.
+    #[must_use]
+    pub fn refuses_domain(self, domain: &str) -> bool {
+        if !self.has_rules() {
+            return false;
+        }
+        let rules = self.router.blocklist.rules.load();
+        !rules.stored.has_exempt_at(domain) && self.count(rules.find(domain))
+    }
+
+    /// Whether a stanza that waits must not be delivered, because its sender was blocked after it came. Errors and
+    /// unavailable presence are delivered: this server sends them in the name of blocked JIDs.
+    #[must_use]
+    pub fn refuses(self, stanza: &Stanza) -> bool {
+        self.has_rules() && !is_final(stanza) && self.rule_for_sender(stanza).is_some()
+    }
+
+    /// Like [`Self::refuses`], for a message in the log. One that its owner has received is never refused.
+    #[must_use]
+    pub fn refuses_row(self, row: &LogRow) -> bool {
+        self.has_rules() && !row.is_delivered && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.refuses(&stanza))
+    }
+
+    /// ID of the shared list at this node of a service, if the server follows it.
+    #[must_use]
+    pub fn shared_list(self, service: &Jid, node: &str) -> Option<i64> {
+        let rules = self.router.blocklist.rules.load();
+        let mut lists = rules.stored.lists();
+        let found = lists.find(|list| list.service == service.as_str() && list.node == node);
+        found.map(|list| list.id)
+    }
+
+    /// Checks a stanza that is routed. Returns false if it is dropped.
+    ///
+    /// # Errors
+    /// `not-allowed` if its sender or its recipient is blocked, and the sender waits for an answer.
+    pub(crate) fn check(self, flow: &Flow<'_>) -> Result<bool, StanzaError> {
+        let stanza = &flow.stanza;
+        let (true, Some(from), Some(to)) = (self.has_rules(), &stanza.from, &stanza.to) else {
+            return Ok(true);
+        };
+        if flow.is_bounce || from.domain() == to.domain() {
+            return Ok(true);
+        }
+        // A user can still leave a blocked contact or room, and the roster changes.
+        let is_end = matches!(
+            stanza.kind,
+            Kind::Presence(PresenceType::Unsubscribe | PresenceType::Unsubscribed)
+        );
+        let text = if flow.sender.is_none() && self.count(self.rule_for_sender(stanza)) {
+            "the administrator of the recipient's server has blocked the sender"
+        } else if !is_end && !is_final(stanza) && self.count(self.rule(to)) {
+            "the administrator of this server has blocked this address"
+        } else {
+            return Ok(true);
+        };
+        let is_own_request = flow.sender.is_some() && stanza.kind == Kind::Presence(PresenceType::Subscribe);
+        match is_own_request || expects_answer(stanza) {
+            true => Err(StanzaError::with_text(Condition::NotAllowed, text)),
+            false => Ok(false),
+        }
+    }
+
+    fn has_rules(self) -> bool {
+        self.router.blocklist.has_rules.load(Ordering::Acquire)
+    }
+
+    /// The rule that blocks the sender of a stanza, or somebody for whom that passes it on.
+    fn rule_for_sender(self, stanza: &Stanza) -> Option<BlockRule> {
+        let blocking = |jid: &Jid| self.rule(jid).filter(BlockRule::is_block);
+        blocking(stanza.from.as_ref()?).or_else(|| authors(stanza).iter().find_map(blocking))
+    }
+
+    /// Counts a hit if the rule blocks. Returns whether it does.
+    fn count(self, rule: Option<BlockRule>) -> bool {
+        let hits = &self.router.blocklist.hits;
+        let increment = |count: &mut u32| *count = count.saturating_add(1);
+        match rule {
+            Some(BlockRule::Entry(jid)) => increment(hits.lock().entries.entry(jid).or_default()),
+            Some(BlockRule::SharedList(id)) => increment(hits.lock().lists.entry(id).or_default()),
+            Some(BlockRule::Exemption(_)) | None => return false,
+        }
+        true
+    }
+}
+
+impl Router {
+    /// The block list of the server.
+    #[must_use]
+    pub fn blocklist(&self) -> Blocklist<'_> {
+        Blocklist { router: self }
+    }
+
+    /// Sends an error that this server has made in the name of a recipient, who may be blocked.
+    pub(crate) async fn route_bounce(self: &Arc<Self>, answer: Stanza) {
+        let mut flow = Flow::new(answer, None);
+        flow.is_bounce = true;
+        self.route_flow(flow).await;
+    }
+}
+
+impl Context {
+    /// The block list of the server.
+    #[must_use]
+    pub fn blocklist(&self) -> Blocklist<'_> {
+        self.router.blocklist()
+    }
+}
+
+/// Whether a stanza only ends something: an error, or unavailable presence.
+fn is_final(stanza: &Stanza) -> bool {
+    stanza.kind.is_error() || stanza.kind == Kind::Presence(PresenceType::Unavailable)
+}
+
+/// JIDs for which the sender passes a message on: invitations and their refusals by way of a room (XEP-0045 §7.8.2), and
+/// copies by way of a multicast service (XEP-0033 §4.6.7). A room would take an error for a message of an occupant as a
+/// reason to remove its recipient.
+fn authors(stanza: &Stanza) -> Vec<Jid> {
+    if !matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Groupchat) {
+        return Vec::new();
+    }
+    let mut authors = Vec::new();
+    let children = stanza.children.iter();
+    for child in children.filter(|child| child.is_in(ns::MUC_USER) || child.is_in(ns::ADDRESSES)) {
+        let child = child.to_element();
+        let named = child.elements().filter_map(|inner| match inner.name.as_str() {
+            "invite" | "decline" => inner.get("from"),
+            "address" if inner.get("type") == Some("ofrom") => inner.get("jid"),
+            _ => None,
+        });
+        authors.extend(named.filter_map(|jid| jid.parse::<Jid>().ok()));
+    }
+    authors
+}

@@ -1,0 +1,188 @@
+//! Removal of what blocked senders have left. Whatever delivers a waiting stanza asks the block list, too. So a removal
+//! that is late, or interrupted, lets nothing through.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use protocol::{Element, Jid, PresenceType, Stanza, ns};
+use storage::{LogId, Removal, StorageError};
+
+use super::{Rules, changes::NAME};
+use crate::{Account, Context, Router, Session, deliver, peers::frame::Frame};
+
+/// Time after a block in which messages that were on their way are still stored, in microseconds.
+const LATE_MICROS: i64 = 5_000_000;
+
+/// Numbers of things that a block has removed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Removed {
+    /// Undelivered messages. They are gone from the archives, too.
+    pub messages: u64,
+    /// Held messages of strangers.
+    pub held: u64,
+    /// Unanswered contact requests.
+    pub requests: u64,
+    /// Subscriptions to publish-subscribe nodes.
+    pub subscriptions: u64,
+    /// Occupants of rooms.
+    pub occupants: u64,
+    /// Contacts and rooms that were declared unavailable, once for each session.
+    pub presences: u64,
+}
+
+impl Router {
+    /// Removes the stored messages, contact requests and subscriptions of all blocked JIDs, for all accounts. Adds their
+    /// numbers to `removed`. Returns false if `limit` was over before the end.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn remove_blocked(&self, removed: &mut Removed, limit: Duration) -> Result<bool, StorageError> {
+        let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| self.blocklist().blocks(&sender));
+        let roster_changed = |account: &str| self.reload_profile(account);
+        let mut removal = removal(&is_blocked, &roster_changed);
+        let outcome = tokio::time::timeout(limit, self.storage().waiting().remove_for_all(&mut removal)).await;
+        removed.add(&removal);
+        outcome.map_or(Ok(false), |outcome| outcome.map(|()| true))
+    }
+
+    /// Returns whether the block list has changed since the last call, so that [`Self::remove_blocked`] may find
+    /// something. The list that a server reads at its start counts as a change.
+    #[must_use]
+    pub fn take_blocklist_change(&self) -> bool {
+        self.blocklist.needs_clean_up.swap(false, Ordering::AcqRel)
+    }
+
+    /// Deletes a message that a session has claimed, also from the archive, because its sender is blocked.
+    pub fn discard_row(&self, session: &Session, row: LogId) {
+        let storage = self.storage().clone();
+        self.cluster_state().spawn(async move {
+            if let Err(error) = storage.waiting().delete_messages(&[row]).await {
+                tracing::warn!(target: "router", %error, "could not delete a message of a blocked sender");
+            }
+        });
+        session.release_row(row);
+    }
+
+    /// Whether a block may have removed this message from the log. A slow session then continues without it.
+    pub(crate) fn may_be_removed(&self, row: LogId) -> bool {
+        row.timestamp() <= self.blocklist.blocked_at.load(Ordering::Acquire) + LATE_MICROS
+    }
+
+    /// Notes that the messages that are stored so far may be removed.
+    pub(super) fn note_block(&self) {
+        let now = self.storage().log().next_id().timestamp();
+        self.blocklist.blocked_at.fetch_max(now, Ordering::AcqRel);
+    }
+
+    /// Removes the occupants and the presence of JIDs that the rules `before` did not block, on this node.
+    pub(super) async fn remove_live(self: &Arc<Self>, before: &Rules) -> Removed {
+        let (cx, mut removed) = (self.context(), Removed::default());
+        for feature in self.features().iter() {
+            removed.occupants += feature.blocklist_grown(&cx).await;
+        }
+        let is_new = |jid: &Jid| self.blocklist().blocks(jid) && !before.blocks(jid.bare_str());
+        for session in self.directory().all() {
+            for presence in unavailable_for(&session, is_new) {
+                deliver::send_to_session(self, &session, presence.to(session.jid.clone()));
+                removed.presences += 1;
+            }
+            // There may be many sessions, each with a long roster.
+            tokio::task::consume_budget().await;
+        }
+        removed
+    }
+
+    /// Makes all nodes read the [profile](crate::Profile) of an account again, because it has changed in the database.
+    pub fn reload_profile(&self, account: &str) {
+        if let Some(cached) = self.accounts().cached(account) {
+            cached.invalidate_profile();
+        }
+        self.cluster_state().send_all(&Frame::ProfileChanged { account });
+    }
+}
+
+impl Context {
+    /// Removes the undelivered messages, held messages and contact requests that wait for an account and come from
+    /// senders that it has blocked.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn remove_waiting(
+        &self,
+        account: &Account,
+        is_blocked: &(dyn Fn(&Jid) -> bool + Sync),
+    ) -> Result<Removed, StorageError> {
+        let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| is_blocked(&sender));
+        let roster_changed = |account: &str| self.router.reload_profile(account);
+        let (mut removal, mut removed) = (removal(&is_blocked, &roster_changed), Removed::default());
+        self.router.note_block();
+        for node in self.router.cluster_state().nodes_of(&account.jid) {
+            // A node that misses this closes a slow session, whose client then logs in again.
+            let _ = self.send_to_service(node, NAME, &[]);
+        }
+        self.storage().waiting().remove_for(account.id, &mut removal).await?;
+        removed.add(&removal);
+        Ok(removed)
+    }
+
+    /// Deletes a message that a session has claimed: [`Router::discard_row`].
+    pub fn discard_row(&self, session: &Session, row: LogId) {
+        self.router.discard_row(session, row);
+    }
+}
+
+impl Removed {
+    fn add(&mut self, removal: &Removal<'_>) {
+        self.messages += removal.messages;
+        self.held += removal.held;
+        self.requests += removal.requests;
+        self.subscriptions += removal.subscriptions;
+    }
+}
+
+fn removal<'a>(
+    is_blocked: &'a (dyn Fn(&str) -> bool + Sync),
+    roster_changed: &'a (dyn Fn(&str) + Sync),
+) -> Removal<'a> {
+    Removal {
+        is_blocked,
+        roster_changed,
+        messages: 0,
+        held: 0,
+        requests: 0,
+        subscriptions: 0,
+    }
+}
+
+/// Unavailable presence in the name of a session's blocked contacts and rooms. The server does not remember which
+/// resources of a contact are online, so it comes from the bare JID.
+fn unavailable_for(session: &Session, is_blocked: impl Fn(&Jid) -> bool) -> Vec<Stanza> {
+    let Some(profile) = session.account.loaded() else {
+        return Vec::new();
+    };
+    let unavailable = |from: Jid| Stanza::presence(PresenceType::Unavailable).from(from);
+    let contacts = profile.contacts();
+    let seen = contacts.iter().map(|(jid, _)| jid);
+    let seen = seen.filter(|jid| session.priority().is_some() && contacts.sees(jid.as_str()) && is_blocked(jid));
+    let mut presences: Vec<Stanza> = seen.cloned().map(unavailable).collect();
+    for to in session
+        .directed()
+        .into_iter()
+        .filter(|to| !to.is_bare() && is_blocked(to))
+    {
+        session.remove_directed(&to);
+        presences.push(unavailable(to).child(&removed_from_room()));
+    }
+    presences
+}
+
+/// XEP-0045 §15.6: the user is no longer in the room, for a technical reason.
+fn removed_from_room() -> Element {
+    let item = Element::new("item", ns::MUC_USER)
+        .attr("affiliation", "none")
+        .attr("role", "none");
+    let statuses = ["110", "333"].map(|code| Element::new("status", ns::MUC_USER).attr("code", code));
+    Element::new("x", ns::MUC_USER).child(item).children_from(statuses)
+}

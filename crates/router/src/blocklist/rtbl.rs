@@ -1,0 +1,88 @@
+//! Real-time block lists (RTBL): nodes of a publish-subscribe service (XEP-0060) with one item for each blocked sender.
+//!
+//! No XEP describes them. The id of an item is a bare JID or a domain, or its SHA-256 in hexadecimal digits. The payload
+//! does not matter.
+
+use protocol::{Jid, jid::registrable_domain};
+use sha2::{Digest as _, Sha256};
+use storage::JidHash;
+
+/// Hash of a text.
+#[must_use]
+pub fn hash(text: &str) -> JidHash {
+    Sha256::digest(text).into()
+}
+
+/// The entry that the id of an item stands for; `None` if the id is no hash, bare JID or domain.
+#[must_use]
+pub fn entry(id: &str) -> Option<JidHash> {
+    let plain = || id.parse::<Jid>().ok().filter(Jid::is_bare);
+    from_hex(id).or_else(|| plain().map(|jid| hash(jid.as_str())))
+}
+
+/// All entries that block a sender: its bare JID, its domain, and the parents of that up to the registrable domain. So
+/// no list blocks all of `org`. A list may have hashed either spelling of an internationalised domain.
+pub(super) fn entries_for(local: Option<&str>, domain: &str) -> Vec<JidHash> {
+    let ascii = (!domain.is_ascii()).then(|| idna::domain_to_ascii(domain).ok());
+    let parents = labels(domain) - labels(registrable_domain(domain));
+    let mut entries = Vec::new();
+    for spelling in [Some(domain), ascii.flatten().as_deref()].into_iter().flatten() {
+        entries.extend(local.map(|local| hash(&format!("{local}@{spelling}"))));
+        entries.extend(with_parents(spelling).take(parents + 1).map(hash));
+    }
+    entries
+}
+
+/// A domain and its parents, the longest first.
+pub(super) fn with_parents(domain: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(domain), |domain| Some(domain.split_once('.')?.1))
+}
+
+fn labels(domain: &str) -> usize {
+    domain.split('.').count()
+}
+
+fn from_hex(text: &str) -> Option<JidHash> {
+    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
+    let (pairs, []) = text.as_bytes().as_chunks::<2>() else {
+        return None;
+    };
+    let bytes = pairs.iter().map(|[high, low]| Some(digit(*high)? * 16 + digit(*low)?));
+    bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    fn hex(text: &str) -> String {
+        hash(text).map(|byte| format!("{byte:02x}")).concat()
+    }
+
+    #[test]
+    fn an_item_blocks_its_jid_or_its_domain_with_subdomains() {
+        // From `printf example.org | sha256sum`.
+        let example_org = "bfabc37432958b063360d3ad6461c9c4735ae7f8edd46592a5e0f01452b2e4b5";
+        for (id, sender, expected) in [
+            (example_org.to_owned(), "eve@example.org", true),
+            (example_org.to_uppercase(), "eve@chat.example.org", true),
+            (example_org.to_owned(), "eve@badexample.org", false),
+            (hex("eve@example.org"), "Eve@example.org/phone", true),
+            (hex("eve@example.org"), "adam@example.org", false),
+            (hex("eve@xn--bcher-kva.example"), "eve@bücher.example", true),
+            (hex("bücher.example"), "eve@xn--bcher-kva.example", true),
+            ("Example.ORG.".to_owned(), "example.org", true),
+            ("xn--bcher-kva.example".to_owned(), "eve@a.bücher.example", true),
+            ("org".to_owned(), "eve@example.org", false),
+            ("co.uk".to_owned(), "eve@example.co.uk", false),
+        ] {
+            let jid: Jid = sender.parse().unwrap();
+            let is_blocked = entries_for(jid.local(), jid.domain()).contains(&entry(&id).unwrap());
+            assert_eq!(is_blocked, expected, "{id} {sender}");
+        }
+        for id in ["", "two words", "eve@example.org/phone"] {
+            assert_eq!(entry(id), None, "{id}");
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The block list in memory.
+
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
+
+use storage::{JidHash, SharedBlocklist, Storage, StorageError};
+
+use super::rtbl;
+
+/// The rule that decides about an address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BlockRule {
+    /// An administrator has blocked this bare JID or domain.
+    Entry(String),
+    /// An administrator has exempted this bare JID or domain.
+    Exemption(String),
+    /// The shared list with this id has the address.
+    SharedList(i64),
+}
+
+/// All rules. A change replaces the whole value.
+#[derive(Default, Clone)]
+pub(super) struct Rules {
+    pub(super) stored: Arc<Stored>,
+    /// Domains from the settings.
+    pub(super) configured: Arc<HashSet<String>>,
+}
+
+/// The rules in the database.
+#[derive(Default)]
+pub(super) struct Stored {
+    pub(super) version: i64,
+    /// Entries of administrators, each with whether it is exempt.
+    entries: HashMap<String, bool>,
+    /// Domains of exempt JIDs. Their servers must be able to connect.
+    exempt_at: HashSet<String>,
+    shared: Vec<(SharedBlocklist, Arc<HashSet<JidHash>>)>,
+}
+
+impl BlockRule {
+    /// Whether the rule blocks the address.
+    #[must_use]
+    pub fn is_block(&self) -> bool {
+        !matches!(self, Self::Exemption(_))
+    }
+}
+
+impl Rules {
+    pub(super) fn is_empty(&self) -> bool {
+        self.stored.entries.is_empty() && self.stored.shared.is_empty() && self.configured.is_empty()
+    }
+
+    /// The rule for a normalised bare JID or domain. The most specific entry decides. Shared lists come last.
+    pub(super) fn find(&self, bare: &str) -> Option<BlockRule> {
+        let (local, domain) = split(bare);
+        let mut names = local.map(|_| bare).into_iter().chain(rtbl::with_parents(domain));
+        let entry = names.find_map(|name| match self.stored.entries.get(name) {
+            Some(true) => Some(BlockRule::Exemption(name.to_owned())),
+            Some(false) => Some(BlockRule::Entry(name.to_owned())),
+            None => self.configured.get(name).cloned().map(BlockRule::Entry),
+        });
+        entry.or_else(|| self.stored.find_shared(bare))
+    }
+
+    pub(super) fn blocks(&self, bare: &str) -> bool {
+        self.find(bare).is_some_and(|rule| rule.is_block())
+    }
+}
+
+impl Stored {
+    /// Reads the rules. Shared lists that have not changed are taken from `self`.
+    pub(super) async fn reload(&self, storage: &Storage, version: i64) -> Result<Self, StorageError> {
+        let blocklist = storage.blocklist();
+        let entries: HashMap<String, bool> = blocklist.jids().await?.into_iter().collect();
+        let exempt = entries.iter().filter(|(_, is_exempt)| **is_exempt);
+        let exempt_at = exempt.map(|(jid, _)| split(jid).1.to_owned()).collect();
+        let mut shared = Vec::new();
+        for list in blocklist.shared_lists().await? {
+            let mut known = self.shared.iter();
+            let hashes = match known.find(|(old, _)| (old.id, old.version) == (list.id, list.version)) {
+                Some((_, hashes)) => hashes.clone(),
+                None => Arc::new(blocklist.shared_entries(list.id).await?),
+            };
+            shared.push((list, hashes));
+        }
+        Ok(Self {
+            version,
+            entries,
+            exempt_at,
+            shared,
+        })
+    }
+
+    pub(super) fn has_exempt_at(&self, domain: &str) -> bool {
+        self.exempt_at.contains(domain)
+    }
+
+    pub(super) fn lists(&self) -> impl Iterator<Item = &SharedBlocklist> {
+        self.shared.iter().map(|(list, _)| list)
+    }
+
+    fn find_shared(&self, bare: &str) -> Option<BlockRule> {
+        // A list that blocked the service of a list could never be corrected.
+        let is_service = |list: &SharedBlocklist| bare == list.service || bare == split(&list.service).1;
+        if self.shared.is_empty() || self.lists().any(is_service) {
+            return None;
+        }
+        let (local, domain) = split(bare);
+        let wanted = rtbl::entries_for(local, domain);
+        let mut lists = self.shared.iter();
+        let found = lists.find(|(_, hashes)| wanted.iter().any(|hash| hashes.contains(hash)));
+        found.map(|(list, _)| BlockRule::SharedList(list.id))
+    }
+}
+
+/// Localpart and domain of a bare JID.
+fn split(bare: &str) -> (Option<&str>, &str) {
+    bare.split_once('@')
+        .map_or((None, bare), |(local, domain)| (Some(local), domain))
+}

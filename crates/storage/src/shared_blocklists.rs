@@ -1,0 +1,234 @@
+//! Shared block lists (RTBL): copies of lists that others publish, and the state of each copy.
+
+use std::collections::HashSet;
+
+use text::StaticText;
+
+use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, args, key};
+use crate::{Blocklist, StorageError};
+
+/// Number of entries that are added or removed in one transaction.
+const STEP: usize = 500;
+
+/// SHA-256 of a bare JID or a domain.
+pub type JidHash = [u8; 32];
+
+/// A shared list that the server follows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SharedBlocklist {
+    /// The id. It is never used again.
+    pub id: i64,
+    /// JID of the publish-subscribe service.
+    pub service: String,
+    /// Node that has the list.
+    pub node: String,
+    /// Host of this server that subscribes.
+    pub host: String,
+    /// Grows with every change of the entries.
+    pub version: i64,
+    /// Number of entries.
+    pub entries: u64,
+    /// Number of refused stanzas and streams.
+    pub hits: u64,
+    /// Result of the last attempt to fetch the list.
+    pub state: SharedListState,
+    /// Error that explains the state; may be empty.
+    pub detail: String,
+    /// Time at which the list was last fetched, in microseconds since 1970.
+    pub fetched_at: Option<i64>,
+    /// Time of the next attempt, in microseconds since 1970.
+    pub due_at: i64,
+}
+
+/// Result of the last attempt to fetch a shared list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SharedListState {
+    /// There was none yet.
+    New,
+    /// The copy is complete, and the service sends changes.
+    Current,
+    /// The copy is complete, but the service sends no changes.
+    Unsubscribed,
+    /// The service has sent only a part of the list.
+    Incomplete,
+    /// The list has more entries than are stored.
+    TooLong,
+    /// The list could not be fetched. The copy stays as it was.
+    Failed,
+    /// The service has deleted the list.
+    Deleted,
+}
+
+impl SharedListState {
+    const ALL: [Self; 7] = [
+        Self::New,
+        Self::Current,
+        Self::Unsubscribed,
+        Self::Incomplete,
+        Self::TooLong,
+        Self::Failed,
+        Self::Deleted,
+    ];
+
+    /// Name in the database and in the REST API.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::New => "new",
+            Self::Current => "current",
+            Self::Unsubscribed => "unsubscribed",
+            Self::Incomplete => "incomplete",
+            Self::TooLong => "too-long",
+            Self::Failed => "failed",
+            Self::Deleted => "deleted",
+        }
+    }
+}
+
+impl Blocklist {
+    /// Follows a list, and makes it due at once. If it is followed already, it keeps its entries. Returns `false` if
+    /// `max_lists` others are followed.
+    #[crate::boxed]
+    pub async fn follow(&self, service: &str, node: &str, host: &str, max_lists: u32) -> Result<bool, StorageError> {
+        const AGAIN: &str = "UPDATE shared_blocklists SET host = ?, due_at = 0 WHERE service = ? AND node = ?";
+        const ADD: &str = "INSERT INTO shared_blocklists (id, version, service, node, host, entries, hits, state, \
+                           detail, due_at) VALUES (?, ?, ?, ?, ?, 0, 0, 'new', '', 0)";
+        let service = key(StaticText("the address of the list, in bytes,"), service, MAX_JID_BYTES)?;
+        let node = key(StaticText("the name of the list, in bytes,"), node, MAX_PART_BYTES)?;
+        let (mut tx, version) = self.begin_change().await?;
+        if tx.execute(AGAIN, args![host, service, node]).await? == 0 {
+            let lists = tx.row("SELECT COUNT(*) FROM shared_blocklists", args![]).await?;
+            if lists.map_or(Ok(0), |row| row.int(0))? >= i64::from(max_lists) {
+                return Ok(false);
+            }
+            tx.execute(ADD, args![version, version, service, node, host]).await?;
+        }
+        self.commit_change(tx).await?;
+        Ok(true)
+    }
+
+    /// Deletes a shared list with its entries.
+    #[crate::boxed]
+    pub async fn unfollow(&self, id: i64) -> Result<(), StorageError> {
+        let (mut tx, _) = self.begin_change().await?;
+        tx.execute("DELETE FROM shared_blocklists WHERE id = ?", args![id])
+            .await?;
+        self.commit_change(tx).await
+    }
+
+    /// Reads all shared lists, the oldest first.
+    #[crate::boxed]
+    pub async fn shared_lists(&self) -> Result<Vec<SharedBlocklist>, StorageError> {
+        const LIST: &str = "SELECT id, service, node, host, version, entries, hits, state, detail, fetched_at, due_at \
+                            FROM shared_blocklists ORDER BY id";
+        let rows = self.db.rows(LIST, args![]).await?;
+        rows.iter().map(SharedBlocklist::read).collect()
+    }
+
+    /// Reads the entries of a shared list.
+    #[crate::boxed]
+    pub async fn shared_entries(&self, id: i64) -> Result<HashSet<JidHash>, StorageError> {
+        const ENTRIES: &str = "SELECT hash FROM shared_blocklist_entries WHERE list_id = ?";
+        let damaged = |_| StorageError::corrupt("an entry of a shared block list is no hash");
+        let rows = self.db.rows(ENTRIES, args![id]).await?;
+        rows.iter()
+            .map(|row| JidHash::try_from(row.bytes(0)?).map_err(damaged))
+            .collect()
+    }
+
+    /// Removes and adds entries of a shared list, in small steps. Returns `false` if entries were left out, because the
+    /// list has `max_entries`.
+    #[crate::boxed]
+    pub async fn change_shared(
+        &self,
+        id: i64,
+        removed: &[JidHash],
+        added: &[JidHash],
+        max_entries: u32,
+    ) -> Result<bool, StorageError> {
+        for step in removed.chunks(STEP) {
+            self.change_step(id, step, &[], max_entries).await?;
+        }
+        for step in added.chunks(STEP) {
+            if !self.change_step(id, &[], step, max_entries).await? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn change_step(
+        &self,
+        id: i64,
+        removed: &[JidHash],
+        added: &[JidHash],
+        max: u32,
+    ) -> Result<bool, StorageError> {
+        const ENTRIES: &str = "SELECT entries FROM shared_blocklists WHERE id = ?";
+        const REMOVE: &str = "DELETE FROM shared_blocklist_entries WHERE list_id = ? AND hash = ?";
+        const ADD: Sql = Sql::differing(
+            "INSERT INTO shared_blocklist_entries (list_id, hash) VALUES (?, ?) ON CONFLICT DO NOTHING",
+            "INSERT IGNORE INTO shared_blocklist_entries (list_id, hash) VALUES (?, ?)",
+        );
+        const CHANGED: &str = "UPDATE shared_blocklists SET entries = ?, version = ? WHERE id = ?";
+        let (mut tx, version) = self.begin_change().await?;
+        // An administrator may have removed the list meanwhile.
+        let Some(row) = tx.row(ENTRIES, args![id]).await? else {
+            return Ok(true);
+        };
+        let before = row.int(0)?;
+        let (mut entries, mut has_room) = (before, true);
+        for hash in removed {
+            entries -= i64::from(tx.execute(REMOVE, args![id, hash.as_slice()]).await? > 0);
+        }
+        for hash in added {
+            has_room = entries < i64::from(max);
+            if !has_room {
+                break;
+            }
+            entries += i64::from(tx.execute(ADD, args![id, hash.as_slice()]).await? > 0);
+        }
+        if entries != before {
+            tx.execute(CHANGED, args![entries, version, id]).await?;
+            self.commit_change(tx).await?;
+        }
+        Ok(has_room)
+    }
+
+    /// Records the state of a shared list, and the time of the next attempt. `fetched_at` stays if it is `None`.
+    #[crate::boxed]
+    pub async fn set_shared_state(
+        &self,
+        id: i64,
+        state: SharedListState,
+        detail: &str,
+        fetched_at: Option<i64>,
+        due_at: i64,
+    ) -> Result<(), StorageError> {
+        const SET: &str = "UPDATE shared_blocklists SET state = ?, detail = ?, fetched_at = COALESCE(?, fetched_at), \
+                           due_at = ? WHERE id = ?";
+        let values = args![state.as_str(), detail, fetched_at, due_at, id];
+        self.db.execute(SET, values).await.map(|_| ())
+    }
+}
+
+impl SharedBlocklist {
+    fn read(row: &Row) -> Result<Self, StorageError> {
+        let state = row.text(7)?;
+        let state = SharedListState::ALL.into_iter().find(|known| known.as_str() == state);
+        Ok(Self {
+            id: row.int(0)?,
+            service: row.text(1)?,
+            node: row.text(2)?,
+            host: row.text(3)?,
+            version: row.int(4)?,
+            entries: row.int(5)?.unsigned_abs(),
+            hits: row.int(6)?.unsigned_abs(),
+            // A later version may know more states.
+            state: state.unwrap_or(SharedListState::Failed),
+            detail: row.text(8)?,
+            fetched_at: row.maybe_int(9)?,
+            due_at: row.int(10)?,
+        })
+    }
+}

@@ -1,0 +1,218 @@
+//! Removal of what blocked senders have left for accounts: undelivered and held messages, contact requests, and
+//! subscriptions to nodes. Messages that an account has received stay in its archive.
+//!
+//! The caller decides about each sender. SQL cannot: a shared block list has only hashes of JIDs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::db::{Db, args};
+use crate::{AccountId, Log, LogId, StorageError};
+
+/// Number of accounts that are read in one step.
+const ACCOUNTS_STEP: i64 = 100;
+/// Number of rows that are read, or deleted, in one step.
+const ROWS_STEP: u16 = 500;
+/// Pause after a deletion, so that other writers do not wait long.
+const PAUSE: Duration = Duration::from_millis(5);
+
+/// Everything that waits for accounts.
+#[derive(Clone)]
+pub struct Waiting {
+    db: Db,
+    log: Log,
+}
+
+/// One removal, and the numbers of rows that it has removed so far.
+pub struct Removal<'a> {
+    /// Whether the rows of a sender are removed. It gets a bare or full JID.
+    pub is_blocked: &'a (dyn Fn(&str) -> bool + Sync),
+    /// Is called with the bare JID of each account that has lost contact requests.
+    pub roster_changed: &'a (dyn Fn(&str) + Sync),
+    /// Undelivered messages.
+    pub messages: u64,
+    /// Held messages.
+    pub held: u64,
+    /// Contact requests.
+    pub requests: u64,
+    /// Subscriptions to nodes.
+    pub subscriptions: u64,
+}
+
+impl Waiting {
+    pub(crate) fn new(db: Db, log: Log) -> Self {
+        Self { db, log }
+    }
+
+    /// Removes the messages and contact requests of blocked senders that wait for one account.
+    #[crate::boxed]
+    pub async fn remove_for(&self, account: AccountId, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+        self.log.flush().await?;
+        self.remove_between(account.get(), account.get(), removal).await
+    }
+
+    /// Removes the messages, contact requests and subscriptions of blocked senders, for all accounts. Works in small
+    /// steps, and may be cancelled.
+    #[crate::boxed]
+    pub async fn remove_for_all(&self, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+        const STEP_END: &str =
+            "SELECT MAX(id) FROM (SELECT id FROM accounts WHERE id >= ? ORDER BY id LIMIT ?) AS step";
+        self.log.flush().await?;
+        let mut first = 0;
+        loop {
+            let end = self.db.row(STEP_END, args![first, ACCOUNTS_STEP]).await?;
+            let Some(last) = end.map(|row| row.maybe_int(0)).transpose()?.flatten() else {
+                return self.remove_subscriptions(removal).await;
+            };
+            self.remove_between(first, last, removal).await?;
+            first = last + 1;
+        }
+    }
+
+    /// Deletes messages from the log, also from the archive. Returns their number.
+    #[crate::boxed]
+    pub async fn delete_messages(&self, ids: &[LogId]) -> Result<u64, StorageError> {
+        self.log.flush().await?;
+        let mut deleted = 0;
+        for step in ids.chunks(ROWS_STEP.into()) {
+            let mut tx = self.db.begin().await?;
+            for id in step {
+                tx.forget_words(*id).await?;
+                deleted += tx.execute("DELETE FROM message_log WHERE id = ?", args![*id]).await?;
+            }
+            tx.commit().await?;
+            tokio::time::sleep(PAUSE).await;
+        }
+        Ok(deleted)
+    }
+
+    /// Removes what waits for the accounts with these numbers, and those between.
+    async fn remove_between(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+        self.remove_messages(first, last, removal).await?;
+        self.remove_held(first, last, removal).await?;
+        self.remove_requests(first, last, removal).await
+    }
+
+    async fn remove_messages(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+        // One account at a time: then every database has an index that leaves out the delivered messages.
+        const OWNERS: &str = "SELECT id FROM accounts WHERE id BETWEEN ? AND ? AND EXISTS (SELECT 1 FROM message_log \
+                              WHERE owner_kind = 0 AND owner_id = accounts.id AND delivered = 0)";
+        const PAGE: &str = "SELECT id, peer, peer_resource FROM message_log WHERE owner_kind = 0 AND owner_id = ? \
+                            AND delivered = 0 AND id > ? ORDER BY id LIMIT ?";
+        let mut found = Vec::new();
+        for owner in self.db.rows(OWNERS, args![first, last]).await? {
+            let (owner, mut after) = (owner.int(0)?, -1);
+            loop {
+                let rows = self.db.rows(PAGE, args![owner, after, i64::from(ROWS_STEP)]).await?;
+                for row in &rows {
+                    after = row.int(0)?;
+                    let (bare, resource) = (row.text(1)?, row.text(2)?);
+                    let sender = if resource.is_empty() {
+                        bare
+                    } else {
+                        format!("{bare}/{resource}")
+                    };
+                    if (removal.is_blocked)(&sender) {
+                        found.push(LogId::from_raw(after));
+                    }
+                }
+                if found.len() >= ROWS_STEP.into() {
+                    removal.messages += self.delete_messages(&std::mem::take(&mut found)).await?;
+                }
+                if rows.len() < ROWS_STEP.into() {
+                    break;
+                }
+            }
+        }
+        if !found.is_empty() {
+            removal.messages += self.delete_messages(&found).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_held(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+        const SENDERS: &str = "SELECT DISTINCT account_id, peer FROM held_messages WHERE account_id BETWEEN ? AND ?";
+        const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND peer = ?";
+        let found = self.blocked_senders(SENDERS, first, last, removal).await?;
+        for step in found.chunks(ROWS_STEP.into()) {
+            removal.held += self.change_each(DELETE, step).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_requests(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+        const SENDERS: &str =
+            "SELECT account_id, jid FROM roster_items WHERE account_id BETWEEN ? AND ? AND pending_in IS NOT NULL";
+        // Clients see no requests in a roster, so its version stays. The row may stand for a removed contact, too.
+        const REMOVE: &str = "UPDATE roster_items SET pending_in = NULL, removed = 1 - listed \
+                              WHERE account_id = ? AND jid = ? AND pending_in IS NOT NULL";
+        const OWNER: &str =
+            "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
+        let found = self.blocked_senders(SENDERS, first, last, removal).await?;
+        for step in found.chunks(ROWS_STEP.into()) {
+            let mut owners = Vec::new();
+            for account in step.iter().map(|(account, _)| *account).collect::<BTreeSet<_>>() {
+                if let Some(row) = self.db.row(OWNER, args![account]).await? {
+                    owners.push(format!("{}@{}", row.text(0)?, row.text(1)?));
+                }
+            }
+            removal.requests += self.change_each(REMOVE, step).await?;
+            owners.iter().for_each(|owner| (removal.roster_changed)(owner));
+        }
+        Ok(())
+    }
+
+    /// Reads pairs of account and sender, and returns those whose sender is blocked. The quotas of the accounts limit
+    /// their number.
+    async fn blocked_senders(
+        &self,
+        query: &'static str,
+        first: i64,
+        last: i64,
+        removal: &Removal<'_>,
+    ) -> Result<Vec<(i64, String)>, StorageError> {
+        let rows = self.db.rows(query, args![first, last]).await?;
+        let pairs = rows.iter().map(|row| Ok((row.int(0)?, row.text(1)?)));
+        let mut pairs = pairs.collect::<Result<Vec<_>, StorageError>>()?;
+        pairs.retain(|(_, sender)| (removal.is_blocked)(sender));
+        // Two removals at the same time lock their rows in the same order.
+        pairs.sort_unstable();
+        Ok(pairs)
+    }
+
+    /// Runs a statement for each pair of account and sender, in one transaction. Returns the number of changed rows.
+    async fn change_each(&self, statement: &'static str, pairs: &[(i64, String)]) -> Result<u64, StorageError> {
+        tokio::time::sleep(PAUSE).await;
+        let (mut tx, mut changed) = (self.db.begin().await?, 0);
+        for (account, sender) in pairs {
+            changed += tx.execute(statement, args![*account, sender.as_str()]).await?;
+        }
+        tx.commit().await?;
+        Ok(changed)
+    }
+
+    async fn remove_subscriptions(&self, removal: &mut Removal<'_>) -> Result<(), StorageError> {
+        const SUBSCRIBERS: &str =
+            "SELECT DISTINCT subscriber FROM pubsub_subscriptions WHERE subscriber > ? ORDER BY subscriber LIMIT ?";
+        const DELETE: &str = "DELETE FROM pubsub_subscriptions WHERE subscriber = ?";
+        let mut after = String::new();
+        loop {
+            let values = args![after.as_str(), i64::from(ROWS_STEP)];
+            let rows = self.db.rows(SUBSCRIBERS, values).await?;
+            let mut subscribers = rows.iter().map(|row| row.text(0)).collect::<Result<Vec<_>, _>>()?;
+            let Some(last) = subscribers.last() else { return Ok(()) };
+            after.clone_from(last);
+            subscribers.retain(|subscriber| (removal.is_blocked)(subscriber));
+            if subscribers.is_empty() {
+                continue;
+            }
+            let (mut tx, mut deleted) = (self.db.begin().await?, 0);
+            for subscriber in &subscribers {
+                deleted += tx.execute(DELETE, args![subscriber.as_str()]).await?;
+            }
+            tx.commit().await?;
+            removal.subscriptions += deleted;
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}

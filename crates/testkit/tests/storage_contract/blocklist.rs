@@ -1,0 +1,204 @@
+//! The block list of the server, shared lists, and the removal of what blocked senders have left.
+
+use std::{collections::HashSet, sync::Mutex};
+
+use storage::{
+    AccountId, HeldFrom, HeldMessage, JidHash, LogRow, NodeOwner, NodeOwnerId, PubsubSubscription, Removal, RosterItem,
+    RosterSince, SharedListState,
+};
+
+use crate::Fixture;
+
+on_every_database!(
+    an_entry_is_replaced_and_keeps_its_hits,
+    a_shared_list_has_a_bounded_set_of_entries,
+    a_removal_takes_what_waits_of_blocked_senders_only,
+    a_removal_reaches_all_accounts_and_all_their_messages,
+);
+
+const SPAMMER: &str = "seller@spam.example";
+const NURSE: &str = "nurse@verona.example";
+
+async fn an_entry_is_replaced_and_keeps_its_hits(g: Fixture) {
+    let blocklist = g.storage.blocklist();
+    let mut changes = g.storage.cluster().changes();
+    assert_eq!(changes.changed().await.unwrap().blocklist, 0);
+    for (jid, expected) in [("spam.example", Some(1)), ("bücher.example", Some(2)), (SPAMMER, None)] {
+        assert_eq!(blocklist.put(jid, false, "", "anna", 2).await.unwrap(), expected);
+    }
+    let hits = [("spam.example".to_owned(), 3), ("gone.example".to_owned(), 1)];
+    blocklist.add_hits(&hits, &[]).await.unwrap();
+    blocklist
+        .put("spam.example", true, "Ж", "ben", 2)
+        .await
+        .unwrap()
+        .unwrap();
+    let [entry] = &blocklist.list("bücher.example", 10).await.unwrap()[..] else {
+        panic!("one entry follows");
+    };
+    assert_eq!(
+        (entry.is_exempt, &*entry.reason, &*entry.added_by, entry.hits),
+        (true, "Ж", "ben", 3)
+    );
+
+    assert!(blocklist.remove("spam.example").await.unwrap());
+    assert!(!blocklist.remove("spam.example").await.unwrap());
+    assert_eq!(blocklist.jids().await.unwrap(), [("bücher.example".to_owned(), false)]);
+    assert_eq!(blocklist.version().await.unwrap(), 4);
+    while changes.changed().await.unwrap().blocklist < 4 {}
+}
+
+async fn a_shared_list_has_a_bounded_set_of_entries(g: Fixture) {
+    let blocklist = g.storage.blocklist();
+    for (node, expected) in [("bans", true), ("bans", true), ("domains", false)] {
+        let followed = blocklist.follow("rtbl.example", node, "capulet.example", 1).await;
+        assert_eq!(followed.unwrap(), expected);
+    }
+    let id = blocklist.shared_lists().await.unwrap()[0].id;
+    let [a, b, c, d]: [JidHash; 4] = [0, 1, 2, 255].map(|byte| [byte; 32]);
+    assert!(blocklist.change_shared(id, &[], &[a, b, a], 3).await.unwrap());
+    let version = blocklist.version().await.unwrap();
+    assert!(blocklist.change_shared(id, &[c], &[a], 3).await.unwrap());
+    assert_eq!(blocklist.version().await.unwrap(), version, "nothing has changed");
+    assert!(!blocklist.change_shared(id, &[a], &[d, c, a], 3).await.unwrap());
+    assert_eq!(blocklist.shared_entries(id).await.unwrap(), HashSet::from([b, c, d]));
+
+    let failed = SharedListState::Failed;
+    blocklist
+        .set_shared_state(id, SharedListState::Current, "", Some(5), 6)
+        .await
+        .unwrap();
+    blocklist.set_shared_state(id, failed, "why", None, 7).await.unwrap();
+    blocklist.add_hits(&[], &[(id, 2)]).await.unwrap();
+    let list = blocklist.shared_lists().await.unwrap().remove(0);
+    assert_eq!(
+        (list.entries, list.hits, list.state, list.fetched_at, list.due_at),
+        (3, 2, failed, Some(5), 7)
+    );
+
+    blocklist.unfollow(id).await.unwrap();
+    assert!(blocklist.change_shared(id, &[], &[a], 3).await.unwrap());
+    assert!(blocklist.shared_entries(id).await.unwrap().is_empty());
+}
+
+fn message(g: &Fixture, account: AccountId, from: &str, is_delivered: bool) {
+    let log = g.storage.log();
+    let row = LogRow {
+        is_archived: true,
+        is_delivered,
+        ..LogRow::received(account, log.next_id(), from, "<message/>")
+    };
+    log.append(row).unwrap();
+}
+
+/// Gives an account a waiting message, a received one, a held one and a contact request of a sender.
+async fn leave_everything(g: &Fixture, account: AccountId, peer: &str, is_listed: bool) {
+    message(g, account, &format!("{peer}/phone"), false);
+    message(g, account, peer, true);
+    let from = HeldFrom {
+        peer,
+        origin: peer,
+        is_remote: true,
+    };
+    let held = HeldMessage {
+        id: g.storage.log().next_id(),
+        stanza: b"<message/>".to_vec(),
+    };
+    g.storage.held().add(account, &from, &held, 1).await.unwrap();
+    let item = RosterItem {
+        jid: peer.to_owned(),
+        pending_in: Some(b"<presence/>".to_vec()),
+        listed: is_listed,
+        ..RosterItem::default()
+    };
+    g.storage.roster().upsert(account, item, 10).await.unwrap();
+}
+
+/// Removes what the spammer has left for one account, or for all. Returns the numbers, and the changed accounts.
+async fn remove(g: &Fixture, account: Option<AccountId>) -> ([u64; 4], Vec<String>) {
+    let changed = Mutex::new(Vec::new());
+    let mut removal = Removal {
+        is_blocked: &|sender| sender.starts_with(SPAMMER),
+        roster_changed: &|account| changed.lock().unwrap().push(account.to_owned()),
+        messages: 0,
+        held: 0,
+        requests: 0,
+        subscriptions: 0,
+    };
+    match account {
+        Some(account) => g.storage.waiting().remove_for(account, &mut removal).await.unwrap(),
+        None => g.storage.waiting().remove_for_all(&mut removal).await.unwrap(),
+    }
+    let numbers = [removal.messages, removal.held, removal.requests, removal.subscriptions];
+    let changed = changed.lock().unwrap().clone();
+    (numbers, changed)
+}
+
+async fn a_removal_takes_what_waits_of_blocked_senders_only(g: Fixture) {
+    let (juliet, tybalt) = (g.account("juliet").await, g.account("tybalt").await);
+    let owner = NodeOwner {
+        jid: "pubsub.capulet.example".to_owned(),
+        id: NodeOwnerId::Service(g.host),
+    };
+    let mut change = g.storage.pubsub().change(&owner).await.unwrap();
+    let node = change.create("news", NURSE, "<x/>", None).await.unwrap().unwrap();
+    for peer in [SPAMMER, NURSE] {
+        let subscription = PubsubSubscription {
+            node: "news".to_owned(),
+            jid: format!("{peer}/phone"),
+            state: "subscribed".to_owned(),
+            options: String::new(),
+        };
+        change.subscribe(&node, peer, &subscription).await.unwrap();
+    }
+    change.commit().await.unwrap();
+    for peer in [SPAMMER, NURSE] {
+        leave_everything(&g, juliet, peer, false).await;
+        leave_everything(&g, tybalt, peer, true).await;
+    }
+    let (_, version) = g.storage.roster().load(juliet).await.unwrap();
+
+    let of_juliet = ([1, 1, 1, 0], vec!["juliet@capulet.example".to_owned()]);
+    assert_eq!(remove(&g, Some(juliet)).await, of_juliet);
+    assert_eq!(
+        remove(&g, None).await,
+        ([1, 1, 1, 1], vec!["tybalt@capulet.example".to_owned()])
+    );
+    assert_eq!(remove(&g, None).await, ([0; 4], Vec::new()));
+
+    for (account, has_entry) in [(juliet, false), (tybalt, true)] {
+        let waiting: Vec<String> = g.undelivered(account).await.into_iter().map(|row| row.peer).collect();
+        assert_eq!(waiting, [NURSE]);
+        let filter = storage::ArchiveFilter::default();
+        let archived = g.storage.log().count_archived(account.into(), &filter, 10).await;
+        assert_eq!(archived.unwrap(), 3, "the spammer's received message stays");
+        assert_eq!(g.storage.held().senders(account).await.unwrap().len(), 1);
+        let item = g.storage.roster().get(account, SPAMMER).await.unwrap();
+        assert_eq!(item.map(|item| item.pending_in), has_entry.then_some(None));
+        assert!(
+            g.storage
+                .roster()
+                .get(account, NURSE)
+                .await
+                .unwrap()
+                .unwrap()
+                .pending_in
+                .is_some()
+        );
+    }
+    let since = g.storage.roster().since(juliet, version).await.unwrap();
+    assert_eq!(since, RosterSince::Changes(Vec::new()));
+    assert_eq!(g.storage.pubsub().count_subscriptions(&node).await.unwrap(), 1);
+}
+
+async fn a_removal_reaches_all_accounts_and_all_their_messages(g: Fixture) {
+    let first = g.account("first").await;
+    for number in 0..1_100 {
+        message(&g, first, if number % 2 == 0 { SPAMMER } else { NURSE }, false);
+    }
+    for number in 0..110 {
+        message(&g, g.account(&format!("user{number}")).await, SPAMMER, false);
+    }
+    assert_eq!(remove(&g, None).await.0, [660, 0, 0, 0]);
+    assert_eq!(g.storage.log().usage(first.into()).await.unwrap().rows, 550);
+}

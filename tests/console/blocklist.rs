@@ -1,0 +1,90 @@
+//! The block list of the server: from a user's report to the console, the API and the command line.
+
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use serde_json::{Value, json};
+use testkit::client::{Client, Connect};
+use tests::support::process::DOMAIN;
+use tokio::task::block_in_place;
+
+use crate::fixture::{Fixture, PASSWORD};
+
+async fn alice(fixture: &Fixture) -> Result<Client> {
+    let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
+    let alice = format!("alice@{DOMAIN}").parse()?;
+    let stream = connect.log_in(&alice, PASSWORD).await.map_err(|it| anyhow!("{it:?}"))?;
+    stream.bind("x").await.map_err(|it| anyhow!("{it:?}"))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_click_beside_a_report_blocks_the_domain() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let mut alice = alice(&fixture).await?;
+    for jid in ["seller@spam.example/phone".to_owned(), format!("bob@{DOMAIN}")] {
+        let report = "<report xmlns='urn:xmpp:reporting:1' reason='urn:xmpp:reporting:spam'/>";
+        let block = format!("<block xmlns='urn:xmpp:blocking'><item jid='{jid}'>{report}</item></block>");
+        alice.ask("set", None, &block).await;
+    }
+    block_in_place(|| {
+        let mut owner = fixture.logged_in("owner");
+        let page = owner.get("/reports");
+        page.says(200, r#"name="jid" value="seller@spam.example""#);
+        page.says(200, r#"name="jid" value="spam.example""#)
+            .says(200, "Lock the account");
+        let blocked = owner.post("/", "/blocklist/add", &[("jid", "spam.example"), ("back", "/reports")]);
+        blocked.confirms("/reports", "spam.example is blocked.");
+        let own = owner.post("/", "/blocklist/add", &[("jid", DOMAIN)]);
+        assert!(own.body.contains("belongs to this server"), "{}", own.body);
+        let checked = owner.get("/blocklist?check=eve@chat.spam.example");
+        checked.says(200, "is blocked by the entry spam.example");
+
+        fixture.hearth(&["s2s", "block", "flood.example"])?;
+        fixture.hearth(&["blocklist", "exempt", "friend@spam.example", "--reason", "a customer"])?;
+        let listed: Value = serde_json::from_str(&fixture.hearth(&["blocklist", "list", "--json"])?)?;
+        assert_eq!(
+            (&listed[0]["jid"], &listed[1]["reason"]),
+            (&json!("flood.example"), &json!("a customer"))
+        );
+        let program = fixture.program("owner", &["owner"]);
+        program.delete("/s2s/flood.example/blocked").is(204);
+        assert_eq!(program.get("/blocklist/flood.example").json()["is_blocked"], false);
+        anyhow::Ok(())
+    })?;
+    let answer = alice
+        .ask("get", Some("eve@spam.example/x"), "<ping xmlns='urn:xmpp:ping'/>")
+        .await;
+    assert!(answer.to_xml().contains("has blocked this address"), "{answer:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_server_fetches_a_shared_list_by_itself() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let (mut alice, service) = (alice(&fixture).await?, format!("pubsub.{DOMAIN}"));
+    let publish = "<publish node='bans'><item id='spam.example'><x xmlns='urn:example'/></item></publish>";
+    for request in ["<create node='bans'/>", publish] {
+        let request = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub'>{request}</pubsub>");
+        let answer = alice.ask("set", Some(&service), &request).await;
+        assert_eq!(answer.get("type"), Some("result"), "{answer:?}");
+    }
+    block_in_place(|| {
+        fixture.hearth(&["blocklist", "follow", &service, "bans"])?;
+        let program = fixture.program("owner", &["owner"]);
+        while program.get("/shared-blocklists").json()["lists"][0]["state"] == "new" {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let mut owner = fixture.logged_in("owner");
+        let page = owner.get("/blocklist?check=eve@spam.example");
+        page.says(200, "the list is up to date")
+            .says(200, "blocked by the shared list bans");
+        let removed = owner.post("/", "/blocklist/unfollow", &[("service", &service), ("node", "bans")]);
+        removed.confirms("/blocklist", "The server does not follow the list any more.");
+        assert!(
+            fixture
+                .hearth(&["blocklist", "check", "eve@spam.example"])?
+                .contains("is not blocked")
+        );
+        Ok(())
+    })
+}
