@@ -41,7 +41,7 @@ pub struct Account {
     pub(crate) young: ArcSwapOption<crate::YoungLimits>,
     profile: OnceCell<Profile>,
     /// Addresses that the user has written to. Those of the database are added with the profile.
-    pub(crate) correspondents: Correspondents,
+    pub(crate) correspondents: Arc<Correspondents>,
     /// Allows one change at a time, so that memory and database change in the same order.
     changing: tokio::sync::Mutex<()>,
     /// Number of changes reported by other nodes, and its value when the profile was last read. It is noted before the
@@ -83,7 +83,7 @@ impl Account {
             is_anonymous: false,
             young: ArcSwapOption::empty(),
             profile: OnceCell::new(),
-            correspondents: Correspondents::default(),
+            correspondents: Arc::default(),
             changing: tokio::sync::Mutex::default(),
             changes: AtomicU64::new(0),
             changes_read: AtomicU64::new(0),

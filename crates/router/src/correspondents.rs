@@ -14,7 +14,7 @@ use std::{
 use arc_swap::ArcSwap;
 use limits::{Batches, Bound, Limit, Unit};
 use protocol::{IqType, Jid, Kind, MessageType, PresenceType, Stanza, ns};
-use storage::{Correspondent, Storage, StorageError};
+use storage::{AccountId, Correspondent, Storage, StorageError};
 use tokio::time::sleep;
 
 use crate::{
@@ -33,7 +33,7 @@ pub(crate) const UNWRITTEN_MAX: usize = 20_000;
 const COMMIT_ROWS: usize = 100;
 /// Pause after each batch, so that the next one is larger.
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
-const RETRY_DELAY: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 pub(crate) const REMEMBERED: Limit = Limit {
     name: "trust_correspondents",
@@ -72,6 +72,21 @@ impl Correspondents {
         if !stored.is_empty() {
             self.hashes.rcu(|known| newest(&stored, known));
         }
+    }
+
+    /// Reads the addresses as soon as the database answers. For an account whose profile has come from another node.
+    pub(crate) fn load_later(self: &Arc<Self>, storage: &Storage, account: AccountId) {
+        let (this, storage) = (Arc::downgrade(self), storage.clone());
+        tokio::spawn(async move {
+            loop {
+                match (storage.correspondents().list(account).await, this.upgrade()) {
+                    (Ok(stored), Some(this)) => return this.add_stored(&stored),
+                    (Err(StorageError::Unavailable(_)), Some(_)) => {}
+                    _ => return,
+                }
+                sleep(RETRY_DELAY).await;
+            }
+        });
     }
 
     fn add(&self, address: &Jid) {

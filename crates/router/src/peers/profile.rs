@@ -43,10 +43,15 @@ impl Profile {
         }
         tokio::pin!(query);
         let result = tokio::time::timeout(DATABASE_TIMEOUT, &mut query).await;
+        let from_nodes = async {
+            let profile = ask_nodes(account, cluster_state).await?;
+            account.correspondents.load_later(storage, account.id);
+            Some(profile)
+        };
         match result {
             Ok(Ok(profile)) => Ok(profile),
-            Ok(Err(error)) => ask_nodes(account, cluster_state).await.ok_or(error),
-            Err(_) => match ask_nodes(account, cluster_state).await {
+            Ok(Err(error)) => from_nodes.await.ok_or(error),
+            Err(_) => match from_nodes.await {
                 Some(profile) => Ok(profile),
                 None => query.await,
             },
