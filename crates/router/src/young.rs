@@ -165,7 +165,9 @@ impl Router {
 
     /// The addresses at which somebody gets to see a stanza, or something that it causes.
     fn recipients(&self, stanza: &Stanza) -> Vec<Jid> {
-        let Some(to) = &stanza.to else { return Vec::new() };
+        let Some(to) = &stanza.to else {
+            return named_recipients(stanza);
+        };
         let direct = match stanza.kind {
             Kind::Message(MessageType::Error) => None,
             Kind::Message(_) if is_automatic(stanza) => None,

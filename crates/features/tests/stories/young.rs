@@ -51,6 +51,9 @@ async fn a_young_account_reaches_few_strangers_in_whatever_way() {
             "<iq type='set' id='m' to='{ROOM}'><query xmlns='{muc}#admin'>\
              <item affiliation='member' jid='victim@localhost'/></query></iq>"
         ),
+        "<iq type='set' id='s'><pubsub xmlns='http://jabber.org/protocol/pubsub#owner'><subscriptions node='n'>\
+         <subscription jid='victim@localhost' subscription='subscribed'/></subscriptions></pubsub></iq>"
+            .to_owned(),
         "<message to='localhost'><addresses xmlns='http://jabber.org/protocol/address'>\
          <address type='bcc' jid='victim@localhost'/></addresses><body>Buy!</body></message>"
             .to_owned(),
