@@ -102,7 +102,11 @@ async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warni
     everywhere(&fleet, "hearth_muc_rooms ", 1)?;
     everywhere(&fleet, "hearth_muc_occupants ", 1)?;
 
-    let _third = tokio::net::TcpStream::connect(fleet.address(1)?).await?;
+    // Each of the two sessions allows three more connections, so the ninth is too many.
+    let mut idle = Vec::new();
+    for _ in 3..=9 {
+        idle.push(tokio::net::TcpStream::connect(fleet.address(1)?).await?);
+    }
     warned_everywhere(&fleet, "connections", "127.0.0.1 has reached the limit")?;
     romeo.leave().await?;
     everywhere(&fleet, "hearth_sessions ", 1)?;

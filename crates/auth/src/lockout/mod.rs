@@ -299,6 +299,10 @@ impl Lockout {
 
     /// Counts a known user for an address, once. Call it before [`Self::record_success`].
     pub(crate) fn count_known_user(&self, Attempt { source, target }: Attempt, now: i64) {
+        // Only chat clients keep trying an old password.
+        if source.kind != LoginKind::Xmpp {
+            return;
+        }
         let mut memory = self.memory.lock();
         let is_new = memory.known_addresses.get(&(target, source.network), now).is_none();
         let users = memory.known_users.get(&source, now).copied().unwrap_or(0);
