@@ -1,12 +1,15 @@
 //! Accounts that people have created themselves: in the console, by the API and on the command line.
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use serde_json::json;
 use testkit::client::Connect;
 use tests::support::process::DOMAIN;
 use tokio::task::block_in_place;
 
-use crate::fixture::{Fixture, OTHER, PASSWORD, home};
+use crate::{
+    chromium::{Chromium, DARK_DESKTOP, PHONE, https},
+    fixture::{Fixture, OTHER, PASSWORD, home},
+};
 
 /// Registers an account by XMPP, and returns the answer.
 async fn register(fixture: &Fixture, host: &str, name: &str) -> String {
@@ -27,6 +30,23 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
     for (host, name) in [(DOMAIN, "ann"), (DOMAIN, "bot"), (OTHER, "eve")] {
         assert!(register(&fixture, host, name).await.contains("type='result'"));
     }
+    let console = https(
+        fixture
+            .server
+            .addresses()
+            .admin_tls
+            .context("the console listens with TLS")?,
+    );
+    let browser = Chromium::start_trusting(&fixture.server).await?;
+    browser.log_in(&console, "owner").await?;
+    for (name, path) in [
+        ("waiting", "/registrations"),
+        ("waiting-account", "/accounts/ann@localhost"),
+    ] {
+        browser.open(&format!("{console}{path}")).await?;
+        browser.check_layout(&[PHONE, DARK_DESKTOP], name).await?;
+    }
+    browser.end().await?;
     block_in_place(|| {
         let (ann, bot, eve) = (format!("ann@{DOMAIN}"), format!("bot@{DOMAIN}"), format!("eve@{OTHER}"));
         let shown = fixture.hearth(&["account", "show", &ann])?;
