@@ -14,6 +14,8 @@ use crate::fixture::{Fixture, OTHER, PASSWORD};
 
 /// The command that everybody has: it invites a contact.
 const INVITE: &str = "urn:xmpp:invite#invite";
+const STRANGERS: &str = "urn:hearth:commands#strangers";
+const HELD: &str = "urn:hearth:commands#held";
 
 /// The list of accounts, without login times, which are written with a delay.
 fn accounts(fixture: &Fixture) -> Result<String> {
@@ -82,7 +84,7 @@ async fn ordinary_users_can_neither_list_nor_run_commands_of_administrators() ->
     let (_, owners_session) = owner.begin(&admin("delete-user")).await;
     let before = accounts(&fixture)?;
 
-    assert_eq!(alice.items().await, [INVITE]);
+    assert_eq!(alice.items().await, [INVITE, STRANGERS, HELD]);
     for (node, form) in all_commands(&format!("bob@{DOMAIN}")) {
         for attributes in [
             "",
@@ -169,7 +171,7 @@ async fn an_owner_can_run_every_command_and_each_action_is_audited_once() -> Res
     let fixture = Fixture::start()?;
     let mut owner = Operator::at(&fixture, &format!("owner@{DOMAIN}")).await;
     let listed = owner.items().await;
-    assert_eq!(listed.len(), 37, "{listed:?}");
+    assert_eq!(listed.len(), 39, "{listed:?}");
     expect_error(&owner.run_single_step(&admin("get-user-password")).await, "not-allowed");
     expect_error(
         &owner.run_single_step(&admin("no-such-command")).await,
@@ -448,7 +450,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
     let (add, remove) = (admin("add-group-members"), admin("delete-group-members"));
     assert_eq!(
         admin_of_group.items().await,
-        [add.as_str(), &remove, INVITE],
+        [add.as_str(), &remove, INVITE, STRANGERS, HELD],
         "no other commands are listed"
     );
     let (form, session) = admin_of_group.begin(&add).await;
@@ -508,7 +510,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
     // An ordinary member has none of these commands. An administrator who was removed from the group loses them at once.
     let mut member = Operator::at(&fixture, &bob).await;
     block_in_place(|| fixture.hearth(&["group", "member", "add", "staff", "bob"]))?;
-    assert_eq!(member.items().await, [INVITE]);
+    assert_eq!(member.items().await, [INVITE, STRANGERS, HELD]);
     expect_error(&member.run_single_step(&add).await, "forbidden");
     let (_, begun) = admin_of_group.begin(&add).await;
     block_in_place(|| fixture.hearth(&["group", "member", "remove", "staff", "alice"]))?;

@@ -46,6 +46,11 @@ impl RunningCommand {
             touched_at: Instant::now(),
         }
     }
+
+    /// Whether every user can start it. Such commands make room first, so that users cannot end those of administrators.
+    fn is_for_everybody(&self) -> bool {
+        crate::table::find(self.node).is_some_and(|command| command.needs == ops::Needs::Account)
+    }
 }
 
 impl Running {
@@ -94,7 +99,7 @@ impl Running {
         if commands.len() >= COMMANDS_MAX
             && let Some(oldest) = commands
                 .iter()
-                .min_by_key(|(_, other)| other.touched_at)
+                .min_by_key(|(_, other)| (!other.is_for_everybody(), other.touched_at))
                 .map(|(id, _)| id.clone())
         {
             commands.remove(&oldest);
@@ -148,6 +153,18 @@ mod tests {
         running.keep_at("s".to_owned(), RunningCommand::new(a.clone(), "n"), now);
         let late = now + LIFETIME + Duration::from_secs(1);
         assert_eq!(running.take_at("s", &a, "n", late).err(), Some(commands::expired()));
+    }
+
+    #[test]
+    fn users_cannot_push_out_the_command_of_an_administrator() {
+        let (running, now) = (Running::default(), Instant::now());
+        let (chief, node) = (jid("chief@x/1"), "urn:hearth:commands#set-property");
+        running.keep_at("s".to_owned(), RunningCommand::new(chief.clone(), node), now);
+        for number in 0..2 * COMMANDS_MAX {
+            let command = RunningCommand::new(jid(&format!("b{number}@x/1")), "urn:hearth:commands#held");
+            running.keep_at(number.to_string(), command, now + Duration::from_secs(1));
+        }
+        assert!(running.take("s", &chief, node).is_ok());
     }
 
     #[test]

@@ -5,7 +5,7 @@ mod statistics;
 use std::sync::Arc;
 
 use protocol::Jid;
-use storage::{HostChange, HostDeleted, HostId, OwnArchiveLimits, Storage};
+use storage::{HostChange, HostDeleted, HostId, OwnArchiveLimits, Storage, StrangerPolicy};
 use text::counted;
 
 pub use statistics::STATISTICS_DAYS_MAX;
@@ -142,6 +142,57 @@ impl Hosts {
         let action = AuditAction {
             after: Some(describe_limits(limits)),
             ..AuditAction::new("host.archive.limits", domain)
+        };
+        self.audit.record(actor, action, work).await
+    }
+
+    /// Lists the hosts that the actor may see, each with its policy for the messages of strangers.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn stranger_policies(&self, actor: &Actor) -> Result<Vec<(String, StrangerPolicy)>, OpsError> {
+        let hosts = self.storage.hosts().list().await?.into_iter();
+        let hosts = hosts.filter(|host| actor.reaches(&host.domain));
+        Ok(hosts.map(|host| (host.domain, host.strangers)).collect())
+    }
+
+    /// Policy of a host for the messages of strangers.
+    ///
+    /// # Errors
+    /// If there is no such host, or the actor may not see it.
+    #[crate::boxed]
+    pub async fn stranger_policy(&self, actor: &Actor, domain: &str) -> Result<StrangerPolicy, OpsError> {
+        let id = crate::lookup::find_host(&self.storage, actor, domain).await?;
+        let host = self
+            .storage
+            .hosts()
+            .list()
+            .await?
+            .into_iter()
+            .find(|host| host.id == id);
+        Ok(host.map(|host| host.strangers).unwrap_or_default())
+    }
+
+    /// Sets the policy of a host for the messages of strangers. All servers apply it within seconds.
+    ///
+    /// # Errors
+    /// If there is no such host, or the actor may not change it.
+    #[crate::boxed]
+    pub async fn set_stranger_policy(
+        &self,
+        actor: &Actor,
+        domain: &str,
+        policy: StrangerPolicy,
+    ) -> Result<(), OpsError> {
+        let work = async {
+            actor.require_change(domain)?;
+            let host = self.found(domain).await?;
+            Ok(self.storage.stranger_policies().set_for_host(host, policy).await?)
+        };
+        let action = AuditAction {
+            after: Some(policy.as_str().to_owned()),
+            ..AuditAction::new("host.strangers", domain)
         };
         self.audit.record(actor, action, work).await
     }

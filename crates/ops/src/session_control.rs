@@ -3,7 +3,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError};
-use router::{RequestError, Router, Share};
+use router::{Released, RequestError, Router, SenderList, Share};
 use storage::{AccountId, Clock, HostId, SystemClock};
 use text::Text;
 
@@ -53,10 +53,28 @@ pub trait SessionControl: Send + Sync {
 
     /// Contacts that shared groups add to the roster of an account.
     fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)>;
+
+    /// Makes all nodes read an account's policy for strangers again.
+    fn stranger_policy_changed(&self, _account: &Jid) {}
+
+    /// Delivers the messages that an account holds: those of one bare JID, or all.
+    fn release_held<'a>(&'a self, _account: &'a Jid, _id: AccountId, _peer: Option<&'a str>) -> Change<'a, Released> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    /// Counts of the senders that write to strangers or hit limits, on all nodes.
+    fn senders(&self) -> Change<'_, SenderList> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    /// Whether the block list of the server has this address or domain.
+    fn is_blocked(&self, _jid: &Jid) -> bool {
+        false
+    }
 }
 
 /// Future that completes when all clients have been notified.
-pub type Change<'a> = Pin<Box<dyn Future<Output = Result<(), OpsError>> + Send + 'a>>;
+pub type Change<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
 
 /// Future that completes when all clients have been notified; it cannot fail.
 pub type Notified<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
@@ -231,6 +249,23 @@ impl SessionControl for LocalSessions {
 
     fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)> {
         self.0.sharing().view(account).contacts.into_iter().collect()
+    }
+
+    fn stranger_policy_changed(&self, account: &Jid) {
+        self.0.reload_profile(account.bare_str());
+    }
+
+    fn release_held<'a>(&'a self, account: &'a Jid, id: AccountId, peer: Option<&'a str>) -> Change<'a, Released> {
+        let account = self.0.accounts().get_or_insert(id, account);
+        Box::pin(async move { Ok(self.0.release_held(&account, peer).await?) })
+    }
+
+    fn senders(&self) -> Change<'_, SenderList> {
+        Box::pin(async { Ok(self.0.senders().await) })
+    }
+
+    fn is_blocked(&self, jid: &Jid) -> bool {
+        self.0.blocklist().blocks(jid)
     }
 }
 

@@ -63,6 +63,9 @@ impl Router {
                 Some(before) => feature.presence_changed(&cx, session, before),
             }
         }
+        if before.is_none() && self.may_have_held(&session.account) {
+            self.review_held(&session.account).await;
+        }
     }
 
     /// Makes a session available for messages. It gets the stored ones (XEP-0160 §2) before new ones, so that they stay

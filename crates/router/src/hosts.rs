@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use protocol::{StreamCondition, StreamError};
-use storage::{Host, HostId};
+use storage::{Host, HostId, StrangerPolicy};
 
 use crate::Router;
 
@@ -12,6 +12,8 @@ use crate::Router;
 #[derive(Debug, Default)]
 pub struct Hosts {
     ids: ArcSwap<HashMap<String, HostId>>,
+    /// Only the hosts that do not deliver all messages of strangers. Usually it is empty, and a lookup costs no hash.
+    strangers: ArcSwap<HashMap<String, StrangerPolicy>>,
 }
 
 impl Hosts {
@@ -24,9 +26,17 @@ impl Hosts {
 
     /// Replaces the table. Disabled hosts are left out.
     fn replace(&self, hosts: impl IntoIterator<Item = Host>) {
-        let served = hosts.into_iter().filter(|host| host.disabled_at.is_none());
-        self.ids
-            .store(Arc::new(served.map(|host| (host.domain, host.id)).collect()));
+        let served: Vec<Host> = hosts.into_iter().filter(|host| host.disabled_at.is_none()).collect();
+        let strict = served.iter().filter(|host| host.strangers != StrangerPolicy::Deliver);
+        let strict = strict.map(|host| (host.domain.clone(), host.strangers));
+        self.strangers.store(Arc::new(strict.collect()));
+        let ids = served.into_iter().map(|host| (host.domain, host.id));
+        self.ids.store(Arc::new(ids.collect()));
+    }
+
+    /// Policy of a host for the messages of strangers.
+    pub(crate) fn strangers(&self, domain: &str) -> StrangerPolicy {
+        self.strangers.load().get(domain).copied().unwrap_or_default()
     }
 
     /// Id of a local domain.

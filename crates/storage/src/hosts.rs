@@ -6,7 +6,7 @@ use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
 use crate::login_cache::LoginCache;
-use crate::{Clock, Log, StorageError};
+use crate::{Clock, Log, StorageError, StrangerPolicy};
 
 /// The id of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,6 +35,8 @@ pub struct Host {
     pub domain: String,
     /// Time at which the host was disabled, in microseconds since 1970; `None` if it is enabled.
     pub disabled_at: Option<i64>,
+    /// Policy for the messages of strangers, for accounts without one of their own.
+    pub strangers: StrangerPolicy,
 }
 
 /// The table of hosts.
@@ -133,16 +135,20 @@ impl Hosts {
     /// Reads all hosts, sorted by id.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<Host>, StorageError> {
-        let rows = self
-            .db
-            .rows("SELECT id, domain, disabled_at FROM hosts ORDER BY id", args![])
-            .await?;
+        const LIST: &str = "SELECT id, domain, disabled_at, policy FROM hosts \
+                            LEFT JOIN host_stranger_policies ON host_id = id ORDER BY id";
+        let rows = self.db.rows(LIST, args![]).await?;
         rows.iter()
             .map(|row| {
                 Ok(Host {
                     id: HostId(row.int(0)?),
                     domain: row.text(1)?,
                     disabled_at: row.maybe_int(2)?,
+                    strangers: row
+                        .maybe_text(3)?
+                        .as_deref()
+                        .map(StrangerPolicy::stored)
+                        .unwrap_or_default(),
                 })
             })
             .collect()

@@ -45,7 +45,7 @@ async fn every_user_can_invite_a_contact_at_the_host() {
     let items = format!("<query xmlns='{}' node='{}'/>", ns::DISCO_ITEMS, ns::COMMANDS);
     let listed = ask(&mut romeo, HOST, "get", &items).await.to_xml();
     assert!(listed.contains("node='urn:xmpp:invite#invite'"), "{listed}");
-    assert_eq!(listed.matches("<item ").count(), 1, "{listed}");
+    assert_eq!(listed.matches("<item ").count(), 3, "{listed}");
     let form = links(&execute(&mut romeo, "invite", ">").await);
     let uri = form.get("uri").unwrap();
     assert!(uri.starts_with("xmpp:romeo@localhost?roster;preauth="), "{uri}");

@@ -8,3 +8,4 @@ mod lists;
 mod own_account;
 mod rooms;
 mod second_factor;
+mod strangers;

@@ -17,11 +17,12 @@ pub(crate) struct AccountNav {
 }
 
 /// Pages of an account: suffix of the path, and label.
-const PAGES: [(&str, Label); 7] = [
+const PAGES: [(&str, Label); 8] = [
     ("", Label("Account")),
     ("/contacts", Label("Contacts")),
     ("/blocked", Label("Blocked")),
     ("/offline", Label("Offline messages")),
+    ("/held", Label("Held messages")),
     ("/archive", Label("Archive")),
     ("/vcard", Label("vCard")),
     ("/published", Label("Published data")),

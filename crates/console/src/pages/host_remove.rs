@@ -47,7 +47,7 @@ enum FormError {
 }
 
 /// Path of a host's page.
-pub(super) fn path(domain: &str) -> String {
+pub(crate) fn path(domain: &str) -> String {
     format!("/hosts/{}", segment(domain))
 }
 

@@ -1,0 +1,120 @@
+//! Commands of every user: the policy for messages of strangers, and the messages that are held.
+
+use ops::{HeldContent, OpsError, StrangerPolicy, parse_stranger_policy};
+use protocol::xep::{
+    data_forms::{Field, FieldKind, Form, FormKind},
+    datetime::format_micros,
+};
+use text::{counted, text};
+
+use super::{Caller, fields::last, table::Report};
+
+type Filled = Vec<Form>;
+
+/// Value for the policy of the host.
+const AS_HOST: &str = "host";
+/// Value for all senders. No address has a space.
+const ALL: &str = "all senders";
+/// Maximum length of a message in a form, in characters.
+const SHOWN_CHARS_MAX: usize = 1_000;
+
+pub(super) async fn ask_policy(caller: Caller, _: Filled) -> Result<Form, OpsError> {
+    let info = caller.services.accounts.own_held(&caller.actor).await?.info().await?;
+    let field = Field::new("policy", FieldKind::ListSingle)
+        .label("Messages of people who are not your contacts")
+        .required()
+        .value(info.policy.map_or(AS_HOST, StrangerPolicy::as_str))
+        .option(&format!("Default of the server: {}", label(info.host_policy)), AS_HOST);
+    let add = |field: Field, policy: StrangerPolicy| field.option(label(policy), policy.as_str());
+    Ok(Form::new(FormKind::Form)
+        .title("Messages of strangers")
+        .instruction("Everybody you have written to counts as a contact. Contact requests always arrive.")
+        .field(StrangerPolicy::ALL.into_iter().fold(field, add)))
+}
+
+pub(super) async fn set_policy(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+    let policy = match last(&filled)?.get("policy").unwrap_or_default() {
+        AS_HOST => None,
+        name => Some(parse_stranger_policy(name)?),
+    };
+    let held = caller.services.accounts.own_held(&caller.actor).await?;
+    held.set_policy(policy).await?;
+    Ok(Report::note("Your choice is saved."))
+}
+
+/// Asks for a sender, then shows the sender's messages and asks what to do with them.
+pub(super) async fn ask_held(caller: Caller, filled: Filled) -> Result<Form, OpsError> {
+    let held = caller.services.accounts.own_held(&caller.actor).await?;
+    let mut form = Form::new(FormKind::Form).title("Held messages");
+    if filled.is_empty() {
+        let senders = held.info().await?.senders;
+        if senders.is_empty() {
+            return Err(OpsError::Refused(text!("no messages are held for you")));
+        }
+        let mut field = Field::new("sender", FieldKind::ListSingle).label("Sender").required();
+        for sender in &senders {
+            field = field.option(&format!("{} ({})", sender.peer, sender.messages), &sender.peer);
+        }
+        return Ok(form.field(field.option("All senders, without reading", ALL)));
+    }
+    if let Some(sender) = sender(&filled) {
+        for message in held.read(sender).await? {
+            form = form.field(Field::fixed(&line(&message)));
+        }
+    }
+    let field = Field::new("action", FieldKind::ListSingle)
+        .label("These messages")
+        .required()
+        .value("keep")
+        .option("Keep them held", "keep")
+        .option("Deliver them", "release")
+        .option("Delete them", "discard");
+    Ok(form.field(field))
+}
+
+pub(super) async fn decide(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
+    let held = caller.services.accounts.own_held(&caller.actor).await?;
+    let messages = |count: u64| counted(count, "message", "messages");
+    Ok(Report::note(match last(&filled)?.get("action") {
+        Some("keep") => "The messages stay held.".to_owned(),
+        Some("discard") => format!("Deleted: {}.", messages(held.discard(sender(&filled)).await?)),
+        Some("release") => {
+            let released = held.release(sender(&filled)).await?;
+            let delivered = messages(released.delivered);
+            match released.kept {
+                0 => format!("Delivered: {delivered}."),
+                kept => format!("Delivered: {delivered}. Still held: {kept}; try again later."),
+            }
+        }
+        _ => return Err(OpsError::Field(text!("choose what to do with the messages"))),
+    }))
+}
+
+/// The sender in the first form; none: all.
+fn sender(filled: &[Form]) -> Option<&str> {
+    let chosen = filled.first().and_then(|form| form.get("sender"));
+    Some(chosen.unwrap_or_default()).filter(|sender| *sender != ALL)
+}
+
+/// A message in one line, as a fixed field needs it (XEP-0004 §3.3).
+fn line(message: &HeldContent) -> String {
+    let text = match (&message.room, &message.body) {
+        (Some(room), _) => format!("Invitation to the room {room}"),
+        (None, Some(body)) => body.clone(),
+        (None, None) => "No readable text".to_owned(),
+    };
+    let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
+    let cut = if shown.len() < text.len() { "…" } else { "" };
+    let shown = shown.replace(char::is_control, " ");
+    format!("{}: {shown}{cut}", format_micros(message.at))
+}
+
+fn label(policy: StrangerPolicy) -> &'static str {
+    match policy {
+        StrangerPolicy::Deliver => "Deliver all",
+        StrangerPolicy::HoldRemote => "Hold those from other servers",
+        StrangerPolicy::Hold => "Hold all",
+        StrangerPolicy::RefuseRemote => "Refuse those from other servers",
+        StrangerPolicy::Refuse => "Refuse all",
+    }
+}

@@ -1,0 +1,56 @@
+//! The commands with which every user decides about the messages of strangers.
+
+use protocol::Element;
+use testkit::test_router::Client;
+
+use crate::fixture::{Fixture, asked, expect_completed, expect_error, run_node};
+
+const HOST: Option<&str> = Some("localhost");
+const POLICY: &str = "urn:hearth:commands#strangers";
+const HELD: &str = "urn:hearth:commands#held";
+
+async fn submit(client: &mut Client, node: &str, session: &str, field: (&str, &str)) -> Element {
+    run_node(client, HOST, node, Some(session), &[field]).await
+}
+
+#[tokio::test]
+async fn a_user_holds_reads_releases_and_deletes_messages_of_strangers() {
+    let fixture = Fixture::open().await;
+    let harness = &fixture.harness;
+    // This client is not available, so it gets only the answers.
+    let mut juliet = harness.client("juliet@localhost/commands").await;
+    let text = expect_error(&run_node(&mut juliet, HOST, HELD, None, &[]).await, "not-acceptable");
+    assert_eq!(text, "no messages are held for you");
+    let (session, form) = asked(&run_node(&mut juliet, HOST, POLICY, None, &[]).await);
+    assert_eq!(form.get("policy"), Some("host"));
+    asked(&submit(&mut juliet, POLICY, &session, ("policy", "burn")).await);
+    expect_completed(&submit(&mut juliet, POLICY, &session, ("policy", "hold")).await);
+    for name in ["friend", "seller"] {
+        let from = format!("from='{name}@big.example' to='juliet@localhost'");
+        let xml = format!("<message type='chat' {from}><body>I am a {name}</body></message>");
+        harness.arrives(&xml).await;
+    }
+    let mut romeo = harness.client("romeo@localhost/orchard").await;
+    expect_error(&run_node(&mut romeo, HOST, HELD, None, &[]).await, "not-acceptable");
+
+    for (sender, action, shown, done) in [
+        (
+            "friend@big.example",
+            "release",
+            "I am a friend",
+            "Delivered: 1 message.",
+        ),
+        ("all senders", "discard", "Delete them", "Deleted: 1 message."),
+    ] {
+        let (session, _) = asked(&run_node(&mut juliet, HOST, HELD, None, &[]).await);
+        let page = submit(&mut juliet, HELD, &session, ("sender", sender)).await.to_xml();
+        assert!(page.contains(shown) && !page.contains("seller"), "{page}");
+        let answer = submit(&mut juliet, HELD, &session, ("action", action)).await.to_xml();
+        assert!(answer.contains(done), "{answer}");
+    }
+    juliet.sends("<presence/>").await;
+    let got: String = std::iter::from_fn(|| juliet.next_stanza())
+        .map(|it| it.to_xml())
+        .collect();
+    assert!(got.contains("I am a friend") && !got.contains("seller"), "{got}");
+}

@@ -1,0 +1,76 @@
+//! Strangers whose connections lead to any node: their counts, and the policy for their messages.
+
+use protocol::{Kind, MessageType};
+use router::Suspicion;
+use storage::StrangerPolicy;
+use testkit::{
+    other_servers::OtherServers,
+    test_cluster::ClusterHarness,
+    test_router::{Client, jid},
+};
+
+const JULIET: &str = "juliet@localhost";
+
+fn chat(from: &str) -> String {
+    format!("<message type='chat' from='{from}' to='{JULIET}'><body>hi</body></message>")
+}
+
+fn count(client: &mut Client, kind: MessageType) -> usize {
+    let all = std::iter::from_fn(|| client.next_stanza());
+    all.filter(|stanza| stanza.kind == Kind::Message(kind)).count()
+}
+
+#[tokio::test]
+async fn counts_are_summed_over_all_nodes() {
+    let cluster = ClusterHarness::open(3).await;
+    cluster.harness(1).account(JULIET).await;
+    for harness in cluster.harnesses() {
+        harness.arrives(&chat("a@spam.example")).await;
+        for _ in 0..20 {
+            harness.router.note_excess(&jid("a@spam.example"), router::LIMITS[0]);
+        }
+    }
+    let list = cluster.harness(2).router.senders().await;
+    let counts = &list.senders[0];
+    assert_eq!((list.is_complete, counts.messages, counts.strangers()), (true, 3, 1));
+    assert_eq!(counts.suspicion(), Some(Suspicion::Excesses));
+    assert_eq!(counts.main_address(), Some("a@spam.example"));
+}
+
+#[tokio::test]
+async fn a_users_policy_holds_on_every_node_and_lets_answers_and_joined_rooms_through() {
+    let cluster = ClusterHarness::open(3).await;
+    let _others = [1, 2, 3].map(|node| OtherServers::of(&cluster.harness(node).router));
+    let (first, home) = (cluster.harness(1), cluster.harness(2));
+    let mut juliet = home.online("juliet@localhost/x").await;
+    cluster.settle().await;
+    // The first node has the account in memory before its policy changes.
+    first.arrives(&chat("a@spam.example")).await;
+    let policies = home.router.storage().stranger_policies();
+    let set = policies.set_for_account(juliet.session.account.id, Some(StrangerPolicy::Hold));
+    set.await.unwrap();
+    home.router.reload_profile(JULIET);
+    cluster.settle().await;
+    juliet.skips();
+    for harness in cluster.harnesses() {
+        harness.arrives(&chat("a@spam.example")).await;
+    }
+    cluster.settle().await;
+    assert_eq!(count(&mut juliet, MessageType::Chat), 0);
+
+    let answer = "<message type='chat' to='a@spam.example'><body>Yes?</body></message>";
+    juliet.sends(answer).await;
+    cluster.settle().await;
+    first.arrives(&chat("a@spam.example")).await;
+    cluster.settle().await;
+    assert_eq!(count(&mut juliet, MessageType::Chat), 4);
+
+    let join = "<presence to='room@muc.big.example/j'><x xmlns='http://jabber.org/protocol/muc'/></presence>";
+    juliet.sends(join).await;
+    cluster.settle().await;
+    let said =
+        "<message type='groupchat' from='room@muc.big.example/a' to='juliet@localhost/x'><body>hi</body></message>";
+    first.arrives(said).await;
+    cluster.settle().await;
+    assert_eq!(count(&mut juliet, MessageType::Groupchat), 1);
+}

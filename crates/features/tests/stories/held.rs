@@ -1,0 +1,359 @@
+//! The policy of a host or a user that refuses or holds the messages of strangers.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
+use router::{Account, Context, Feature, Flow, Released, Service, Session, async_trait};
+use storage::StrangerPolicy::{self, Deliver, Hold, HoldRemote, Refuse, RefuseRemote};
+use testkit::{
+    other_servers::OtherServers,
+    test_router::{Client, Harness},
+};
+
+const JULIET: &str = "juliet@localhost";
+const BALCONY: &str = "juliet@localhost/balcony";
+const SELLER: &str = "seller@spam.example";
+const BODY: &str = "<body>Buy!</body>";
+
+async fn set_host(harness: &Harness, policy: StrangerPolicy) {
+    let (storage, host) = (
+        harness.router.storage(),
+        harness.router.hosts().id("localhost").unwrap(),
+    );
+    storage.stranger_policies().set_for_host(host, policy).await.unwrap();
+    harness.router.replace_hosts(storage.hosts().list().await.unwrap());
+}
+
+async fn set_user(harness: &Harness, policy: Option<StrangerPolicy>) {
+    let (id, policies) = (
+        harness.account(JULIET).await.id,
+        harness.router.storage().stranger_policies(),
+    );
+    policies.set_for_account(id, policy).await.unwrap();
+    harness.router.reload_profile(JULIET);
+}
+
+/// A host with this policy, at which Juliet is online.
+async fn open(policy: StrangerPolicy) -> (Harness, OtherServers, Client) {
+    let harness = Harness::open().await;
+    set_host(&harness, policy).await;
+    let (others, juliet) = (OtherServers::of(&harness.router), harness.online(BALCONY).await);
+    (harness, others, juliet)
+}
+
+async fn writes(harness: &Harness, from: &str) {
+    let xml = format!("<message type='chat' from='{from}' to='{JULIET}'>{BODY}</message>");
+    harness.arrives(&xml).await;
+}
+
+async fn held(harness: &Harness) -> u64 {
+    let id = harness.account(JULIET).await.id;
+    let senders = harness.router.storage().held().senders(id).await.unwrap();
+    senders.iter().map(|sender| sender.messages).sum()
+}
+
+async fn release(harness: &Harness) -> Released {
+    let account = harness.account(JULIET).await;
+    harness.router.release_held(&account, None).await.unwrap()
+}
+
+/// Messages that a client has got: those of the server, and the others.
+fn messages(client: &mut Client) -> (Vec<Stanza>, Vec<Stanza>) {
+    let all = std::iter::from_fn(|| client.next_stanza());
+    let messages = all.filter(|stanza| matches!(stanza.kind, Kind::Message(_)));
+    messages.partition(|message| message.from.as_ref().unwrap().as_str() == "localhost")
+}
+
+/// What has become of one message: `delivered`, `held`, `refused` or `dropped`.
+async fn fate(harness: &Harness, juliet: &mut Client, errors: &[Stanza]) -> &'static str {
+    let id = juliet.session.account.id;
+    let held = harness.router.storage().held().discard(id, None).await.unwrap();
+    let errors = errors.iter().filter(|it| it.to_xml().contains("only from contacts"));
+    match (messages(juliet).1.len(), held, errors.count()) {
+        (1, 0, 0) => "delivered",
+        (0, 1, 0) => "held",
+        (0, 0, 1) => "refused",
+        (0, 0, 0) => "dropped",
+        other => panic!("{other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn a_users_policy_overrides_the_hosts_and_spares_contacts() {
+    let (harness, others, mut juliet) = open(Deliver).await;
+    harness.make_contacts(JULIET, "romeo@localhost").await;
+    let mut romeo = harness.client("romeo@localhost/x").await;
+    let mut colleague = harness.client("paris@localhost/x").await;
+    let chat = format!("<message type='chat' to='{JULIET}'>{BODY}</message>");
+    for (host, user, remote, local) in [
+        (Deliver, None, "delivered", "delivered"),
+        (HoldRemote, None, "held", "delivered"),
+        (Hold, None, "held", "held"),
+        (RefuseRemote, None, "refused", "delivered"),
+        (Refuse, None, "refused", "refused"),
+        (Refuse, Some(Deliver), "delivered", "delivered"),
+        (Deliver, Some(Hold), "held", "held"),
+    ] {
+        set_host(&harness, host).await;
+        set_user(&harness, user).await;
+        writes(&harness, SELLER).await;
+        assert_eq!(
+            fate(&harness, &mut juliet, &others.take()).await,
+            remote,
+            "{host:?} {user:?}"
+        );
+        colleague.sends(&chat).await;
+        let errors = messages(&mut colleague).1;
+        assert_eq!(fate(&harness, &mut juliet, &errors).await, local, "{host:?} {user:?}");
+        romeo.sends(&chat).await;
+        assert_eq!(fate(&harness, &mut juliet, &[]).await, "delivered");
+    }
+}
+
+#[tokio::test]
+async fn no_kind_of_message_gets_a_strangers_text_past_the_policy() {
+    const EVENT: &str = "<event xmlns='http://jabber.org/protocol/pubsub#event'/>";
+    let invite = |from: &str| format!("<x xmlns='{}'><invite from='{from}'/></x>", ns::MUC_USER);
+    let (harness, others, mut juliet) = open(Hold).await;
+    juliet
+        .sends("<presence type='subscribe' to='friend@big.example'/>")
+        .await;
+    for (kind, from, inside, expected) in [
+        ("normal", SELLER, BODY.to_owned(), "held"),
+        ("headline", SELLER, BODY.to_owned(), "held"),
+        ("headline", SELLER, format!("{EVENT}{BODY}"), "held"),
+        (
+            "normal",
+            SELLER,
+            "<x xmlns='jabber:x:conference' jid='a@b'/>".to_owned(),
+            "held",
+        ),
+        (
+            "chat",
+            SELLER,
+            "<propose xmlns='urn:xmpp:jingle-message:0' id='1'/>".to_owned(),
+            "held",
+        ),
+        ("normal", "room@muc.big.example", invite("other@big.example"), "held"),
+        // A room speaks only for the users of its own server.
+        (
+            "normal",
+            "room@muc.big.example",
+            invite("friend@big.example"),
+            "delivered",
+        ),
+        ("normal", "room@muc.spam.example", invite("friend@big.example"), "held"),
+        ("normal", "spammer@big.example", invite("friend@big.example"), "held"),
+        // These cannot be stored.
+        ("groupchat", "room@spam.example/x", BODY.to_owned(), "refused"),
+        ("normal", SELLER, "<subject>Buy!</subject>".to_owned(), "refused"),
+        (
+            "chat",
+            SELLER,
+            format!("{BODY}<no-store xmlns='urn:xmpp:hints'/>"),
+            "refused",
+        ),
+        (
+            "chat",
+            SELLER,
+            format!("<composing xmlns='{}'/>", ns::CHAT_STATES),
+            "dropped",
+        ),
+        // The user may have asked for these.
+        ("headline", "pubsub.big.example", EVENT.to_owned(), "delivered"),
+        ("error", SELLER, String::new(), "delivered"),
+    ] {
+        let xml = format!("<message type='{kind}' from='{from}' to='{BALCONY}'>{inside}</message>");
+        harness.arrives(&xml).await;
+        assert_eq!(fate(&harness, &mut juliet, &others.take()).await, expected, "{xml}");
+    }
+}
+
+/// Stands for the rooms of this server.
+struct Rooms;
+
+#[async_trait]
+impl Service for Rooms {
+    async fn receive(&self, _: &Context, _: &mut Flow<'_>) -> Result<(), StanzaError> {
+        Ok(())
+    }
+
+    fn is_relay(&self) -> bool {
+        true
+    }
+}
+
+#[tokio::test]
+async fn a_local_room_does_not_lend_its_trust_to_strangers() {
+    let (harness, _others, mut juliet) = open(Hold).await;
+    let _rooms = harness.router.services().register("muc.localhost", Arc::new(Rooms));
+    harness.make_contacts(JULIET, "romeo@localhost").await;
+    let join = format!(
+        "<presence to='room@muc.localhost/j'><x xmlns='{}'/></presence>",
+        ns::MUC
+    );
+    juliet.sends(&join).await;
+    let passed_on = |name: &str, from: &str| format!("<x xmlns='{}'><{name} from='{from}'/></x>", ns::MUC_USER);
+    for (kind, nickname, inside, expected) in [
+        ("normal", "", passed_on("invite", SELLER), "held"),
+        ("normal", "", passed_on("decline", SELLER), "held"),
+        ("normal", "", passed_on("invite", "romeo@localhost"), "delivered"),
+        ("groupchat", "/seller", BODY.to_owned(), "delivered"),
+        // The error goes to the room.
+        ("chat", "/seller", BODY.to_owned(), "dropped"),
+    ] {
+        let xml =
+            format!("<message type='{kind}' from='room@muc.localhost{nickname}' to='{BALCONY}'>{inside}</message>");
+        harness.arrives(&xml).await;
+        assert_eq!(fate(&harness, &mut juliet, &[]).await, expected, "{xml}");
+    }
+}
+
+#[tokio::test]
+async fn a_contact_request_arrives_without_its_text() {
+    let inside = "<status>Buy!</status><nick xmlns='http://jabber.org/protocol/nick'>Buy!</nick>";
+    for (policy, expected) in [(Hold, "held"), (Refuse, "refused")] {
+        let (harness, others, mut juliet) = open(policy).await;
+        let request = format!("presence type='subscribe' from='{SELLER}' to='{JULIET}'");
+        harness.arrives(&format!("<{request}>{inside}</presence>")).await;
+        let mut got = std::iter::from_fn(|| juliet.next_stanza());
+        let got = got.find(|it| matches!(it.kind, Kind::Presence(_))).unwrap();
+        assert!(got.children.is_empty(), "{}", got.to_xml());
+        assert_eq!(fate(&harness, &mut juliet, &others.take()).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_hosts_policy_does_not_show_which_accounts_exist() {
+    for (policy, errors) in [(Hold, 0), (Refuse, 1)] {
+        let (harness, others, _juliet) = open(policy).await;
+        for to in [JULIET, "nobody@localhost"] {
+            let xml = format!("<message type='chat' from='{SELLER}' to='{to}'>{BODY}</message>");
+            harness.arrives(&xml).await;
+            assert_eq!(others.take().len(), errors, "{policy:?} {to}");
+        }
+    }
+}
+
+/// Counts the stanzas for which a push service would be notified.
+#[derive(Default)]
+struct Waiting(AtomicUsize);
+
+impl Feature for Waiting {
+    fn name(&self) -> &'static str {
+        "waiting"
+    }
+
+    fn stanza_waits(&self, _: &Context, _: &Account, _: Option<&Session>, _: &Stanza) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[tokio::test]
+async fn a_held_message_causes_no_push_is_in_no_archive_and_keeps_its_time() {
+    let waiting = Arc::new(Waiting::default());
+    let harness = Harness::adding(waiting.clone()).await;
+    set_user(&harness, Some(Hold)).await;
+    let (id, storage) = (harness.account(JULIET).await.id, harness.router.storage());
+    let is_archived = async || {
+        storage.log().flush().await.unwrap();
+        storage.log().archive_ends(id.into()).await.unwrap().is_some()
+    };
+    let headline = format!("<message type='headline' from='{SELLER}' to='{JULIET}/gone'>{BODY}</message>");
+    harness.arrives(&headline).await;
+    let at = storage.held().senders(id).await.unwrap()[0].last_at;
+    assert_eq!((waiting.0.load(Ordering::Relaxed), is_archived().await), (0, false));
+
+    assert_eq!(release(&harness).await, Released { delivered: 1, kept: 0 });
+    assert_eq!((waiting.0.load(Ordering::Relaxed), is_archived().await), (1, true));
+    assert_eq!(release(&harness).await, Released::default());
+    let mut juliet = harness.client(BALCONY).await;
+    juliet.sends("<presence/>").await;
+    let got = messages(&mut juliet).1;
+    assert_eq!((got.len(), got[0].kind), (1, Kind::Message(MessageType::Normal)));
+    let delays = got[0].children.iter().filter(|child| child.is("delay", ns::DELAY));
+    let delays: Vec<_> = delays.map(|child| child.to_element().to_xml()).collect();
+    let expected = Delay::since("localhost".parse().unwrap(), at).because("Held");
+    assert_eq!(delays, [expected.to_element().to_xml()]);
+}
+
+#[tokio::test]
+async fn a_message_is_held_before_it_is_acknowledged() {
+    let (harness, _others, _juliet) = open(Hold).await;
+    let mut paris = harness.client("paris@localhost/x").await.with_acknowledgements();
+    let chat = format!("<message type='chat' to='{JULIET}'>{BODY}</message>");
+    paris.sends_at_once(&chat).await;
+    while paris.handled() == 0 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(held(&harness).await, 1);
+}
+
+#[tokio::test]
+async fn messages_are_released_when_the_user_makes_the_sender_a_contact() {
+    for stanza in [
+        format!("<message type='chat' to='{SELLER}'><body>Who are you?</body></message>"),
+        format!("<presence type='subscribe' to='{SELLER}'/>"),
+        format!("<iq type='set' id='r'><query xmlns='jabber:iq:roster'><item jid='{SELLER}'/></query></iq>"),
+    ] {
+        let (harness, _others, mut juliet) = open(Hold).await;
+        for from in [SELLER, SELLER, "other@spam.example"] {
+            writes(&harness, from).await;
+        }
+        juliet.sends(&stanza).await;
+        assert_eq!(
+            (messages(&mut juliet).1.len(), held(&harness).await),
+            (2, 1),
+            "{stanza}"
+        );
+        writes(&harness, SELLER).await;
+        assert_eq!(messages(&mut juliet).1.len(), 1, "{stanza}");
+    }
+}
+
+#[tokio::test]
+async fn the_user_is_told_once_and_without_the_text() {
+    let harness = Harness::open().await;
+    set_user(&harness, Some(Hold)).await;
+    writes(&harness, SELLER).await;
+    let mut juliet = harness.client(BALCONY).await;
+    juliet.sends("<presence/>").await;
+    writes(&harness, "other@spam.example").await;
+    let (notices, others) = messages(&mut juliet);
+    assert_eq!((notices.len(), others.len()), (1, 0));
+    let text = notices[0].to_xml();
+    assert!(text.contains(SELLER) && !text.contains("Buy"), "{text}");
+}
+
+#[tokio::test]
+async fn floods_leave_room_for_other_senders_other_domains_and_colleagues() {
+    let (harness, others, _juliet) = open(Hold).await;
+    let flood = async |times: usize, from: &dyn Fn(usize) -> String| {
+        let before = held(&harness).await;
+        for number in 0..times {
+            writes(&harness, &from(number)).await;
+        }
+        (held(&harness).await - before, others.take().len())
+    };
+    assert_eq!(flood(25, &|_| SELLER.to_owned()).await, (20, 5));
+    assert_eq!(flood(35, &|n| format!("a@s{n}.spam.example")).await, (30, 5));
+    assert_eq!(flood(330, &|n| format!("a@spam{n}.example")).await, (325, 5));
+    assert_eq!(flood(1, &|_| "paris@localhost".to_owned()).await, (1, 0));
+    // The share of strangers in the offline messages does not apply to those that the user wants.
+    let released = release(&harness).await;
+    assert_eq!((released.delivered, released.kept), (376, 0));
+}
+
+#[tokio::test]
+async fn a_users_block_removes_held_messages() {
+    let (harness, _others, mut juliet) = open(Hold).await;
+    writes(&harness, SELLER).await;
+    writes(&harness, "other@big.example").await;
+    let block = "<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='spam.example'/></block></iq>";
+    juliet.sends(block).await;
+    harness.router.settled().await;
+    assert_eq!(held(&harness).await, 1);
+}

@@ -1,0 +1,203 @@
+//! Held messages of strangers: their quota, their release, and the notice for their recipient. `strangers` decides which
+//! messages are held.
+
+use std::sync::Arc;
+
+use limits::{Bound, Budget, Limit, Unit};
+use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
+use storage::{HELD_DAYS, HeldFrom, HeldMessage, HeldSender, StorageError};
+
+use crate::{Account, Flow, Router, database_timeout::within_timeout, panics::catch_panic};
+
+/// A message counts as this many bytes at least. That limits their number, too.
+const COST_MIN: usize = 8 * 1024;
+/// Quotas of one recipient in bytes, in the order of [`storage::HeldMessages::usage`].
+const QUOTAS: [usize; 4] = [20 * COST_MIN, 50 * COST_MIN, 375 * COST_MIN, 500 * COST_MIN];
+/// Messages that are stored at the same time. One origin stores one after another, so its quota is exact.
+const WRITES_MAX: usize = 8;
+/// Minimum time between two notices, in microseconds: six hours.
+const NOTICE_PAUSE_MICROS: i64 = 6 * 3600 * 1_000_000;
+/// Maximum number of addresses in a notice, and the maximum length of one in bytes.
+const NAMED_MAX: usize = 5;
+const NAMED_BYTES_MAX: usize = 100;
+
+pub(crate) const QUOTA: Limit = Limit {
+    name: "held_bytes",
+    subject: "Held messages for one account; each counts as 8 KiB at least",
+    unit: Unit::Bytes,
+    bounds: &[
+        ("all strangers", Bound::Fixed(QUOTAS[3])),
+        ("all remote strangers, or all local ones", Bound::Fixed(QUOTAS[2])),
+        ("remote domain", Bound::Fixed(QUOTAS[1])),
+        ("sender", Bound::Fixed(QUOTAS[0])),
+    ],
+    excess: "The message is refused.",
+};
+
+pub(crate) const WRITES: Limit = Limit {
+    name: "held_writes",
+    subject: "Messages of strangers that are being put on hold",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(WRITES_MAX)),
+        ("account or remote domain", Bound::Fixed(1)),
+    ],
+    excess: "The message waits.",
+};
+
+/// Result of releasing held messages.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Released {
+    /// Number of messages that were delivered, or stored for the next client.
+    pub delivered: u64,
+    /// Number of messages that could not be delivered now. They are still held.
+    pub kept: u64,
+}
+
+/// Permits to use the database, by origin. So a flood leaves the database to others.
+pub(crate) fn writes() -> Budget<String> {
+    Budget::new(&WRITES, WRITES_MAX, 1)
+}
+
+impl Router {
+    /// Stores a message of a stranger. It is in the database when this returns.
+    pub(crate) async fn hold(
+        self: &Arc<Self>,
+        account: &Account,
+        author: &Jid,
+        message: &Stanza,
+    ) -> Result<(), StanzaError> {
+        let stored = self.store_held(account, author, message).await;
+        if !stored.map_err(|error| self.unavailable("holding a message", &error))? {
+            QUOTA.count_refusal();
+            self.note_excess(author, &QUOTA);
+            let text = "the recipient holds messages of strangers, and has no room for this one";
+            return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
+        }
+        // The message is stored, so its sender must not get an error now.
+        log_failure(self.send_notice(account).await);
+        Ok(())
+    }
+
+    /// Returns false if a quota has no room for the message.
+    async fn store_held(&self, account: &Account, author: &Jid, message: &Stanza) -> Result<bool, StorageError> {
+        let (held, id) = (self.storage().held(), self.storage().log().next_id());
+        let from = HeldFrom {
+            peer: author.bare_str(),
+            origin: self.origin(author),
+            is_remote: !self.services().is_local(author.domain()),
+        };
+        let mut stanza = Vec::with_capacity(message.size());
+        message.write_standalone(&mut stanza);
+        let cost = stanza.len().max(COST_MIN) as u64;
+        let usage = async {
+            let permit = self.held_writes.take(from.origin.to_owned(), 1).await;
+            Ok((permit, held.usage(account.id, &from).await?))
+        };
+        let (_permit, usage) = within_timeout(usage).await?;
+        if usage
+            .into_iter()
+            .zip(QUOTAS)
+            .any(|(used, quota)| used + cost > quota as u64)
+        {
+            return Ok(false);
+        }
+        held.add(account.id, &from, &HeldMessage { id, stanza }, cost).await?;
+        Ok(true)
+    }
+
+    /// Delivers the held messages of one bare JID, or all. They have the time at which they arrived.
+    ///
+    /// # Errors
+    /// If the database does not answer. The messages then stay held, and some may have been delivered as well.
+    pub async fn release_held(
+        self: &Arc<Self>,
+        account: &Account,
+        peer: Option<&str>,
+    ) -> Result<Released, StorageError> {
+        let (held, log) = (self.storage().held(), self.storage().log());
+        let claim = log.next_id();
+        let (mut delivered, mut kept) = (0, Vec::new());
+        for message in held.claim(account.id, peer, claim).await? {
+            match self.deliver_held(&message).await {
+                true => delivered += 1,
+                false => kept.push(message.id),
+            }
+        }
+        log.flush().await?;
+        held.end_claim(account.id, claim, &kept).await?;
+        let kept = kept.len() as u64;
+        Ok(Released { delivered, kept })
+    }
+
+    async fn deliver_held(self: &Arc<Self>, message: &HeldMessage) -> bool {
+        let Ok(stanza) = Stanza::parse(&message.stanza) else {
+            tracing::error!(target: "router", id = %message.id, "a held message is damaged");
+            return false;
+        };
+        let mut flow = Flow::new(stanza, None);
+        flow.held_id = Some(message.id);
+        // The recipient wants it, so the share of strangers does not apply.
+        flow.is_counted = true;
+        catch_panic(self.dispatch(&mut flow)).await.is_ok()
+    }
+
+    /// Releases the messages of senders that have become contacts, and tells the user of the others if that is due.
+    pub(crate) async fn review_held(self: &Arc<Self>, account: &Account) {
+        let review = async {
+            let senders = within_timeout(self.storage().held().senders(account.id)).await?;
+            for sender in &senders {
+                let jid = sender.peer.parse::<Jid>();
+                if jid.is_ok_and(|jid| !self.trust(account, &jid).is_stranger()) {
+                    self.release_held(account, Some(&sender.peer)).await?;
+                }
+            }
+            match senders.is_empty() {
+                true => Ok(()),
+                false => self.send_notice(account).await,
+            }
+        };
+        log_failure(Box::pin(review).await);
+    }
+
+    /// Tells a user who is online of new held messages, unless that was done lately. The notice is a headline: it causes
+    /// no push, and no archive has it.
+    async fn send_notice(self: &Arc<Self>, account: &Account) -> Result<(), StorageError> {
+        let (here, elsewhere) = (
+            self.directory().sessions(account.jid.as_str()),
+            self.remote_sessions(&account.jid),
+        );
+        let is_online = here.iter().any(|session| session.priority() >= Some(0))
+            || elsewhere.iter().any(|entry| entry.priority >= Some(0));
+        let held = self.storage().held();
+        if is_online && held.take_notice(account.id, NOTICE_PAUSE_MICROS).await? {
+            let body = Element::new("body", ns::CLIENT).text(notice(&held.senders(account.id).await?));
+            let message = Stanza::message(MessageType::Headline).from(account.jid.to_domain());
+            Box::pin(self.route(message.to(account.jid.clone()).child(&body))).await;
+        }
+        Ok(())
+    }
+}
+
+/// Text of a notice. It names senders, so that users can answer them with a client that has no commands.
+fn notice(senders: &[HeldSender]) -> String {
+    let count: u64 = senders.iter().map(|sender| sender.messages).sum();
+    let peers = senders.iter().map(|sender| sender.peer.as_str());
+    let mut named: Vec<_> = peers.filter(|it| it.len() <= NAMED_BYTES_MAX).take(NAMED_MAX).collect();
+    if named.len() < senders.len() {
+        named.push("…");
+    }
+    format!(
+        "Messages of strangers that are held for you: {count}, from {}. To get them, write to the sender or add the \
+         sender as a contact. The server's command \"Held messages\" shows them first. They are deleted after \
+         {HELD_DAYS} days.",
+        named.join(", ")
+    )
+}
+
+fn log_failure(result: Result<(), StorageError>) {
+    if let Err(error) = result {
+        tracing::warn!(target: "router", %error, "could not check held messages; retrying at the user's next login");
+        monitoring::DATABASE_ERRORS.increment();
+    }
+}

@@ -1,0 +1,205 @@
+//! Messages of strangers that are held until their recipient releases them. They are not in the message log, so no
+//! replay, archive or export has them.
+
+use std::sync::Arc;
+
+use text::StaticText;
+
+use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
+use crate::{AccountId, Clock, LogId, StorageError};
+
+/// Days after which a held message is deleted.
+pub const HELD_DAYS: u32 = 30;
+/// Time after which the claim of a release ends, in microseconds. Its node has probably failed.
+const CLAIM_MICROS: i64 = 300_000_000;
+const DAY_MICROS: i64 = 86_400_000_000;
+
+/// The held messages of all accounts. Callers limit their number for each account.
+#[derive(Clone)]
+pub struct HeldMessages {
+    db: Db,
+    clock: Arc<dyn Clock>,
+}
+
+/// A held message.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeldMessage {
+    /// The id, which has the time of its arrival.
+    pub id: LogId,
+    /// The stanza as XML.
+    pub stanza: Vec<u8>,
+}
+
+/// The sender of a message, for the quotas.
+#[derive(Debug, Clone, Copy)]
+pub struct HeldFrom<'a> {
+    /// Bare JID.
+    pub peer: &'a str,
+    /// Account or registrable domain that answers for it.
+    pub origin: &'a str,
+    /// Whether it is on another server.
+    pub is_remote: bool,
+}
+
+/// A sender with held messages for one account.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HeldSender {
+    /// Bare JID.
+    pub peer: String,
+    /// Number of messages.
+    pub messages: u64,
+    /// Time of the last one, in microseconds since 1970.
+    pub last_at: i64,
+}
+
+/// Selects the cost of an account's messages, by how near their senders are to one sender.
+macro_rules! usage {
+    ($integer:literal) => {
+        concat!(
+            "SELECT CAST(CASE WHEN peer = ? THEN 0 WHEN origin = ? THEN 1 WHEN is_remote = ? THEN 2 ELSE 3 END AS ",
+            $integer,
+            "), CAST(SUM(cost) AS ",
+            $integer,
+            ") FROM held_messages WHERE account_id = ? GROUP BY 1"
+        )
+    };
+}
+
+impl HeldMessages {
+    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
+        Self { db, clock }
+    }
+
+    /// Cost of the account's messages, in bytes: those of the sender, of its origin, of all senders that are remote or
+    /// local like it, and of all senders.
+    #[crate::boxed]
+    pub async fn usage(&self, account: AccountId, from: &HeldFrom<'_>) -> Result<[u64; 4], StorageError> {
+        const USAGE: Sql = Sql::differing(usage!("bigint"), usage!("SIGNED"));
+        let values = args![from.peer, from.origin, from.is_remote, account];
+        let mut usage = [0; 4];
+        for row in self.db.rows(USAGE, values).await? {
+            let (nearest, cost) = (usize::try_from(row.int(0)?).unwrap_or_default(), row.int(1)?);
+            for sum in usage.iter_mut().skip(nearest) {
+                *sum += cost.unsigned_abs();
+            }
+        }
+        Ok(usage)
+    }
+
+    /// Stores a message that counts as `cost` bytes.
+    #[crate::boxed]
+    pub async fn add(
+        &self,
+        account: AccountId,
+        from: &HeldFrom<'_>,
+        message: &HeldMessage,
+        cost: u64,
+    ) -> Result<(), StorageError> {
+        const ADD: Sql = Sql::differing(
+            "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
+             VALUES (?, ?, ?, ?, ?, ?, 0, 0, ?) ON CONFLICT (id) DO NOTHING",
+            "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
+             VALUES (?, ?, ?, ?, ?, ?, 0, 0, ?) ON DUPLICATE KEY UPDATE id = id",
+        );
+        let peer = key(StaticText("the address, in bytes,"), from.peer, MAX_JID_BYTES)?;
+        let (cost, stanza) = (i64::try_from(cost).unwrap_or(i64::MAX), message.stanza.as_slice());
+        let values = args![message.id, account, peer, from.origin, from.is_remote, cost, stanza];
+        self.db.execute(ADD, values).await.map(|_| ())
+    }
+
+    /// Lists the senders of the account's messages, the latest first.
+    #[crate::boxed]
+    pub async fn senders(&self, account: AccountId) -> Result<Vec<HeldSender>, StorageError> {
+        const SENDERS: &str =
+            "SELECT peer, COUNT(*), MAX(id) FROM held_messages WHERE account_id = ? GROUP BY peer ORDER BY 3 DESC";
+        let read = |row: &Row| {
+            Ok(HeldSender {
+                peer: row.text(0)?,
+                messages: row.int(1)?.unsigned_abs(),
+                last_at: row.log_id(2)?.timestamp(),
+            })
+        };
+        self.db.rows(SENDERS, args![account]).await?.iter().map(read).collect()
+    }
+
+    /// Reads the messages of one sender, the oldest first.
+    #[crate::boxed]
+    pub async fn read(&self, account: AccountId, peer: &str) -> Result<Vec<HeldMessage>, StorageError> {
+        const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND peer = ? ORDER BY id";
+        let rows = self.db.rows(READ, args![account, peer]).await?;
+        rows.iter().map(HeldMessage::read).collect()
+    }
+
+    /// Claims the messages of one sender, or of all, for the release with the new id `claim`. Returns them, the oldest
+    /// first. No other release gets them before [`HeldMessages::end_claim`].
+    #[crate::boxed]
+    pub async fn claim(
+        &self,
+        account: AccountId,
+        peer: Option<&str>,
+        claim: LogId,
+    ) -> Result<Vec<HeldMessage>, StorageError> {
+        const CLAIM: &str =
+            "UPDATE held_messages SET claim = ? WHERE account_id = ? AND (? = 1 OR peer = ?) AND claim < ?";
+        const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND claim = ? ORDER BY id";
+        let ended = LogId::first_at(claim.timestamp() - CLAIM_MICROS);
+        let values = args![claim, account, peer.is_none(), peer.unwrap_or_default(), ended];
+        self.db.execute(CLAIM, values).await?;
+        let rows = self.db.rows(READ, args![account, claim]).await?;
+        rows.iter().map(HeldMessage::read).collect()
+    }
+
+    /// Deletes the messages of a release. Those in `kept` are held as before.
+    #[crate::boxed]
+    pub async fn end_claim(&self, account: AccountId, claim: LogId, kept: &[LogId]) -> Result<(), StorageError> {
+        const KEEP: &str = "UPDATE held_messages SET claim = 0 WHERE id = ? AND claim = ?";
+        const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND claim = ?";
+        let mut tx = self.db.begin().await?;
+        for id in kept {
+            tx.execute(KEEP, args![*id, claim]).await?;
+        }
+        tx.execute(DELETE, args![account, claim]).await?;
+        tx.commit().await
+    }
+
+    /// Deletes the messages of one sender, or of all. Returns their number.
+    #[crate::boxed]
+    pub async fn discard(&self, account: AccountId, peer: Option<&str>) -> Result<u64, StorageError> {
+        const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND (? = 1 OR peer = ?)";
+        let values = args![account, peer.is_none(), peer.unwrap_or_default()];
+        self.db.execute(DELETE, values).await
+    }
+
+    /// Returns whether the user is to be told of new messages now, and records that. This is so for only one caller, and
+    /// not within `pause_micros` after the user was told of a message that is still held.
+    #[crate::boxed]
+    pub async fn take_notice(&self, account: AccountId, pause_micros: i64) -> Result<bool, StorageError> {
+        const TIMES: &str = "SELECT MIN(noticed_at), MAX(noticed_at) FROM held_messages WHERE account_id = ?";
+        const RECORD: &str = "UPDATE held_messages SET noticed_at = ? WHERE account_id = ? AND noticed_at = 0";
+        let now = self.clock.now_micros();
+        let Some(times) = self.db.row(TIMES, args![account]).await? else {
+            return Ok(false);
+        };
+        let has_new = times.maybe_int(0)? == Some(0);
+        let is_due = has_new && times.maybe_int(1)? <= Some(now - pause_micros);
+        Ok(is_due && self.db.execute(RECORD, args![now, account]).await? > 0)
+    }
+
+    /// Deletes the messages that are older than [`HELD_DAYS`]. Returns their number.
+    #[crate::boxed]
+    pub async fn delete_expired(&self) -> Result<u64, StorageError> {
+        let first = LogId::first_at(self.clock.now_micros() - i64::from(HELD_DAYS) * DAY_MICROS);
+        self.db
+            .execute("DELETE FROM held_messages WHERE id < ?", args![first])
+            .await
+    }
+}
+
+impl HeldMessage {
+    fn read(row: &Row) -> Result<Self, StorageError> {
+        Ok(Self {
+            id: row.log_id(0)?,
+            stanza: row.bytes(1)?,
+        })
+    }
+}
