@@ -172,6 +172,19 @@ tests:
         expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         exp_samples: [{labels: '{alertname="HearthMessagesRefused"}', value: 1}]
 
+  - name: HearthAbuse
+    interval: 1m
+    input_series:
+      - series: hearth_warnings{job="hearth", instance="a", server="n1", subject="abuse", severity="warning"}
+        values: 0x59 1x60
+      - series: hearth_warnings{job="hearth", instance="b", server="n1", subject="abuse", severity="warning"}
+        values: 0x59 1x60
+    promql_expr_test:
+      - {eval_time: 59m, expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', exp_samples: []}
+      - eval_time: 115m
+        expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples: [{labels: '{alertname="HearthAbuse"}', value: 1}]
+
   - name: HearthDatabaseErrors
     interval: 1m
     input_series:

@@ -108,6 +108,14 @@ groups:
           summary: "{{ $labels.instance }} refuses messages, because it cannot store them in time."
           description: Check the database and its disk.
 
+      - alert: HearthAbuse
+        expr: max by (job, namespace) (hearth_warnings{subject="abuse"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A domain or an account writes to many strangers, or keeps hitting limits."
+          description: hearth sender list names it.
+
       - alert: HearthDatabaseErrors
         expr: rate(hearth_database_errors_total[5m]) > 0
         for: 10m

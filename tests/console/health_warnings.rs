@@ -22,7 +22,7 @@ fn warnings(browser: &mut Browser) -> String {
 }
 
 /// Waits until the warnings meet this condition.
-fn until_warnings(browser: &mut Browser, condition: impl Fn(&str) -> bool) -> Result<String> {
+pub(crate) fn until_warnings(browser: &mut Browser, condition: impl Fn(&str) -> bool) -> Result<String> {
     let began = Instant::now();
     loop {
         let shown = warnings(browser);

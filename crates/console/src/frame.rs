@@ -8,7 +8,7 @@ use crate::{
     format,
     language::{t, t1, t2, translate_message},
     manual,
-    menu::{self, MenuGroup},
+    menu::{self, MenuGroup, MenuItem},
 };
 
 /// Data for the common parts of a page.
@@ -18,6 +18,8 @@ pub(crate) struct Frame {
     /// Message about the change that the user has just made, if there was one.
     pub(crate) notice: Option<String>,
     pub(crate) menu: Vec<MenuGroup>,
+    /// Pages under the same entry of the menu.
+    pub(crate) tabs: Vec<MenuItem>,
     /// Address of the chapter of the manual for this page.
     pub(crate) chapter: String,
     pub(crate) banner: Banner,
@@ -52,6 +54,7 @@ impl Frame {
             title: title.to_owned(),
             notice: None,
             menu: menu::menu(role, path),
+            tabs: menu::tabs(role, path),
             chapter: manual::chapter(path),
             banner: Banner::of(headline),
             who: user.actor.to_string(),

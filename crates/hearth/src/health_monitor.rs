@@ -52,6 +52,8 @@ struct Results {
     is_checking: bool,
     checks: Vec<Finding>,
     limits: Vec<Finding>,
+    /// Warnings about senders. Each member has all of them, from the counts of the whole cluster.
+    senders: Vec<ops::Finding>,
     /// Problems of the other members, each with the name of its server.
     others: Vec<(String, ops::Finding)>,
     ordered: OrderedCertificates,
@@ -85,8 +87,10 @@ impl HealthMonitor {
 
     /// Returns the latest warnings of the whole cluster.
     pub(crate) fn warnings(&self) -> HealthWarnings {
-        let own = self.own_findings().into_iter().map(|it| (self.server.to_string(), it));
+        let own = self.own_findings().into_iter();
         let results = self.results.lock();
+        let own = own.chain(results.senders.clone());
+        let own = own.map(|it| (self.server.to_string(), it));
         HealthWarnings {
             looked_at: results.looked_at,
             is_checking: results.is_checking,
@@ -147,6 +151,17 @@ impl HealthMonitor {
                 refused.map(|(address, _)| check::address_at_limit(address)),
             ];
             self.results.lock().limits = findings.into_iter().flatten().collect();
+            tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Looks for senders that flood. Never returns.
+    pub(crate) async fn watch_senders(self, senders: ops::Senders) {
+        loop {
+            // Database errors are reported by other checks.
+            if let Ok(findings) = senders.findings().await {
+                self.results.lock().senders = findings;
+            }
             tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
         }
     }

@@ -114,6 +114,7 @@ pub const WARNING_SUBJECTS: &[&str] = &[
     "dns",
     "logins",
     "connections",
+    "abuse",
 ];
 
 const CACHE: Label = label("cache", &[]);

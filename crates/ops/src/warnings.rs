@@ -233,11 +233,17 @@ impl Warning {
         }
     }
 
+    /// Whether it names a sender that floods. Such a warning is about the whole cluster.
+    #[must_use]
+    pub fn is_about_sender(&self) -> bool {
+        self.topic() == "abuse"
+    }
+
     /// Describes the warning; `time` formats times. In a cluster, the subject names the servers.
     #[must_use]
     pub fn describe(&self, time: &dyn Fn(i64) -> String) -> Finding {
         let mut finding = self.describe_cause(time);
-        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) {
+        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) && !self.is_about_sender() {
             let (subject, servers) = (finding.subject, self.servers.join(", "));
             finding.subject = text!("{subject} on {servers}");
         }

@@ -1,11 +1,25 @@
-//! Senders that hit limits. The operator must learn who they are.
+//! Counts of senders that write to strangers or hit limits. The operator must learn who they are.
+//!
+//! Each node counts in memory, by [origin](Router::origin). Stanzas between contacts are not counted.
 
-use std::time::Instant;
+mod counts;
+mod table;
 
+use std::{
+    collections::HashMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::future::join_all;
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
-use protocol::Jid;
+use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
 
-use crate::{Context, Router};
+use crate::{Account, Context, Flow, Router, Service, Trust, peers::frame, strangers::has_content};
+pub use counts::{SenderCounts, SenderKind, Suspicion};
+use table::Table;
 
 const LOG_RATE: Rate = Rate::per(1, 60, 1);
 
@@ -17,33 +31,141 @@ pub(crate) const LOG_LINES: Limit = Limit {
     excess: "The line is left out.",
 };
 
+/// Name of the service that answers other nodes.
+const SERVICE: &str = "senders";
+/// Maximum number of senders in a list.
+const LISTED_MAX: usize = 300;
+/// Timeout for the counts of another node.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// Senders by their [origin](Router::origin).
 pub(crate) struct Senders {
+    table: Table,
     logged: KeyedRate<String>,
 }
+
+/// Counts of the last 30 to 60 minutes, summed over all nodes.
+#[derive(Debug, Clone, Default)]
+pub struct SenderList {
+    /// The senders with a [suspicion](SenderCounts::suspicion), then the busiest others. At most 300.
+    pub senders: Vec<SenderCounts>,
+    /// Whether all nodes have answered.
+    pub is_complete: bool,
+}
+
+/// Answers other nodes with the counts of this one. It has no domain.
+pub(crate) struct NodeRequests;
 
 impl Default for Senders {
     fn default() -> Self {
         Self {
+            table: Table::new(Instant::now()),
             logged: KeyedRate::new(&LOG_LINES),
         }
     }
 }
 
 impl Router {
-    /// Notes that a sender has hit a limit.
+    /// Notes that a sender has hit a limit. Many of these cause a warning, so do not call it for ordinary waits.
     pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
+        self.count(sender, |counts| counts.add_excess(limit.name));
         let origin = self.origin(sender);
         let logged = &self.senders.logged;
         if logged.try_spend(origin, LOG_RATE, Instant::now(), 1).is_ok() {
             tracing::warn!(target: "router", origin, limit = limit.name, "a sender has hit a limit");
         }
     }
+
+    /// Counts a stanza whose sender is a stranger to its recipient.
+    pub(crate) fn count_for_stranger(&self, from: &Jid, stanza: &Stanza) {
+        let Some(to) = &stanza.to else { return };
+        self.count(from, |counts| match stanza.kind {
+            Kind::Presence(PresenceType::Subscribe) => counts.add_request(to),
+            Kind::Message(MessageType::Chat | MessageType::Normal | MessageType::Headline) if has_content(stanza) => {
+                counts.add_message(to);
+            }
+            _ => counts.stanzas += 1,
+        });
+    }
+
+    /// Counts a stanza for a local address if its sender is a stranger. `account` is `None` if it does not exist:
+    /// whoever guesses addresses sends many such stanzas.
+    pub(crate) fn count_received(&self, flow: &Flow<'_>, account: Option<&Account>) {
+        let is_known = |from: &Jid| {
+            account.is_some_and(|account| from.bare_str() == account.jid.as_str() || account.knows(from.bare_str()))
+        };
+        let is_new = flow.hops == 0 && flow.held_id.is_none() && !flow.is_bounce;
+        if !is_new || flow.stanza.from.as_ref().is_none_or(is_known) {
+            return;
+        }
+        let author = self.author(&flow.stanza).filter(|author| !is_known(author));
+        if let Some(author) = author.filter(|author| self.trust_of_server(author).is_stranger()) {
+            self.count_for_stranger(&author, &flow.stanza);
+        }
+    }
+
+    fn count(&self, sender: &Jid, add: impl FnOnce(&mut SenderCounts)) {
+        let kind = match self.trust_of_server(sender) {
+            Trust::RemoteStranger if self.hosts().contains(sender.domain()) => SenderKind::Guests,
+            Trust::RemoteStranger => SenderKind::Domain,
+            Trust::LocalStranger => SenderKind::Account,
+            Trust::Trusted | Trust::Contact => SenderKind::Trusted,
+        };
+        let table = &self.senders.table;
+        table.change(self.origin(sender), kind, Instant::now(), |counts| {
+            counts.vote(sender);
+            add(counts);
+        });
+    }
+
+    /// Lists the senders that write to strangers or hit limits, on all nodes.
+    pub async fn senders(self: &Arc<Self>) -> SenderList {
+        let ask = |node: u64| async move {
+            let answer = self.ask_service(node, SERVICE, &[], REQUEST_TIMEOUT).await.ok()?;
+            frame::decode::<Vec<SenderCounts>>(node, &answer)
+        };
+        let answers = join_all(self.context().nodes().into_iter().map(ask)).await;
+        let is_complete = answers.iter().all(Option::is_some);
+        let mut sums: HashMap<String, SenderCounts> = HashMap::new();
+        for counts in answers.into_iter().flatten().flatten().chain(self.own_senders()) {
+            let sum = sums.entry(counts.origin.clone());
+            sum.and_modify(|sum| sum.add(&counts)).or_insert(counts);
+        }
+        SenderList {
+            senders: worst(sums.into_values().collect()),
+            is_complete,
+        }
+    }
+
+    fn own_senders(&self) -> Vec<SenderCounts> {
+        worst(self.senders.table.list(Instant::now()))
+    }
+}
+
+fn worst(mut senders: Vec<SenderCounts>) -> Vec<SenderCounts> {
+    senders.sort_by_cached_key(|counts| (std::cmp::Reverse(counts.weight()), counts.origin.clone()));
+    senders.truncate(LISTED_MAX);
+    senders
 }
 
 impl Context {
     /// Notes that a sender has hit a limit: [`Router::note_excess`].
     pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
         self.router.note_excess(sender, limit);
+    }
+}
+
+#[async_trait]
+impl Service for NodeRequests {
+    async fn receive(&self, _cx: &Context, _flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        Err(Condition::ServiceUnavailable.into())
+    }
+
+    fn name(&self) -> &'static str {
+        SERVICE
+    }
+
+    async fn node_request(&self, cx: &Context, _node: u64, _request: Bytes) -> Option<Bytes> {
+        Some(frame::encode(&cx.router.own_senders()))
     }
 }

@@ -38,7 +38,7 @@ struct Row {
     subject: String,
     message: String,
     advice: Option<String>,
-    /// Page of the server that the warning is about.
+    /// Page of the server or the sender that the warning is about.
     link: Option<String>,
 }
 
@@ -67,7 +67,10 @@ impl Row {
             subject: translate_message(finding.subject),
             message: translate_message(finding.message),
             advice: finding.advice.map(translate_message),
-            link: warning.server().map(|name| format!("/cluster/nodes/{}", segment(name))),
+            link: match warning.server() {
+                Some(name) => Some(format!("/cluster/nodes/{}", segment(name))),
+                None => warning.is_about_sender().then(|| "/abuse".to_owned()),
+            },
         }
     }
 }

@@ -1,0 +1,110 @@
+//! Senders that flood, and held messages of strangers: in the console, the API and the command line.
+
+use anyhow::{Result, anyhow, ensure};
+use serde_json::{Value, json};
+use testkit::client::{Client, Connect};
+use tests::support::process::DOMAIN;
+use tokio::task::block_in_place;
+
+use crate::{
+    fixture::{Fixture, OTHER, PASSWORD},
+    health_warnings::until_warnings,
+};
+
+async fn log_in(fixture: &Fixture, address: &str) -> Result<Client> {
+    let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
+    let stream = connect.log_in(&address.parse()?, PASSWORD).await;
+    let client = stream.map_err(|it| anyhow!("{it:?}"))?.bind("x").await;
+    client.map_err(|it| anyhow!("{it:?}"))
+}
+
+/// Sends a message to each address, and waits until the server has handled them.
+async fn write_to(client: &mut Client, addresses: impl IntoIterator<Item = String>) {
+    for to in addresses {
+        let message = format!("<message type='chat' to='{to}'><body>&lt;b&gt;Buy!</body></message>");
+        client.send(message).await;
+        // A request keeps its place behind a message to the same address.
+        client.ask("get", Some(&to), "<ping xmlns='urn:xmpp:ping'/>").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_warning_names_an_account_that_writes_to_many_strangers_until_it_is_locked() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let (carol, alice) = (format!("carol@{OTHER}"), format!("alice@{DOMAIN}"));
+    for (address, strangers) in [(&alice, 50), (&carol, 120)] {
+        let strangers = (0..strangers).map(|number| format!("u{number}@{DOMAIN}"));
+        write_to(&mut log_in(&fixture, address).await?, strangers).await;
+    }
+    block_in_place(|| {
+        let mut owner = fixture.logged_in("owner");
+        let warning = format!("{carol} writes to many strangers");
+        let shown = until_warnings(&mut owner, |shown| shown.contains(&warning))?;
+        ensure!(shown.contains("href=\"/abuse\"") && !shown.contains(&alice), "{shown}");
+        let metrics = fixture.stranger().get("/metrics").body;
+        let is_raised = |line: &str| line.contains("subject=\"abuse\",severity=\"warning\"") && line.ends_with(" 1");
+        ensure!(metrics.lines().any(is_raised), "{metrics}");
+        let page = owner.get("/abuse");
+        page.says(200, &warning).says(200, &format!("Lock {carol}"));
+        let of_host = fixture.logged_in("chief").get("/abuse");
+        ensure!(!of_host.says(200, "Lock alice").body.contains("carol"));
+        let listed: Value = serde_json::from_str(&fixture.hearth(&["sender", "list", "--json"])?)?;
+        assert_eq!(
+            (&listed[0]["origin"], &listed[0]["messages"]),
+            (&json!(carol), &json!(120))
+        );
+
+        owner.post("/abuse", &format!("/accounts/{carol}/lock"), &[]).is(303);
+        until_warnings(&mut owner, |shown| !shown.contains(&warning))?;
+        let listed = fixture.program("owner", &["owner"]).get("/senders").json();
+        assert_eq!(listed["senders"][0]["is_stopped"], true);
+        Ok(())
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn administrators_set_the_policy_and_only_owners_read_what_is_held() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let [alice, bob] = ["alice", "bob"].map(|name| format!("{name}@{DOMAIN}"));
+    let (carol, page) = (format!("carol@{OTHER}"), format!("/accounts/{alice}/held"));
+    let mut chief = block_in_place(|| fixture.logged_in("chief"));
+    block_in_place(|| {
+        let set = chief.post("/", &format!("/hosts/{DOMAIN}/strangers"), &[("policy", "refuse")]);
+        set.confirms("/abuse/strangers", "The policy was saved.");
+        let policy = |arguments: &[&str]| fixture.hearth(&[&["stranger", "policy"][..], arguments].concat());
+        assert_eq!(policy(&[&alice])?.trim(), "refuse, as the host");
+        assert_eq!(policy(&[&alice, "hold"])?.trim(), "hold");
+        anyhow::Ok(())
+    })?;
+    for sender in [&bob, &carol] {
+        write_to(&mut log_in(&fixture, sender).await?, [alice.clone()]).await;
+    }
+    block_in_place(|| {
+        let listed = chief.get(&page);
+        ensure!(!listed.says(200, &format!("value=\"{bob}\"")).body.contains("Buy"));
+        let mut owner = fixture.logged_in("owner");
+        let read = owner.post("/", &format!("{page}/read"), &[("sender", &bob)]);
+        read.says(200, "&#60;b&#62;Buy!");
+        owner.get("/audit?act=account.held.read").says(200, &bob);
+        ensure!(fixture.hearth(&["stranger", "read", &alice, &bob])?.contains("<b>Buy!"));
+
+        // A form without a sender does not stand for all.
+        chief.post("/", &format!("{page}/discard"), &[]).says(422, "Not done");
+        let discarded = fixture.hearth(&["stranger", "discard", &alice, &carol])?;
+        assert_eq!(discarded.trim(), "deleted 1 message");
+        let released = chief.post("/", &format!("{page}/release"), &[("all", "yes")]);
+        released.confirms(&page, "The messages were released.");
+        let left = fixture
+            .program("owner", &["owner"])
+            .get(&format!("/accounts/{alice}/strangers"));
+        assert_eq!(
+            left.json(),
+            json!({"policy": "hold", "host_policy": "refuse", "senders": []})
+        );
+        anyhow::Ok(())
+    })?;
+    let mut client = log_in(&fixture, &alice).await?;
+    client.available().await;
+    assert_eq!(client.message().await.get("from"), Some(format!("{bob}/x").as_str()));
+    Ok(())
+}
