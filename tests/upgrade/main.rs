@@ -49,6 +49,18 @@ async fn backups_of_earlier_versions_are_restored() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_from_before_the_upgrade_replaces_the_upgraded_database() -> Result<()> {
+    let backup = tools::source("upgrade/databases/0.1.0-dev").join(BACKUP);
+    for kind in Kind::ALL {
+        let database = databases::fresh(kind).await?;
+        let home = home(&database)?.with_database()?;
+        home.hearth(&["restore", &backup.to_string_lossy()], "")?;
+        contents::check(&home.start()?).await.context(kind)?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_server_that_is_too_old_for_its_database_says_so_and_is_not_restarted() -> Result<()> {
     let database = databases::fresh(Kind::Sqlite).await?;

@@ -30,6 +30,8 @@ pub struct Restore {
     /// References between rows of the same table: numbers of both rows, by table. They are set at the end, because a row
     /// can refer to a later one.
     references: BTreeMap<&'static str, Vec<(i64, i64)>>,
+    /// Names of the counters that the database had. An older copy may lack some.
+    counters: Vec<String>,
     info: SnapshotInfo,
     now: i64,
 }
@@ -59,7 +61,7 @@ pub enum RestoreError {
         /// The newest version that this program supports.
         known: i64,
     },
-    /// The copy is older than the tables of the database.
+    /// The tables of the database have changed too much since the copy.
     #[error(
         "the database has newer tables (version {0}) than the backup: restore it into a new database, whose tables are \
          then upgraded"
@@ -86,12 +88,14 @@ impl Restore {
         }
         let (mut db, now) = (Db::connect(options).await?, options.clock.now_micros());
         let found = migrate::inspect(&db).await?.found;
-        if found > version {
+        if found > version && !migrate::takes_rows_of(found, version) {
             return Err(RestoreError::TooOld(found));
         }
         migrate::run_until(&db, version, now).await?;
         check_unused(&db, replace).await?;
         let tables = columns::of_version(version).await?;
+        let counters = db.rows("SELECT name FROM counters", args![]).await?;
+        let counters = counters.iter().map(|row| row.text(0)).collect::<Result<_, _>>()?;
         if db.kind() == DatabaseKind::Mysql {
             // New connections: there is only one, so all others that the database knows belong to other programs.
             db.close().await;
@@ -104,7 +108,7 @@ impl Restore {
         migrate::exclude_starts(&mut tx, db.kind()).await?;
         // The servers make the index of words again.
         tx.execute("DELETE FROM message_words".to_owned(), args![]).await?;
-        for table in tables.iter().rev() {
+        for table in columns::of_version(found.max(version)).await?.iter().rev() {
             if table.table.content != Content::Volatile {
                 tx.execute(format!("DELETE FROM {}", table.table.name), args![]).await?;
             }
@@ -114,6 +118,7 @@ impl Restore {
             tx,
             tables,
             references: BTreeMap::new(),
+            counters,
             info: info.clone(),
             now,
         })
@@ -154,6 +159,7 @@ impl Restore {
             mut tx,
             tables,
             references,
+            counters,
             info,
             now,
         } = self;
@@ -177,6 +183,11 @@ impl Restore {
                 // Done before the transaction.
                 DatabaseKind::Mysql => {}
             }
+        }
+        for name in &counters {
+            let add = "INSERT INTO counters (name, value) SELECT ?, 0 FROM (SELECT 1) one \
+                       WHERE NOT EXISTS (SELECT 1 FROM counters WHERE name = ?)";
+            tx.execute(add.to_owned(), args![name.as_str(), name.as_str()]).await?;
         }
         let index_again = "UPDATE counters SET value = 0 WHERE name = 'message_words'";
         tx.execute(index_again.to_owned(), args![]).await?;

@@ -65,6 +65,13 @@ pub(crate) fn newest_version() -> i64 {
     newest(MIGRATIONS)
 }
 
+/// Whether tables of the version `found` take rows of an older `version`. They do if the program of that version can
+/// run on them.
+pub(crate) fn takes_rows_of(found: i64, version: i64) -> bool {
+    let mut applied = until(MIGRATIONS, found).iter();
+    found <= newest_version() && applied.all(|migration| migration.needs.schema_version <= version)
+}
+
 /// Reads the version and tests for write access. Changes nothing. Fails like [`run`] if the tables do not fit.
 pub(crate) async fn inspect(db: &Db) -> Result<Inspection, StorageError> {
     inspect_for(db, MIGRATIONS).await

@@ -1,6 +1,9 @@
 //! Databases that other programs have made or changed.
 
-use storage::{Options, SchemaError, Storage, StorageError};
+use std::collections::BTreeMap;
+
+use storage::{Options, Restore, SchemaError, SnapshotInfo, Storage, StorageError};
+use testkit::databases::fresh;
 
 use crate::Fixture;
 
@@ -23,6 +26,24 @@ async fn refusal(g: &Fixture) -> SchemaError {
 
 async fn run(g: &Fixture, statements: &str) {
     g.database.execute(statements).await.unwrap();
+}
+
+/// Replaces the database by one that has only the first migration, as all from before the checksums have.
+async fn with_first_tables(mut g: Fixture) -> Fixture {
+    let database = fresh(g.kind).await.unwrap();
+    let first = SnapshotInfo {
+        schema_version: 1,
+        last_ids: BTreeMap::new(),
+    };
+    // A restore makes the tables of its backup before anything else.
+    drop(
+        Restore::begin(&Options::new(database.url()), &first, false)
+            .await
+            .unwrap(),
+    );
+    g.storage.close().await.unwrap();
+    g.database = database;
+    g
 }
 
 async fn newer_tables_are_used_until_they_need_a_newer_program(g: Fixture) {
@@ -48,12 +69,14 @@ async fn an_edited_migration_is_refused(g: Fixture) {
 }
 
 async fn a_database_from_before_the_checksums_gets_them(g: Fixture) {
+    let g = with_first_tables(g).await;
     run(&g, "DROP TABLE schema_checksums").await;
     tokio::join!(g.open_again(|_| {}), g.open_again(|_| {}), g.open_again(|_| {}));
     an_edited_migration_is_refused(g).await;
 }
 
 async fn a_database_of_a_development_version_is_refused(g: Fixture) {
+    let g = with_first_tables(g).await;
     let unreleased = |table: &str| SchemaError::Unreleased { table: table.into() };
     let edited_in_place = "DROP TABLE schema_checksums; ALTER TABLE cluster_node DROP COLUMN slow_cause";
     run(&g, edited_in_place).await;
