@@ -30,12 +30,13 @@ mod shutdown;
 mod strangers;
 mod table;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use ops::{
     Accounts, Actor, Administrators, Blocklist, Clustering, Groups, Invitations, Logins, OpsError, Properties, Role,
     Rooms, Sessions,
 };
+use parking_lot::RwLock;
 use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::disco::{Identity, Info, Item, Items},
@@ -75,7 +76,7 @@ pub struct Services {
 #[derive(Default)]
 pub struct Commands {
     /// Set after the start, because `ops` needs the router, which needs all features first.
-    services: OnceLock<Services>,
+    services: RwLock<Option<Services>>,
     running: Running,
     proofs: Proofs,
 }
@@ -94,15 +95,21 @@ struct Caller {
 }
 
 impl Commands {
-    /// Enables the commands. Only the first call has an effect.
+    /// Enables the commands.
     pub fn serve(&self, services: Services) {
-        let _ = self.services.set(services);
+        *self.services.write() = Some(services);
+    }
+
+    /// Disables the commands. Their services refer to the router, so its memory cannot be freed before this.
+    pub fn stop(&self) {
+        *self.services.write() = None;
     }
 
     /// The sender of the request with its current permissions. Senders without any get the same error for every
     /// request.
     async fn caller(&self, request: &Request) -> Result<Caller, StanzaError> {
-        let (Some(session), Some(services)) = (&request.sender, self.services.get()) else {
+        let services = self.services.read().clone();
+        let (Some(session), Some(services)) = (&request.sender, &services) else {
             return Err(Condition::Forbidden.into());
         };
         if session.account.is_anonymous {

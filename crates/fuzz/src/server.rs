@@ -37,6 +37,7 @@ pub(crate) struct Server {
     pub(crate) authenticator: Authenticator,
     pub(crate) accounts: Accounts,
     administrators: Administrators,
+    commands: Arc<adhoc::Commands>,
     _services: (Uploads, [Registration; 2]),
 }
 
@@ -97,6 +98,7 @@ impl Server {
             authenticator,
             accounts,
             administrators,
+            commands,
             _services: (uploads, registrations.map(|it| it.expect("the domain is free"))),
         }
     }
@@ -153,6 +155,12 @@ impl Server {
             granted.ok()?;
         }
         Some(account)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.commands.stop();
     }
 }
 

@@ -192,9 +192,9 @@ mod tests {
         );
         check(
             "protocol",
-            &["transport"],
+            &["limits"],
             &[],
-            &["protocol must not depend on transport, which is in the same layer"],
+            &["protocol must not depend on limits, which is in the same layer"],
         );
     }
 

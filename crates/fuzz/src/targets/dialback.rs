@@ -170,10 +170,17 @@ impl Peers {
         for frame in self.incoming.iter_mut().flat_map(Stream::frames) {
             assert!(!matches!(frame, Frame::Stanza(_)), "a stanza on the wrong stream");
             match dialback(&frame) {
-                Some(Dialback::ClaimAnswer { domains, outcome }) if outcome == Outcome::Valid => {
+                Some(Dialback::ClaimAnswer {
+                    domains,
+                    outcome: Outcome::Valid,
+                }) => {
                     assert!(domains.to == EVIL && self.has_confirmed, "no proof: {domains:?}");
                 }
-                Some(Dialback::VerifyAnswer { domains, outcome, .. }) if outcome == Outcome::Valid => {
+                Some(Dialback::VerifyAnswer {
+                    domains,
+                    outcome: Outcome::Valid,
+                    ..
+                }) => {
                     assert!(domains.to == EVIL && self.has_used_key, "no such key: {domains:?}");
                 }
                 _ => {}

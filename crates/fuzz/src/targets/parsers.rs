@@ -5,7 +5,7 @@ mod oracle;
 
 use protocol::{
     Child, Jid, ns,
-    stream::{Frame, Limits, Tokenizer, document, tree},
+    stream::{Frame, Limits, Tokenizer, document, is_too_complex, tree},
 };
 
 const OPEN: &[u8] =
@@ -23,7 +23,8 @@ const SMALL: Limits = Limits {
 
 /// The tokenizer. The first byte chooses the limits, and the size of the chunks.
 ///
-/// Rules: the borders of chunks do not matter, and the limits hold. Returns whether there was more than a header.
+/// Rules: the borders of chunks do not matter, and the limits hold, also for the output. Returns whether there was more
+/// than a header.
 pub(crate) fn tokenizer(input: &[u8]) -> bool {
     let Some((&control, bytes)) = input.split_first() else {
         return false;
@@ -64,6 +65,7 @@ fn read(bytes: &[u8], chunk: usize, content_ns: &'static str, limits: Limits) ->
 fn check(frame: &Frame, limits: Limits) {
     if let Frame::Stanza(stanza) = frame {
         assert!(stanza.children.len() < limits.nodes);
+        assert!(!is_too_complex(stanza));
         for child in &stanza.children {
             let element = child.to_element();
             assert_eq!(child.text(), element.own_text());

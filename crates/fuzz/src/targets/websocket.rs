@@ -91,7 +91,11 @@ fn check(received: &[u8]) -> Option<String> {
 /// Takes a frame of the server: its first byte and its payload. `None` if it is not complete.
 fn next_frame<'a>(bytes: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
     let (first, length) = (*bytes.split_off_first()?, *bytes.split_off_first()?);
-    let number = |digits: &[u8]| digits.iter().fold(0, |number, digit| number << 8 | usize::from(*digit));
+    let number = |digits: &[u8]| {
+        digits
+            .iter()
+            .fold(0, |number, digit| (number << 8) | usize::from(*digit))
+    };
     let length = match length {
         ..126 => usize::from(length),
         126 => number(bytes.split_off(..2)?),
