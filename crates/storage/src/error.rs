@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use sqlx::error::DatabaseError;
+use sqlx::mysql::MySqlDatabaseError;
 use sqlx::postgres::PgDatabaseError;
 use text::{StaticText, Text, Translatable, text};
 
@@ -103,14 +105,26 @@ impl StorageError {
     /// Returns `true` if the database rolled back the transaction because of a concurrent one (deadlock or
     /// serialization failure). An immediate retry usually succeeds.
     pub(crate) fn is_collision(&self) -> bool {
-        let Self::Unavailable(cause) = self else {
-            return false;
-        };
-        let Some(sqlx::Error::Database(database)) = cause.downcast_ref::<sqlx::Error>() else {
-            return false;
-        };
         // SQLSTATEs. MySQL and MariaDB use the same ones.
-        matches!(database.code().as_deref(), Some("40001" | "40P01"))
+        self.temporary_cause()
+            .is_some_and(|error| matches!(error.code().as_deref(), Some("40001" | "40P01")))
+    }
+
+    /// Returns `true` if a database server gave up waiting for a lock that another transaction has.
+    pub(crate) fn is_lock_timeout(&self) -> bool {
+        self.temporary_cause()
+            .is_some_and(|error| match error.try_downcast_ref::<MySqlDatabaseError>() {
+                Some(error) => error.number() == 1205,
+                None => error.code().as_deref() == Some("55P03"),
+            })
+    }
+
+    /// The answer of the database, if it has reported a temporary error.
+    fn temporary_cause(&self) -> Option<&dyn DatabaseError> {
+        let Self::Unavailable(cause) = self else {
+            return None;
+        };
+        cause.downcast_ref::<sqlx::Error>()?.as_database_error()
     }
 
     /// Error for a value that cannot be valid.
@@ -143,8 +157,8 @@ impl From<sqlx::Error> for StorageError {
             E::Database(database) => {
                 let code = database.code().unwrap_or_default().into_owned();
                 let number = database
-                    .try_downcast_ref::<sqlx::mysql::MySqlDatabaseError>()
-                    .map(sqlx::mysql::MySqlDatabaseError::number);
+                    .try_downcast_ref::<MySqlDatabaseError>()
+                    .map(MySqlDatabaseError::number);
                 match classify(&code, number) {
                     ErrorClass::Unavailable => Self::Unavailable(Arc::new(error)),
                     ErrorClass::Corrupt => Self::Corrupt(Arc::new(error)),

@@ -197,7 +197,11 @@ mod tests {
     #[tokio::test]
     async fn every_table_has_columns_of_a_known_kind() {
         let tables = of_version(migrate::newest_version()).await.unwrap();
-        assert_eq!(tables.len(), TABLES.len() - 1, "all but the index of words");
+        assert_eq!(
+            tables.len(),
+            TABLES.len() - 2,
+            "all but the indexes of words and of names"
+        );
         let accounts = tables.iter().find(|table| table.table.name == "accounts").unwrap();
         assert!(accounts.names.starts_with("id, host_id, localpart, "));
         let blocked = tables.iter().find(|table| table.table.name == "blocked").unwrap();

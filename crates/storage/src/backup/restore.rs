@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use sqlx::mysql::MySqlDatabaseError;
 use sqlx::{AssertSqlSafe, Executor, MySqlConnection, MySqlPool};
 
 use super::SnapshotInfo;
@@ -211,23 +210,15 @@ async fn set_next_ids<'a>(
         format!("ALTER TABLE {table} AUTO_INCREMENT = {next}")
     });
     for sql in [set_timeout].into_iter().chain(set_next) {
-        match connection.execute(AssertSqlSafe(sql)).await {
+        match connection.execute(AssertSqlSafe(sql)).await.map_err(StorageError::from) {
             Ok(_) => {}
-            Err(error) if is_lock_timeout(&error) => {
+            Err(error) if error.is_lock_timeout() => {
                 return Err(RestoreError::InUse(other_connections(&mut connection).await?));
             }
-            Err(error) => return Err(StorageError::from(error).into()),
+            Err(error) => return Err(error.into()),
         }
     }
     Ok(())
-}
-
-/// Whether MySQL has given up because another transaction uses a table.
-fn is_lock_timeout(error: &sqlx::Error) -> bool {
-    const LOCK_WAIT_TIMEOUT: u16 = 1205;
-    let error = error.as_database_error();
-    let error = error.and_then(|error| error.try_downcast_ref::<MySqlDatabaseError>());
-    error.is_some_and(|error| error.number() == LOCK_WAIT_TIMEOUT)
 }
 
 /// Users and addresses of the other connections to this MySQL database, as far as this user may see them.

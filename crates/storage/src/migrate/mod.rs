@@ -12,7 +12,7 @@ mod tests;
 
 use std::time::Duration;
 
-use tracing::info;
+use tracing::{info, warn};
 
 pub use self::error::SchemaError;
 use self::list::{MIGRATIONS, Migration, newest, until};
@@ -22,6 +22,9 @@ use crate::{DatabaseKind, Options, StorageError};
 
 /// Timeout for another process to finish its migration, in seconds. The own migration may take any time.
 const LOCK_TIMEOUT_SECS: u64 = 120;
+/// First and longest pause before a migration tries again to lock a table.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 /// Number of the advisory lock: "hearth" in ASCII, so that no other program uses it in the same database.
 const POSTGRES_LOCK: i64 = 0x6865_6172_7468;
 /// Time since its last heartbeat after which a server counts as stopped, in milliseconds. Servers send one every two
@@ -160,14 +163,31 @@ pub(crate) async fn exclude_starts(tx: &mut LongTransaction, kind: DatabaseKind)
     }
 }
 
+/// Tries until it gets the locks of the tables. A backup may read one for an hour, and the queries of running servers
+/// queue behind a migration that waits for it. So each attempt waits only briefly.
+async fn apply(db: &Db, migrations: &[Migration], now: i64) -> Result<(), StorageError> {
+    let mut pause = FIRST_PAUSE;
+    loop {
+        match try_apply(db, migrations, now).await {
+            Err(error) if error.is_lock_timeout() || error.is_collision() => {
+                warn!(%error, ?pause, "a migration needs a table that is in use, perhaps by a backup; retrying");
+            }
+            result => return result,
+        }
+        tokio::time::sleep(pause).await;
+        pause = LONGEST_PAUSE.min(pause * 2);
+    }
+}
+
 /// Runs in one transaction. MySQL has none for schema changes: there, all statements can run again after an interrupted
 /// migration.
-async fn apply(db: &Db, migrations: &[Migration], now: i64) -> Result<(), StorageError> {
+async fn try_apply(db: &Db, migrations: &[Migration], now: i64) -> Result<(), StorageError> {
     let mut tx = LongTransaction::on_pool(db, Access::Write).await?;
     exclude_starts(&mut tx, db.kind()).await?;
     let result = apply_locked(db, &mut tx, migrations, now).await;
     if db.kind() == DatabaseKind::Mysql {
-        let unlock = "COMMIT; DO RELEASE_LOCK(CONCAT('hearth.migrate.', DATABASE()))";
+        let unlock = "COMMIT; SET SESSION lock_wait_timeout = DEFAULT; \
+                      DO RELEASE_LOCK(CONCAT('hearth.migrate.', DATABASE()))";
         let unlocked = tx.execute_script(unlock).await;
         result.clone().and(unlocked)?;
     }
@@ -190,8 +210,14 @@ async fn apply_locked(
         return Err(SchemaError::OldServerRuns { server, release }.into());
     }
     schema.prepare(tx, migrations).await?;
-    if db.kind() == DatabaseKind::Postgres && !missing.is_empty() {
-        tx.execute_script("SET LOCAL statement_timeout = 0").await?;
+    // Two seconds, because PostgreSQL stops an autovacuum that is in the way after one.
+    let timeouts = match db.kind() {
+        DatabaseKind::Sqlite => None,
+        DatabaseKind::Postgres => Some("SET LOCAL statement_timeout = 0; SET LOCAL lock_timeout = '2s'"),
+        DatabaseKind::Mysql => Some("SET SESSION lock_wait_timeout = 2"),
+    };
+    if let Some(timeouts) = timeouts.filter(|_| !missing.is_empty()) {
+        tx.execute_script(timeouts).await?;
     }
     for migration in missing {
         let Migration { version, name, .. } = *migration;

@@ -1,9 +1,11 @@
 //! Databases that other programs have made or changed.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use sqlx::{Connection, Executor, MySqlConnection, PgConnection};
 use storage::{Options, Restore, SchemaError, SnapshotInfo, Storage, StorageError};
-use testkit::databases::fresh;
+use testkit::databases::{Kind, fresh};
 
 use crate::Fixture;
 
@@ -91,4 +93,40 @@ async fn the_tables_of_another_program_are_left_alone(g: Fixture) {
     run(&g, foreign).await;
     let table = "accounts".to_owned();
     assert_eq!(refusal(&g).await, SchemaError::Foreign { table });
+}
+
+/// A backup reads a table that the second migration changes. `waiting` has a row while the migration waits for it.
+async fn a_migration_gives_way_to_running_servers_while_a_backup_reads<C>(kind: Kind, waiting: &'static str)
+where
+    C: Connection,
+    for<'c> &'c mut C: Executor<'c>,
+{
+    const READ: &str = "SELECT COUNT(*) FROM room_affiliations";
+    let g = with_first_tables(Fixture::new(kind).await).await;
+    let url = g.database.url();
+    let (mut backup, mut server) = (C::connect(url).await.unwrap(), C::connect(url).await.unwrap());
+    backup.execute("BEGIN").await.unwrap();
+    backup.execute(READ).await.unwrap();
+    let others = async {
+        while server.fetch_optional(waiting).await.unwrap().is_none() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let answer = tokio::time::timeout(Duration::from_secs(120), server.execute(READ)).await;
+        answer.expect("the query waits for the end of the backup").unwrap();
+        backup.execute("COMMIT").await.unwrap();
+    };
+    tokio::join!(g.open_again(|_| {}), others);
+    run(&g, "SELECT is_granted FROM room_affiliations").await;
+}
+
+#[tokio::test]
+async fn a_migration_gives_way_on_postgres() {
+    let waiting = "SELECT 1 FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'relation'";
+    a_migration_gives_way_to_running_servers_while_a_backup_reads::<PgConnection>(Kind::Postgres, waiting).await;
+}
+
+#[tokio::test]
+async fn a_migration_gives_way_on_mysql() {
+    let waiting = "SELECT 1 FROM information_schema.processlist WHERE db = DATABASE() AND state LIKE '%metadata lock'";
+    a_migration_gives_way_to_running_servers_while_a_backup_reads::<MySqlConnection>(Kind::Mysql, waiting).await;
 }
