@@ -11,8 +11,8 @@ use std::net::IpAddr;
 use limits::{Bound, Limit, Unit};
 use protocol::Jid;
 use storage::{
-    AccountId, AccountSource, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount,
-    NewRegistration, RegistrationLimit, RegistrationQuota, Role, StorageError, within_login_timeout,
+    AccountId, AccountSource, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount, NewRegistration,
+    RegistrationLimit, RegistrationQuota, Role, StorageError, within_login_timeout,
 };
 use text::{Text, Translatable, text};
 
@@ -29,7 +29,7 @@ pub(crate) const REGISTRATIONS: Limit = Limit {
         ("IP network", Bound::Property("registration.max_per_network")),
         ("IP address", Bound::Property("registration.max_per_address")),
     ],
-    excess: "The registration is refused.",
+    excess: "The registration is refused. Open registration gets three quarters of the total.",
 };
 
 pub(crate) const WAITING: Limit = Limit {
@@ -40,7 +40,7 @@ pub(crate) const WAITING: Limit = Limit {
         ("cluster", Bound::Fixed(Accounts::WAITING_MAX as usize)),
         ("IP network", Bound::Fixed(Accounts::WAITING_PER_NETWORK as usize)),
     ],
-    excess: "The registration is refused.",
+    excess: "The registration is refused. Open registration gets three quarters of the total.",
 };
 
 /// Rules for accounts that people create themselves.

@@ -27,7 +27,7 @@ pub enum AccountSource {
 pub struct AccountOrigin {
     /// The way in which it was created.
     pub source: AccountSource,
-    /// Person or program that made its invitation.
+    /// Person or program that made its invitation. The address of a deleted account is replaced by a note.
     pub invited_by: Option<String>,
     /// End of the limits for young accounts, in microseconds since 1970. It may be past. `None` if an administrator
     /// answers for the account.

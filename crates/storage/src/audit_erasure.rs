@@ -1,4 +1,4 @@
-//! Removal of deleted accounts from the details of the audit log.
+//! Removal of deleted accounts from the details of the audit log, and from the origins of those that they invited.
 //!
 //! After the deletion of an account or its host, addresses are removed from the details of other actions: members added
 //! to a group, contacts of other accounts. The entries themselves stay, with their actor and target, because that is
@@ -27,8 +27,37 @@ macro_rules! page {
     };
 }
 
-/// Removes a prepared address from the details of all entries. `@` and a domain removes all addresses of the domain.
+macro_rules! invited {
+    ($find:literal) => {
+        concat!(
+            "SELECT account_id, invited_by FROM account_origins WHERE ",
+            $find,
+            "invited_by, ?) > 0"
+        )
+    };
+}
+
+/// Removes a prepared address. `@` and a domain removes all addresses of the domain.
 pub(crate) async fn erase(db: &Db, address: &str) -> Result<(), StorageError> {
+    erase_details(db, address).await?;
+    Box::pin(erase_inviter(db, address)).await
+}
+
+/// The inviter is an account, or a token with the address of its account.
+async fn erase_inviter(db: &Db, address: &str) -> Result<(), StorageError> {
+    const INVITED: Sql = Sql::of_each(invited!("instr("), invited!("strpos("), invited!("INSTR("));
+    const SET: &str = "UPDATE account_origins SET invited_by = ? WHERE account_id = ?";
+    for row in db.rows(INVITED, args![address]).await? {
+        let (account, inviter) = (row.int(0)?, row.text(1)?);
+        let erased = without_address(&inviter, address);
+        if erased != inviter {
+            db.execute(SET, args![erased.as_str(), account]).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn erase_details(db: &Db, address: &str) -> Result<(), StorageError> {
     const PAGE: Sql = Sql::of_each(page!("instr("), page!("strpos("), page!("INSTR("));
     const VALUES: &str = "UPDATE audit_log SET value_before = ?, value_after = ? WHERE id = ?";
     // The action may still be running and store its outcome at the same time.

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use crate::db::{Reader, Row, Sql, Transaction, args};
 use crate::deleted_accounts::is_name_reserved;
-use crate::{AccountId, AccountOrigin, Accounts, Creation, HostId, Lock, NewAccount, StorageError};
+use crate::{AccountId, AccountOrigin, AccountSource, Accounts, Creation, HostId, Lock, NewAccount, StorageError};
 
 /// Time for which a registration counts against the quota: one hour.
 const QUOTA_MICROS: i64 = 3_600_000_000;
@@ -66,7 +66,7 @@ pub struct RegistrationQuota {
     pub per_address: u32,
     /// From one IPv4 /24, or one IPv6 /48.
     pub per_network: u32,
-    /// From everywhere, at all hosts.
+    /// From everywhere, at all hosts. Open registration ends at three quarters of it.
     pub per_server: u32,
 }
 
@@ -131,7 +131,8 @@ impl Lock {
 }
 
 impl Accounts {
-    /// Maximum number of accounts that wait for approval, at all hosts.
+    /// Maximum number of accounts that wait for approval, at all hosts. Open registration ends at three quarters of
+    /// it, if it has a [`RegistrationQuota`].
     pub const WAITING_MAX: u32 = 2_000;
     /// The part of them that one network may have, if it has a [`RegistrationQuota`].
     pub const WAITING_PER_NETWORK: u32 = 20;
@@ -259,13 +260,16 @@ pub(crate) async fn refusal(
         return Ok(None);
     };
     let (quota, hour) = (registration.quota, now - QUOTA_MICROS);
-    let waiting = new.is_waiting().then_some(Accounts::WAITING_MAX);
+    // Bots can fill what is open to everybody. The last quarter is for invited people and trusted networks.
+    let is_open = new.source == AccountSource::OpenRegistration && quota.is_some();
+    let usable = |total: u32| if is_open { total - total / 4 } else { total };
+    let waiting = new.is_waiting().then(|| usable(Accounts::WAITING_MAX));
     let waiting_of_network = waiting.and(quota).map(|_| Accounts::WAITING_PER_NETWORK);
     #[rustfmt::skip]
     let checks = [
         (RegistrationLimit::Address, RECENT, hour, ADDRESS_PREFIXES, quota.map(|it| it.per_address)),
         (RegistrationLimit::Network, RECENT, hour, NETWORK_PREFIXES, quota.map(|it| it.per_network)),
-        (RegistrationLimit::Server, RECENT, hour, (0, 0), quota.map(|it| it.per_server)),
+        (RegistrationLimit::Server, RECENT, hour, (0, 0), quota.map(|it| usable(it.per_server))),
         (RegistrationLimit::Waiting, WAITING, 0, NETWORK_PREFIXES, waiting_of_network),
         (RegistrationLimit::Waiting, WAITING, 0, (0, 0), waiting),
     ];

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use storage::{
-    AccountId, AccountSource, Creation, Credentials, HostId, Lock, Lookalikes, NewAccount, NewRegistration,
+    AccountId, AccountSource, Creation, Credentials, HostId, Lock, Lookalikes, NewAccount, NewRegistration, Options,
     RegistrationFilter, RegistrationLimit, RegistrationQuota, Storage, YoungUse,
 };
 
@@ -17,13 +17,15 @@ on_every_database!(
     accounts_wait_for_approval_and_one_network_cannot_fill_the_list,
     the_name_of_a_deleted_account_cannot_be_registered,
     a_young_account_pays_once_for_each_target,
+    the_address_of_a_deleted_inviter_is_erased,
 );
 
 const HOUR: i64 = 3600 * SECOND;
 const QUOTA: RegistrationQuota = RegistrationQuota {
     per_address: 2,
     per_network: 3,
-    per_server: 8,
+    // Open registration gets 8 of them.
+    per_server: 10,
 };
 
 fn from(address: &str) -> NewRegistration<'static> {
@@ -98,6 +100,68 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
     g.time.advance(2 * SECOND);
     made(&register(&g, "later", "192.0.2.1").await);
     assert_eq!(g.storage.accounts().forget_registrations(0).await.unwrap(), 8);
+}
+
+#[tokio::test]
+async fn bots_leave_a_quarter_of_both_totals_to_invited_people_and_trusted_networks() {
+    use AccountSource::{OpenRegistration, UserInvitation};
+    let (lock, no_keys) = (Lock::until_approval(), Credentials::default());
+    for (limit, per_server, total) in [
+        (RegistrationLimit::Server, 100, 100),
+        (RegistrationLimit::Waiting, u32::MAX, storage::Accounts::WAITING_MAX),
+    ] {
+        let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
+        let host = storage.hosts().add("one.example").await.unwrap();
+        let register = async |number: u32, source, has_quota: bool| {
+            let how = NewRegistration {
+                quota: has_quota.then_some(RegistrationQuota { per_server, ..QUOTA }),
+                ..from(&format!("2001:db8:{number:x}::1"))
+            };
+            let name = format!("user{number}");
+            let new = NewAccount {
+                lock: Some(&lock),
+                source,
+                registration: Some(&how),
+                ..NewAccount::open(host, &name, &no_keys)
+            };
+            storage.accounts().add(&new).await.unwrap()
+        };
+        let open = total / 4 * 3;
+        for number in 0..open {
+            made(&register(number, OpenRegistration, true).await);
+        }
+        assert_eq!(register(open, OpenRegistration, true).await, Creation::TooMany(limit));
+        made(&register(open, UserInvitation, true).await);
+        made(&register(open + 1, OpenRegistration, false).await);
+    }
+}
+
+async fn the_address_of_a_deleted_inviter_is_erased(g: Fixture) {
+    let (accounts, eve) = (g.storage.accounts(), g.account("eve").await);
+    g.storage.hosts().add("other.example").await.unwrap();
+    let inviters = [
+        ("eve@capulet.example", "(a deleted account)"),
+        ("token ci of eve@capulet.example", "token ci of (a deleted account)"),
+        ("steve@capulet.example", "steve@capulet.example"),
+        ("chief@other.example", "(a deleted account)"),
+    ];
+    let mut invited = Vec::new();
+    for (number, (inviter, _)) in inviters.into_iter().enumerate() {
+        let how = NewRegistration {
+            invited_by: Some(inviter),
+            quota: None,
+            ..from("192.0.2.1")
+        };
+        invited.push(made(
+            &add(&g.storage, g.host, &format!("new{number}"), &how, None).await,
+        ));
+    }
+    accounts.delete(eve).await.unwrap();
+    g.storage.hosts().delete("other.example").await.unwrap();
+    for (account, (_, expected)) in invited.into_iter().zip(inviters) {
+        let origin = accounts.origin(account).await.unwrap().unwrap();
+        assert_eq!(origin.invited_by.as_deref(), Some(expected));
+    }
 }
 
 async fn registrations_at_the_same_time_do_not_exceed_the_quota(g: Fixture) {

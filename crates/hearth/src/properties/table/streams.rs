@@ -163,7 +163,10 @@ pub(super) static ROWS: &[Property] = &[
         "registration.max_per_hour",
         number(1..=1_000_000),
         |s| &mut s.auth.registration.quota.per_server,
-        StaticText("Registrations in one hour from everywhere, at all hosts and on all servers of a cluster."),
+        StaticText(
+            "Registrations in one hour from everywhere, at all hosts and on all servers of a cluster. The last \
+             quarter is kept for people whom users invite.",
+        ),
     ),
     live(
         "registration.approval",
