@@ -161,7 +161,7 @@ pub(crate) fn blocked_addresses() -> Finding {
     Finding::warning(
         StaticText("logins"),
         text!("addresses are blocked after failed logins to many accounts"),
-        text!("see hearth lockout list; add the address of an office to connections.trusted"),
+        text!("see hearth lockout list; add the address of an office to lockout.exempt"),
     )
 }
 
@@ -170,7 +170,9 @@ pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
     Finding::warning(
         StaticText("connections"),
         text!("{address} has reached the limit for one address, and connections were refused"),
-        text!("if many people share this address, add it to connections.trusted, or raise connections.max_per_address"),
+        text!(
+            "if many people share this address, add it to connections.unlimited, or raise connections.max_per_address"
+        ),
     )
 }
 
@@ -316,6 +318,23 @@ impl Finding {
             subject,
             message,
             advice: Some(advice),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `connections.trusted` would end the limits on guesses and registrations, too.
+    #[test]
+    fn the_advice_for_a_shared_address_lifts_only_the_limit_that_it_has_hit() {
+        for (finding, property) in [
+            (blocked_addresses(), "lockout.exempt"),
+            (address_at_limit([192, 0, 2, 1].into()), "connections.unlimited"),
+        ] {
+            let advice: String = finding.advice.iter().map(ToString::to_string).collect();
+            assert!(advice.contains(property) && !advice.contains("trusted"), "{advice}");
         }
     }
 }
