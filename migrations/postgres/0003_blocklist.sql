@@ -35,3 +35,6 @@ CREATE TABLE shared_blocklist_entries (
     hash bytea NOT NULL,
     PRIMARY KEY (list_id, hash)
 );
+
+-- Unanswered contact requests, which a block removes.
+CREATE INDEX roster_items_requests ON roster_items (account_id, jid) WHERE pending_in IS NOT NULL;

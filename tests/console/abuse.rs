@@ -45,9 +45,10 @@ async fn a_warning_names_an_account_that_writes_to_many_strangers_until_it_is_lo
         let is_raised = |line: &str| line.contains("subject=\"abuse\",severity=\"warning\"") && line.ends_with(" 1");
         ensure!(metrics.lines().any(is_raised), "{metrics}");
         let page = owner.get("/abuse");
-        page.says(200, &warning).says(200, &format!("Lock {carol}"));
+        page.says(200, &warning)
+            .says(200, &format!("Lock and clean up: {carol}"));
         let of_host = fixture.logged_in("chief").get("/abuse");
-        ensure!(!of_host.says(200, "Lock alice").body.contains("carol"));
+        ensure!(!of_host.says(200, "Lock and clean up: alice").body.contains("carol"));
         let listed: Value = serde_json::from_str(&fixture.hearth(&["sender", "list", "--json"])?)?;
         assert_eq!(
             (&listed[0]["origin"], &listed[0]["messages"]),
@@ -58,6 +59,34 @@ async fn a_warning_names_an_account_that_writes_to_many_strangers_until_it_is_lo
         until_warnings(&mut owner, |shown| !shown.contains(&warning))?;
         let listed = fixture.program("owner", &["owner"]).get("/senders").json();
         assert_eq!(listed["senders"][0]["is_stopped"], true);
+        Ok(())
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_button_and_the_command_lock_a_spammer_and_remove_what_waits() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let (bob, carol) = (format!("bob@{DOMAIN}"), format!("carol@{OTHER}"));
+    for sender in [&bob, &carol, &format!("owner@{DOMAIN}")] {
+        write_to(&mut log_in(&fixture, sender).await?, [format!("alice@{DOMAIN}")]).await;
+    }
+    block_in_place(|| {
+        let mut owner = fixture.logged_in("owner");
+        let page = owner.get("/abuse");
+        page.says(200, r#"name="remove_waiting" value="yes""#);
+        ensure!(
+            !page.body.contains("clean up: owner@"),
+            "nobody locks their own account"
+        );
+        let fields = [("remove_waiting", "yes"), ("back", "/reports")];
+        let stopped = owner.post("/abuse", &format!("/accounts/{bob}/lock"), &fields);
+        stopped.confirms("/reports", &format!("{bob} is stopped. Removed: 1 waiting message."));
+        let shown = fixture.program("owner", &["owner"]).get(&format!("/accounts/{bob}"));
+        ensure!(shown.json()["lock"].is_object());
+
+        fixture.hearth(&["account", "lock", &carol])?;
+        let printed = fixture.hearth(&["account", "lock", &carol, "--remove-waiting"])?;
+        assert_eq!(printed.trim(), format!("{carol} is stopped; removed 1 waiting message"));
         Ok(())
     })
 }

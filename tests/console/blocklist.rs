@@ -21,7 +21,7 @@ async fn alice(fixture: &Fixture) -> Result<Client> {
 async fn one_click_beside_a_report_blocks_the_domain() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let mut alice = alice(&fixture).await?;
-    for jid in ["seller@spam.example/phone".to_owned(), format!("bob@{DOMAIN}")] {
+    for jid in ["seller@spam.example/phone", "spam@com", &format!("bob@{DOMAIN}")] {
         let report = "<report xmlns='urn:xmpp:reporting:1' reason='urn:xmpp:reporting:spam'/>";
         let block = format!("<block xmlns='urn:xmpp:blocking'><item jid='{jid}'>{report}</item></block>");
         alice.ask("set", None, &block).await;
@@ -31,9 +31,11 @@ async fn one_click_beside_a_report_blocks_the_domain() -> Result<()> {
         let page = owner.get("/reports");
         page.says(200, r#"name="jid" value="seller@spam.example""#);
         page.says(200, r#"name="jid" value="spam.example""#)
-            .says(200, "Lock the account");
+            .says(200, "Lock and clean up: bob@");
+        assert!(!page.says(200, r#"value="spam@com""#).body.contains(r#"value="com""#));
         let blocked = owner.post("/", "/blocklist/add", &[("jid", "spam.example"), ("back", "/reports")]);
         blocked.confirms("/reports", "spam.example is blocked.");
+        assert!(!owner.get("/reports").body.contains(r#"spam.example">Block"#));
         let own = owner.post("/", "/blocklist/add", &[("jid", DOMAIN)]);
         assert!(own.body.contains("belongs to this server"), "{}", own.body);
         let checked = owner.get("/blocklist?check=eve@chat.spam.example");
@@ -47,8 +49,16 @@ async fn one_click_beside_a_report_blocks_the_domain() -> Result<()> {
             (&json!("flood.example"), &json!("a customer"))
         );
         let program = fixture.program("owner", &["owner"]);
+        program.send("PUT", "/blocklist/bodiless.example", &[], "").is(200);
+        program.delete("/blocklist/bodiless.example").is(204);
         program.delete("/s2s/flood.example/blocked").is(204);
         assert_eq!(program.get("/blocklist/flood.example").json()["is_blocked"], false);
+        assert!(
+            fixture.hearth(&["s2s", "unblock", "friend@spam.example"]).is_err(),
+            "it is an exemption"
+        );
+        fixture.hearth(&["s2s", "block", "flood.example"])?;
+        fixture.hearth(&["s2s", "unblock", "flood.example"])?;
         anyhow::Ok(())
     })?;
     let answer = alice

@@ -29,15 +29,12 @@ pub(super) async fn ask_blocked(caller: Caller, _: Filled) -> Result<Form, OpsEr
 pub(super) async fn set_blocked(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let (present, wanted) = (blocked(&caller).await?, last(&filled)?.values(BLOCKED_FIELD));
     let blocklist = &caller.services.blocklist;
-    let mut kept = Vec::new();
-    for jid in wanted.iter().filter(|jid| !jid.is_empty()) {
-        kept.push(match present.contains(jid) {
-            true => jid.clone(),
-            false => blocklist.block(&caller.actor, jid, "").await?.jid,
-        });
-    }
+    let wanted = wanted.iter().map(String::as_str).filter(|jid| !jid.is_empty());
+    let (old, new): (Vec<_>, Vec<_>) = wanted.partition(|jid| present.iter().any(|other| other == jid));
+    let mut kept = blocklist.block_all(&caller.actor, &new).await?;
+    kept.extend(old.into_iter().map(str::to_owned));
     for jid in present.iter().filter(|jid| !kept.contains(jid)) {
-        blocklist.remove(&caller.actor, jid).await?;
+        blocklist.unblock(&caller.actor, jid).await?;
     }
     Ok(Report::note(format!("Entries in the list: {}.", kept.len())))
 }

@@ -45,7 +45,7 @@ pub use description::description;
 pub use local::LocalApi;
 pub use problem::Problem;
 pub use resources::{
-    accounts::{Account, AccountLock, AccountPage, FailedLogin},
+    accounts::{Account, AccountLock, AccountPage, FailedLogin, Locked, RemovedWaiting},
     acme::{AcmeOverview, Consent, OrderedHost},
     administrators::{Administrator, AdministratorList},
     announcements::Announced,

@@ -24,6 +24,8 @@ use crate::{Channel, Console, error_page, language::t, pages::login::safe_path};
 
 /// Longer than any page needs; the slowest ones wait for other nodes or for the database.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+// A block must have time to say that its removal goes on.
+const _: () = assert!(2 * ops::REMOVAL_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
 
 /// Content security policy: only the console's own scripts, styles and images are loaded, other sites cannot embed it,
 /// and forms are sent only to it.

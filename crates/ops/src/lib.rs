@@ -79,9 +79,9 @@ pub use account_record::{AccountRecord, Keys, Lock, Password};
 pub use accounts::{
     APPROVAL_DAYS, AccountInfo, AccountSearch, Accounts, ArchiveInfo, ContactInfo, ContactPage, DeviceInfo,
     EXISTING_NAMED_MAX, FOUND_MAX, FailedLoginInfo, FoundAccounts, Held, HeldContent, HeldInfo, Imported, Omission,
-    Order, OriginInfo, PAGE_MAX, PORTABLE_MAX_BYTES, Page, PortableStream, PublishedItem, PublishedNode,
-    PublishedPeople, Refused, RegistrationInfo, RegistrationPage, ReportInfo, VcardEdit, VcardInfo, Waiting,
-    WaitingInfo, WaitingMessage, parse_stranger_policy,
+    Order, OriginInfo, PAGE_MAX, PORTABLE_MAX_BYTES, PORTABLE_MAX_DEPTH, Page, PortableStream, PublishedItem,
+    PublishedNode, PublishedPeople, Refused, RegistrationInfo, RegistrationPage, ReportInfo, Stopped, VcardEdit,
+    VcardInfo, Waiting, WaitingInfo, WaitingMessage, parse_stranger_policy,
 };
 pub use acme::{
     Acme, AcmeConsent, AcmeDirectory, AcmeFailed, AcmeHost, AcmeRefusal, AcmeSettings, AcmeState, AcmeStatus,
@@ -95,7 +95,9 @@ pub use auth::LoginKind;
 pub use backup::{
     ArchiveError, BackupError, BackupFile, BackupInfo, BackupStream, Backups, ServerFiles, restore_files,
 };
-pub use blocklist::{BlockCheck, BlockInfo, BlockResult, Blocklist, DEFAULT_LIST_NODE, SharedListInfo};
+pub use blocklist::{
+    BlockCheck, BlockInfo, BlockResult, Blocklist, DEFAULT_LIST_NODE, REMOVAL_TIMEOUT, SharedListInfo, is_public_suffix,
+};
 pub use certificates::{
     CertificateAction, CertificateAnswer, CertificateFacts, CertificateRefusal, CertificateSource, Certificates,
     ChainTrust, CsrRequest, Expiry, HostCertificate, ImportRequest, Installed, KeyAlgorithm, LocalCertificates,
@@ -146,7 +148,7 @@ pub use rooms::{
     RoomArchive, RoomChange, RoomControl, RoomFuture, RoomGroupInfo, RoomInfo, RoomPage, RoomSetting, RoomSettingKind,
     RoomSort, RoomVisits, Rooms, VisitInfo, VisitSearch,
 };
-pub use router::{Released, SenderKind, Suspicion};
+pub use router::{Released, Removed, SenderKind, Suspicion};
 pub use sealing::{KeyId, KeyStore, NoKeyStore, Sealing, SecretKey};
 pub use senders::{SenderInfo, SenderList, Senders};
 pub use server::{CertificateInfo, HealthWarnings, ListenerInfo, ServerInfo, ServerLive, Servers};

@@ -3,11 +3,11 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError};
-use router::{Released, RequestError, Router, SenderList, Share};
+use router::{Released, Removed, RequestError, Router, SenderList, Share};
 use storage::{AccountId, Clock, HostId, SystemClock};
 use text::Text;
 
-use crate::{OpsError, SessionInfo};
+use crate::{OpsError, REMOVAL_TIMEOUT, SessionInfo};
 
 /// Functions of the router that operations use. Without a running server there are no sessions.
 pub trait SessionControl: Send + Sync {
@@ -59,6 +59,11 @@ pub trait SessionControl: Send + Sync {
 
     /// Delivers the messages that an account holds: those of one bare JID, or all.
     fn release_held<'a>(&'a self, _account: &'a Jid, _id: AccountId, _peer: Option<&'a str>) -> Change<'a, Released> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    /// Removes what an account has left waiting for others: [`Router::remove_sent_by`].
+    fn remove_sent_by<'a>(&'a self, _sender: &'a Jid, _removed: &'a mut Removed) -> Change<'a, bool> {
         Box::pin(std::future::ready(Err(OpsError::NoServer)))
     }
 
@@ -154,6 +159,10 @@ impl SessionControl for NoSessions {
 }
 
 impl SessionControl for LocalSessions {
+    fn remove_sent_by<'a>(&'a self, sender: &'a Jid, removed: &'a mut Removed) -> Change<'a, bool> {
+        Box::pin(async move { Ok(self.0.remove_sent_by(sender, removed, REMOVAL_TIMEOUT).await?) })
+    }
+
     fn list(&self) -> Vec<SessionInfo> {
         let now = SystemClock.now_micros();
         self.0

@@ -74,10 +74,20 @@ impl Blocklist {
     }
 
     /// Removes an entry. Returns `false` if it does not exist.
-    #[crate::boxed]
     pub async fn remove(&self, jid: &str) -> Result<bool, StorageError> {
+        self.delete("DELETE FROM blocklist WHERE jid = ?", jid).await
+    }
+
+    /// Removes an entry that blocks. Returns `false` if it does not exist, or is an exemption.
+    pub async fn unblock(&self, jid: &str) -> Result<bool, StorageError> {
+        self.delete("DELETE FROM blocklist WHERE jid = ? AND is_exempt = 0", jid)
+            .await
+    }
+
+    #[crate::boxed]
+    async fn delete(&self, statement: &'static str, jid: &str) -> Result<bool, StorageError> {
         let (mut tx, _) = self.begin_change().await?;
-        if tx.execute("DELETE FROM blocklist WHERE jid = ?", args![jid]).await? == 0 {
+        if tx.execute(statement, args![jid]).await? == 0 {
             return Ok(false);
         }
         self.commit_change(tx).await?;

@@ -15,6 +15,9 @@ const ACCOUNTS_STEP: i64 = 100;
 const ROWS_STEP: u16 = 500;
 /// Pause after a deletion, so that other writers do not wait long.
 const PAUSE: Duration = Duration::from_millis(5);
+/// Senders of the contact requests for a range of accounts. MySQL has no partial index, and reads their whole rosters.
+const REQUESTS: &str =
+    "SELECT account_id, jid FROM roster_items WHERE account_id BETWEEN ? AND ? AND pending_in IS NOT NULL";
 
 /// Everything that waits for accounts.
 #[derive(Clone)]
@@ -141,14 +144,12 @@ impl Waiting {
     }
 
     async fn remove_requests(&self, first: i64, last: i64, removal: &mut Removal<'_>) -> Result<(), StorageError> {
-        const SENDERS: &str =
-            "SELECT account_id, jid FROM roster_items WHERE account_id BETWEEN ? AND ? AND pending_in IS NOT NULL";
         // Clients see no requests in a roster, so its version stays. The row may stand for a removed contact, too.
         const REMOVE: &str = "UPDATE roster_items SET pending_in = NULL, removed = 1 - listed \
                               WHERE account_id = ? AND jid = ? AND pending_in IS NOT NULL";
         const OWNER: &str =
             "SELECT a.localpart, h.domain FROM accounts a JOIN hosts h ON h.id = a.host_id WHERE a.id = ?";
-        let found = self.blocked_senders(SENDERS, first, last, removal).await?;
+        let found = self.blocked_senders(REQUESTS, first, last, removal).await?;
         for step in found.chunks(ROWS_STEP.into()) {
             let mut owners = Vec::new();
             for account in step.iter().map(|(account, _)| *account).collect::<BTreeSet<_>>() {
@@ -214,5 +215,24 @@ impl Waiting {
             removal.subscriptions += deleted;
             tokio::time::sleep(PAUSE).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use futures_util::TryStreamExt as _;
+
+    use super::*;
+    use crate::db::{Access, LongTransaction};
+    use crate::migrate;
+
+    #[tokio::test]
+    async fn contact_requests_are_found_without_reading_the_rosters() {
+        let db = migrate::empty(migrate::newest_version()).await.unwrap();
+        let mut tx = LongTransaction::on_pool(&db, Access::Read).await.unwrap();
+        let mut plan = tx.stream(format!("EXPLAIN QUERY PLAN {REQUESTS}"));
+        let step = plan.try_next().await.unwrap().unwrap().text(3).unwrap();
+        assert!(step.contains("roster_items_requests"), "{step}");
     }
 }

@@ -126,6 +126,45 @@ pub struct AccountLock {
     pub until: Option<Time>,
 }
 
+/// A lock to set.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewLock {
+    /// Reason, for other administrators.
+    reason: Option<String>,
+    /// End of the lock. None: until it is unlocked.
+    until: Option<Time>,
+    /// Also delete its undelivered and held messages, its contact requests and its subscriptions, at all hosts. This
+    /// works for a deleted account, too. Default: false.
+    #[serde(default)]
+    remove_waiting: bool,
+}
+
+/// Result of a lock.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct Locked {
+    /// Number of sessions ended, on all servers.
+    pub closed_sessions: usize,
+    /// Only with `remove_waiting`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed: Option<RemovedWaiting>,
+}
+
+/// Numbers of things that an account had sent, and that were removed.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct RemovedWaiting {
+    /// Messages that were not delivered yet.
+    pub messages: u64,
+    /// Held messages.
+    pub held_messages: u64,
+    /// Contact requests.
+    pub contact_requests: u64,
+    /// Subscriptions to publish-subscribe nodes.
+    pub subscriptions: u64,
+    /// Whether the removal is over. If not, the server continues it while it runs.
+    pub is_finished: bool,
+}
+
 /// A new account.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -175,7 +214,8 @@ async fn list(caller: Caller, Query(query): Query<AccountQuery>) -> Outcome<Json
 async fn create(caller: Caller, JsonBody(new): JsonBody<NewAccount>) -> Outcome<Created<Account>> {
     let accounts = caller.services.accounts.allowing_lookalikes(new.allow_lookalike);
     accounts.add(&caller.actor, &new.jid, &new.password).await?;
-    let account = Account::from(accounts.get(&caller.actor, &new.jid).await?);
+    let mut account = Account::from(accounts.get(&caller.actor, &new.jid).await?);
+    account.origin = accounts.origin(&caller.actor, &new.jid).await?.map(AccountOrigin::from);
     Ok(Created(path_of(&["accounts", &account.jid]), account))
 }
 
@@ -211,16 +251,32 @@ async fn set_password(caller: Caller, Jid(jid): Jid, JsonBody(new): JsonBody<New
     Ok(Json(Closed::of(closed)))
 }
 
-/// Locks an account, and ends its sessions.
-#[utoipa::path(put, path = "/accounts/{jid}/lock", params(Jid), request_body = AccountLock,
-    responses((status = 200, body = Closed)))]
-async fn lock(caller: Caller, Jid(jid): Jid, JsonBody(lock): JsonBody<AccountLock>) -> Outcome<Json<Closed>> {
+/// Locks an account, and ends its sessions. Deletes nothing, unless `remove_waiting` is set.
+#[utoipa::path(put, path = "/accounts/{jid}/lock", params(Jid), request_body = NewLock,
+    responses((status = 200, body = Locked)))]
+async fn lock(caller: Caller, Jid(jid): Jid, JsonBody(new): JsonBody<NewLock>) -> Outcome<Json<Locked>> {
     let lock = Lock {
-        reason: lock.reason,
-        until: lock.until.map(|time| time.in_future("until")).transpose()?,
+        reason: new.reason,
+        until: new.until.map(|time| time.in_future("until")).transpose()?,
     };
-    let closed = caller.services.accounts.lock(&caller.actor, &jid, &lock).await?;
-    Ok(Json(Closed::of(closed)))
+    let accounts = &caller.services.accounts;
+    if !new.remove_waiting {
+        return Ok(Json(Locked {
+            closed_sessions: accounts.lock(&caller.actor, &jid, &lock).await?,
+            removed: None,
+        }));
+    }
+    let stopped = accounts.stop(&caller.actor, &jid, &lock).await?;
+    Ok(Json(Locked {
+        closed_sessions: stopped.sessions,
+        removed: Some(RemovedWaiting {
+            messages: stopped.removed.messages,
+            held_messages: stopped.removed.held,
+            contact_requests: stopped.removed.requests,
+            subscriptions: stopped.removed.subscriptions,
+            is_finished: stopped.is_finished,
+        }),
+    }))
 }
 
 /// Unlocks an account.

@@ -139,12 +139,12 @@ async fn block(caller: Caller, PathParam(domain): PathParam) -> Outcome<NoConten
     Ok(NoContent)
 }
 
-/// Unblocks a domain, as `DELETE /blocklist/{address}` does.
+/// Removes the block of a domain from the block list. An exemption stays.
 #[utoipa::path(delete, path = "/s2s/{domain}/blocked",
     params(("domain" = String, Path, description = "The other domain.")),
     responses((status = 204)))]
 async fn unblock(caller: Caller, PathParam(domain): PathParam) -> Outcome<NoContent> {
-    caller.services.blocklist.remove(&caller.actor, &domain).await?;
+    caller.services.blocklist.unblock(&caller.actor, &domain).await?;
     Ok(NoContent)
 }
 

@@ -9,7 +9,7 @@ use ops::{
     AccountInfo, DeviceInfo, FailedLoginInfo, Lock, Needs, OpsError, OriginInfo, Role, SessionFilter, SessionOn,
 };
 
-use super::{account_nav::AccountNav, new_password, roles};
+use super::{account_nav::AccountNav, blocklist, new_password, roles};
 use crate::{
     error_page::{self, rendered},
     fields::{Choice, address, segment},
@@ -124,6 +124,9 @@ async fn lock(request: PageRequest) -> Response {
         reason: Some(reason).filter(|reason| !reason.is_empty()),
         until: hours.and_then(format::in_hours),
     };
+    if request.form.raw("remove_waiting") == "yes" {
+        return stop(&request, &lock).await;
+    }
     let locked = request
         .services()
         .accounts
@@ -135,6 +138,19 @@ async fn lock(request: PageRequest) -> Response {
         Label("The account is locked; its sessions end."),
     )
     .await
+}
+
+/// Locks the account of a spammer, and removes what it has left.
+async fn stop(request: &PageRequest, lock: &Lock) -> Response {
+    let jid = jid(request);
+    match request.services().accounts.stop(request.actor(), jid, lock).await {
+        Ok(stopped) => {
+            let mut sentences = vec![t1("{0} is stopped.", jid)];
+            sentences.extend(blocklist::removal(stopped.removed, stopped.is_finished));
+            request.done_saying(blocklist::source(request).unwrap_or("/abuse"), &sentences.join(" "))
+        }
+        Err(error) => show(request, Some(FormError::Failed(error))).await,
+    }
 }
 
 async fn unlock(request: PageRequest) -> Response {

@@ -3,7 +3,8 @@
 use askama::Template;
 use axum::response::Response;
 use ops::{
-    BlockCheck, BlockInfo, BlockResult, DEFAULT_LIST_NODE, Needs, OpsError, SharedListInfo, SharedListState, cut_page,
+    BlockCheck, BlockInfo, BlockResult, DEFAULT_LIST_NODE, Needs, OpsError, Removed, SharedListInfo, SharedListState,
+    cut_page,
 };
 
 use crate::{
@@ -53,7 +54,7 @@ struct Typed {
 }
 
 const PATH: &str = "/blocklist";
-/// Other pages with a button that blocks. It leads back to its page.
+/// Other pages with a button that blocks or locks. It leads back to its page.
 const SOURCES: [&str; 2] = ["/abuse", "/reports"];
 /// Entries per page.
 const PAGE: u32 = 100;
@@ -64,14 +65,18 @@ async fn page(request: PageRequest) -> Response {
 
 async fn block(request: PageRequest) -> Response {
     let (blocklist, form) = (&request.services().blocklist, &request.form);
-    let back = SOURCES.into_iter().find(|path| *path == form.raw("back"));
     match blocklist
         .block(request.actor(), &form.get("jid"), &form.get("reason"))
         .await
     {
-        Ok(result) => request.done_saying(back.unwrap_or(PATH), &summary(&result)),
+        Ok(result) => request.done_saying(source(&request).unwrap_or(PATH), &summary(&result)),
         Err(error) => show(&request, Some(error)).await,
     }
+}
+
+/// The page that has sent the form, if it is one of [`SOURCES`].
+pub(super) fn source(request: &PageRequest) -> Option<&'static str> {
+    SOURCES.into_iter().find(|path| *path == request.form.raw("back"))
 }
 
 async fn exempt(request: PageRequest) -> Response {
@@ -162,9 +167,18 @@ async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Response {
     rendered_with(&page, wrong.as_ref())
 }
 
-/// Says what a block has removed.
+/// Says what a block has done.
 fn summary(result: &BlockResult) -> String {
-    let removed = result.removed;
+    let mut sentences = vec![t1("{0} is blocked.", &result.jid)];
+    sentences.extend(removal(result.removed, result.is_finished));
+    if !result.is_everywhere {
+        sentences.push(t("A server of the cluster has not confirmed the block.").to_owned());
+    }
+    sentences.join(" ")
+}
+
+/// Sentences that say what was removed.
+pub(super) fn removal(removed: Removed, is_finished: bool) -> Vec<String> {
     let counts = [
         (
             removed.messages,
@@ -189,17 +203,14 @@ fn summary(result: &BlockResult) -> String {
         .filter(|(count, _)| *count > 0)
         .map(|(_, text)| text)
         .collect();
-    let mut sentences = vec![t1("{0} is blocked.", &result.jid)];
+    let mut sentences = Vec::new();
     if !counts.is_empty() {
         sentences.push(t1("Removed: {0}.", counts.join(", ")));
     }
-    if !result.is_finished {
+    if !is_finished {
         sentences.push(t("The server removes the rest in the next minutes.").to_owned());
     }
-    if !result.is_everywhere {
-        sentences.push(t("A server of the cluster has not confirmed the block.").to_owned());
-    }
-    sentences.join(" ")
+    sentences
 }
 
 fn explain(check: &BlockCheck) -> String {

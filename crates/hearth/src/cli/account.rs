@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use api::{
-    Account, AccountLock, AccountPage, Closed, DeletedAccount, DeletedAccountPage, FailedLogin, FoundAccounts, Problem,
+    Account, AccountLock, AccountPage, Closed, DeletedAccount, DeletedAccountPage, FailedLogin, FoundAccounts, Locked,
+    Problem,
 };
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
@@ -12,6 +13,7 @@ use serde_json::json;
 use super::{
     AdminBackend, Failure, Output,
     backend::{delete, get, post, put},
+    blocklist::removal,
     confirmation::Confirmation,
     device::{self, DeviceCommand},
     output::{one_line, or_dash},
@@ -60,6 +62,9 @@ pub(crate) enum AccountCommand {
         /// Time when the lock ends, such as 2027-01-31T12:00:00Z; or a date, which means 00:00 UTC.
         #[arg(long, value_parser = parse_time)]
         until: Option<Timestamp>,
+        /// Also delete its undelivered and held messages and its contact requests. Works for a deleted account, too.
+        #[arg(long)]
+        remove_waiting: bool,
     },
     /// Allow logins to a locked account again.
     Unlock { address: String },
@@ -125,8 +130,20 @@ pub(crate) async fn run(command: AccountCommand, backend: &mut AdminBackend, out
             let request = put(&["accounts", &address, "password"], new);
             (request, address, "has a new password")
         }
-        AccountCommand::Lock { address, reason, until } => {
-            let lock = json!({ "reason": reason, "until": until.map(|end| end.to_string()) });
+        AccountCommand::Lock {
+            address,
+            reason,
+            until,
+            remove_waiting,
+        } => {
+            let mut lock = json!({ "reason": reason, "until": until.map(|end| end.to_string()) });
+            if remove_waiting {
+                lock["remove_waiting"] = true.into();
+                let request = put(&["accounts", &address, "lock"], lock);
+                return backend
+                    .print(request, output, |locked: &Locked| stopped(&address, locked))
+                    .await;
+            }
             (put(&["accounts", &address, "lock"], lock), address, "locked")
         }
         AccountCommand::Unlock { address } => (delete(&["accounts", &address, "lock"]), address, "unlocked"),
@@ -167,6 +184,15 @@ pub(crate) async fn run(command: AccountCommand, backend: &mut AdminBackend, out
         Some(sessions) => format!("{address} {done}; sessions closed: {sessions}"),
     };
     backend.print(request, output, line).await
+}
+
+fn stopped(address: &str, locked: &Locked) -> String {
+    let mut parts = vec![format!("{address} is stopped")];
+    if let Some(it) = &locked.removed {
+        let counts = [it.messages, it.held_messages, it.contact_requests, it.subscriptions];
+        parts.extend(removal(&counts, it.is_finished));
+    }
+    parts.join("; ")
 }
 
 /// Checks the address of a new account before the terminal asks for its password.

@@ -106,24 +106,39 @@ pub(crate) async fn run(command: BlocklistCommand, backend: &mut AdminBackend, o
     }
 }
 
-fn blocked(result: &BlockResult) -> String {
-    let removed = [
-        (result.messages, "waiting message", "waiting messages"),
-        (result.held_messages, "held message", "held messages"),
-        (result.contact_requests, "contact request", "contact requests"),
-        (result.subscriptions, "subscription", "subscriptions"),
-        (result.occupants, "occupant of a room", "occupants of rooms"),
-        (result.closed_connections as u64, "connection", "connections"),
+/// Says what a removal has done. `counts` are in the order of `NAMES`; the last ones may be missing.
+pub(super) fn removal(counts: &[u64], is_finished: bool) -> Vec<String> {
+    const NAMES: [(&str, &str); 6] = [
+        ("waiting message", "waiting messages"),
+        ("held message", "held messages"),
+        ("contact request", "contact requests"),
+        ("subscription", "subscriptions"),
+        ("occupant of a room", "occupants of rooms"),
+        ("connection", "connections"),
     ];
-    let removed = removed.into_iter().filter(|(count, ..)| *count > 0);
-    let removed: Vec<String> = removed.map(|(count, one, many)| counted(count, one, many)).collect();
-    let mut parts = vec![format!("{} is blocked", result.jid)];
+    let removed = counts.iter().zip(NAMES).filter(|(count, _)| **count > 0);
+    let removed: Vec<String> = removed.map(|(count, (one, many))| counted(*count, one, many)).collect();
+    let mut parts = Vec::new();
     if !removed.is_empty() {
         parts.push(format!("removed {}", removed.join(", ")));
     }
-    if !result.is_finished {
+    if !is_finished {
         parts.push("the server removes the rest of what waits later".to_owned());
     }
+    parts
+}
+
+fn blocked(result: &BlockResult) -> String {
+    let counts = [
+        result.messages,
+        result.held_messages,
+        result.contact_requests,
+        result.subscriptions,
+        result.occupants,
+        result.closed_connections as u64,
+    ];
+    let mut parts = vec![format!("{} is blocked", result.jid)];
+    parts.extend(removal(&counts, result.is_finished));
     if !result.is_everywhere {
         parts.push("a server of the cluster has not confirmed it".to_owned());
     }

@@ -31,7 +31,7 @@ pub(crate) enum S2sCommand {
         /// Domain, such as example.org.
         domain: String,
     },
-    /// Unblock a domain, as `hearth blocklist remove` does.
+    /// Remove the block of a domain from the block list. An exemption stays.
     Unblock {
         /// Domain, such as example.org.
         domain: String,
@@ -76,8 +76,9 @@ pub(crate) async fn run(command: S2sCommand, backend: &mut AdminBackend, output:
         S2sCommand::Block { domain: address } => {
             blocklist::run(BlocklistCommand::Add(Entry { address, reason: None }), backend, output).await
         }
-        S2sCommand::Unblock { domain: address } => {
-            blocklist::run(BlocklistCommand::Remove { address }, backend, output).await
+        S2sCommand::Unblock { domain } => {
+            let line = |_: &()| format!("{domain} is not on the block list any more");
+            backend.print(delete(&["s2s", &domain, "blocked"]), output, line).await
         }
     }
 }

@@ -1,14 +1,27 @@
 //! Creating, changing and deleting accounts. The database changes first and live sessions are notified after it, so
 //! nobody can log in with the old data in between.
 
-use std::net::Ipv4Addr;
+use std::{net::Ipv4Addr, time::Duration};
 
 use auth::PasswordError;
 use protocol::Jid;
+use router::Removed;
 use storage::NewAccount;
+use text::text;
 
-use super::{Accounts, Found, require_account_change, require_account_opening};
+use super::{Accounts, Found, account_address, require_account_change, require_account_opening};
 use crate::{Actor, CloseReason, Lock, OpsError, Password, audit::AuditAction};
+
+/// Result of [`Accounts::stop`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Stopped {
+    /// Number of closed sessions.
+    pub sessions: usize,
+    /// Things that were removed.
+    pub removed: Removed,
+    /// Whether the removal is over. If not, the server continues it while it runs.
+    pub is_finished: bool,
+}
 
 impl Accounts {
     /// Creates an account.
@@ -97,7 +110,52 @@ impl Accounts {
         self.change(actor, action, change).await
     }
 
-    /// Unlocks an account.
+    /// Stops a spammer: locks the account, and removes its undelivered and held messages, its contact requests and its
+    /// subscriptions to nodes, at all hosts. A lock without a reason keeps that of an earlier one. What a deleted
+    /// account has left is removed, too.
+    ///
+    /// # Errors
+    /// If the actor lacks permission, it is the actor's own account, or there is none and it has left nothing.
+    #[crate::boxed]
+    pub async fn stop(&self, actor: &Actor, address: &str, lock: &Lock) -> Result<Stopped, OpsError> {
+        let work = async {
+            let (jid, mut stopped) = (account_address(address)?.0, Stopped::default());
+            require_account_change(&self.storage, actor, &jid).await?;
+            if matches!(actor, Actor::Account { jid: own, .. } | Actor::Token { jid: own, .. } if *own == jid) {
+                return Err(OpsError::Refused(text!(
+                    "{jid} is your own account; you would lock yourself out"
+                )));
+            }
+            let exists = match self.found(actor, address).await {
+                Ok(found) => {
+                    let earlier = found.account.lock.as_ref().and_then(|lock| lock.reason.clone());
+                    let (reason, until) = (lock.reason.clone().or(earlier), lock.until);
+                    self.set_lock(found, Some(&Lock { reason, until })).await?;
+                    stopped.sessions = self.live.close(&jid, &CloseReason::Locked);
+                    true
+                }
+                Err(OpsError::NoAccount(_)) => false,
+                Err(error) => return Err(error),
+            };
+            let removed = &mut stopped.removed;
+            stopped.is_finished = match self.live.remove_sent_by(&jid, removed).await {
+                Err(OpsError::NoServer) => removed.sweep_sender(&self.storage, None, &jid, Duration::MAX).await?,
+                outcome => outcome?,
+            };
+            if !exists && stopped.is_finished && stopped.removed == Removed::default() {
+                return Err(OpsError::NoAccount(jid));
+            }
+            tracing::info!(%actor, account = %jid, removed = ?stopped.removed, "an account was stopped");
+            Ok(stopped)
+        };
+        let action = AuditAction {
+            after: Some(lock.to_string()),
+            ..AuditAction::new("account.stop", address)
+        };
+        self.audit.record(actor, action, work).await
+    }
+
+    /// Unlocks an account. That [approves](Self::approve) one that waits.
     ///
     /// # Errors
     /// If there is no such account.
@@ -106,6 +164,9 @@ impl Accounts {
         let action = AuditAction::new("account.unlock", address);
         let change = |found: Found| async move {
             require_account_opening(&self.storage, actor, found.account.id).await?;
+            if self.end_waiting(found.account.id).await? {
+                return Ok(());
+            }
             self.set_lock(found, None).await
         };
         self.change(actor, action, change).await

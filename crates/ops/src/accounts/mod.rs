@@ -29,6 +29,7 @@ use storage::{AccountFilter, AccountId, AccountOrder, Cursor, HostId, PersonName
 
 pub use archive::ArchiveInfo;
 pub(crate) use archive::describe_limits;
+pub use change::Stopped;
 pub(crate) use contacts::logged_address;
 pub use contacts::{ContactInfo, ContactPage};
 use count::Counts;
@@ -37,7 +38,7 @@ pub use failed_login::FailedLoginInfo;
 pub use held::{Held, HeldContent, HeldInfo, parse_stranger_policy};
 pub use offline::{Waiting, WaitingInfo, WaitingMessage};
 pub(crate) use permission::{require_account_change, require_account_opening};
-pub use portable::{PORTABLE_MAX_BYTES, PortableStream};
+pub use portable::{PORTABLE_MAX_BYTES, PORTABLE_MAX_DEPTH, PortableStream};
 pub use published::PublishedNode;
 pub use published_node::{PublishedItem, PublishedPeople};
 pub use registrations::{APPROVAL_DAYS, OriginInfo, RegistrationInfo, RegistrationPage};

@@ -106,13 +106,18 @@ impl Accounts {
     #[crate::boxed]
     pub async fn approve(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
         let change = |found: Found| async move {
-            let now = self.storage.now_micros();
-            let young_until = self.authenticator.settings().registration.young_until(now);
-            let is_approved = self.storage.accounts().approve(found.account.id, young_until).await?;
+            let is_approved = self.end_waiting(found.account.id).await?;
             is_approved.then_some(()).ok_or_else(|| not_waiting(&found))
         };
         let action = AuditAction::new("account.approve", address);
         self.change(actor, action, change).await
+    }
+
+    /// Lets an account log in, and begins its young days. Returns `false` if it does not wait for approval.
+    pub(super) async fn end_waiting(&self, account: AccountId) -> Result<bool, OpsError> {
+        let now = self.storage.now_micros();
+        let young_until = self.authenticator.settings().registration.young_until(now);
+        Ok(self.storage.accounts().approve(account, young_until).await?)
     }
 
     /// Deletes an account that waits for approval. Its name is free again.

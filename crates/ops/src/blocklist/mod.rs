@@ -6,7 +6,7 @@ mod shared;
 use std::{sync::Arc, time::Duration};
 
 use limits::{Bound, Limit, Unit};
-use protocol::Jid;
+use protocol::{Jid, jid::registrable_domain};
 use router::{BlockRule, Removed, Router};
 use storage::{BlocklistEntry, Storage};
 use text::text;
@@ -22,8 +22,9 @@ const PROPERTY: &str = "s2s.blocked";
 const ENTRIES_MAX: u32 = 50_000;
 /// Maximum length of a reason, in characters.
 const REASON_CHARS_MAX: usize = 500;
-/// Time that an administrator waits for the removal of what waits. The server then continues by itself.
-const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time that an administrator waits for the removal of what waits. The server then continues by itself. The whole
+/// request must be over after 20 seconds, and other nodes may have taken 5 of them.
+pub const REMOVAL_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(crate) const ENTRIES: Limit = Limit {
     name: "blocklist_entries",
@@ -138,36 +139,76 @@ impl Blocklist {
     /// what waits.
     ///
     /// # Errors
-    /// If the actor is not an owner, the text is no bare JID or domain of another server, or the database fails.
+    /// If the actor is not an owner, the text is no bare JID or domain of another server or is a
+    /// [public suffix](is_public_suffix), or the database fails.
     #[crate::boxed]
     pub async fn block(&self, actor: &Actor, address: &str, reason: &str) -> Result<BlockResult, OpsError> {
         let work = async {
             let (jid, version) = self.put(actor, address, false, reason).await?;
-            let (removed, is_everywhere) = self.refresh(Some(version)).await?;
-            let mut result = BlockResult {
-                jid: jid.to_string(),
-                removed,
-                connections: 0,
-                is_finished: false,
-                is_everywhere,
-            };
-            if jid.local().is_none() {
-                if !is_everywhere {
-                    self.add_to_property(actor, jid.domain()).await;
-                }
-                result.connections = match self.connections.close(jid.domain()).await {
-                    Err(OpsError::NoServer) => 0,
-                    closed => closed?,
-                };
-            }
-            if let Some(router) = &self.router {
-                result.is_finished = router.remove_blocked(&mut result.removed, REMOVAL_TIMEOUT).await?;
-            }
-            tracing::info!(%actor, %jid, removed = ?result.removed, "an address was added to the block list");
-            Ok(result)
+            self.enforce(actor, &[jid], version).await
         };
         let action = action("blocklist.block", address, reason);
         self.audit.record(actor, action, work).await
+    }
+
+    /// Like [`Self::block`] for each address, but searches only once for what waits. Returns the normalised addresses.
+    ///
+    /// # Errors
+    /// As [`Self::block`]. The addresses before the refused one are blocked.
+    #[crate::boxed]
+    pub async fn block_all(&self, actor: &Actor, addresses: &[&str]) -> Result<Vec<String>, OpsError> {
+        let (mut jids, mut version, mut outcome) = (Vec::new(), None, Ok(()));
+        for address in addresses {
+            let work = self.put(actor, address, false, "");
+            match self
+                .audit
+                .record(actor, action("blocklist.block", address, ""), work)
+                .await
+            {
+                Ok((jid, latest)) => {
+                    jids.push(jid);
+                    version = Some(latest);
+                }
+                Err(error) => {
+                    outcome = Err(error);
+                    break;
+                }
+            }
+        }
+        if let Some(version) = version {
+            self.enforce(actor, &jids, version).await?;
+        }
+        outcome.map(|()| jids.iter().map(Jid::to_string).collect())
+    }
+
+    /// Applies new entries, which the list has from this version on, and removes what waits.
+    #[crate::boxed]
+    async fn enforce(&self, actor: &Actor, jids: &[Jid], version: i64) -> Result<BlockResult, OpsError> {
+        let (removed, is_everywhere) = self.refresh(Some(version)).await?;
+        let mut result = BlockResult {
+            jid: jids.iter().map(Jid::as_str).collect::<Vec<_>>().join(", "),
+            removed,
+            connections: 0,
+            is_finished: false,
+            is_everywhere,
+        };
+        for jid in jids {
+            if jid.local().is_some() {
+                continue;
+            }
+            if !is_everywhere {
+                self.add_to_property(actor, jid.domain()).await;
+            }
+            result.connections += match self.connections.close(jid.domain()).await {
+                Err(OpsError::NoServer) => 0,
+                closed => closed?,
+            };
+        }
+        if let Some(router) = &self.router {
+            result.is_finished = router.remove_blocked(&mut result.removed, REMOVAL_TIMEOUT).await?;
+        }
+        tracing::info!(%actor, jid = result.jid, removed = ?result.removed, "an address was added to the block list");
+        Ok(result)
     }
 
     /// Exempts a bare JID, or a domain with its subdomains, from wider entries and from shared lists.
@@ -188,8 +229,20 @@ impl Blocklist {
     ///
     /// # Errors
     /// If the actor is not an owner, there is no such entry, the configuration has it, or the database fails.
-    #[crate::boxed]
     pub async fn remove(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
+        self.remove_entry(actor, address, false).await
+    }
+
+    /// Removes an entry that blocks. An exemption stays.
+    ///
+    /// # Errors
+    /// As [`Self::remove`].
+    pub async fn unblock(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
+        self.remove_entry(actor, address, true).await
+    }
+
+    #[crate::boxed]
+    async fn remove_entry(&self, actor: &Actor, address: &str, keeps_exemption: bool) -> Result<(), OpsError> {
         let work = async {
             actor.require_owner()?;
             let jid = parsed(address)?.to_string();
@@ -202,9 +255,13 @@ impl Blocklist {
                 };
                 self.properties.change_list(actor, PROPERTY, remove).await?;
             }
-            if !self.storage.blocklist().remove(&jid).await? && !is_in_property {
+            let is_removed = match keeps_exemption {
+                true => self.storage.blocklist().unblock(&jid).await?,
+                false => self.storage.blocklist().remove(&jid).await?,
+            };
+            if !is_removed && !is_in_property {
                 return Err(OpsError::Field(text!(
-                    "the block list has no entry for {jid}; if its domain or a shared list blocks it, exempt it"
+                    "the block list has no entry that blocks {jid}; if its domain or a shared list blocks it, exempt it"
                 )));
             }
             self.refresh(None).await.map(|_| ())
@@ -246,6 +303,11 @@ impl Blocklist {
         actor.require_owner()?;
         let (jid, reason) = (parsed(address)?, reason.trim());
         self.require_remote(&jid).await?;
+        if jid.local().is_none() && is_public_suffix(jid.domain()) {
+            return Err(OpsError::Field(text!(
+                "{jid} is an ending of domains with many different owners; name one domain or address"
+            )));
+        }
         if reason.chars().count() > REASON_CHARS_MAX {
             return Err(OpsError::Field(text!(
                 "the reason can have at most {max} characters",
@@ -316,6 +378,14 @@ impl From<BlocklistEntry> for BlockInfo {
             hits: entry.hits,
         }
     }
+}
+
+/// Whether anybody can register subdomains of this normalised domain, as of `com` and `co.uk`. The block list refuses
+/// it: the entry would hold for all of them.
+#[must_use]
+pub fn is_public_suffix(domain: &str) -> bool {
+    let is_ipv6 = domain.starts_with('[');
+    !is_ipv6 && registrable_domain(&format!("a.{domain}")).len() > domain.len()
 }
 
 fn action<'a>(act: &'static str, address: &'a str, reason: &str) -> AuditAction<'a> {

@@ -103,6 +103,9 @@ async fn addresses_of_this_server_and_other_texts_are_refused() {
             ("pubsub.example.net", "belongs to this server"),
             ("juliet@localhost", "lock it instead"),
             ("eve@spam.example/phone", "neither an address"),
+            ("COM.", "an ending of domains"),
+            ("co.uk", "an ending of domains"),
+            ("github.io", "an ending of domains"),
             ("two words", "neither an address"),
             ("", "neither an address"),
         ] {
@@ -117,6 +120,32 @@ async fn addresses_of_this_server_and_other_texts_are_refused() {
         );
         assert!(listed(&blocklist, "").await.is_empty());
     }
+}
+
+#[tokio::test]
+async fn a_list_is_blocked_up_to_its_first_refused_address() {
+    let harness = Harness::open().await;
+    let (blocklist, _, servers) = open(&harness, true);
+    let addresses = ["Spam.co.uk", "spam@com", "192.0.2.1", "[2001:db8::1]"];
+    let blocked = blocklist.block_all(&local(), &addresses).await.unwrap();
+    assert_eq!(blocked, addresses.map(str::to_lowercase));
+    assert_eq!(servers.closed.lock().unwrap().len(), 3);
+    let refused = blocklist.block_all(&local(), &["a.example", "org", "b.example"]).await;
+    assert!(matches!(refused, Err(OpsError::Field(_))));
+    for (address, expected) in [("eve@a.example", true), ("eve@b.example", false), ("a@b.com", false)] {
+        assert_eq!(harness.router.blocklist().blocks(&jid(address)), expected, "{address}");
+    }
+}
+
+#[tokio::test]
+async fn to_unblock_a_domain_leaves_its_exemption() {
+    let harness = Harness::open().await;
+    let (blocklist, ..) = open(&harness, true);
+    blocklist.block(&local(), "spam.example", "").await.unwrap();
+    blocklist.exempt(&local(), "good.example", "").await.unwrap();
+    blocklist.unblock(&local(), "spam.example").await.unwrap();
+    assert!(blocklist.unblock(&local(), "good.example").await.is_err());
+    assert_eq!(listed(&blocklist, "").await, ["good.example"]);
 }
 
 #[tokio::test]

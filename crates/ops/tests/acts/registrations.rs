@@ -69,3 +69,28 @@ async fn accounts_that_nobody_approves_and_old_addresses_expire() {
     let old = accounts.origin(&local(), "old@one.example").await.unwrap().unwrap();
     assert_eq!((old.source, old.address), (AccountSource::OpenRegistration, None));
 }
+
+#[tokio::test]
+async fn the_young_days_begin_when_an_account_that_waits_is_unlocked() {
+    let (fixture, lock, no_keys) = (fixture().await, Lock::until_approval(), Credentials::default());
+    let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
+    let registration = NewRegistration {
+        address: [192, 0, 2, 1].into(),
+        invited_by: None,
+        young_until: Some(1),
+        quota: None,
+        reserved_since: 0,
+    };
+    let new = NewAccount {
+        lock: Some(&lock),
+        source: AccountSource::OpenRegistration,
+        registration: Some(&registration),
+        ..NewAccount::open(host, "bot", &no_keys)
+    };
+    fixture.storage.accounts().add(&new).await.unwrap();
+    let (accounts, bot) = (&fixture.accounts, "bot@one.example");
+    accounts.unlock(&local(), bot).await.unwrap();
+    assert_eq!(accounts.get(&local(), bot).await.unwrap().lock, None);
+    let origin = accounts.origin(&local(), bot).await.unwrap().unwrap();
+    assert!(origin.young_until.is_some());
+}

@@ -1,11 +1,11 @@
-//! Warnings about senders that flood.
+//! Senders that flood: warnings about them, and what local ones leave.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use ops::{LocalSessions, Role, Senders};
+use ops::{Accounts, Audit, LocalSessions, Lock, NoSessions, OpsError, Removed, Role, Senders, SessionControl};
 use testkit::test_router::{Harness, jid};
 
-use crate::{administrator, reader};
+use crate::{administrator, local, reader};
 
 #[tokio::test]
 async fn a_warning_names_each_domain_that_keeps_hitting_limits_until_it_is_blocked() {
@@ -31,4 +31,83 @@ async fn a_warning_names_each_domain_that_keeps_hitting_limits_until_it_is_block
     assert_eq!(list.of_domain("chat.b.example"), (0, 60));
     let chief = administrator("chief@localhost", Role::Host("localhost".to_owned()));
     assert_eq!(senders.list(&chief).await.unwrap().senders, []);
+}
+
+const EVE: &str = "eve@localhost";
+
+/// A server on which Eve and Steve have each left a message and a contact request for Juliet.
+async fn flooded() -> Harness {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    for sender in ["eve@localhost/x", "steve@localhost/x"] {
+        let mut client = harness.client(sender).await;
+        client
+            .sends("<message type='chat' to='juliet@localhost'><body>Buy</body></message>")
+            .await;
+        client.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
+        client.leaves().await;
+    }
+    harness
+}
+
+fn accounts(harness: &Harness, is_running: bool) -> Accounts {
+    let live: Arc<dyn SessionControl> = match is_running {
+        true => Arc::new(LocalSessions(harness.router.clone())),
+        false => Arc::new(NoSessions),
+    };
+    let storage = harness.router.storage();
+    let audit = Audit::new(storage.clone(), "here".into());
+    Accounts::new(storage.clone(), live, harness.authenticator.clone(), audit)
+}
+
+async fn waiting_for_juliet(harness: &Harness) -> usize {
+    let (juliet, log) = (
+        harness.account("juliet@localhost").await,
+        harness.router.storage().log(),
+    );
+    log.undelivered(juliet.id.into(), None, 9).await.unwrap().len()
+}
+
+#[tokio::test]
+async fn to_stop_a_local_spammer_removes_what_an_ordinary_lock_leaves() {
+    for is_running in [true, false] {
+        let harness = flooded().await;
+        let (accounts, no_reason) = (accounts(&harness, is_running), Lock::default());
+        let lock = Lock {
+            reason: Some("spam".to_owned()),
+            until: None,
+        };
+        accounts.lock(&local(), EVE, &lock).await.unwrap();
+        let other_chief = administrator("chief@example.net", Role::Host("example.net".to_owned()));
+        for actor in [reader(), other_chief] {
+            let refused = accounts.stop(&actor, EVE, &no_reason).await;
+            assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+        }
+        let own = accounts.stop(&administrator(EVE, Role::Owner), EVE, &no_reason).await;
+        assert!(matches!(own, Err(OpsError::Refused(_))), "{own:?}");
+        let stopped = accounts.stop(&local(), EVE, &no_reason).await.unwrap();
+        assert_eq!((stopped.removed.messages, stopped.removed.requests), (1, 1));
+        assert_eq!(accounts.get(&local(), EVE).await.unwrap().lock, Some(lock));
+        assert_eq!(waiting_for_juliet(&harness).await, 1, "that of Steve");
+    }
+}
+
+#[tokio::test]
+async fn the_messages_of_a_deleted_spammer_can_be_removed() {
+    let harness = flooded().await;
+    let (accounts, lock) = (accounts(&harness, true), Lock::default());
+    accounts.delete(&local(), EVE).await.unwrap();
+    assert_eq!(accounts.stop(&local(), EVE, &lock).await.unwrap().removed.messages, 1);
+    let again = accounts.stop(&local(), EVE, &lock).await;
+    assert!(matches!(again, Err(OpsError::NoAccount(_))), "{again:?}");
+}
+
+#[tokio::test]
+async fn a_removal_that_takes_too_long_goes_on_after_the_answer() {
+    let (harness, eve, mut removed) = (flooded().await, jid(EVE), Removed::default());
+    let removal = harness.router.remove_sent_by(&eve, &mut removed, Duration::ZERO);
+    assert!(!removal.await.unwrap());
+    while waiting_for_juliet(&harness).await > 1 {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

@@ -178,7 +178,7 @@ impl Service for BlocklistService {
         NAME
     }
 
-    /// A user on another node has blocked somebody.
+    /// Another node removes the stored messages of a sender.
     async fn node_message(&self, cx: &Context, _node: u64, _message: Bytes) {
         cx.router.note_block();
     }

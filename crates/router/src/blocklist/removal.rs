@@ -6,11 +6,11 @@ use std::{
     time::Duration,
 };
 
-use protocol::{Element, Jid, PresenceType, Stanza, ns};
-use storage::{LogId, Removal, StorageError};
+use protocol::{Jid, PresenceType, Stanza};
+use storage::{LogId, Removal, Storage, StorageError};
 
 use super::{Rules, changes::NAME};
-use crate::{Account, Context, Router, Session, deliver, peers::frame::Frame};
+use crate::{Account, Context, Router, Session, admission::removed_from_room, deliver, peers::frame::Frame};
 
 /// Time after a block in which messages that were on their way are still stored, in microseconds.
 const LATE_MICROS: i64 = 5_000_000;
@@ -41,10 +41,36 @@ impl Router {
     pub async fn remove_blocked(&self, removed: &mut Removed, limit: Duration) -> Result<bool, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| self.blocklist().blocks(&sender));
         let roster_changed = |account: &str| self.reload_profile(account);
-        let mut removal = removal(&is_blocked, &roster_changed);
-        let outcome = tokio::time::timeout(limit, self.storage().waiting().remove_for_all(&mut removal)).await;
-        removed.add(&removal);
-        outcome.map_or(Ok(false), |outcome| outcome.map(|()| true))
+        removed
+            .sweep(self.storage(), removal(&is_blocked, &roster_changed), limit)
+            .await
+    }
+
+    /// Like [`Self::remove_blocked`], for the bare JID of a local account that is locked or deleted. If `limit` is over
+    /// before the end, this node continues in the background until it stops.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn remove_sent_by(
+        self: &Arc<Self>,
+        sender: &Jid,
+        removed: &mut Removed,
+        limit: Duration,
+    ) -> Result<bool, StorageError> {
+        let cx = self.context();
+        cx.announce_removal(cx.nodes());
+        let (router, sender) = (Arc::clone(self), sender.clone());
+        let is_finished = removed.sweep_sender(self.storage(), Some(self), &sender, limit).await?;
+        if !is_finished {
+            tokio::spawn(async move {
+                let mut rest = Removed::default();
+                let sweep = rest.sweep_sender(router.storage(), Some(&router), &sender, Duration::MAX);
+                if let Err(error) = sweep.await {
+                    tracing::warn!(target: "router", %error, %sender, "could not remove all that an account has sent");
+                }
+            });
+        }
+        Ok(is_finished)
     }
 
     /// Returns whether the block list has changed since the last call, so that [`Self::remove_blocked`] may find
@@ -117,11 +143,7 @@ impl Context {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| is_blocked(&sender));
         let roster_changed = |account: &str| self.router.reload_profile(account);
         let (mut removal, mut removed) = (removal(&is_blocked, &roster_changed), Removed::default());
-        self.router.note_block();
-        for node in self.router.cluster_state().nodes_of(&account.jid) {
-            // A node that misses this closes a slow session, whose client then logs in again.
-            let _ = self.send_to_service(node, NAME, &[]);
-        }
+        self.announce_removal(self.router.cluster_state().nodes_of(&account.jid));
         self.storage().waiting().remove_for(account.id, &mut removal).await?;
         removed.add(&removal);
         Ok(removed)
@@ -131,9 +153,46 @@ impl Context {
     pub fn discard_row(&self, session: &Session, row: LogId) {
         self.router.discard_row(session, row);
     }
+
+    /// Tells this node, and these others, that stored messages are about to be removed.
+    fn announce_removal(&self, nodes: impl IntoIterator<Item = u64>) {
+        self.router.note_block();
+        for node in nodes {
+            // A node that misses this closes a slow session, whose client then logs in again.
+            let _ = self.send_to_service(node, NAME, &[]);
+        }
+    }
 }
 
 impl Removed {
+    /// Removes what one bare JID has left for all accounts, and adds the numbers. `router` is that of the running
+    /// server, if there is one. Returns false if `limit` was over before the end.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn sweep_sender(
+        &mut self,
+        storage: &Storage,
+        router: Option<&Router>,
+        sender: &Jid,
+        limit: Duration,
+    ) -> Result<bool, StorageError> {
+        let is_sender = |peer: &str| peer.split('/').next() == Some(sender.as_str());
+        let roster_changed = |account: &str| router.iter().for_each(|router| router.reload_profile(account));
+        self.sweep(storage, removal(&is_sender, &roster_changed), limit).await
+    }
+
+    async fn sweep(
+        &mut self,
+        storage: &Storage,
+        mut removal: Removal<'_>,
+        limit: Duration,
+    ) -> Result<bool, StorageError> {
+        let outcome = tokio::time::timeout(limit, storage.waiting().remove_for_all(&mut removal)).await;
+        self.add(&removal);
+        outcome.map_or(Ok(false), |outcome| outcome.map(|()| true))
+    }
+
     fn add(&mut self, removal: &Removal<'_>) {
         self.messages += removal.messages;
         self.held += removal.held;
@@ -173,16 +232,7 @@ fn unavailable_for(session: &Session, is_blocked: impl Fn(&Jid) -> bool) -> Vec<
         .filter(|to| !to.is_bare() && is_blocked(to))
     {
         session.remove_directed(&to);
-        presences.push(unavailable(to).child(&removed_from_room()));
+        presences.push(removed_from_room(to));
     }
     presences
-}
-
-/// XEP-0045 §15.6: the user is no longer in the room, for a technical reason.
-fn removed_from_room() -> Element {
-    let item = Element::new("item", ns::MUC_USER)
-        .attr("affiliation", "none")
-        .attr("role", "none");
-    let statuses = ["110", "333"].map(|code| Element::new("status", ns::MUC_USER).attr("code", code));
-    Element::new("x", ns::MUC_USER).child(item).children_from(statuses)
 }
