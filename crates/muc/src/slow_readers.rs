@@ -68,7 +68,7 @@ pub(crate) fn is_slow(cx: &Context, client: &Jid) -> bool {
     let mut sessions = sessions.iter().filter(|session| session.jid == *client);
     sessions.any(|session| {
         let inbox = &session.inbox;
-        inbox.waiting_bytes() >= UNREAD_BYTES_MAX || inbox.waiting() >= inbox.capacity() / 8 * 7
+        inbox.waiting_bytes() >= UNREAD_BYTES_MAX || inbox.has_too_many()
     })
 }
 

@@ -3,27 +3,30 @@
 //! Each class of senders has a part of the inbox, and a sender that floods has a share of that. Messages that can be
 //! stored are not refused here. In a crowded inbox they get a row in the log, and so count against the account's quota.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::{
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::Arc,
+};
 
-use limits::{Bound, Limit, Unit};
-use protocol::{Condition, ErrorType, Kind, MessageType, Stanza, StanzaError, ns};
+use limits::{Bound, Full, Limit, Unit};
+use protocol::{Condition, Element, ErrorType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 
-use crate::{Context, FilterResult, Router, Sender, Session, Trust, expects_answer, inbox::Part};
+use crate::{Context, Delivery, FilterResult, Router, Sender, Session, Trust, deliver, expects_answer, inbox::Part};
 
 const REMOTE_STRANGERS: Part = Part { free: 6, max: 12 };
-const LOCAL_STRANGERS: Part = Part { free: 16, max: 20 };
+const LOCAL_STRANGERS: Part = Part { free: 12, max: 16 };
 /// Large, because a room sends the presence of all its occupants at once.
-const CONTACTS: Part = Part { free: 24, max: 28 };
-/// A local room removes an occupant who does not keep up, which usually happens before.
-const LOCAL_ROOMS: Part = Part { free: 28, max: 28 };
+const CONTACTS: Part = Part { free: 24, max: 30 };
+/// Messages of any room, and presence of a local one. A client that misses a message leaves the room.
+const ROOMS: Part = Part { free: 28, max: 28 };
 
 pub(crate) const INBOX: Limit = Limit {
     name: "sessions_inbox",
     subject: "Stanzas that wait for a client and cannot be stored, such as presence",
     unit: Unit::Count,
     bounds: &[("session", Bound::Property("sessions.inbox_stanzas"))],
-    excess: "Remote strangers fill three eighths of it at most, local strangers five eighths, contacts and rooms seven \
-             eighths. The same holds for its 4 MiB. Further stanzas of them are refused, and the session stays.",
+    excess: "Remote strangers fill three eighths of it at most, local strangers half, rooms seven eighths, and contacts \
+             nearly all. The same holds for its 4 MiB. Further stanzas of them are refused, and the session stays.",
 };
 
 impl Router {
@@ -41,15 +44,50 @@ impl Router {
         let Some(part) = self.part_of(&sender, stanza) else {
             return FilterResult::Continue;
         };
-        if session.inbox.admit(part, self.share_of(&sender, stanza), size) {
+        let Err(full) = session.inbox.admit(part, self.share_of(&sender, stanza), size) else {
             return FilterResult::Continue;
-        }
+        };
         INBOX.count_refusal();
-        // A contact is refused only when the client is far behind, which need not be the contact's fault.
-        if sender.trust.is_stranger() {
+        // A contact is refused only when the client is far behind, which need not be the contact's fault. And the client
+        // may have asked for an answer.
+        let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
+        if sender.trust.is_stranger() && full == Full::Share && !is_answer {
             self.note_excess(&sender.jid, &INBOX);
         }
         refusal(sender.trust, stanza).map_or(FilterResult::Drop, FilterResult::Refuse)
+    }
+
+    /// Like [`Self::admit`], for a stanza that may be a message of a room. A client cannot see that it has missed one. So it
+    /// leaves the room, and is told why. It can enter again, and read the room's archive.
+    pub(crate) fn admit_or_leave(self: &Arc<Self>, session: &Session, stanza: &Stanza) -> FilterResult {
+        let decision = self.admit(session, stanza);
+        let is_missed = !decision.is_continue()
+            && stanza.kind == Kind::Message(MessageType::Groupchat)
+            && (stanza.has("body", ns::CLIENT) || stanza.has("subject", ns::CLIENT));
+        let Some(room) = stanza.from.as_ref().filter(|_| is_missed) else {
+            return decision;
+        };
+        let is_in_room = |to: &Jid| !to.is_bare() && to.bare_str() == room.bare_str();
+        for occupant in session.directed().into_iter().filter(is_in_room) {
+            session.remove_directed(&occupant);
+            deliver::send_to_session(
+                self,
+                session,
+                removed_from_room(occupant.clone()).to(session.jid.clone()),
+            );
+            let leaving = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
+            let router = self.clone();
+            (self.cluster_state()).spawn(async move { router.route(leaving.to(occupant)).await });
+        }
+        decision
+    }
+
+    /// Marks a stored message if it is [of a stranger](Delivery::is_of_stranger).
+    pub(crate) fn mark_stranger(&self, session: &Session, mut message: Delivery) -> Delivery {
+        message.is_of_stranger = message.log_id.is_some()
+            && !session.inbox.is_nearly_empty(message.stanza.size())
+            && self.sender_of(&session.account, &message.stanza).trust.is_stranger();
+        message
     }
 
     /// Whether a message that can be stored exceeds what is free for its sender in a session's inbox.
@@ -66,7 +104,8 @@ impl Router {
     fn part_of(&self, sender: &Sender<'_>, stanza: &Stanza) -> Option<Part> {
         match sender.trust {
             Trust::Trusted => None,
-            Trust::Contact if self.is_relay(&sender.jid) => (!is_own_presence(stanza)).then_some(LOCAL_ROOMS),
+            Trust::Contact if self.is_relay(&sender.jid) => (!is_own_presence(stanza)).then_some(ROOMS),
+            Trust::Contact if stanza.kind == Kind::Message(MessageType::Groupchat) => Some(ROOMS),
             Trust::Contact => Some(CONTACTS),
             Trust::LocalStranger => Some(LOCAL_STRANGERS),
             Trust::RemoteStranger => Some(REMOTE_STRANGERS),
@@ -96,16 +135,29 @@ fn is_own_presence(stanza: &Stanza) -> bool {
     })
 }
 
+/// Tells a client that it is no longer this occupant of a room, for a technical reason (XEP-0045 §15.6).
+pub(crate) fn removed_from_room(occupant: Jid) -> Stanza {
+    let item = Element::new("item", ns::MUC_USER)
+        .attr("affiliation", "none")
+        .attr("role", "none");
+    let statuses = ["110", "333"].map(|code| Element::new("status", ns::MUC_USER).attr("code", code));
+    let x = Element::new("x", ns::MUC_USER).child(item).children_from(statuses);
+    Stanza::presence(PresenceType::Unavailable).from(occupant).child(&x)
+}
+
 /// The error for the sender of a refused stanza, if it gets one.
 fn refusal(trust: Trust, stanza: &Stanza) -> Option<StanzaError> {
     match stanza.kind {
+        // A room may take an error for a sign that the occupant is gone.
+        Kind::Message(MessageType::Groupchat) | Kind::Presence(_) => None,
         // As for an account that is offline: a stranger must not learn that it is not.
         Kind::Message(_) if trust.is_stranger() => {
             let has_text = expects_answer(stanza) && stanza.has("body", ns::CLIENT);
-            has_text.then(|| Condition::ServiceUnavailable.into())
+            has_text.then(|| match stanza.has("x", ns::MUC_USER) {
+                true => Condition::ResourceConstraint.into(),
+                false => Condition::ServiceUnavailable.into(),
+            })
         }
-        // A room may take an error for a sign that the occupant is gone.
-        Kind::Message(MessageType::Groupchat) | Kind::Presence(_) => None,
         Kind::Message(_) | Kind::Iq(_) => expects_answer(stanza).then(|| {
             let text = "too many stanzas wait for the recipient; try again later";
             StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait)

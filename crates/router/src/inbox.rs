@@ -22,7 +22,7 @@ mod remote;
 mod shared;
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, HashMap, VecDeque},
     task::{Context, Poll, Waker},
 };
 
@@ -90,6 +90,8 @@ struct State {
     shared: SharedPart,
     /// Fill that senders have added while the inbox was crowded, by their class and their hash.
     shares: BTreeMap<(Part, u64), u64>,
+    /// Rows of the strangers' messages that have come since the inbox was empty.
+    strangers_rows: BTreeSet<LogId>,
 }
 
 /// Event for the session.
@@ -158,7 +160,8 @@ impl Inbox {
             return Err(Refused::Closed(delivery));
         }
         let (space, bytes_max) = (state.free_space(self.capacity), state.bytes_max());
-        let is_for_log = delivery.log_id.is_some() && state.is_nearly_full(delivery.stanza.size(), self.capacity);
+        let is_for_log = state.is_for_log(&delivery, self.capacity);
+        state.note_stranger(&delivery);
         let State {
             queue,
             overflow,
@@ -275,6 +278,9 @@ impl Inbox {
         if state.queue.is_empty() && !state.is_notified {
             if state.needs_rows() {
                 return Poll::Ready(InboxEvent::Rows);
+            }
+            if state.overflow.is_empty() && !state.held.has_rows() {
+                state.strangers_rows.clear();
             }
             state.register_waker(cx);
             return Poll::Pending;

@@ -41,7 +41,9 @@ impl Router {
                 Some((row.id, carbons::for_session(&session, message)))
             });
             let read: HashMap<_, _> = read.collect();
-            let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(|row| router.may_be_removed(*row));
+            // A stranger must not end a session with a message that another client acknowledges first.
+            let is_no_gap = |row: &LogId| router.may_be_removed(*row) || session.inbox.is_of_stranger(*row);
+            let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_no_gap);
             let has_gap = !lost.is_empty() || read.len() < rows.len();
             session.inbox.refill_without(read, &removed);
             removed.into_iter().for_each(|row| session.release_row(row));

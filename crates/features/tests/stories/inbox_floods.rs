@@ -151,3 +151,75 @@ async fn a_client_gets_all_occupants_of_a_company_wide_room_at_once() {
     }
     assert_eq!(read_all(&harness, &mut juliet).await.len(), 3000);
 }
+
+fn in_room(room: &str, text: &str) -> String {
+    format!("<message type='groupchat' from='{room}/romeo' to='{JULIET}'><body>{text}</body></message>")
+}
+
+#[tokio::test]
+async fn a_client_that_would_miss_a_message_of_a_room_leaves_it_and_is_told() {
+    const ROOM: &str = "all@rooms.example";
+    let (harness, others, mut juliet) = victim(320).await;
+    juliet.sends(&join(&format!("{ROOM}/juliet"))).await;
+    others.skip();
+    for number in 0..400 {
+        let presence = format!("<presence from='{ROOM}/n{number}' to='{JULIET}'/>");
+        harness.arrives(&presence).await;
+    }
+    for number in 0..20 {
+        harness.arrives(&in_room(ROOM, &format!("early {number}"))).await;
+    }
+    others.receive_nothing();
+    for _ in 0..100 {
+        harness.arrives(&in_room(ROOM, "late")).await;
+    }
+    harness.router.settled().await;
+    others.receive(&format!(
+        "<presence type='unavailable' from='{JULIET}' to='{ROOM}/juliet'/>"
+    ));
+    others.receive_nothing();
+    let all = read_all(&harness, &mut juliet).await;
+    assert!(has(&all, "early 19"), "presence leaves room for messages");
+    assert_eq!(all.iter().filter(|xml| xml.contains("code='333'")).count(), 1);
+}
+
+#[tokio::test]
+async fn stored_messages_of_a_stranger_leave_room_and_end_no_session_when_another_client_takes_them() {
+    let (harness, _others, mut juliet) = victim(4096).await;
+    let mut desktop = harness.online("juliet@localhost/desktop").await;
+    let (mut mallory, long) = (harness.client("mallory@localhost/x").await, "x".repeat(100_000));
+    let hint = "<no-permanent-store xmlns='urn:xmpp:hints'/>";
+    for kind in ["headline", "chat"] {
+        for _ in 0..40 {
+            let message = format!("<message type='{kind}' to='juliet@localhost'><body>{long}</body>{hint}</message>");
+            mallory.sends(&message).await;
+            read_all(&harness, &mut desktop).await;
+            desktop.acknowledges();
+        }
+    }
+    assert!(juliet.session.inbox.waiting_bytes() <= router::INBOX_BYTES_MAX / 2);
+    harness.router.storage().log().flush().await.unwrap();
+    harness
+        .arrives(&format!(
+            "<message type='chat' from='{ROMEO}' to='{JULIET}'><body>Dear</body></message>"
+        ))
+        .await;
+    assert!(has(&read_all(&harness, &mut juliet).await, "Dear"));
+}
+
+#[tokio::test]
+async fn a_flood_from_a_room_gets_no_error_for_which_rooms_remove_an_occupant() {
+    for kind in ["chat", "groupchat"] {
+        let (harness, others, _juliet) = victim(100).await;
+        let message = format!(
+            "<message type='{kind}' from='ball@rooms.example/tybalt' to='{JULIET}'><body>Boy!</body>\
+             <no-store xmlns='urn:xmpp:hints'/><x xmlns='http://jabber.org/protocol/muc#user'/></message>"
+        );
+        for _ in 0..150 {
+            harness.arrives(&message).await;
+        }
+        let errors: Vec<_> = others.take().iter().filter_map(StanzaError::of).collect();
+        assert_eq!(errors.is_empty(), kind == "groupchat");
+        assert!(errors.iter().all(|it| it.condition == Condition::ResourceConstraint));
+    }
+}

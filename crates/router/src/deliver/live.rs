@@ -140,10 +140,11 @@ fn send_to_recipients(
             account.in_flight().give_back(row, session.generation);
         }
     };
+    let push = |session: &Session, stanza| session.inbox.push(router.mark_stranger(session, id.delivery(stanza)));
     if !recipients.copies.local.is_empty() {
         let copy = Carbon::Received.of(&flow.stanza, &account.jid);
         for session in &recipients.copies.local {
-            match session.inbox.push(id.delivery(copy.clone().to(session.jid.clone()))) {
+            match push(session, copy.clone().to(session.jid.clone())) {
                 Ok(()) => taken.by_copy = true,
                 Err(_) => release_row(session),
             }
@@ -153,12 +154,12 @@ fn send_to_recipients(
         return taken;
     };
     for session in others {
-        match session.inbox.push(id.delivery(flow.stanza.clone())) {
+        match push(session, flow.stanza.clone()) {
             Ok(()) => taken.by_recipient = true,
             Err(_) => release_row(session),
         }
     }
-    match last.inbox.push(id.delivery(flow.take_stanza())) {
+    match push(last, flow.take_stanza()) {
         Ok(()) => taken.by_recipient = true,
         Err(refused) => {
             if taken.is_any() {

@@ -1,5 +1,7 @@
 //! Choice of the sessions that get a message (RFC 6121 §8.5).
 
+use std::sync::Arc;
+
 use protocol::{Jid, Kind, MessageType, Stanza};
 use smallvec::SmallVec;
 
@@ -148,10 +150,10 @@ impl Recipients {
 
     /// Leaves out the sessions on this node that do not [admit](Router::admit) a message. Returns the decision of the
     /// last one if no recipient is left.
-    pub(super) fn keep_admitted(&mut self, router: &Router, message: &Stanza) -> FilterResult {
+    pub(super) fn keep_admitted(&mut self, router: &Arc<Router>, message: &Stanza) -> FilterResult {
         let mut refusal = FilterResult::Continue;
         for sessions in [&mut self.copies.local, &mut self.local] {
-            sessions.retain(|session| match router.admit(session, message) {
+            sessions.retain(|session| match router.admit_or_leave(session, message) {
                 FilterResult::Continue => true,
                 other => {
                     refusal = other;

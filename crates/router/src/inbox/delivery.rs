@@ -13,6 +13,9 @@ pub struct Delivery {
     /// ID that tells when the stanza was sent. A message without a row gets it if it must be stored later. So it keeps
     /// its place among the others.
     pub sent_id: LogId,
+    /// Whether it is a stored message of a stranger for a busy inbox. It then waits in the log early, and the session does
+    /// without it if its row is gone by then.
+    pub is_of_stranger: bool,
 }
 
 impl Delivery {
@@ -29,6 +32,7 @@ impl Delivery {
             stanza: Box::new(stanza),
             log_id: None,
             sent_id,
+            is_of_stranger: false,
         }
     }
 

@@ -2,7 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{DeferredQueue, INBOX_BYTES_OWN, Inbox, State};
+use limits::Full;
+use storage::LogId;
+
+use super::{DeferredQueue, Delivery, INBOX_BYTES_OWN, Inbox, State};
 
 /// Fill of an inbox that has all the stanzas, or all the bytes, that it can take.
 const FULL: u64 = 1 << 24;
@@ -10,6 +13,10 @@ const FULL: u64 = 1 << 24;
 const STEP: u64 = FULL / 32;
 /// Maximum number of senders whose shares are remembered.
 const SHARES_MAX: usize = 256;
+/// Fill from which stored messages of strangers wait in the log, in 32nds.
+const STRANGERS_IN_MEMORY: u64 = 12;
+/// Maximum number of their rows that are remembered. The quota of stored messages usually allows fewer.
+const STRANGERS_ROWS_MAX: usize = 4096;
 
 /// Room for a class of senders, in 32nds of the inbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,16 +40,27 @@ impl Inbox {
         self.state.lock().fill_with(bytes, self.capacity) > part.free * STEP
     }
 
-    /// Counts a stanza of this size in bytes for a sender, who is known by a hash. Returns false if there is no room.
-    pub(crate) fn admit(&self, part: Part, sender: u64, bytes: usize) -> bool {
+    /// Whether seven eighths of the stanzas that may wait do so, without the messages that wait in the log.
+    #[must_use]
+    pub fn has_too_many(&self) -> bool {
+        self.state.lock().stanzas() >= self.capacity / 8 * 7
+    }
+
+    /// Whether this row waits for the session, and is a message of a stranger.
+    pub(crate) fn is_of_stranger(&self, row: LogId) -> bool {
+        self.state.lock().strangers_rows.contains(&row)
+    }
+
+    /// Counts a stanza of this size in bytes for a sender, who is known by a hash. The error is the bound without room.
+    pub(crate) fn admit(&self, part: Part, sender: u64, bytes: usize) -> Result<(), Full> {
         let mut state = self.state.lock();
         let fill = state.fill_with(bytes, self.capacity);
         if fill <= part.free * STEP {
             state.shares.retain(|(other, _), _| *other != part);
-            return true;
+            return Ok(());
         }
         if fill > part.max * STEP {
-            return false;
+            return Err(Full::Total);
         }
         if state.shares.len() >= SHARES_MAX {
             state.shares.clear();
@@ -53,7 +71,7 @@ impl Inbox {
         if has_room {
             *used += cost;
         }
-        has_room
+        has_room.then_some(()).ok_or(Full::Share)
     }
 }
 
@@ -65,11 +83,25 @@ impl State {
         self.queue.len() + self.overflow.stanzas() + self.held.queue.stanzas() + deferred.sum::<usize>()
     }
 
-    /// Whether a message of this size in bytes should wait in the log, behind the queue. The last eighth of the inbox
-    /// stays free for stanzas that cannot wait there.
-    pub(super) fn is_nearly_full(&self, bytes: usize, capacity: usize) -> bool {
-        let has_too_many = self.queue.len() >= capacity - capacity / 8;
-        !self.queue.is_empty() && (has_too_many || self.bytes() + bytes > self.bytes_max() / 8 * 7)
+    /// Whether a message should wait in the log, behind the queue. The last eighth of the inbox stays free for stanzas
+    /// that cannot wait there, and much more if the message is from a stranger.
+    pub(super) fn is_for_log(&self, message: &Delivery, capacity: usize) -> bool {
+        if message.log_id.is_none() || self.queue.is_empty() {
+            return false;
+        }
+        let bytes = message.stanza.size();
+        self.queue.len() >= capacity - capacity / 8
+            || self.bytes() + bytes > self.bytes_max() / 8 * 7
+            || message.is_of_stranger && self.fill_with(bytes, capacity) > STRANGERS_IN_MEMORY * STEP
+    }
+
+    /// Remembers the row of a message if it is from a stranger.
+    pub(super) fn note_stranger(&mut self, message: &Delivery) {
+        self.strangers_rows
+            .extend(message.log_id.filter(|_| message.is_of_stranger));
+        if self.strangers_rows.len() > STRANGERS_ROWS_MAX {
+            self.strangers_rows.pop_first();
+        }
     }
 
     /// Fill with one more stanza of this size in bytes.

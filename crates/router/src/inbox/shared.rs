@@ -55,7 +55,7 @@ impl Drop for SharedPart {
 #[derive(Debug, Default)]
 pub(super) struct StateLock {
     state: Mutex<State>,
-    /// Number of the stanzas that wait, and their size in bytes.
+    /// Number of the stanzas that wait, and their size in bytes. The number is the highest one while the queue overflows.
     pub(super) stanzas: AtomicUsize,
     pub(super) bytes: AtomicUsize,
 }
@@ -88,7 +88,12 @@ impl Drop for StateGuard<'_> {
         let bytes = self.0.bytes();
         self.0.shared.set_used(bytes.saturating_sub(INBOX_BYTES_OWN));
         self.1.bytes.store(bytes, Ordering::Relaxed);
-        self.1.stanzas.store(self.0.stanzas(), Ordering::Relaxed);
+        let stanzas = if self.0.overflow.is_empty() {
+            self.0.stanzas()
+        } else {
+            usize::MAX
+        };
+        self.1.stanzas.store(stanzas, Ordering::Relaxed);
     }
 }
 

@@ -49,7 +49,7 @@ impl Router {
             let Some(session) = self.session_of(target.generation, &jid) else {
                 continue;
             };
-            let decision = position.row.is_none().then(|| self.admit(&session, stanza));
+            let decision = position.row.is_none().then(|| self.admit_or_leave(&session, stanza));
             if let Some(decision) = decision.filter(|decision| !decision.is_continue()) {
                 refusal = refusal.or((!is_copy).then_some(decision));
                 continue;
@@ -86,7 +86,7 @@ impl Router {
             self.storage().log().observe(row);
             in_flight.arrive(row, session.generation, node);
         }
-        let delivery = delivery(stanza, position.row);
+        let delivery = self.mark_stranger(session, delivery(stanza, position.row));
         let is_taken = self.push_behind(node, session, position.behind, delivery).is_ok();
         if let Some(row) = position.row.filter(|_| !is_taken) {
             in_flight.give_back(row, session.generation);
