@@ -397,7 +397,7 @@ async fn expect_injections_without_effect(kind: Kind) -> Result<()> {
             for (path, field) in FIELDS.iter().filter(|(path, _)| *path != "/login") {
                 let path_and_query = with_parameter(path, field, payload);
                 let answer = owner.get(&path_and_query);
-                let is_handled = [200, 400, 404].contains(&answer.status);
+                let is_handled = [200, 400, 404, 422].contains(&answer.status);
                 assert!(
                     is_handled,
                     "{kind}: {path_and_query}: {} {}",

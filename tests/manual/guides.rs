@@ -33,7 +33,7 @@ macro_rules! guides {
 
 guides! {
     accounts api backup certificates clients cluster configuration domain federation first_start ldap monitoring
-    moving_in production proxies rooms troubleshooting upgrade
+    moving_in production proxies public_server rooms troubleshooting upgrade
 }
 
 #[test]

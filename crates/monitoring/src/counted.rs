@@ -91,8 +91,6 @@ declare! {
     OFFLINE_MESSAGES_DROPPED: Counter = Counter "hearth_offline_messages_dropped_total";
     /// Notifications that were sent to push services.
     PUSH_NOTIFICATIONS: LabelledCounter = Counter "hearth_push_notifications_total" [PUSH_RESULT];
-    /// Push notifications that were dropped because too many were waiting.
-    PUSH_NOTIFICATIONS_DROPPED: Counter = Counter "hearth_push_notifications_dropped_total";
     /// Pubsub and PEP notifications that were dropped because too many were waiting.
     PUBSUB_NOTIFICATIONS_DROPPED: Counter = Counter "hearth_pubsub_notifications_dropped_total";
     /// Reports of spam and abuse from users.
@@ -100,10 +98,6 @@ declare! {
 
     // Chat rooms and files
 
-    /// Stanzas for chat rooms that were refused by a rate limit.
-    MUC_STANZAS_REFUSED_FOR_RATE: Counter = Counter "hearth_muc_stanzas_refused_for_rate_total";
-    /// Entries and exits that are missing in the visits of chat rooms, because too many were waiting for the database.
-    MUC_VISITS_NOT_RECORDED: Counter = Counter "hearth_muc_visits_not_recorded_total";
     /// Files that were uploaded.
     FILES_UPLOADED: Counter = Counter "hearth_files_uploaded_total";
     /// Size of the files that were uploaded.

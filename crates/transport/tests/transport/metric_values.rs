@@ -88,12 +88,15 @@ fn connections_refusals_and_handshakes_are_counted() {
         ("hearth_connections_accepted_total[]", 1.0),
         ("hearth_connections_open[]", 0.0),
         ("hearth_connections_refused_total[reason=address]", 2.0),
+        ("hearth_limit_refusals_total[limit=connections_of_address]", 2.0),
+        ("hearth_limit_used[limit=connections_of_address]", 0.0),
         ("hearth_tls_handshakes_failed_total[reason=hung_up]", 1.0),
         ("hearth_tls_handshakes_failed_total[reason=pipelined]", 1.0),
         ("hearth_tls_handshakes_failed_total[reason=protocol]", 1.0),
         ("hearth_tls_handshakes_total[version=TLSv1.3]", 1.0),
     ];
-    let values = values.lock().unwrap();
+    let mut values = values.lock().unwrap().clone();
+    values.retain(|name, _| !name.starts_with("hearth_limit_") || name.contains("connections_of_address"));
     let values: Vec<(&str, f64)> = values.iter().map(|(name, value)| (name.as_str(), *value)).collect();
     assert_eq!(values, expected);
 }
