@@ -36,6 +36,8 @@ pub(crate) enum Request {
     Ignore,
     /// A stanza of the room did not reach this client.
     Undelivered,
+    /// The policy of this client's user has refused a message from the occupant with this nickname.
+    Refusal(String),
     Presence(PresenceRequest),
     Message(MessageRequest),
     Iq(IqRequest),
@@ -159,7 +161,11 @@ impl Request {
         Ok(match stanza.kind {
             Kind::Presence(PresenceType::Available) => Self::Presence(available(stanza, nick, room)?),
             Kind::Presence(PresenceType::Unavailable) => Self::Presence(PresenceRequest::Leave),
-            Kind::Presence(PresenceType::Error) | Kind::Message(MessageType::Error) => Self::Undelivered,
+            Kind::Presence(PresenceType::Error) => Self::Undelivered,
+            Kind::Message(MessageType::Error) => match (nick, StanzaError::of(stanza).map(|error| error.condition)) {
+                (Some(nick), Some(Condition::PolicyViolation)) => Self::Refusal(nick.to_owned()),
+                _ => Self::Undelivered,
+            },
             Kind::Presence(_) => Self::Ignore,
             Kind::Message(kind) => Self::Message(match nick {
                 Some(_) if kind == MessageType::Groupchat => {

@@ -44,9 +44,11 @@ async fn try_answer(
     let request = Request::decode(stanza, room)?;
     let sender = match (&request, &stanza.from) {
         (Request::Presence(PresenceRequest::Join(_)) | Request::Iq(IqRequest::Create { .. }), _) => return Ok(None),
-        (Request::Presence(PresenceRequest::Leave) | Request::Ignore | Request::Undelivered, _) | (_, None) => {
-            return Ok(Some(Vec::new()));
-        }
+        (
+            Request::Presence(PresenceRequest::Leave) | Request::Ignore | Request::Undelivered | Request::Refusal(_),
+            _,
+        )
+        | (_, None) => return Ok(Some(Vec::new())),
         (_, Some(sender)) => sender,
     };
     let host = shared.host_of(cx, room).ok_or_else(no_such_room)?;

@@ -50,6 +50,7 @@ use crate::{
 pub(crate) fn handle(act: &mut Act<'_>, request: Request) -> Result<Answer, StanzaError> {
     match request {
         Request::Ignore | Request::Undelivered => {}
+        Request::Refusal(nick) => private_messages::return_refusal(act, &nick),
         Request::Presence(request) => presence(act, request)?,
         Request::Message(request) => message(act, request)?,
         Request::Iq(request) => return iq(act, request),

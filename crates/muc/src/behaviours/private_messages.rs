@@ -1,7 +1,7 @@
 //! Private messages between two occupants (XEP-0045 §7.5).
 
 use protocol::{
-    Condition, Stanza, StanzaError,
+    Condition, ErrorType, MessageType, Stanza, StanzaError,
     xep::muc::{Role, user_element},
 };
 
@@ -37,4 +37,23 @@ pub(super) fn send(act: &mut Act<'_>, nick: &str) -> Result<(), StanzaError> {
     let message = message.child(&user_element(None, &[])).child(&occupant_id(&sender.id));
     act.pass_on(recipient.jids(), message);
     Ok(())
+}
+
+/// Tells the occupant with this nickname that the sender's policy for strangers has refused a private message. The room
+/// writes the error itself: a client could forge one to get a text through.
+pub(super) fn return_refusal(act: &mut Act<'_>, nick: &str) {
+    let occupants = &act.room.occupants;
+    let (Some(refuser), Some(writer)) = (occupants.of(act.sender).cloned(), occupants.named(nick).cloned()) else {
+        return;
+    };
+    let privileges = act.room.privileges(&writer.shown().jid);
+    // The message is refused once for each device. One error is enough.
+    if refuser.shown().jid != *act.sender || !privileges.may(Right::WritePrivately, &act.room.config) {
+        return;
+    }
+    let text = "this occupant takes private messages only from those to whom they have written first";
+    let error = StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Cancel);
+    let mut answer = Stanza::message(MessageType::Error).from(refuser.address.clone());
+    answer.id.clone_from(&act.stanza.id);
+    act.tell_occupant(&writer, answer.child(&error.to_element()));
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, Stanza, StanzaError};
+use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
 use router::catch_panic;
 use tokio::time::Instant;
 
@@ -93,9 +93,10 @@ impl Room {
         let mut facts = lookups::facts(&self.cx, &self.shared, (&self.state, self.number), sender, &request).await?;
         (facts.node, facts.origin) = (node, Some(origin));
         match (&request, self.number) {
-            (Request::Undelivered, _) => {
-                self.remove_ghost(sender, stanza).await;
-                self.send_done(node, origin.number);
+            // Only this server is known to refuse private messages, and no messages for everybody, with that error.
+            (Request::Refusal(_), _) if cx.hosts().contains(sender.domain()) => {}
+            (Request::Undelivered | Request::Refusal(_), _) => {
+                self.check_ghost(sender, stanza, (node, origin.number)).await;
                 return Ok(());
             }
             (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
@@ -134,13 +135,21 @@ impl Room {
         };
         let output = act_of_sender.run(request);
         if let Some(limit) = facts.exceeded.get().copied() {
-            limit.count_refusal();
             cx.note_excess(sender, limit);
         }
-        let output = output?;
+        let mut output = output?;
+        // A stranger's answer takes the stranger's part of an inbox. On the way to another server, it counts for the asker.
+        let is_for_local = recipient(&output).is_some_and(|to| cx.hosts().contains(to.domain()));
+        if traffic.way == Way::Answer && traffic.standing == Standing::Stranger && is_for_local {
+            for notice in &mut output.notices {
+                notice.initiator = Some(sender.clone());
+            }
+        }
         costs.pay(&cx, sender)?;
-        if let Some(asker) = asker(&output).filter(|_| traffic.way == Way::Answer) {
-            shared.rates.of_answer(&traffic, asker).pay(&cx, sender)?;
+        match (recipient(&output), traffic.way, stanza.kind) {
+            (Some(asker), Way::Answer, _) => shared.rates.pay_answer(&traffic, asker)?,
+            (Some(asked), Way::Individuals, Kind::Iq(_)) => shared.rates.count_query(sender, asked),
+            _ => {}
         }
         let Some(number) = self.number else {
             // The room does not exist any more, but the sender does not know that yet.
@@ -161,8 +170,8 @@ impl Room {
     }
 }
 
-/// The device that gets an answer.
-fn asker(output: &Output) -> Option<&Jid> {
+/// The address that gets a request or an answer.
+fn recipient(output: &Output) -> Option<&Jid> {
     match &output.notices.first()?.to {
         Recipients::These(to) => to.first(),
         Recipients::Everybody => None,

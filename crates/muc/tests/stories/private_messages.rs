@@ -1,8 +1,9 @@
 //! Private messages between occupants (XEP-0045 §7.5).
 
 use protocol::Condition;
+use storage::StrangerPolicy;
 
-use crate::support::{FIRST, HAG, SECOND, THIRD, change_lists, configure, coven, refused};
+use crate::support::{FIRST, HAG, SECOND, THIRD, WICCA, change_lists, configure, coven, refused};
 
 fn chat(to: &str) -> String {
     format!("<message type='chat' id='p' to='{to}'><body>I'll give thee a wind.</body></message>")
@@ -83,4 +84,32 @@ async fn a_room_limits_who_may_write_privately() {
     wicca.sends(&chat(FIRST)).await;
     crone.receives(&received(crate::support::CRONE));
     hag.receives_nothing();
+}
+
+#[tokio::test]
+async fn the_sender_learns_that_a_policy_has_refused_a_private_message() {
+    for policy in [StrangerPolicy::Hold, StrangerPolicy::Refuse] {
+        let (server, mut crone, mut wicca, mut hag) = coven().await;
+        let mut tablet = server.occupant("hag66@localhost/tablet", THIRD).await;
+        let (router, id) = (&server.harness.router, hag.session.account.id);
+        let policies = router.storage().stranger_policies();
+        policies.set_for_account(id, Some(policy)).await.unwrap();
+        router.reload_profile("hag66@localhost");
+        for client in [&mut crone, &mut wicca, &mut hag, &mut tablet] {
+            client.skips();
+        }
+        wicca.sends(&chat(THIRD)).await;
+        wicca.receives(&format!(
+            "<message type='error' id='p' from='{THIRD}' to='{WICCA}'><error type='cancel'>\
+             <policy-violation xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/>\
+             <text xmlns='urn:ietf:params:xml:ns:xmpp-stanzas' xml:lang='en'>*</text></error></message>"
+        ));
+        for client in [&mut crone, &mut wicca, &mut hag, &mut tablet] {
+            client.receives_nothing();
+        }
+        // Both are still in the room, and an answer is welcome.
+        hag.sends(&chat(SECOND)).await;
+        wicca.sends(&chat(THIRD)).await;
+        hag.receives(&received(HAG));
+    }
 }
