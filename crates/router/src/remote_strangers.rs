@@ -11,6 +11,11 @@ use crate::{Account, Flow, Router, Trust, should_store};
 
 /// Stanzas of one domain that are not stored. People who meet in a room fetch each other's avatars and keys.
 const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
+/// Messages of one address from the reserve of its domain. The rate is so low that a few addresses cannot empty that.
+const RESERVE_RATE: Rate = Rate::per(10, 3600, 10);
+
+const ADDRESS_AT_LIMIT: &str = "your address sends too much to people who do not know you; try again later";
+const DOMAIN_AT_LIMIT: &str = "your domain sends too much to people who do not know the sender; try again later";
 
 pub(crate) const MESSAGES: Limit = Limit {
     name: "s2s_stranger_messages",
@@ -19,6 +24,10 @@ pub(crate) const MESSAGES: Limit = Limit {
     bounds: &[
         ("remote domain", Bound::Property("s2s.stranger_messages")),
         ("remote address", Bound::PartOf("s2s.stranger_messages", 2)),
+        (
+            "remote address, when its domain has only the reserve",
+            Bound::Rate(RESERVE_RATE),
+        ),
     ],
     excess: "The stanza is refused.",
 };
@@ -41,6 +50,8 @@ pub(crate) const PRESENCE: Limit = Limit {
 pub(crate) struct RemoteStrangers {
     domain_messages: KeyedRate<String>,
     address_messages: KeyedRate<String>,
+    /// Messages that each address has taken from the reserve of its domain.
+    reserve_messages: KeyedRate<String>,
     requests: KeyedRate<String>,
     /// It counts only for accounts that are online. So its sender must not be able to measure it.
     presence: KeyedRate<String>,
@@ -51,6 +62,7 @@ impl Default for RemoteStrangers {
         Self {
             domain_messages: KeyedRate::new(&MESSAGES),
             address_messages: KeyedRate::new(&MESSAGES),
+            reserve_messages: KeyedRate::new(&MESSAGES),
             requests: KeyedRate::new(&REQUESTS),
             presence: KeyedRate::new(&PRESENCE),
         }
@@ -58,22 +70,33 @@ impl Default for RemoteStrangers {
 }
 
 impl RemoteStrangers {
-    /// Counts a message, if the rates of its sender and of the domain both have room.
-    fn admit_message(&self, sender: &Jid, per_hour: u32, now: std::time::Instant) -> bool {
+    /// Counts a message, if the rates of its sender and of the domain both have room. The last tenth of the domain's
+    /// burst is a reserve, of which each address gets little. So spammers do not shut out the others of their domain.
+    ///
+    /// # Errors
+    /// The text for the sender.
+    fn admit_message(&self, sender: &Jid, per_hour: u32, now: std::time::Instant) -> Result<(), &'static str> {
         let half = per_hour.div_ceil(2);
-        // By default one address can invite 2,000 people at once. A spammer still leaves room for the others of a domain.
-        let (domain_rate, address_rate) = (Rate::per(per_hour, 3600, half), Rate::per(half, 3600, half - half / 5));
+        let domain_rate = |burst| Rate::per(per_hour, 3600, burst);
+        // By default one address can invite 2,000 people at once.
+        let address_rate = Rate::per(half, 3600, half - half / 5);
         let (address, domain) = (sender.bare_str(), sender.registrable_domain());
-        let mut of_address = self.address_messages.bucket(address, address_rate);
-        if of_address.try_spend(now, 1).is_err() {
+        let refuse = |text| {
             MESSAGES.count_refusal();
-            return false;
+            text
+        };
+        let mut of_address = self.address_messages.bucket(address, address_rate);
+        of_address.try_spend(now, 1).map_err(|_| refuse(ADDRESS_AT_LIMIT))?;
+        let mut of_reserve = self.reserve_messages.bucket(address, RESERVE_RATE);
+        let mut above_reserve = self.domain_messages.bucket(domain, domain_rate(half - half / 10));
+        if above_reserve.try_spend(now, 1).is_err() {
+            of_reserve.try_spend(now, 1).map_err(|_| refuse(DOMAIN_AT_LIMIT))?;
         }
-        let is_admitted = self.domain_messages.try_spend(domain, domain_rate, now, 1).is_ok();
-        if is_admitted {
-            self.address_messages.merge(address, of_address, now);
-        }
-        is_admitted
+        let spent = self.domain_messages.try_spend(domain, domain_rate(half), now, 1);
+        spent.map_err(|_| DOMAIN_AT_LIMIT)?;
+        self.address_messages.merge(address, of_address, now);
+        self.reserve_messages.merge(address, of_reserve, now);
+        Ok(())
     }
 }
 
@@ -99,7 +122,7 @@ impl Router {
         }
         let (rates, now) = (&self.remote_strangers, Instant::now().into_std());
         let admit = |rate: &KeyedRate<String>| rate.try_spend(sender.registrable_domain(), OTHER_RATE, now, 1).is_ok();
-        let (limit, is_admitted) = match flow.stanza.kind {
+        let (limit, admitted) = match flow.stanza.kind {
             // Users ask strangers, and must get the answers.
             Kind::Iq(IqType::Result | IqType::Error)
             | Kind::Message(MessageType::Error)
@@ -115,13 +138,48 @@ impl Router {
                 let per_hour = self.trust_settings.load().domain_messages;
                 (&MESSAGES, rates.admit_message(sender, per_hour, now))
             }
-            _ => (&REQUESTS, admit(&rates.requests)),
+            _ => (&REQUESTS, admit(&rates.requests).then_some(()).ok_or(DOMAIN_AT_LIMIT)),
         };
-        if is_admitted {
-            return Ok(true);
-        }
+        let Err(text) = admitted else { return Ok(true) };
         self.note_excess(sender, limit);
-        let text = "your domain sends too much to people who do not know the sender; try again later";
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::time::{Duration, Instant};
+
+    use super::*;
+
+    /// Sends until one is refused. Returns the number of admitted messages, and the text of the refusal.
+    fn flood(rates: &RemoteStrangers, user: &str, now: Instant) -> (usize, &'static str) {
+        let sender = format!("{user}@big.example").parse().unwrap();
+        let refusal = |count| Some((count, rates.admit_message(&sender, 5_000, now).err()?));
+        (0..).find_map(refusal).unwrap()
+    }
+
+    #[test]
+    fn a_few_spammers_do_not_shut_out_the_others_of_their_domain() {
+        let (rates, start) = (RemoteStrangers::default(), Instant::now());
+        assert_eq!(flood(&rates, "a", start), (2_000, ADDRESS_AT_LIMIT));
+        assert_eq!(flood(&rates, "b", start), (260, DOMAIN_AT_LIMIT));
+        for second in 1..=7_200 {
+            let now = start + Duration::from_secs(second);
+            for spammer in ["a", "b", "c", "d", "e"] {
+                flood(&rates, spammer, now);
+            }
+            if second % 60 == 0 {
+                assert!(flood(&rates, &format!("new{second}"), now).0 >= 10, "{second}");
+            }
+        }
+    }
+
+    #[test]
+    fn invented_addresses_get_no_more_than_their_domain() {
+        let (rates, now) = (RemoteStrangers::default(), Instant::now());
+        let admitted = (0..100).map(|number| flood(&rates, &format!("n{number}"), now).0);
+        assert_eq!(admitted.sum::<usize>(), 2_500);
     }
 }

@@ -17,7 +17,7 @@ struct Refusals(AtomicUsize);
 impl Service for Refusals {
     async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let text = StanzaError::of(&flow.stanza).and_then(|error| error.text);
-        let is_refusal = text.is_some_and(|text| text.contains("people who do not know the sender"));
+        let is_refusal = text.is_some_and(|text| text.contains("sends too much to people"));
         self.0.fetch_add(is_refusal.into(), Ordering::Relaxed);
         Ok(())
     }
