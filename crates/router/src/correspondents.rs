@@ -18,7 +18,7 @@ use storage::{AccountId, Correspondent, Storage, StorageError};
 use tokio::time::sleep;
 
 use crate::{
-    Flow, Router, Trust,
+    Account, Flow, Router, Session, Trust,
     message_rules::has_readable_content,
     peers::frame::{self, Frame},
 };
@@ -118,7 +118,21 @@ impl Router {
         if account.knows(address) || !self.is_chosen(&flow.stanza, to) || self.trust(account, to) == Trust::Trusted {
             return;
         }
-        let address = if is_private { to.clone() } else { to.to_bare() };
+        self.add_correspondent(account, if is_private { to.clone() } else { to.to_bare() });
+    }
+
+    /// Makes correspondents of the rooms of a session that has moved here: a node of version 0.1.0 has not noted them.
+    /// The session knows only to whom it has sent presence. An occupant's JID is a full one, and is not at a host.
+    pub(crate) fn note_rooms(&self, session: &Session) {
+        for to in session.directed() {
+            let is_occupant = to.local().is_some() && !to.is_bare() && !self.hosts().contains(to.domain());
+            if is_occupant && self.trust(&session.account, &to).is_stranger() {
+                self.add_correspondent(&session.account, to.to_bare());
+            }
+        }
+    }
+
+    fn add_correspondent(&self, account: &Account, address: Jid) {
         account.correspondents.add(&address);
         if account.is_anonymous {
             return;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::StrangerPolicy;
 
-use crate::{Account, Flow, Router, Trust, delay::add_delay, should_store, trust::inviter};
+use crate::{Account, Flow, Router, Trust, delay::add_delay, should_store, trust::inviters};
 
 /// Treatment of a message that is not delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,6 +36,14 @@ impl Router {
         if policy == StrangerPolicy::Deliver || flow.hops > 0 || flow.stanza.kind.is_error() {
             return Ok(true);
         }
+        // The user has not asked for a notification that somebody else has caused, as by subscribing the user to a node.
+        let is_screened =
+            |(account, cause): (&Arc<Account>, _)| treatment(policy, self.trust(account, cause)).is_some();
+        let is_event = flow.stanza.children.iter().any(|child| child.is_in(ns::PUBSUB_EVENT));
+        let is_unasked = is_event && account.zip(flow.initiator()).is_some_and(is_screened);
+        if is_unasked && !has_content(&flow.stanza) {
+            return Ok(false);
+        }
         let (author, trust) = match (account, self.author(&flow.stanza)) {
             (_, None) => return Ok(true),
             (Some(account), Some(author)) => (author, self.sender_of(account, &flow.stanza).trust),
@@ -53,6 +61,18 @@ impl Router {
                 Box::pin(self.withhold(treatment, account, &author, flow.stanza.clone())).await?;
                 Ok(false)
             }
+        }
+    }
+
+    /// Applies the recipient's policy to available and unavailable presence. That of a stranger keeps only its
+    /// capabilities (XEP-0115), which a call needs.
+    pub(crate) fn screen_presence(&self, presence: &mut Stanza, account: &Arc<Account>) {
+        let policy = self.stranger_policy(Some(account), &account.jid);
+        let is_screened = policy != StrangerPolicy::Deliver
+            && !presence.kind.is_error()
+            && treatment(policy, self.sender_of(account, presence).trust).is_some();
+        if is_screened {
+            presence.children.retain(|child| child.is_in(ns::CAPS));
         }
     }
 
@@ -142,7 +162,7 @@ impl Router {
             _ if treatment == Treatment::Refuse || !can_hold => Err(refused()),
             Some(account) if account.is_anonymous => Err(refused()),
             Some(account) => self.hold(account, author, &message).await,
-            None => Ok(()),
+            None => (message.to.as_ref()).map_or(Ok(()), |to| self.hold_for_nobody(to, author, &message)),
         }
     }
 }
@@ -159,7 +179,8 @@ fn treatment(policy: StrangerPolicy, trust: Trust) -> Option<Treatment> {
 /// Whether a remote room passes on the invitation of a contact (XEP-0045 §7.8.2). A room is believed only about the
 /// users of its own server: one at `conference.example.org` about those of `example.org`.
 fn is_invitation_of_contact(account: &Account, message: &Stanza) -> bool {
-    let (Some(room), Some(inviter)) = (&message.from, inviter(message)) else {
+    let inviters = inviters(message);
+    let (Some(room), [inviter]) = (&message.from, inviters.as_slice()) else {
         return false;
     };
     let server = room.domain().split_once('.').map(|(_, parent)| parent);

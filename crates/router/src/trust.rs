@@ -106,7 +106,7 @@ impl Router {
     pub fn author<'a>(&self, stanza: &'a Stanza) -> Option<Cow<'a, Jid>> {
         let from = stanza.from.as_ref()?;
         let is_of_room = stanza.kind == Kind::Message(MessageType::Normal) && from.is_bare() && self.is_relay(from);
-        let inviter = is_of_room.then(|| inviter(stanza)).flatten();
+        let inviter = is_of_room.then(|| inviters(stanza).into_iter().next()).flatten();
         Some(inviter.map_or(Cow::Borrowed(from), Cow::Owned))
     }
 
@@ -169,12 +169,17 @@ fn is_asked_for(stanza: &Stanza, from: &Jid) -> bool {
     }
 }
 
-pub(crate) fn inviter(message: &Stanza) -> Option<Jid> {
-    let x = message.find("x", ns::MUC_USER)?.to_element();
-    let invitation = x
-        .find("invite", ns::MUC_USER)
-        .or_else(|| x.find("decline", ns::MUC_USER))?;
-    invitation.get("from")?.parse().ok()
+/// The people in whose name a room passes on an invitation or its refusal (XEP-0045 §7.8.2). An honest room names one.
+pub(crate) fn inviters(message: &Stanza) -> Vec<Jid> {
+    let mut inviters = Vec::new();
+    for x in message.children.iter().filter(|child| child.is_in(ns::MUC_USER)) {
+        let x = x.to_element();
+        let invitations = x
+            .elements()
+            .filter(|it| matches!(it.name.as_str(), "invite" | "decline"));
+        inviters.extend(invitations.filter_map(|it| it.get("from")?.parse::<Jid>().ok()));
+    }
+    inviters
 }
 
 /// Trust.

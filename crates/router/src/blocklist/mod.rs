@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::LogRow;
 
-use crate::{Context, Flow, Router, expects_answer};
+use crate::{Context, Flow, Router, expects_answer, trust::inviters};
 pub(crate) use changes::BlocklistService;
 pub use removal::Removed;
 pub use rules::BlockRule;
@@ -199,16 +199,11 @@ fn authors(stanza: &Stanza) -> Vec<Jid> {
     if !matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Groupchat) {
         return Vec::new();
     }
-    let mut authors = Vec::new();
-    let children = stanza.children.iter();
-    for child in children.filter(|child| child.is_in(ns::MUC_USER) || child.is_in(ns::ADDRESSES)) {
-        let child = child.to_element();
-        let named = child.elements().filter_map(|inner| match inner.name.as_str() {
-            "invite" | "decline" => inner.get("from"),
-            "address" if inner.get("type") == Some("ofrom") => inner.get("jid"),
-            _ => None,
-        });
-        authors.extend(named.filter_map(|jid| jid.parse::<Jid>().ok()));
+    let mut authors = inviters(stanza);
+    for addresses in stanza.children.iter().filter(|child| child.is_in(ns::ADDRESSES)) {
+        let addresses = addresses.to_element();
+        let origins = addresses.elements().filter(|it| it.get("type") == Some("ofrom"));
+        authors.extend(origins.filter_map(|it| it.get("jid")?.parse::<Jid>().ok()));
     }
     authors
 }

@@ -120,6 +120,7 @@ impl Router {
             self.cluster_state().clone(),
         );
         session.restore(&entry, snapshot);
+        self.note_rooms(&session);
         // No limit here: the account had this session already.
         if self.directory().insert(&session, usize::MAX).is_err() {
             return Err(TransferError::Unknown);
