@@ -14,7 +14,7 @@ CREATE TABLE account_stranger_policies (
 
 -- id: as in message_log, so it has the time. peer: bare JID of the sender. origin: its account or registrable domain.
 -- cost: bytes that count against the quota. claim: id of the release that delivers the message now, or 0.
--- noticed_at: time at which the user was told of the message, or 0.
+-- noticed_at: time at which the user was told of the message. Until then: the negated time of the last notice, or 0.
 CREATE TABLE held_messages (
     id integer PRIMARY KEY,
     account_id bigint NOT NULL REFERENCES accounts (id) ON DELETE CASCADE,

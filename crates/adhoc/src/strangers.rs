@@ -106,7 +106,8 @@ fn line(message: &HeldContent) -> String {
     let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
     let cut = if shown.len() < text.len() { "…" } else { "" };
     let shown = shown.replace(char::is_control, " ");
-    format!("{}: {shown}{cut}", format_micros(message.at))
+    let time = format_micros(message.at - message.at.rem_euclid(1_000_000));
+    format!("{}: {shown}{cut}", time.replace('T', " ").replace('Z', " UTC"))
 }
 
 fn label(policy: StrangerPolicy) -> &'static str {

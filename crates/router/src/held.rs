@@ -1,7 +1,7 @@
 //! Held messages of strangers: their quota, their release, and the notice for their recipient. `strangers` decides which
 //! messages are held.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use limits::{Bound, Budget, Limit, Unit};
 use protocol::{Condition, Element, Jid, MessageType, Stanza, StanzaError, ns};
@@ -13,6 +13,8 @@ use crate::{Account, Flow, Router, database_timeout::within_timeout, panics::cat
 const COST_MIN: usize = 8 * 1024;
 /// Quotas of one recipient in bytes, in the order of [`storage::HeldMessages::usage`].
 const QUOTAS: [usize; 4] = [20 * COST_MIN, 50 * COST_MIN, 375 * COST_MIN, 500 * COST_MIN];
+/// A young account finds room only while local strangers have less than this, in bytes. The rest is for other accounts.
+const YOUNG_QUOTA: usize = 100 * COST_MIN;
 /// Messages that are stored at the same time. One origin stores one after another, so its quota is exact.
 const WRITES_MAX: usize = 8;
 /// Minimum time between two notices, in microseconds: six hours.
@@ -22,12 +24,13 @@ const NAMED_MAX: usize = 5;
 const NAMED_BYTES_MAX: usize = 100;
 
 pub(crate) const QUOTA: Limit = Limit {
-    name: "held_bytes",
+    name: "held_messages",
     subject: "Held messages for one account; each counts as 8 KiB at least",
     unit: Unit::Bytes,
     bounds: &[
         ("all strangers", Bound::Fixed(QUOTAS[3])),
         ("all remote strangers, or all local ones", Bound::Fixed(QUOTAS[2])),
+        ("all young accounts", Bound::Fixed(YOUNG_QUOTA)),
         ("remote domain", Bound::Fixed(QUOTAS[1])),
         ("sender", Bound::Fixed(QUOTAS[0])),
     ],
@@ -44,6 +47,9 @@ pub(crate) const WRITES: Limit = Limit {
     ],
     excess: "The message waits.",
 };
+
+/// Cost of the messages for an account that does not exist, by the index of a quota and the party that it holds for.
+pub(crate) type Usage = HashMap<(usize, String), u64>;
 
 /// Result of releasing held messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -68,42 +74,79 @@ impl Router {
         message: &Stanza,
     ) -> Result<(), StanzaError> {
         let stored = self.store_held(account, author, message).await;
-        if !stored.map_err(|error| self.unavailable("holding a message", &error))? {
-            QUOTA.count_refusal();
-            self.note_excess(author, &QUOTA);
-            let text = "the recipient holds messages of strangers, and has no room for this one";
-            return Err(StanzaError::with_text(Condition::ResourceConstraint, text));
-        }
+        stored.map_err(|error| self.unavailable("holding a message", &error))??;
         // The message is stored, so its sender must not get an error now.
         log_failure(self.send_notice(account).await);
         Ok(())
     }
 
-    /// Returns false if a quota has no room for the message.
-    async fn store_held(&self, account: &Account, author: &Jid, message: &Stanza) -> Result<bool, StorageError> {
+    /// Counts a message for an account that does not exist. Its sender gets the same errors as from [`Self::hold`].
+    pub(crate) fn hold_for_nobody(&self, to: &Jid, author: &Jid, message: &Stanza) -> Result<(), StanzaError> {
+        let (from, (_, cost)) = (self.held_from(author), stored_form(message));
+        let parties = [
+            from.peer,
+            from.origin,
+            if from.is_remote { "remote" } else { "local" },
+            "",
+        ];
+        let keys = [0, 1, 2, 3].map(|index| (index, parties[index].to_owned()));
+        let mut checked = Ok(());
+        self.held_for_nobody.take(to, author, |usage| {
+            let used = keys.each_ref().map(|key| usage.get(key).copied().unwrap_or_default());
+            checked = self.check_held_quotas(author, used, cost);
+            for key in keys.into_iter().filter(|_| checked.is_ok()) {
+                *usage.entry(key).or_default() += cost;
+            }
+            checked.is_ok()
+        });
+        checked
+    }
+
+    /// The inner error says that a quota has no room for the message.
+    async fn store_held(
+        &self,
+        account: &Account,
+        author: &Jid,
+        message: &Stanza,
+    ) -> Result<Result<(), StanzaError>, StorageError> {
         let (held, id) = (self.storage().held(), self.storage().log().next_id());
-        let from = HeldFrom {
-            peer: author.bare_str(),
-            origin: self.origin(author),
-            is_remote: !self.services().is_local(author.domain()),
-        };
-        let mut stanza = Vec::with_capacity(message.size());
-        message.write_standalone(&mut stanza);
-        let cost = stanza.len().max(COST_MIN) as u64;
+        let (from, (stanza, cost)) = (self.held_from(author), stored_form(message));
         let usage = async {
             let permit = self.held_writes.take(from.origin.to_owned(), 1).await;
             Ok((permit, held.usage(account.id, &from).await?))
         };
         let (_permit, usage) = within_timeout(usage).await?;
-        if usage
-            .into_iter()
-            .zip(QUOTAS)
-            .any(|(used, quota)| used + cost > quota as u64)
-        {
-            return Ok(false);
+        let checked = self.check_held_quotas(author, usage, cost);
+        if checked.is_ok() {
+            held.add(account.id, &from, &HeldMessage { id, stanza }, cost).await?;
         }
-        held.add(account.id, &from, &HeldMessage { id, stanza }, cost).await?;
-        Ok(true)
+        Ok(checked)
+    }
+
+    fn held_from<'a>(&self, author: &'a Jid) -> HeldFrom<'a> {
+        HeldFrom {
+            peer: author.bare_str(),
+            origin: self.origin(author),
+            is_remote: !self.services().is_local(author.domain()),
+        }
+    }
+
+    fn check_held_quotas(&self, author: &Jid, usage: [u64; 4], cost: u64) -> Result<(), StanzaError> {
+        let [of_sender, of_origin, of_class, of_all] = QUOTAS;
+        let of_class = if self.is_young_sender(author) {
+            YOUNG_QUOTA
+        } else {
+            of_class
+        };
+        let is_full = |index: usize, quota: usize| usage[index] + cost > quota as u64;
+        if is_full(0, of_sender) || is_full(1, of_origin) {
+            self.note_excess(author, &QUOTA);
+        } else if !is_full(2, of_class) && !is_full(3, of_all) {
+            return Ok(());
+        }
+        QUOTA.count_refusal();
+        let text = "the recipient holds messages of strangers, and has no room for this one";
+        Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
 
     /// Delivers the held messages of one bare JID, or all. They have the time at which they arrived.
@@ -177,6 +220,14 @@ impl Router {
         }
         Ok(())
     }
+}
+
+/// A message as it is stored, and the bytes that it counts as.
+fn stored_form(message: &Stanza) -> (Vec<u8>, u64) {
+    let mut stanza = Vec::with_capacity(message.size());
+    message.write_standalone(&mut stanza);
+    let cost = stanza.len().max(COST_MIN) as u64;
+    (stanza, cost)
 }
 
 /// Text of a notice. It names senders, so that users can answer them with a client that has no commands.

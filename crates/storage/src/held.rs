@@ -97,13 +97,24 @@ impl HeldMessages {
     ) -> Result<(), StorageError> {
         const ADD: Sql = Sql::differing(
             "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
-             VALUES (?, ?, ?, ?, ?, ?, 0, 0, ?) ON CONFLICT (id) DO NOTHING",
+             VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?) ON CONFLICT (id) DO NOTHING",
             "INSERT INTO held_messages (id, account_id, peer, origin, is_remote, cost, claim, noticed_at, stanza) \
-             VALUES (?, ?, ?, ?, ?, ?, 0, 0, ?) ON DUPLICATE KEY UPDATE id = id",
+             VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?) ON DUPLICATE KEY UPDATE id = id",
         );
         let peer = key(StaticText("the address, in bytes,"), from.peer, MAX_JID_BYTES)?;
         let (cost, stanza) = (i64::try_from(cost).unwrap_or(i64::MAX), message.stanza.as_slice());
-        let values = args![message.id, account, peer, from.origin, from.is_remote, cost, stanza];
+        // The time of the last notice must outlast the messages that it told of.
+        let noticed_at = -self.notices(account).await?.1;
+        let values = args![
+            message.id,
+            account,
+            peer,
+            from.origin,
+            from.is_remote,
+            cost,
+            noticed_at,
+            stanza
+        ];
         self.db.execute(ADD, values).await.map(|_| ())
     }
 
@@ -171,18 +182,25 @@ impl HeldMessages {
     }
 
     /// Returns whether the user is to be told of new messages now, and records that. This is so for only one caller, and
-    /// not within `pause_micros` after the user was told of a message that is still held.
+    /// not within `pause_micros` after the last notice, unless no message was held at some time since.
     #[crate::boxed]
     pub async fn take_notice(&self, account: AccountId, pause_micros: i64) -> Result<bool, StorageError> {
-        const TIMES: &str = "SELECT MIN(noticed_at), MAX(noticed_at) FROM held_messages WHERE account_id = ?";
-        const RECORD: &str = "UPDATE held_messages SET noticed_at = ? WHERE account_id = ? AND noticed_at = 0";
+        const RECORD: &str = "UPDATE held_messages SET noticed_at = ? WHERE account_id = ? AND noticed_at <= 0";
         let now = self.clock.now_micros();
+        let (has_new, last_at) = self.notices(account).await?;
+        Ok(has_new && last_at <= now - pause_micros && self.db.execute(RECORD, args![now, account]).await? > 0)
+    }
+
+    /// Whether the user was not told of some message yet, and the time of the last notice, or 0. Such a message has that
+    /// time in `noticed_at` with a minus sign.
+    async fn notices(&self, account: AccountId) -> Result<(bool, i64), StorageError> {
+        const TIMES: &str = "SELECT MIN(noticed_at), MAX(noticed_at) FROM held_messages WHERE account_id = ?";
         let Some(times) = self.db.row(TIMES, args![account]).await? else {
-            return Ok(false);
+            return Ok((false, 0));
         };
-        let has_new = times.maybe_int(0)? == Some(0);
-        let is_due = has_new && times.maybe_int(1)? <= Some(now - pause_micros);
-        Ok(is_due && self.db.execute(RECORD, args![now, account]).await? > 0)
+        let (least, most) = (times.maybe_int(0)?, times.maybe_int(1)?);
+        let last_at = most.max(least.map(i64::saturating_neg)).unwrap_or_default();
+        Ok((least.is_some_and(|least| least <= 0), last_at))
     }
 
     /// Deletes the messages that are older than [`HELD_DAYS`]. Returns their number.
