@@ -76,12 +76,13 @@ impl Exchange {
         }
         self.inner.lockout.record_success(self.attempt(lookup), now);
         if found.login.is_locked(now) {
-            self.report(lookup, LoginFailure::Locked);
-            let text = if found.login.lock.as_ref().is_some_and(Lock::is_until_approval) {
-                "this account waits for approval by an administrator; try again later"
+            let (reason, text) = if found.login.lock.as_ref().is_some_and(Lock::is_until_approval) {
+                let text = "this account waits for approval by an administrator; try again later";
+                (LoginFailure::NotApproved, text)
             } else {
-                "this account is locked"
+                (LoginFailure::Locked, "this account is locked")
             };
+            self.report(lookup, reason);
             return Err(Failure::new(FailureCondition::AccountDisabled, text));
         }
         if authzid.is_some_and(|authzid| !is_same(authzid, &found.jid)) {

@@ -38,6 +38,8 @@ pub enum LoginFailure {
     NoPassword,
     /// The account was locked.
     Locked,
+    /// The password was correct, but an administrator has not approved the registration yet.
+    NotApproved,
     /// The client used a mechanism that was not offered.
     Mechanism,
     /// There were too many failed logins from the client's address.
@@ -149,12 +151,13 @@ impl FailedLogin {
 }
 
 impl LoginFailure {
-    const WORDS: [(Self, &'static str); 10] = [
+    const WORDS: [(Self, &'static str); 11] = [
         (Self::WrongPassword, "wrong-password"),
         (Self::NoAccount, "no-account"),
         (Self::NoKey, "no-key"),
         (Self::NoPassword, "no-password"),
         (Self::Locked, "locked"),
+        (Self::NotApproved, "not-approved"),
         (Self::Mechanism, "mechanism"),
         (Self::Blocked, "blocked"),
         (Self::NotInDirectory, "not-in-directory"),
@@ -182,6 +185,7 @@ impl Translatable for LoginFailure {
             Self::NoKey => text!("no key for this login mechanism: set the password again"),
             Self::NoPassword => text!("the account has no password"),
             Self::Locked => text!("the account is locked"),
+            Self::NotApproved => text!("the account waits for approval"),
             Self::Mechanism => text!("the client used a login mechanism that this server does not offer"),
             Self::Blocked => text!("too many failed logins from this address"),
             Self::NotInDirectory => text!("the directory no longer has the account"),

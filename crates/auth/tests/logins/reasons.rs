@@ -60,6 +60,14 @@ async fn a_lock_is_the_reason_after_the_correct_password() {
 }
 
 #[tokio::test]
+async fn an_account_that_waits_for_approval_is_not_called_locked() {
+    let (world, lock) = (World::new().await, Lock::until_approval());
+    let accounts = world.storage.accounts();
+    accounts.set_lock(world.juliet, Some(&lock)).await.unwrap();
+    check(&world, "PLAIN", PASSWORD, LoginFailure::NotApproved).await;
+}
+
+#[tokio::test]
 async fn mechanisms_that_are_not_offered_or_have_no_key_are_the_reason() {
     let without_plain = Settings {
         plain: false,
