@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{
-    body::{Bytes, to_bytes},
+    body::{Bytes, HttpBody, to_bytes},
     extract::{FromRequest, FromRequestParts, RawPathParams, Request},
     http::{HeaderMap, StatusCode, header::CONTENT_TYPE, request::Parts},
 };
@@ -67,6 +67,9 @@ pub(crate) struct Query<T>(pub(crate) T);
 
 /// The JSON body.
 pub(crate) struct JsonBody<T>(pub(crate) T);
+
+/// A JSON body that has only optional fields, and may be left out.
+pub(crate) struct OptionalBody<T>(pub(crate) T);
 
 /// Default number of entries on a page.
 const DEFAULT_LIMIT: u32 = 50;
@@ -219,6 +222,17 @@ impl<T: DeserializeOwned> FromRequest<Api> for JsonBody<T> {
             .await
             .unwrap_or_default();
         parse_body(&bytes).map(Self)
+    }
+}
+
+impl<T: DeserializeOwned + Default> FromRequest<Api> for OptionalBody<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, api: &Api) -> Result<Self, Problem> {
+        if request.body().size_hint().exact() == Some(0) {
+            return Ok(Self(T::default()));
+        }
+        Ok(Self(JsonBody::from_request(request, api).await?.0))
     }
 }
 

@@ -6,7 +6,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::routes;
 
 use crate::{
-    request::{Caller, JsonBody, PathParam, PathParams, Query, limit},
+    request::{Caller, OptionalBody, PathParam, PathParams, Query, limit},
     response::{Json, NoContent, Outcome},
     routes::{Route, route},
     types::Time,
@@ -61,7 +61,7 @@ pub struct BlocklistEntry {
 }
 
 /// Details of a new entry.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewBlocklistEntry {
     /// Explanation for other administrators, of at most 500 characters.
@@ -137,7 +137,7 @@ pub struct SharedBlocklist {
 }
 
 /// Details of a list to follow.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Default, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewSharedBlocklist {
     /// Host of this server that subscribes. Default: the oldest one.
@@ -179,7 +179,7 @@ async fn check(caller: Caller, PathParam(address): PathParam) -> Outcome<Json<Bl
 async fn block(
     caller: Caller,
     PathParam(address): PathParam,
-    JsonBody(new): JsonBody<NewBlocklistEntry>,
+    OptionalBody(new): OptionalBody<NewBlocklistEntry>,
 ) -> Outcome<Json<BlockResult>> {
     let reason = new.reason.unwrap_or_default();
     let result = caller
@@ -215,7 +215,7 @@ async fn remove(caller: Caller, PathParam(address): PathParam) -> Outcome<NoCont
 async fn exempt(
     caller: Caller,
     PathParam(address): PathParam,
-    JsonBody(new): JsonBody<NewBlocklistEntry>,
+    OptionalBody(new): OptionalBody<NewBlocklistEntry>,
 ) -> Outcome<NoContent> {
     let reason = new.reason.unwrap_or_default();
     caller
@@ -242,7 +242,7 @@ async fn shared_lists(caller: Caller) -> Outcome<Json<SharedBlocklists>> {
 async fn follow(
     caller: Caller,
     PathParams([service, node]): PathParams<2>,
-    JsonBody(new): JsonBody<NewSharedBlocklist>,
+    OptionalBody(new): OptionalBody<NewSharedBlocklist>,
 ) -> Outcome<NoContent> {
     let (blocklist, host) = (&caller.services.blocklist, new.host.unwrap_or_default());
     blocklist.follow(&caller.actor, &service, &node, &host).await?;
