@@ -86,7 +86,7 @@ async fn discard(request: PageRequest) -> Response {
     after(&request, discarded.map(|_| ()), Label("The messages were deleted.")).await
 }
 
-/// The sender in the form; none if the box for all senders was ticked.
+/// The sender in the form; none if a button for all senders was pressed.
 fn sender(request: &PageRequest) -> Option<&str> {
     (!request.form.is_set("all")).then(|| request.form.raw("sender"))
 }

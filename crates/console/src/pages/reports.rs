@@ -5,7 +5,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use ops::{Needs, OpsError, ReportInfo, cut_page};
+use ops::{BlockCheck, Needs, OpsError, ReportInfo, cut_page};
 
 use crate::{
     error_page::{self, rendered},
@@ -42,6 +42,9 @@ struct Row {
     domain: String,
     /// Whether the domain is a host of this server. An account there is locked, not blocked.
     is_local: bool,
+    /// Whether the address is blocked, or its account is locked or deleted.
+    is_stopped: bool,
+    is_domain_blocked: bool,
 }
 
 /// Reports per page.
@@ -79,19 +82,23 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
     };
     let next = cut_page(&mut rows, PAGE).map(|row| row.id);
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
+    let mut shown = Vec::new();
+    for info in rows {
+        shown.push(Row::new(request, info, &hosts).await);
+    }
     let page = Page {
         frame: request.frame(t("Reports")).await,
         paging: Paging::new(request.query.raw("before"), next, |before| {
             address("/reports", &[("before", before)])
         }),
         error: wrong.map(|error| translate_message(&error)),
-        rows: rows.into_iter().map(|info| Row::new(info, &hosts)).collect(),
+        rows: shown,
     };
     (status, rendered(&page)).into_response()
 }
 
 impl Row {
-    fn new(info: ReportInfo, hosts: &[String]) -> Self {
+    async fn new(request: &PageRequest, info: ReportInfo, hosts: &[String]) -> Self {
         let bare = info.jid.split_once('/').map_or(info.jid.as_str(), |(bare, _)| bare);
         let domain = bare.split_once('@').map_or(bare, |(_, domain)| domain);
         let reason = match info.reason.as_str() {
@@ -100,11 +107,26 @@ impl Row {
             // Clients can send reasons of their own.
             other => other,
         };
+        let (services, actor) = (request.services(), request.actor());
+        let is_local = hosts.iter().any(|host| host == domain);
+        // These only choose the buttons. If a lookup fails, the button is there.
+        let (is_stopped, is_domain_blocked) = if is_local {
+            let account = services.accounts.get(actor, bare).await;
+            let is_deleted = matches!(account, Err(OpsError::NoAccount(_)));
+            (is_deleted || account.is_ok_and(|account| account.lock.is_some()), false)
+        } else {
+            let of_address = services.blocklist.check(actor, bare).await;
+            let of_domain = services.blocklist.check(actor, domain).await;
+            let blocks = |check: Result<BlockCheck, _>| check.is_ok_and(|check| check.is_blocked);
+            (blocks(of_address), blocks(of_domain))
+        };
         Self {
             reason: reason.to_owned(),
             bare: bare.to_owned(),
             domain: domain.to_owned(),
-            is_local: hosts.iter().any(|host| host == domain),
+            is_local,
+            is_stopped,
+            is_domain_blocked,
             info,
         }
     }
