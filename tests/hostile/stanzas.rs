@@ -308,7 +308,7 @@ fn payloads() -> Vec<Row> {
         |from: &str, payload: &str| format!("<message to='{{victim}}' type='chat' {from}>{payload}</message>");
     vec![
         bound(142, message("", &forwarded(20)), Delivers(forwarded(20))),
-        bound(142, message("", &forwarded(50)), StreamError(&["policy-violation"])),
+        bound(142, message("", &forwarded(50)), StanzaError(&["policy-violation"])),
         bound(178, message("", notice), Delivers(notice.to_owned())),
         bound(
             178,

@@ -28,7 +28,7 @@ fn both(item: u32, send: impl AsRef<[u8]>, allowed: &'static [&'static str]) -> 
     [Open, Bound].map(|phase| row(item, phase, &send, StreamError(allowed)))
 }
 
-/// A stanza that is too large: it ends the stream before authentication, and is refused on a bound stream.
+/// A stanza that exceeds a limit: it ends the stream before authentication, and is refused on a bound stream.
 fn too_large(item: u32, inside: &str) -> [Row; 2] {
     let send = message(inside);
     [
@@ -168,22 +168,19 @@ fn characters() -> Vec<Row> {
 }
 
 fn sizes() -> Vec<Row> {
-    let nested = |depth: usize| message(&["<a>".repeat(depth), "</a>".repeat(depth)].concat());
+    let nested = |depth: usize| ["<a>".repeat(depth), "</a>".repeat(depth)].concat();
     let attributes = |count: usize| (0..count).map(|at| format!(" a{at}='x'")).collect::<String>();
     let declared = |count: usize| (0..count).map(|at| format!(" xmlns:a{at}='u'")).collect::<String>();
     let mut rows = Vec::new();
     for depth in [64, 10_000] {
-        rows.extend(both(19, nested(depth), POLICY));
+        rows.extend(too_large(19, &nested(depth)));
     }
-    rows.extend(both(
-        19,
-        format!("<message to='{{victim}}'>{}", "<a>".repeat(300_000)),
-        POLICY,
-    ));
+    let endless = format!("<message to='{{victim}}'>{}", "<a>".repeat(300_000));
+    rows.push(row(19, Open, endless, StreamError(POLICY)));
     let long = "x".repeat(300_000);
     rows.extend(both(20, format!("<message to='{{victim}}' id='{long}'/>"), POLICY));
-    rows.extend(both(21, message(&format!("<a{}/>", attributes(1000))), POLICY));
-    rows.extend(both(22, message(&format!("<a{}/>", declared(1000))), POLICY));
+    rows.extend(too_large(21, &format!("<a{}/>", attributes(1000))));
+    rows.extend(too_large(22, &format!("<a{}/>", declared(1000))));
     rows.extend(too_large(21, &format!("<a{}/>", attributes(30_000))));
     rows.extend(too_large(22, &format!("<a{}/>", declared(20_000))));
     rows.extend(too_large(23, &format!("<{long}/>")));
@@ -197,8 +194,8 @@ fn sizes() -> Vec<Row> {
     ));
     rows.push(row(41, Connected, " ".repeat(9_000), StreamError(POLICY)));
     rows.push(row(41, Open, " ".repeat(65 * 8 * 1024), StreamError(POLICY)));
-    rows.extend(both(48, message(&format!("<{}/>", "n".repeat(1025))), POLICY));
-    rows.extend(both(48, message(&format!("<a {}=''/>", "n".repeat(1025))), POLICY));
+    rows.extend(too_large(48, &format!("<{}/>", "n".repeat(1025))));
+    rows.extend(too_large(48, &format!("<a {}=''/>", "n".repeat(1025))));
     rows
 }
 

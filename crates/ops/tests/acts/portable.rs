@@ -106,6 +106,15 @@ async fn malicious_documents_are_refused() {
 }
 
 #[tokio::test]
+async fn a_message_as_deep_as_a_stream_allows_does_not_prevent_an_import() {
+    let deep = "<a>".repeat(63) + &"</a>".repeat(63);
+    let message = format!("<message xmlns='jabber:client' from='a@b.example'><body>hi</body>{deep}</message>");
+    let xml = document("", &format!("<offline-messages>{message}</offline-messages>"));
+    let outcome = fixture().await.accounts.import_portable(&local(), &xml).await;
+    assert_eq!(outcome.unwrap().created, 1);
+}
+
+#[tokio::test]
 async fn portable_import_refuses_names_that_are_not_accounts() {
     let fixture = fixture().await;
     for name in [

@@ -1,11 +1,13 @@
 //! Builds a frame from the tokens of one first-level element. Checks the rules of XML beyond single tokens: matching
 //! tags, declared prefixes and unique attributes.
 
+use std::borrow::Cow;
+
 use smallvec::SmallVec;
 
 use super::{
     Frame, Limits,
-    canonical::Canonical,
+    canonical::{Canonical, Parent, Written},
     fault,
     scope::{Mark, Ns, ParentNamespaces, Scope},
     tag::{self, Attribute, Attributes, Tag},
@@ -47,8 +49,8 @@ struct Open {
     default: Ns,
     /// State of the scope before its declarations.
     mark: Mark,
-    /// Start of its content in the canonical bytes.
-    content: usize,
+    /// Its start tag in the canonical bytes.
+    written: Written,
 }
 
 /// Type of the frame that is built.
@@ -104,30 +106,37 @@ impl Builder {
         self.open.len()
     }
 
-    /// Whether this token would be one element or text too many in a stanza that may be read past.
-    pub(super) fn is_full_for(&self, kind: TokenKind) -> bool {
-        self.may_skip() && self.nodes >= self.limits.nodes && !matches!(kind, TokenKind::End | TokenKind::Declaration)
-    }
-
-    /// Whether the rest of the element may be read past: it is a stanza, and its header is known.
-    fn may_skip(&self) -> bool {
-        self.target == Target::Stanza && self.limits.skipped_bytes > 0
-    }
-
-    /// Refuses the element because it is too large. The rest of it must be read past.
+    /// Refuses a stanza that is too large. The rest of it must be read past.
     ///
     /// # Errors
     /// If the stream must end instead.
-    pub(super) fn refuse(&mut self) -> Result<Frame, StreamError> {
-        if !self.may_skip() {
-            return Err(fault::too_large());
+    pub(super) fn refuse_too_large(&mut self) -> Result<Frame, StreamError> {
+        let text = format!("a stanza may have at most {} bytes", self.limits.stanza_bytes);
+        self.refuse(text.into()).ok_or_else(fault::too_large)
+    }
+
+    /// Refuses a stanza because of the error that [`Self::take`] has returned for a token. That token and the rest of
+    /// the stanza must be read past.
+    ///
+    /// # Errors
+    /// The same error, if the stream must end instead. Only a limit is a reason to go on.
+    #[cold]
+    pub(super) fn refuse_for(&mut self, token: &Token<'_>, error: StreamError) -> Result<Frame, StreamError> {
+        if error.condition != StreamCondition::PolicyViolation {
+            return Err(error);
         }
-        let Limits {
-            stanza_bytes, nodes, ..
-        } = self.limits;
-        let text = format!("a stanza may have at most {stanza_bytes} bytes, and {nodes} elements and texts");
+        // Other servers pass on whatever attributes their users give to a stanza.
+        let is_head = matches!(self.target, Target::Undecided(_)) && self.limits.skipped_bytes > 0;
+        if is_head && self.start(&tag::stanza_head(&token.bytes)?).is_err() {
+            return Err(error);
+        }
+        self.refuse(error.text.clone().unwrap_or_default()).ok_or(error)
+    }
+
+    /// Returns `None` unless the rest of the element may be read past: it is a stanza, and its header is known.
+    fn refuse(&mut self, text: Cow<'static, str>) -> Option<Frame> {
         let error = StanzaError::with_text(Condition::PolicyViolation, text);
-        Ok(self.canonical.refuse(error))
+        (self.target == Target::Stanza && self.limits.skipped_bytes > 0).then(|| self.canonical.refuse(error))
     }
 
     /// Whether no tag has been processed yet.
@@ -166,13 +175,13 @@ impl Builder {
         }
         self.scope.resolve_attributes(&mut attributes)?;
         self.count_namespace_bytes(ns, &attributes)?;
-        let content = self.begin(tag.name.local(), ns, &attributes)?;
+        let written = self.begin(tag.name.local(), ns, &attributes)?;
         self.open.push(Open {
             name: u32::try_from(self.names.len()).expect("names are bounded"),
             ns,
             default,
             mark,
-            content,
+            written,
         });
         self.names.extend_from_slice(tag.name.bytes());
         if tag.is_empty {
@@ -206,12 +215,13 @@ impl Builder {
             if let Some(ns) = self.scope.declare(prefix, &uri)? {
                 default = ns;
             }
+            self.limits.check_scope(self.scope.prefixes())?;
         }
         Ok(default)
     }
 
-    /// Passes the start tag to the stanza or tree. Returns the start of its content.
-    fn begin(&mut self, local: &[u8], ns: Ns, attributes: &[Attribute<'_>]) -> Result<usize, StreamError> {
+    /// Passes the start tag to the stanza or tree.
+    fn begin(&mut self, local: &[u8], ns: Ns, attributes: &[Attribute<'_>]) -> Result<Written, StreamError> {
         if let Target::Undecided(content_ns) = self.target {
             self.target = match stanza_name(local, ns, content_ns)? {
                 Some(name) => {
@@ -223,13 +233,18 @@ impl Builder {
         }
         if self.target == Target::Tree {
             self.tree.start(&self.scope, local, ns, attributes)?;
-            return Ok(0);
+            return Ok(Written::default());
         }
         match self.open.last() {
             None => self.canonical.head(attributes),
             Some(parent) => {
-                let parent = (parent.ns, self.open.len() == 1);
-                self.canonical.start(&self.scope, local, ns, parent, attributes)
+                let parent = Parent {
+                    ns: parent.ns,
+                    is_stanza: self.open.len() == 1,
+                    written: parent.written,
+                };
+                self.canonical
+                    .start(&self.limits, &self.scope, local, ns, parent, attributes)
             }
         }
     }
@@ -251,7 +266,8 @@ impl Builder {
             self.tree.end();
         } else if !self.open.is_empty() {
             let local = memchr::memchr(b':', name).map_or(name, |colon| &name[colon + 1..]);
-            self.canonical.end(local, open.content, self.open.len() == 1);
+            self.canonical
+                .end(local, open.written.content as usize, self.open.len() == 1);
         }
         self.names.truncate(open.name as usize);
         self.scope.restore(open.mark);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::{
-    Frame, Malformed,
+    Frame, Limits, Malformed,
     head::Head,
     scope::{Ns, Scope, to_u32},
     tag::Attribute,
@@ -41,6 +41,23 @@ struct Span {
     ns_len: Option<u32>,
 }
 
+/// The element in which another one begins.
+#[derive(Clone, Copy)]
+pub(super) struct Parent {
+    pub(super) ns: Ns,
+    pub(super) is_stanza: bool,
+    pub(super) written: Written,
+}
+
+/// A start tag in the output.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Written {
+    /// Start of the element's content.
+    pub(super) content: u32,
+    /// Prefixes that it and the enclosing elements declare.
+    prefixes: u32,
+}
+
 impl Canonical {
     /// Sets the kind of stanza.
     pub(super) fn begin(&mut self, name: Name) {
@@ -49,7 +66,7 @@ impl Canonical {
     }
 
     /// Processes the stanza's own start tag.
-    pub(super) fn head(&mut self, attributes: &[Attribute<'_>]) -> Result<usize, StreamError> {
+    pub(super) fn head(&mut self, attributes: &[Attribute<'_>]) -> Result<Written, StreamError> {
         for attribute in attributes {
             if attribute.declared_prefix().is_some() {
                 continue;
@@ -61,35 +78,46 @@ impl Canonical {
                 _ => {}
             }
         }
-        Ok(0)
+        Ok(Written::default())
     }
 
-    /// Writes the start tag of an element in the stanza. Returns the start of its content.
+    /// Writes the start tag of an element in the stanza. It declares each namespace that it uses, so it may exceed
+    /// `limits` although the input does not.
     pub(super) fn start(
         &mut self,
+        limits: &Limits,
         scope: &Scope,
         local: &[u8],
         ns: Ns,
-        parent: (Ns, bool),
+        parent: Parent,
         attributes: &[Attribute<'_>],
-    ) -> Result<usize, StreamError> {
-        let (parent_ns, is_child) = parent;
+    ) -> Result<Written, StreamError> {
         let start = to_u32(self.out.len());
         self.out.push(b'<');
         self.out.extend_from_slice(local);
-        let ns_len = if scope.is_same(ns, parent_ns) {
+        let ns_len = if scope.is_same(ns, parent.ns) {
             None
         } else {
             Some(self.declare(b" xmlns='", scope.uri(ns))?)
         };
         let mut prefixes = Prefixes::default();
+        let mut count = usize::from(ns_len.is_some());
         for attribute in attributes {
             if attribute.declared_prefix().is_none() {
-                self.attribute(scope, attribute, &mut prefixes)?;
+                self.attribute(limits, scope, attribute, &mut prefixes)?;
+                count += 1;
             }
         }
+        let declared = prefixes.known.len();
+        limits.check_attributes(count + declared)?;
+        let in_scope = parent.written.prefixes as usize + declared;
+        if declared > 0 {
+            limits.check_namespaces(declared + usize::from(ns_len.is_some()))?;
+            // The header of the next stream may declare as many as any element.
+            limits.check_scope(in_scope.saturating_add(limits.namespaces))?;
+        }
         self.out.push(b'>');
-        if is_child {
+        if parent.is_stanza {
             self.children.push(Span {
                 start,
                 end: start,
@@ -97,7 +125,10 @@ impl Canonical {
                 ns_len,
             });
         }
-        Ok(self.out.len())
+        Ok(Written {
+            content: to_u32(self.out.len()),
+            prefixes: to_u32(in_scope),
+        })
     }
 
     /// Writes a namespace declaration. Returns the length of its value.
@@ -116,6 +147,7 @@ impl Canonical {
 
     fn attribute(
         &mut self,
+        limits: &Limits,
         scope: &Scope,
         attribute: &Attribute<'_>,
         prefixes: &mut Prefixes,
@@ -125,6 +157,7 @@ impl Canonical {
             Ns::Xml => self.out.extend_from_slice(b" xml:"),
             ns => {
                 let (prefix, is_new) = prefixes.get(scope, ns);
+                limits.check_name(prefix.len() + 1 + attribute.name.local().len())?;
                 if is_new {
                     self.declare(format!(" xmlns:{prefix}='").as_bytes(), scope.uri(ns))?;
                 }

@@ -7,18 +7,20 @@ use crate::StreamError;
 pub const DEPTH_CEILING: usize = 128;
 /// Nesting depth for XML written by this server: a peer's element may be wrapped a few times.
 const OWN_DEPTH: usize = DEPTH_CEILING * 2;
-/// Most namespace declarations in scope at once, over all enclosing elements.
-pub(super) const NAMESPACES_IN_SCOPE: usize = 256;
+/// Most namespace declarations in scope at once, over all enclosing elements, in multiples of `namespaces`.
+const SCOPE_FACTOR: usize = 8;
 /// Most white space between first-level elements, in multiples of `stanza_bytes`. Enough for half a year of
 /// keep-alives, but not for a flood.
 pub(super) const BLANK_FACTOR: usize = 64;
 
-/// Limits that the tokenizer enforces while reading. Exceeding one ends the stream with `policy-violation`.
+/// Limits that the tokenizer enforces while reading. Exceeding one is a `policy-violation`.
+///
+/// They also hold for a stanza as this crate writes it again. So the parser accepts what it has passed on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of one first-level element, or of the stream header and everything before it.
     pub stanza_bytes: usize,
-    /// Bytes to read past, without storing them, when a stanza is too large. The stream then continues. 0 ends the
+    /// Bytes to read past, without storing them, when a stanza exceeds a limit. The stream then continues. 0 ends the
     /// stream instead.
     pub skipped_bytes: usize,
     /// Nesting depth below the stream's root; at most [`DEPTH_CEILING`].
@@ -107,6 +109,11 @@ impl Limits {
 
     pub(super) fn check_namespaces(&self, namespaces: usize) -> Result<(), StreamError> {
         within(namespaces, self.namespaces, "an element declares too many namespaces")
+    }
+
+    pub(super) fn check_scope(&self, prefixes: usize) -> Result<(), StreamError> {
+        let most = self.namespaces.saturating_mul(SCOPE_FACTOR);
+        within(prefixes, most, "too many namespaces are declared in nested elements")
     }
 
     /// Limits the size of the output. A long namespace may have a short prefix, but is written out for each element.

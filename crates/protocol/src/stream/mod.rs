@@ -7,7 +7,7 @@
 //! | check tags, attributes and namespaces together | `builder`, `scope` |
 //! | write children of stanzas, or build a tree | `canonical`, `tree` |
 //! | return frames | `tokenizer` |
-//! | read past a stanza that is too large | `skipper` |
+//! | read past a stanza that exceeds a limit | `skipper` |
 //! | read large documents element by element | `reader` |
 //!
 //! Input of a peer is never forwarded as it was written. This crate writes it again from the parsed values, so that two
@@ -34,7 +34,7 @@ mod tokenizer;
 pub mod tree;
 pub mod writer;
 
-pub use document::document;
+pub use document::{document, is_too_complex};
 pub(crate) use document::parse_stored;
 pub(crate) use head::stanza_from_element;
 pub use head::{ID_BYTES, LANG_BYTES};

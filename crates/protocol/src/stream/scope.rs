@@ -3,11 +3,7 @@
 use compact_str::CompactString;
 use smallvec::SmallVec;
 
-use super::{
-    fault,
-    limits::{NAMESPACES_IN_SCOPE, within},
-    tag::Attribute,
-};
+use super::{fault, tag::Attribute};
 use crate::{StreamError, ns};
 
 const XMLNS: &[u8] = b"http://www.w3.org/2000/xmlns/";
@@ -99,13 +95,13 @@ impl Scope {
         if prefix.is_empty() {
             return Ok(Some(ns));
         }
-        within(
-            self.bindings.len() + 1,
-            NAMESPACES_IN_SCOPE,
-            "too many namespaces are declared in nested elements",
-        )?;
         self.bind(prefix, ns);
         Ok(None)
+    }
+
+    /// Number of declared prefixes.
+    pub(super) fn prefixes(&self) -> usize {
+        self.bindings.len()
     }
 
     /// Namespace of a prefix.

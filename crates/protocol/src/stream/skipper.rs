@@ -1,4 +1,4 @@
-//! Reads past the rest of a stanza that is too large, without storing it.
+//! Reads past the rest of a stanza that exceeds a limit, without storing it.
 //!
 //! Nothing of the rest is used, so it is not checked either: only its tags are counted, to find the end of the stanza.
 
@@ -26,7 +26,7 @@ pub(super) struct Skipper {
 
 impl Skipper {
     /// Reads past `bytes_max` bytes at most. `depth` is the number of open elements, and `begun` the part of the current
-    /// token that was read already.
+    /// token that was read already. With no open element, `begun` is the stanza's own start tag.
     pub(super) fn new(depth: usize, bytes_max: usize, mut begun: &[u8]) -> Result<Self, StreamError> {
         let mut skipper = Self {
             depth,
@@ -34,7 +34,11 @@ impl Skipper {
             search: Search::Kind,
             seen: SmallVec::new(),
         };
-        skipper.advance(&mut begun)?;
+        if depth == 0 {
+            skipper.depth = usize::from(!begun.ends_with(b"/>"));
+        } else {
+            skipper.advance(&mut begun)?;
+        }
         Ok(skipper)
     }
 

@@ -92,6 +92,23 @@ impl<'a> Tag<'a> {
     }
 }
 
+/// Reduces a complete start tag to what is needed to answer a stanza. The result is the tag of an empty element.
+pub(super) fn stanza_head(bytes: &[u8]) -> Result<Vec<u8>, StreamError> {
+    let inner = &bytes[1..bytes.len() - 1];
+    let inner = inner.strip_suffix(b"/").unwrap_or(inner);
+    text::utf_8(inner)?;
+    let (name, mut rest) = inner.split_at(QName::at_start(inner)?.bytes().len());
+    let mut head = [b"<", name].concat();
+    while let Some((attribute, after)) = attribute(rest, false)? {
+        if matches!(attribute.name.bytes(), b"xmlns" | b"to" | b"from" | b"id" | b"type") {
+            head.extend_from_slice(&rest[..rest.len() - after.len()]);
+        }
+        rest = after;
+    }
+    head.extend_from_slice(b"/>");
+    Ok(head)
+}
+
 fn add<'a>(attribute: Attribute<'a>, attributes: &mut Attributes<'a>, limits: &Limits) -> Result<(), StreamError> {
     limits.check_name(attribute.name.bytes().len())?;
     limits.check_attributes(attributes.len() + 1)?;

@@ -24,7 +24,7 @@ pub enum Frame {
     Open(StreamHeader),
     /// A message, presence or IQ in the content namespace.
     Stanza(Stanza),
-    /// Stanza with an invalid header, or one that is too large. It is answered with an error, and the stream continues.
+    /// Stanza with an invalid header, or one that exceeds a limit. It is answered with an error, and the stream continues.
     Malformed(Malformed),
     /// Any other element, such as `<auth/>` or `<r/>`.
     Element(Element),
@@ -32,7 +32,7 @@ pub enum Frame {
     Close,
 }
 
-/// Stanza with an invalid address, id or type, or one that is too large. A large one is returned before its end is read.
+/// Stanza with an invalid address, id or type, or one that exceeds a limit. That one is returned before its end is read.
 #[derive(Debug)]
 pub struct Malformed {
     /// The stanza without the invalid attributes and without children.
@@ -53,7 +53,7 @@ pub struct Tokenizer {
     blank: usize,
     root: Option<Box<Root>>,
     partial: Option<Box<Partial>>,
-    /// Searches the end of a stanza that was refused because of its size.
+    /// Searches the end of a stanza that was refused because of a limit.
     skipper: Option<Box<Skipper>>,
 }
 
@@ -231,7 +231,8 @@ impl Tokenizer {
                 Scanned::More => return Ok(Read::More),
                 Scanned::TooLarge => {
                     let begun = std::mem::take(&mut partial.scanner).into_begun();
-                    return self.refuse(partial, &begun);
+                    let frame = partial.builder.refuse_too_large()?;
+                    return self.read_past(&partial.builder, &begun, frame);
                 }
             };
             match (self.state, token.kind) {
@@ -246,20 +247,20 @@ impl Tokenizer {
                 (_, TokenKind::Start) => return self.open(&token),
                 _ => return Err(fault::not_well_formed("a stream begins with its header")),
             }
-            if partial.builder.is_full_for(token.kind) {
-                return self.refuse(partial, &token.bytes);
-            }
-            if partial.builder.take(&token)? {
-                return Ok(Read::Element);
+            match partial.builder.take(&token) {
+                Ok(false) => {}
+                Ok(true) => return Ok(Read::Element),
+                Err(error) => {
+                    let frame = partial.builder.refuse_for(&token, error)?;
+                    return self.read_past(&partial.builder, &token.bytes, frame);
+                }
             }
         }
     }
 
-    /// Refuses a stanza that is too large, and begins to read past its rest. `begun` is the current token, as far as it
-    /// was consumed.
-    fn refuse(&mut self, partial: &mut Partial, begun: &[u8]) -> Result<Read, StreamError> {
-        let builder = &mut partial.builder;
-        let frame = builder.refuse()?;
+    /// Begins to read past the rest of a stanza that `frame` refuses. `begun` is the current token, as far as it was
+    /// consumed.
+    fn read_past(&mut self, builder: &Builder, begun: &[u8], frame: Frame) -> Result<Read, StreamError> {
         let skipper = Skipper::new(builder.depth(), builder.limits().skipped_bytes, begun)?;
         self.skipper = Some(Box::new(skipper));
         Ok(Read::Other(Box::new(frame)))
@@ -297,7 +298,7 @@ impl Tokenizer {
 enum Read {
     /// A complete first-level element.
     Element,
-    /// A tag of the stream itself, or a stanza that is too large.
+    /// A tag of the stream itself, or a stanza that exceeds a limit.
     Other(Box<Frame>),
     /// An XML declaration, which is not a frame.
     Declaration,

@@ -1,9 +1,9 @@
-//! Stanzas that are larger than the limit: they are refused, and the stream continues after their end.
+//! Stanzas that exceed a limit: they are refused, and the stream continues after their end.
 
 use proptest::prelude::*;
 use protocol::{
-    Condition, StreamCondition, ns,
-    stream::{Frame, Limits, Tokenizer},
+    Condition, Stanza, StreamCondition, ns,
+    stream::{Frame, Limits, Tokenizer, document, is_too_complex},
 };
 
 use super::{OPEN, generator, oracle, read};
@@ -218,4 +218,76 @@ fn a_stanza_that_grows_too_much_is_refused_and_the_next_one_is_read() {
         let refused: Vec<bool> = frames[1..].iter().map(is_refused).collect();
         assert_eq!((refused, error), (vec![is_too_large, false], None), "{}", &inside[..20]);
     }
+}
+
+/// The pattern once for each number, which replaces `#`.
+fn each(numbers: std::ops::Range<usize>, pattern: &str) -> String {
+    numbers.map(|at| pattern.replace('#', &at.to_string())).collect()
+}
+
+fn nested(tag: &str, depth: usize) -> String {
+    format!("<a{tag}>").repeat(depth) + &"</a>".repeat(depth)
+}
+
+/// Payloads that are within the limits as they are, and exceed one when they are written again.
+fn growing_payloads() -> [String; 5] {
+    let declare = |numbers| each(numbers, " xmlns:p#='u:#'");
+    let using = |count| each(0..count, " p#:k=''");
+    let within = |inside: String| format!("<x{}><y{}>{inside}</y></x>", declare(0..20), declare(20..40));
+    [
+        within(format!("<a{}/>", using(40))),
+        within(format!("<a{}{}/>", using(20), each(0..100, " k#=''"))),
+        within(format!("<p0:a{}/>", each(0..128, " k#=''"))),
+        within(format!("<a xmlns:q='q'{} q:{}=''/>", using(23), "n".repeat(1022))),
+        within(nested(&using(30), 9)),
+    ]
+}
+
+#[test]
+fn a_stanza_that_exceeds_any_limit_before_or_after_rewriting_is_refused_and_the_next_one_is_read() {
+    let limits = Limits {
+        skipped_bytes: 1 << 20,
+        ..Limits::server()
+    };
+    let (attributes, declarations) = (each(0..129, " k#='/>'"), each(0..33, " xmlns:p#='u'"));
+    let payloads = [
+        nested("", 64),
+        format!("<a{attributes}/>"),
+        format!("<a{declarations}><b/></a>"),
+        nested(&each(0..32, " xmlns:p#='u'"), 9),
+        format!("<{}/>", "n".repeat(1025)),
+        format!("<a xmlns='{}'/>", "n".repeat(1025)),
+        format!("<a xmlns:p='{}'>{}</a>", "n".repeat(1000), "<p:b/>".repeat(600)),
+    ];
+    let head = "xmlns='jabber:client' to='romeo@example.org' id='1'";
+    let mut stanzas = vec![
+        format!("<message{attributes} {head}/>"),
+        format!("<message{declarations} {head}><body>a</body></message>"),
+    ];
+    let payloads = payloads.into_iter().chain(growing_payloads());
+    stanzas.extend(payloads.map(|inside| format!("<message {head}>{inside}<body>a</body></message>")));
+    for stanza in stanzas {
+        for chunk in [1, 100_000] {
+            let (frames, error) = read_stanzas(format!("{OPEN}{stanza}<presence/>").as_bytes(), chunk, limits);
+            let headers: Vec<String> = frames[1..].iter().map(header).collect();
+            assert_eq!(error, None, "{stanza}");
+            assert_eq!(headers, ["<message to='romeo@example.org' id='1'/>", "<presence/>"]);
+            assert!(is_refused(&frames[1]), "{stanza}");
+        }
+        assert!(is_refused(&document(stanza.as_bytes(), ns::CLIENT, limits).unwrap()));
+        assert!(document(stanza.as_bytes(), ns::CLIENT, Limits::server()).is_err());
+    }
+}
+
+/// Earlier versions have accepted and stored such stanzas.
+#[test]
+fn a_stored_stanza_that_exceeds_a_limit_can_be_read_and_is_known_as_too_complex() {
+    let stored = |inside: &str| Stanza::parse(format!("<message>{inside}</message>").as_bytes()).unwrap();
+    for inside in growing_payloads().into_iter().chain([nested("", 64)]) {
+        let stanza = stored(&stored(&inside).to_xml());
+        assert_eq!(stanza.to_element().elements().count(), 1);
+        assert!(is_too_complex(&stanza), "{inside}");
+    }
+    assert!(!is_too_complex(&stored(&nested("", 63))));
+    assert!(!is_too_complex(&stored(&"<item jid='a@example.org'/>".repeat(30_000))));
 }

@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use protocol::{Element, Stanza, StreamCondition, StreamError, ns, stream::Frame};
+use protocol::{
+    Element, Stanza, StreamCondition, StreamError, ns,
+    stream::{Frame, is_too_complex},
+};
 use stream::{Connection, ConnectionError, Outbox};
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
@@ -196,7 +199,7 @@ impl OutgoingStream {
                 && self.may_write()
                 && let Poll::Ready(waiting) = link.queue.poll_next(cx)
             {
-                if is_larger(&waiting.stanza, bytes_max) {
+                if is_larger(&waiting.stanza, bytes_max) || is_too_complex(&waiting.stanza) {
                     return Poll::Ready(Ok(Event::TooLarge(waiting)));
                 }
                 self.write(waiting);

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ops::PORTABLE_MAX_BYTES;
+use ops::{PORTABLE_MAX_BYTES, PORTABLE_MAX_DEPTH};
 use protocol::{
     Element, StreamError,
     element::Node,
@@ -308,12 +308,11 @@ fn is_container(element: &Element) -> bool {
 
 /// Limits for a part of an account, below those of the server, which gets it three levels deeper in a document.
 fn limits() -> Limits {
-    let server = Limits::server();
     Limits {
         stanza_bytes: PORTABLE_MAX_BYTES,
         nodes: NODES_MAX,
-        depth: server.depth - 3,
-        ..server
+        depth: PORTABLE_MAX_DEPTH - 3,
+        ..Limits::server()
     }
 }
 

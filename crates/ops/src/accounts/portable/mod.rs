@@ -43,6 +43,8 @@ pub type PortableStream = BoxStream<'static, Result<String, OpsError>>;
 /// Upper limit for a document in bytes, without the message archive of an exported one. More than the default quotas for
 /// published data and offline messages of one account.
 pub const PORTABLE_MAX_BYTES: usize = 32 * 1024 * 1024;
+/// Upper limit for the nesting of a document. Its elements enclose stanzas that are as deep as a stream allows.
+pub const PORTABLE_MAX_DEPTH: usize = Limits::server().depth + 16;
 /// Upper limit for elements and texts in an imported document.
 const NODES_MAX: usize = 1_000_000;
 /// Messages read from the database at a time.
@@ -153,6 +155,7 @@ fn limits() -> Limits {
     Limits {
         stanza_bytes: PORTABLE_MAX_BYTES * 2,
         nodes: NODES_MAX,
+        depth: PORTABLE_MAX_DEPTH,
         ..Limits::server()
     }
 }
