@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns};
+use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
     Account, Answer, Context, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait,
 };
@@ -136,7 +136,10 @@ fn filter_received(flow: &Flow<'_>) -> FilterResult {
     if !is_blocked(account, from) {
         return FilterResult::Continue;
     }
+    // Many rooms remove an occupant for an error. That must not be the price of blocking one nickname.
+    let is_from_room = flow.stanza.kind == Kind::Message(MessageType::Groupchat) || flow.stanza.has("x", ns::MUC_USER);
     match flow.stanza.kind {
+        Kind::Message(_) if is_from_room && !is_blocked(account, &from.to_bare()) => FilterResult::Drop,
         Kind::Message(_) | Kind::Iq(IqType::Get | IqType::Set) => {
             FilterResult::Refuse(Condition::ServiceUnavailable.into())
         }

@@ -25,6 +25,7 @@
 //! | messages in the log | `logged` |
 //! | limits of the traffic, by the sender's position | `rates`, `queues`, `standing` |
 //! | time for clients to read, and those that need too much | `reading_time`, `slow_readers` |
+//! | occupants of other servers who have gone | `ghosts` |
 //! | memory for the last messages of all rooms; for their lists | `message_memory`; `list_quota` |
 //! | the task of a room, and taking rooms over | `room` |
 //! | what a node knows, and putting a room together from it | `record`, `merge` |
@@ -46,6 +47,7 @@ mod config;
 mod creation;
 mod directory;
 mod fan_out;
+mod ghosts;
 mod hats;
 mod list_quota;
 mod logged;

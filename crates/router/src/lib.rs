@@ -14,6 +14,7 @@
 //! | contacts and strangers; senders that hit limits | `trust`, `senders` |
 //! | lower limits for young accounts and guests | `young` |
 //! | messages of strangers that are refused or held | `strangers`, `held` |
+//! | quotas of accounts that do not exist | `missing_accounts` |
 //! | addresses that users have written to | `correspondents` |
 //! | room for strangers and contacts in the inbox of a session | `admission` |
 //! | queries of archives | `archive` |
@@ -67,6 +68,7 @@ mod invited;
 mod iq;
 mod message_rules;
 mod message_store;
+mod missing_accounts;
 mod panics;
 mod peers;
 mod pending_acks;
@@ -126,6 +128,7 @@ pub use inbox::{
 pub use iq::UNGUESSABLE_RESOURCE;
 pub use message_rules::{has_readable_content, is_transient, should_archive, should_store};
 pub use message_store::read_stored;
+pub use missing_accounts::MissingAccounts;
 pub use panics::catch_panic;
 pub use peers::{
     ActivityGate, AskError, ClaimError, DetachResult, DetachedStream, FlushStatus, LogCursor, Peers, PublishError,
@@ -145,7 +148,7 @@ pub use stanza_capture::{
     CAPTURED_BYTES_MAX, CAPTURED_STANZAS_MAX, CaptureBatch, CapturedStanza, Direction, StanzaCapture,
 };
 pub use trust::{Sender, Trust};
-pub use undeliverable::expects_answer;
+pub use undeliverable::{expects_answer, in_doubt, is_in_doubt};
 pub use young::YoungLimits;
 
 /// Limits that this crate enforces.
@@ -159,6 +162,7 @@ pub const LIMITS: &[&limits::Limit] = &[
     &correspondents::UNWRITTEN,
     &held::QUOTA,
     &held::WRITES,
+    &missing_accounts::REMEMBERED,
     &archive::READS,
     &young::RECIPIENTS,
     &young::ROOMS,
@@ -188,6 +192,7 @@ pub struct Router {
     senders: senders::Senders,
     remote_strangers: remote_strangers::RemoteStrangers,
     held_writes: limits::Budget<String>,
+    held_for_nobody: MissingAccounts<held::Usage>,
     new_correspondents: limits::Batcher<storage::Correspondent>,
     trust_settings: arc_swap::ArcSwap<TrustSettings>,
     settings: Settings,
@@ -230,6 +235,7 @@ impl Router {
             senders: senders::Senders::default(),
             remote_strangers: remote_strangers::RemoteStrangers::default(),
             held_writes: held::writes(),
+            held_for_nobody: MissingAccounts::default(),
             new_correspondents: limits::Batcher::new(&correspondents::UNWRITTEN, correspondents::UNWRITTEN_MAX),
             trust_settings: arc_swap::ArcSwap::from_pointee(settings.trust.clone()),
             settings,

@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
-use protocol::{Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
+use protocol::{Condition, Element, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 
 use crate::Router;
+
+/// Name and namespace of the application-specific condition of [`in_doubt`].
+const IN_DOUBT: (&str, &str) = ("unconfirmed", "urn:hearth:errors");
 
 impl Router {
     /// Returns an undeliverable stanza with an error to its sender, if that [expects an answer](expects_answer).
@@ -16,6 +19,19 @@ impl Router {
             self.route_bounce(answer).await;
         }
     }
+}
+
+/// Error for a stanza that may or may not have arrived, because its stream broke.
+#[must_use]
+pub fn in_doubt() -> StanzaError {
+    let text = "the connection to the other server broke, and it did not confirm this stanza";
+    StanzaError::with_text(Condition::RemoteServerTimeout, text).with_application(Element::new(IN_DOUBT.0, IN_DOUBT.1))
+}
+
+/// Whether an error is that of [`in_doubt`]. It says nothing about the recipient: anybody may have broken the stream.
+#[must_use]
+pub fn is_in_doubt(error: &StanzaError) -> bool {
+    (error.application.as_ref()).is_some_and(|condition| condition.is(IN_DOUBT.0, IN_DOUBT.1))
 }
 
 /// Whether the sender learns that a stanza was not delivered. A headline is for now or never. Presence goes to many

@@ -2,6 +2,7 @@
 
 use features::{BlockingSettings, Settings};
 use testkit::{
+    other_servers::OtherServers,
     refusals::refused,
     test_router::{Client, Harness},
 };
@@ -271,6 +272,10 @@ async fn a_blocked_contact_can_send_no_stanza_of_any_kind() {
         ] {
             let shown = to.to_lowercase();
             for kind in ["normal", "chat", "groupchat"] {
+                if kind == "groupchat" && blocked.contains('/') {
+                    // It is taken for the message of a blocked nickname.
+                    continue;
+                }
                 romeo
                     .asks(
                         &format!("<message id='m' type='{kind}' to='{to}'><body>hi</body></message>"),
@@ -526,4 +531,23 @@ async fn a_report_of_spam_is_stored_if_the_address_is_blocked() {
         })
         .collect();
     assert_eq!(stored, [("juliet", "romeo@localhost", "spam", "Buy!")]);
+}
+
+/// Many rooms remove an occupant whose server answers with an error.
+#[tokio::test]
+async fn messages_of_a_blocked_nickname_get_no_error_and_those_of_a_blocked_room_do() {
+    let harness = Harness::open().await;
+    let (others, mut juliet) = (OtherServers::of(&harness.router), harness.online(JULIET).await);
+    for (blocked, errors) in [("ball@rooms.example/tybalt", 0), ("ball@rooms.example", 2)] {
+        blocks(&mut juliet, blocked).await;
+        let mark = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
+        for (kind, mark) in [("chat", mark), ("groupchat", "")] {
+            let head = format!("type='{kind}' from='ball@rooms.example/tybalt' to='{JULIET}'");
+            harness
+                .arrives(&format!("<message {head}><body>Boy!</body>{mark}</message>"))
+                .await;
+        }
+        juliet.receives_nothing();
+        assert_eq!(others.take().len(), errors, "{blocked}");
+    }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use protocol::{
     Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, element::Node, ns, sasl::scram::Hash,
+    stream::ID_BYTES,
 };
 
 use crate::{
@@ -42,6 +43,10 @@ pub(super) fn ask(act: &mut Act<'_>, nick: &str) -> Result<Answer, StanzaError> 
         ));
     }
     let id = act.stanza.id.as_deref().unwrap_or_default();
+    // With its tag, no parser would take a longer one: neither that of another node, nor that of another server.
+    if id.len() > ID_BYTES - 2 * TAG_BYTES {
+        return Err(StanzaError::with_text(Condition::PolicyViolation, "the id is too long"));
+    }
     let tag = tag(act, act.sender, &target, id);
     let to = match is_for_account(act.stanza) {
         true => target.user.clone(),

@@ -8,6 +8,7 @@ use crate::{
     act::{Act, Facts, Output},
     behaviours::remove_device,
     fan_out::FanOut,
+    ghosts::{self, Verdict},
     logged::Origin,
     notice::{Cause, Notice, status},
     persist,
@@ -142,14 +143,23 @@ impl Room {
     }
 
     /// A stanza did not reach a client. If that has really gone, it leaves the room (XEP-0045 §18.1.2, "ghost users").
-    pub(super) async fn remove_ghost(&mut self, client: &Jid, error: &Stanza) {
-        let is_gone = match self.cx.hosts().contains(client.domain()) {
-            true => self.shared.is_gone(&self.cx, client) || slow_readers::is_removal(error),
-            false => says_gone(error),
+    /// `request` is the error's request, with its node.
+    pub(super) async fn check_ghost(&mut self, client: &Jid, error: &Stanza, request: (u64, i64)) {
+        let verdict = match self.cx.hosts().contains(client.domain()) {
+            _ if self.state.occupants.of(client).is_none() => Verdict::Stays,
+            true if self.shared.is_gone(&self.cx, client) || slow_readers::is_removal(error) => Verdict::Gone,
+            true => Verdict::Stays,
+            false => ghosts::judge(&self.shared.key, &self.state.address, client, error),
         };
-        if is_gone && self.state.occupants.of(client).is_some() {
-            self.remove_devices(std::slice::from_ref(client)).await;
+        match verdict {
+            Verdict::Stays => {}
+            Verdict::Gone => self.remove_devices(std::slice::from_ref(client)).await,
+            Verdict::Unknown => {
+                let probe = ghosts::probe(&self.shared.key, &self.state.address, client);
+                return self.answer(vec![Notice::to_these(probe, vec![client.clone()])], request);
+            }
         }
+        self.send_done(request.0, request.1);
     }
 
     /// Removes devices whose sessions have ended without a word.
@@ -185,23 +195,4 @@ impl Room {
             Err(error) => tracing::warn!(target: "muc", %error, "could not delete a temporary room"),
         }
     }
-}
-
-/// Whether another server says with this error that a client is not there. Most servers use `service-unavailable` for
-/// that (RFC 6121 §8.5.3.2), which is not in the list of the XEP.
-fn says_gone(error: &Stanza) -> bool {
-    let condition = StanzaError::of(error).map(|error| error.condition);
-    matches!(
-        condition,
-        Some(
-            Condition::Gone
-                | Condition::ItemNotFound
-                | Condition::JidMalformed
-                | Condition::RecipientUnavailable
-                | Condition::Redirect
-                | Condition::RemoteServerNotFound
-                | Condition::RemoteServerTimeout
-                | Condition::ServiceUnavailable
-        )
-    )
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Jid, StanzaError};
+use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{AnswerPermit, Context, Flow, Service, async_trait};
 use testkit::{other_servers::OtherServers, test_rooms::join};
 use tokio::sync::Mutex;
@@ -41,6 +41,53 @@ async fn they_enter_speak_and_leave_when_their_server_does_not_find_them() {
     arrives(error("not-acceptable")).await;
     crone.receives_nothing();
     arrives(error("remote-server-timeout")).await;
+    let left = format!("affiliation='none' role='none' jid='{ROSALINE}'");
+    crone.receives(&gone(NICK, CRONE, &left, &[333]));
+}
+
+#[tokio::test]
+async fn only_the_answer_to_the_rooms_own_probe_shows_that_they_are_gone() {
+    let (server, mut crone, ..) = coven().await;
+    let (router, others) = (&server.harness.router, OtherServers::of(&server.harness.router));
+    let enters = join(NICK).replacen(' ', &format!(" from='{ROSALINE}' "), 1);
+    server.harness.arrives(&enters).await;
+    router.settled().await;
+    others.skip();
+    let returns = async |stanza: &Stanza, error: StanzaError| {
+        server.harness.arrives(&stanza.bounce(&error).unwrap().to_xml()).await;
+        router.settled().await;
+        others.take()
+    };
+    let unavailable = || StanzaError::from(Condition::ServiceUnavailable);
+
+    // She has blocked the nickname of the sender.
+    let mut probes = Vec::new();
+    for stanza in [
+        format!("<message type='chat' id='1' to='{NICK}'><body>hi</body></message>"),
+        format!("<message type='groupchat' id='2' to='{ROOM}'><body>hi</body></message>"),
+        format!("<presence to='{FIRST}'><show>away</show></presence>"),
+    ] {
+        crone.sends(&stanza).await;
+        crone.skips();
+        let sent = others.take().pop().unwrap();
+        assert!(returns(&sent, router::in_doubt()).await.is_empty());
+        probes = returns(&sent, unavailable()).await;
+        assert_eq!(probes.len(), 1, "{stanza}");
+        crone.receives_nothing();
+    }
+    let probe = probes.pop().unwrap();
+    assert!(probe.children.is_empty() && probe.from.as_ref().map(Jid::as_str) == Some(ROOM));
+
+    let ping = format!("<iq type='get' id='3' to='{NICK}'><ping xmlns='urn:xmpp:ping'/></iq>");
+    crone.sends(&ping).await;
+    assert!(returns(&others.take()[0], unavailable()).await.is_empty());
+    crone.receives(&format!("<iq type='error' id='3' from='{NICK}' to='{CRONE}'>*</iq>"));
+    // Invitations come from the room, too.
+    assert!(returns(&probe.clone().id("invitation"), unavailable()).await.is_empty());
+    assert!(returns(&probe, router::in_doubt()).await.is_empty());
+    crone.receives_nothing();
+
+    returns(&probe, unavailable()).await;
     let left = format!("affiliation='none' role='none' jid='{ROSALINE}'");
     crone.receives(&gone(NICK, CRONE, &left, &[333]));
 }

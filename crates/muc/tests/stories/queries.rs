@@ -175,3 +175,14 @@ async fn a_vcard_names_no_real_address() {
     let answer = hag.next_stanza().expect("an answer").to_xml();
     assert!(answer.contains("Wicca") && !answer.contains("wiccarocks"), "{answer}");
 }
+
+#[tokio::test]
+async fn a_request_whose_id_would_become_too_long_is_refused() {
+    let (_server, _crone, mut wicca, mut hag) = coven().await;
+    let request = |bytes: usize| version(SECOND).replace("v1", &"x".repeat(bytes));
+    assert_eq!(refused(&mut hag, &request(1008)).await, Condition::PolicyViolation);
+    wicca.receives_nothing();
+    hag.sends(&request(1007)).await;
+    let passed_on = wicca.next_stanza().expect("the request").to_xml();
+    assert!(protocol::Stanza::parse(passed_on.as_bytes()).is_ok());
+}

@@ -70,8 +70,7 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
         server.links.set_open(&link, open, &server.settings.load());
         let unconfirmed = stream.serve(&server, &link, &closing).await;
         link.queue.put_back(unconfirmed.not_sent);
-        let text = "the connection to the other server broke, and it did not confirm this stanza";
-        let error = StanzaError::with_text(Condition::RemoteServerTimeout, text);
+        let error = router::in_doubt();
         for waiting in unconfirmed.in_doubt {
             server.router.return_to_sender(&waiting.stanza, &error).await;
         }
@@ -88,9 +87,9 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
 async fn refuse_too_large(server: &Server, pair: &Pair, stanza: &Stanza) {
     tracing::info!(
         target: "s2s", local = pair.local, remote = pair.remote, id = stanza.id.as_deref(), bytes = stanza.size(),
-        "a stanza is too large for another server"
+        "a stanza is too large or too complex for another server"
     );
-    let text = "the stanza is larger than the server of its recipient allows";
+    let text = "the stanza is larger or more complex than the server of its recipient allows";
     let error = StanzaError::with_text(Condition::PolicyViolation, text);
     if stanza.kind != Kind::Iq(IqType::Result) {
         return server.router.return_to_sender(stanza, &error).await;

@@ -102,3 +102,29 @@ async fn stanzas_behind_one_that_breaks_the_stream_are_sent_again() {
         ben.receives_nothing();
     }
 }
+
+#[tokio::test]
+async fn a_message_that_is_too_deep_once_it_is_forwarded_gets_an_error_and_the_stream_stays() {
+    let (server, mut ann, mut ben, listener) = server_with_ann_and_ben().await;
+    let deep = format!("<message>{}{}</message>", "<a>".repeat(63), "</a>".repeat(63));
+    let head = "id='deep' from='ann@localhost/a' to='remy@rome.example'";
+    let wrapped = format!("<message {head}><forwarded xmlns='urn:xmpp:forward:0'>{deep}</forwarded></message>");
+    server.harness.router.route(stanza(&wrapped)).await;
+    write(&mut ben, "after", 10).await;
+    let mut peer = Peer::accept_stream(&listener, "").await;
+    receives(&mut peer, &["after"]).await;
+    is_refused(&mut ann, "deep").await;
+}
+
+#[tokio::test]
+async fn a_stanza_that_a_broken_stream_has_not_confirmed_returns_as_in_doubt() {
+    let (_server, mut ann, _ben, listener) = server_with_ann_and_ben().await;
+    write(&mut ann, "a", 10).await;
+    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    receives(&mut peer, &["a"]).await;
+    drop(peer);
+    ann.waits().await;
+    assert!(router::is_in_doubt(
+        &StanzaError::of(&ann.next_stanza().unwrap()).unwrap()
+    ));
+}
