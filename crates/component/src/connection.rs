@@ -3,7 +3,7 @@
 use std::{borrow::Borrow, future::poll_fn, net::SocketAddr, sync::Arc, time::Duration};
 
 use cluster::Claim;
-use limits::{Bound, Budget, Limit, Permit, Rate, Unit};
+use limits::{Bound, Budget, Full, Limit, Permit, Rate, Unit};
 use protocol::{
     Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError, ns,
     stream::{Frame, Limits, Malformed},
@@ -176,7 +176,10 @@ impl Component {
         let permit = stanza.from.as_ref().filter(is_stranger).map(|sender| {
             let bytes = stanza.size().max(STANZA_BYTES_MIN);
             let permit = self.remote.try_take(router.origin(sender).to_owned(), bytes);
-            permit.inspect_err(|_| router.note_excess(sender, &REMOTE_WAITING))
+            if matches!(permit, Err(Full::Share)) {
+                router.note_excess(sender, &REMOTE_WAITING);
+            }
+            permit
         });
         let waiting = Waiting {
             _permit: permit.transpose().map_err(|_| full())?,

@@ -6,7 +6,6 @@
 //! |---|---|
 //! | `contact` | subscription states and roster pushes, for rosters, subscriptions and blocking |
 //! | `errors` | errors that several features return |
-//! | `missing_accounts` | quotas of accounts that do not exist, for offline messages and subscriptions |
 //! | `reports` | reports of spam (XEP-0377), for blocking |
 //! | [`settings`] | settings of the features |
 
@@ -24,7 +23,6 @@ mod files;
 mod greetings;
 mod host_info;
 mod last_activity;
-mod missing_accounts;
 mod multicast;
 mod offline;
 mod offline_retrieval;

@@ -170,7 +170,7 @@ impl Subscription {
             .receive(cx, &to.to_bare(), &from, kind, &settings.roster)
         {
             true => Ok(()),
-            false => Err(requests::refuse(cx, &from)),
+            false => Err(requests::refuse()),
         }
     }
 
@@ -189,7 +189,7 @@ impl Subscription {
         let is_invited = kind == PresenceType::Subscribe && use_invitation(cx, account, &contact, &stanza).await;
         let has_room = || kind != PresenceType::Subscribe || requests::has_room(cx, account, &contact, &settings);
         if !is_invited && !has_room() {
-            return Err(requests::refuse(cx, &contact));
+            return Err(requests::refuse());
         }
         let mut is_refused = false;
         let step = |state: State| {
@@ -209,7 +209,7 @@ impl Subscription {
         };
         let (change, edit) = change(cx, account, &contact, &settings, request, step).await?;
         if is_refused {
-            return Err(requests::refuse(cx, &contact));
+            return Err(requests::refuse());
         }
         // §3.1.6: clients get the stanza before the push.
         if change.outcome.is_routed {

@@ -48,7 +48,7 @@ pub(crate) struct Facts {
     pub(crate) strangers: Strangers,
     /// Largest list that the sender's server takes, in bytes, if the request is for one.
     pub(crate) list_bytes_max: usize,
-    /// The limit at which the act has refused the sender, if any. It outlasts the failed act.
+    /// The limit of which the sender has exceeded its own share, if any. It outlasts the failed act.
     pub(crate) exceeded: OnceLock<&'static Limit>,
     /// Data of invited users. Users of other servers are not in it.
     pub(crate) invitees: BTreeMap<Jid, Invitee>,

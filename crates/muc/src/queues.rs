@@ -126,9 +126,13 @@ pub(crate) async fn reserve(
             _of_link: of_link,
         });
     }
-    // Errors of an honest server come in bursts when it restarts.
-    if may_wait {
-        cx.note_excess(&sender, if of_node.is_some() { &ROOM_QUEUE } else { &NODE_QUEUE });
+    let (queue, share, limit) = match room {
+        Some(room) => (room, ROOM_SHARE_BYTES, &ROOM_QUEUE),
+        None => (node, NODE_SHARE_BYTES, &NODE_QUEUE),
+    };
+    // Errors of an honest server come in bursts when it restarts. And others may have filled the queue.
+    if may_wait && queue.budget(is_remote).used_by(&cx.origin(&sender).to_owned()) > share / 2 {
+        cx.note_excess(&sender, limit);
     }
     if stanza.kind != Kind::Presence(PresenceType::Unavailable) {
         let text = "too many stanzas wait for this room; try again later";

@@ -9,7 +9,7 @@ use std::{
     time::Instant,
 };
 
-use limits::{Bound, KeyedRate, Limit, Rate, Unit};
+use limits::{Bound, KeyedRate, Limit, Rate, RateLimit, Unit};
 use protocol::{Condition, Jid, StanzaError};
 use router::{Context, Trust};
 
@@ -26,6 +26,9 @@ const USER_BURST_SECS: u32 = 10;
 const ROOM_BURST_SECS: u32 = 15;
 /// The same for strangers: hundreds of one domain enter at once after a restart of their server.
 const STRANGER_BURST_SECS: u32 = 30;
+/// The same for all strangers together. With what they can put into an inbox themselves, it must stay below the point at
+/// which a slow reader leaves the room.
+const ALL_STRANGERS_BURST_SECS: u32 = 20;
 /// All strangers together have a room's rate divided by this.
 const STRANGERS_PART: u32 = 2;
 /// The strangers of one domain have a room's rate divided by this.
@@ -40,6 +43,8 @@ const OUTGOING_INVITATIONS: Rate = Rate::per(6, 60, 100);
 /// Invitations of a remote domain to people elsewhere.
 const FOREIGN_INVITATIONS: Rate = Rate::per(3, 60, 20);
 const REQUEST_RATE: Rate = Rate::per(30, 60, 100);
+/// Requests of one occupant to another that a client may send by itself. Beyond it, the asker is to blame for the answers.
+const QUERY_RATE: Rate = Rate::per(6, 60, 20);
 const START_RATE: Rate = Rate::per_second(5, 1000);
 
 const ROOM_RATE: &str = "muc.room_rate_per_second";
@@ -95,7 +100,7 @@ pub(crate) const ANSWER_BYTES: Limit = Limit {
     name: "muc_answer_bytes",
     subject: "Size of the IQ answers that a room passes on to one occupant, per second",
     unit: Unit::Bytes,
-    bounds: &[("all strangers, or any other sender", Bound::Property(ROOM_BYTE_RATE))],
+    bounds: &[("account or remote domain", Bound::Property(ROOM_BYTE_RATE))],
     excess: "The answer is dropped, because an answer cannot be refused.",
 };
 pub(crate) const INVITATIONS: Limit = Limit {
@@ -182,6 +187,8 @@ struct Cost<'a> {
     key: u64,
     rate: Rate,
     amount: usize,
+    /// Whether the sender is to blame if the bucket has too little. It is not if others use the bucket, too.
+    is_own: bool,
 }
 
 impl Way {
@@ -200,7 +207,7 @@ impl Way {
                 Self::Room
             }
             Request::Message(_) | Request::Iq(IqRequest::ToOccupant(_)) => Self::Individuals,
-            Request::Iq(IqRequest::AnswerToOccupant(_)) | Request::Undelivered => Self::Answer,
+            Request::Iq(IqRequest::AnswerToOccupant(_)) | Request::Undelivered | Request::Refusal(_) => Self::Answer,
             Request::Presence(_) | Request::Iq(_) | Request::Ignore => Self::Room,
         }
     }
@@ -256,16 +263,19 @@ impl Rates {
         let mut share = |domain: Option<&str>, part: u32, burst_secs: u32| {
             let key = (traffic.room, traffic.way, traffic.standing, domain);
             let part_of = |per_second: u32| Rate::per(per_second, part, per_second.saturating_mul(burst_secs) / part);
-            costs.add(&self.passed_stanzas, key, part_of(traffic.settings.room_rate), 1);
-            let bytes = part_of(traffic.settings.room_bytes);
-            costs.add(&self.passed_bytes, key, bytes, traffic.bytes);
+            let (stanzas, bytes) = (
+                part_of(traffic.settings.room_rate),
+                part_of(traffic.settings.room_bytes),
+            );
+            costs.push(&self.passed_stanzas, key, stanzas, 1, domain.is_some());
+            costs.push(&self.passed_bytes, key, bytes, traffic.bytes, domain.is_some());
         };
         match (traffic.standing, traffic.way) {
             (Standing::Moderator, _) | (_, Way::Answer | Way::Room | Way::Exit) => {}
             (Standing::Member | Standing::LocalUser, _) => share(None, 1, ROOM_BURST_SECS),
             (Standing::Stranger, _) => {
                 share(Some(traffic.origin()), DOMAIN_PART, STRANGER_BURST_SECS);
-                share(None, STRANGERS_PART, STRANGER_BURST_SECS);
+                share(None, STRANGERS_PART, ALL_STRANGERS_BURST_SECS);
             }
         }
         match request {
@@ -306,14 +316,36 @@ impl Rates {
         costs.add(&self.invitations, (origin, false), away, invitees.len() - at_home);
     }
 
-    /// Costs of passing an answer on. A room does not remember requests, so a client could answer one again and again.
-    pub(crate) fn of_answer(&self, traffic: &Traffic<'_>, asker: &Jid) -> Costs<'_> {
+    /// Counts a request that the room passes on to an occupant.
+    pub(crate) fn count_query(&self, asker: &Jid, asked: &Jid) {
+        let (key, mut bucket) = self.queries(asker, asked);
+        bucket.spend(now(), 1);
+        self.answer_bytes.buckets.merge(&key, bucket, now());
+    }
+
+    fn queries(&self, asker: &Jid, asked: &Jid) -> (u64, RateLimit) {
+        let key = (self.answer_bytes.hasher).hash_one(("queries", asker.bare_str(), asked.bare_str()));
+        (key, self.answer_bytes.buckets.bucket(&key, QUERY_RATE))
+    }
+
+    /// Pays for passing an answer on. A room does not remember requests, so a client could answer one again and again.
+    ///
+    /// # Errors
+    /// As [`Costs::check`]. Each side can cause that, and would get the other named. So the excess is noted only for an
+    /// asker who has asked too often.
+    pub(crate) fn pay_answer(&self, traffic: &Traffic<'_>, asker: &Jid) -> Result<(), StanzaError> {
         let mut costs = Costs::default();
-        let origin = (traffic.standing != Standing::Stranger).then(|| traffic.origin());
-        let key = (asker.bare_str(), origin);
+        let key = (asker.bare_str(), traffic.origin());
         let bytes = rate(traffic.settings.room_bytes, ROOM_BURST_SECS);
-        costs.add(&self.answer_bytes, key, bytes, traffic.bytes.max(ANSWER_BYTES_MIN));
-        costs
+        let is_to_blame = !self.queries(asker, traffic.sender).1.wait(now()).is_zero();
+        costs.push(
+            &self.answer_bytes,
+            key,
+            bytes,
+            traffic.bytes.max(ANSWER_BYTES_MIN),
+            is_to_blame,
+        );
+        costs.pay(traffic.cx, asker)
     }
 
     /// Costs of starting a room for a remote domain. Even a room that does not exist needs a vote of the cluster.
@@ -336,6 +368,10 @@ fn rate(per_second: u32, burst_secs: u32) -> Rate {
 
 impl<'a> Costs<'a> {
     fn add(&mut self, table: &'a Table, key: impl Hash, rate: Rate, amount: usize) {
+        self.push(table, key, rate, amount, true);
+    }
+
+    fn push(&mut self, table: &'a Table, key: impl Hash, rate: Rate, amount: usize, is_own: bool) {
         if amount > 0 {
             let key = table.hasher.hash_one(key);
             self.0.push(Cost {
@@ -343,6 +379,7 @@ impl<'a> Costs<'a> {
                 key,
                 rate,
                 amount,
+                is_own,
             });
         }
     }
@@ -350,18 +387,20 @@ impl<'a> Costs<'a> {
     /// Checks that all buckets have their amounts, without taking any.
     ///
     /// # Errors
-    /// `resource-constraint` if one has too little. The excess is noted for the sender.
+    /// `resource-constraint` if one has too little. The excess is noted for the sender, if the bucket is its own.
     pub(crate) fn check(&self, cx: &Context, sender: &Jid) -> Result<(), StanzaError> {
         let now = now();
         let is_too_much = |cost: &&Cost<'_>| {
             let mut bucket = cost.table.buckets.bucket(&cost.key, cost.rate);
             bucket.try_spend(now, cost.amount).is_err()
         };
-        let Some(cost) = self.0.iter().find(is_too_much) else {
+        let Some(cost) = self.0.iter().filter(is_too_much).min_by_key(|cost| !cost.is_own) else {
             return Ok(());
         };
         cost.table.limit.count_refusal();
-        cx.note_excess(sender, cost.table.limit);
+        if cost.is_own {
+            cx.note_excess(sender, cost.table.limit);
+        }
         Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "too many messages, invitations or changes in a short time; wait, and try again",

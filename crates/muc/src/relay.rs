@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use protocol::{Jid, Stanza};
-use router::{AckGuard, Context, WorkGuard};
+use router::{AckGuard, Context, FilterResult, WorkGuard, should_store};
 use tokio::{
     sync::mpsc::UnboundedReceiver,
     time::{Instant, sleep, timeout_at},
@@ -23,6 +23,7 @@ use crate::{
     room::{Room, RoomEvent, RoomHandle},
     service::Shared,
     slow_readers::{self, SlowReaders},
+    standing::counts_by_domain,
     wire::{Content, Delivery, Request, Update},
 };
 
@@ -389,7 +390,8 @@ impl Relay {
     }
 
     async fn deliver_one(&mut self, Delivery { stanza, to, initiator }: Delivery) {
-        let on_behalf = initiator.map(|user| self.cx.on_behalf_of(&user));
+        let on_behalf = initiator.as_ref().map(|user| self.cx.on_behalf_of(user));
+        let stranger = initiator.filter(|user| counts_by_domain(&self.cx, user) && !should_store(&stanza));
         let to = match to.is_empty() {
             true => self.record.devices.keys().cloned().collect(),
             false => to,
@@ -406,7 +408,19 @@ impl Relay {
                 continue;
             }
             let cx = on_behalf.as_ref().unwrap_or(&self.cx);
-            cx.send(stanza.clone().to(recipient)).await;
+            let stanza = stanza.clone().to(recipient);
+            match stranger
+                .as_ref()
+                .map_or(FilterResult::Continue, |stranger| admit(cx, stranger, &stanza))
+            {
+                FilterResult::Continue => cx.send(stanza).await,
+                FilterResult::Drop => {}
+                FilterResult::Refuse(error) => {
+                    if let Some(answer) = stanza.bounce(&error) {
+                        self.cx.send(answer).await;
+                    }
+                }
+            }
         }
     }
 
@@ -448,4 +462,16 @@ impl Relay {
             self.shared.send(&self.cx, next, &self.room, content);
         }
     }
+}
+
+/// Decides on a stanza of a stranger for one client, as if it came directly. The router sees only the room.
+fn admit(cx: &Context, stranger: &Jid, stanza: &Stanza) -> FilterResult {
+    let Some(to) = &stanza.to else {
+        return FilterResult::Continue;
+    };
+    let sessions = cx.sessions(to);
+    let session = sessions.iter().find(|session| session.jid == *to);
+    session.map_or(FilterResult::Continue, |session| {
+        cx.admit(session, &stanza.clone().from(stranger.clone()))
+    })
 }

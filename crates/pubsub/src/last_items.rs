@@ -244,6 +244,8 @@ struct DueItem {
     item: PubsubItem,
     /// Whether the payload must still be read.
     has_large_payload: bool,
+    /// Creator of the node, if the client gets the item only because an owner has subscribed it.
+    initiator: Option<Jid>,
 }
 
 impl DueItem {
@@ -269,6 +271,8 @@ impl DueItem {
                 }
             }
         }
+        let on_behalf = self.initiator.map(|creator| cx.on_behalf_of(&creator));
+        let cx = on_behalf.as_ref().unwrap_or(cx);
         cx.send(message(&self.from, &self.node, self.item).to(client.clone()))
             .await;
     }
@@ -294,7 +298,9 @@ fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client:
         && (has_subscribed || is_interested)
         && node.entity(bare).check(Act::Read, &node.config, &roster).is_ok();
     let from = sender(engine, owner.as_str())?;
+    let is_unrequested = !is_interested && options.is_some_and(|options| options.is_unrequested);
     is_due.then_some(DueItem {
+        initiator: node.stored.creator.parse().ok().filter(|_| is_unrequested),
         from,
         node,
         item: last.item,

@@ -39,6 +39,8 @@ pub struct Account {
     pub is_anonymous: bool,
     /// Limits of a guest, or of an account that its user has registered. A login sets them.
     pub(crate) young: ArcSwapOption<crate::YoungLimits>,
+    /// End of its youth in microseconds since 1970, as a login or the database has told. `None` if neither was asked.
+    pub(crate) young_until: parking_lot::Mutex<Option<i64>>,
     profile: OnceCell<Profile>,
     /// Addresses that the user has written to. Those of the database are added with the profile.
     pub(crate) correspondents: Arc<Correspondents>,
@@ -82,6 +84,7 @@ impl Account {
             jid,
             is_anonymous: false,
             young: ArcSwapOption::empty(),
+            young_until: parking_lot::Mutex::default(),
             profile: OnceCell::new(),
             correspondents: Arc::default(),
             changing: tokio::sync::Mutex::default(),

@@ -36,6 +36,7 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     if !deliver::filter_received(router, flow, &account).await? {
         return Ok(());
     }
+    router.screen_presence(&mut flow.stanza, &account);
     if let Some(from) = &flow.stanza.from
         && !router.services().is_local(from.domain())
     {

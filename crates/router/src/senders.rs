@@ -67,6 +67,7 @@ impl Default for Senders {
 
 impl Router {
     /// Notes that a sender has hit a limit. Many of these cause a warning, so do not call it for ordinary waits.
+    /// Nor call it for a total that senders share: whoever is refused there need not have filled it.
     pub fn note_excess(&self, sender: &Jid, limit: &'static Limit) {
         self.count(sender, |counts| counts.add_excess(limit.name));
         let origin = self.origin(sender);

@@ -3,14 +3,16 @@
 //! An account is young for some days after its user has registered it. A guest has a new JID at each login, so the guests
 //! of one IP address count together. The database does the counting, for all nodes. Other accounts pay nothing for this.
 
-use std::{collections::HashSet, net::IpAddr, sync::Arc};
+use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
-use protocol::{Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
+use protocol::{
+    Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns,
+};
 use storage::{StorageError, YoungUse};
 
-use crate::{Account, Context, Router, Session, database_timeout::within_timeout};
+use crate::{Account, Context, Router, Session, database_timeout::within_timeout, should_store};
 
 const HOUR_MICROS: i64 = 3_600_000_000;
 const DAY_MICROS: i64 = 24 * HOUR_MICROS;
@@ -29,7 +31,7 @@ pub(crate) const RECIPIENTS: Limit = Limit {
         "young account, or the guests of an IP address",
         Bound::Property("registration.young_recipients"),
     )],
-    excess: "The stanza is refused.",
+    excess: "The stanza is refused, unless its recipient has written first. Receipts have a count of their own.",
 };
 
 pub(crate) const ROOMS: Limit = Limit {
@@ -56,7 +58,8 @@ pub struct YoungLimits {
     recipients_per_hour: u32,
     /// Address of a guest. An account counts for itself.
     guests_of: Option<IpAddr>,
-    known: Mutex<HashSet<Box<str>>>,
+    /// Recipients that are counted, each with whether that was only for automatic answers.
+    known: Mutex<HashMap<Box<str>, bool>>,
 }
 
 impl YoungLimits {
@@ -84,6 +87,7 @@ impl YoungLimits {
 impl Account {
     /// Sets the limits that a login has found. `None` if an administrator answers for the account.
     pub fn set_young_limits(&self, limits: Option<YoungLimits>) {
+        *self.young_until.lock() = Some(limits.as_ref().map_or(0, |limits| limits.until));
         self.young.store(limits.map(Arc::new));
     }
 
@@ -102,6 +106,15 @@ impl Router {
         limits.cloned()
     }
 
+    /// Whether the sender of a stanza is a young account. It has logged in, so this needs no database.
+    pub(crate) fn is_young_sender(&self, sender: &Jid) -> bool {
+        let account = self.accounts().cached(sender.bare_str());
+        let until = account
+            .filter(|it| !it.is_anonymous)
+            .and_then(|it| *it.young_until.lock());
+        until.is_some_and(|until| self.storage().now_micros() < until)
+    }
+
     /// Counts the recipients of a stanza that are new, and no contacts. Only the consent of the other side makes a contact
     /// here: the sender decides what is in its roster.
     ///
@@ -117,13 +130,15 @@ impl Router {
         let is_contact =
             |bare: &str| bare == account.jid.as_str() || account.sees(bare) || account.may_be_seen_by(bare);
         let is_service = |to: &Jid| to.local().is_none() && self.services().is_local(to.domain());
+        let is_answer = is_automatic(stanza);
+        let is_known = |to: &Jid| (limits.known.lock().get(to.as_str())).is_some_and(|only| is_answer || !only);
         let recipients = self.recipients(stanza);
         for to in &recipients {
-            if is_contact(to.bare_str()) || is_service(to) || limits.known.lock().contains(to.as_str()) {
+            if is_contact(to.bare_str()) || is_service(to) || is_known(to) {
                 continue;
             }
             sender.add_cost(QUERY_COST);
-            let counted = within_timeout(self.count_recipient(account, limits, to)).await;
+            let counted = within_timeout(self.count_recipient(sender, limits, to, is_answer)).await;
             if !counted.map_err(|error| self.unavailable("counting a new recipient", &error))? {
                 let who = if account.is_anonymous { "guests" } else { "new accounts" };
                 let max = limits.recipients_per_hour;
@@ -134,12 +149,21 @@ impl Router {
         Ok(())
     }
 
-    /// Returns `false` if the recipient is one too many.
-    async fn count_recipient(&self, account: &Account, limits: &YoungLimits, to: &Jid) -> Result<bool, StorageError> {
+    /// Returns `false` if the recipient is one too many. Automatic answers have a count of their own. Otherwise strangers
+    /// could use up the quota of an account by writing to it.
+    async fn count_recipient(
+        &self,
+        sender: &Session,
+        limits: &YoungLimits,
+        to: &Jid,
+        is_answer: bool,
+    ) -> Result<bool, StorageError> {
+        let account = &sender.account;
         let quota = match limits.guests_of {
             Some(client) => format!("{} guests {client}", RECIPIENTS.name),
             None => quota_of(account, &RECIPIENTS),
         };
+        let quota = if is_answer { format!("{quota} answers") } else { quota };
         let used = YoungUse {
             quota: &quota,
             target: to.as_str(),
@@ -147,12 +171,12 @@ impl Router {
             max: limits.recipients_per_hour.into(),
             period_micros: HOUR_MICROS,
         };
-        if self.storage().accounts().count_young_use(&used).await? {
+        if self.has_written_first(sender, to).await? || self.storage().accounts().count_young_use(&used).await? {
             let mut known = limits.known.lock();
             if known.len() >= KNOWN_MAX {
                 known.clear();
             }
-            known.insert(to.as_str().into());
+            known.insert(to.as_str().into(), is_answer);
             return Ok(true);
         }
         // An administrator may have ended the limits since the login.
@@ -163,6 +187,16 @@ impl Router {
         Ok(has_ended)
     }
 
+    /// Whether the archive of the sender has a message of this recipient. A room does not speak for its occupants.
+    async fn has_written_first(&self, sender: &Session, to: &Jid) -> Result<bool, StorageError> {
+        let is_room = self.is_relay(to) || sender.directed().iter().any(|room| room.bare_str() == to.bare_str());
+        if is_room || sender.account.is_anonymous {
+            return Ok(false);
+        }
+        let log = self.storage().log();
+        log.has_received_from(sender.account.id.into(), to.bare_str()).await
+    }
+
     /// The addresses at which somebody gets to see a stanza, or something that it causes.
     fn recipients(&self, stanza: &Stanza) -> Vec<Jid> {
         let Some(to) = &stanza.to else {
@@ -170,7 +204,7 @@ impl Router {
         };
         let direct = match stanza.kind {
             Kind::Message(MessageType::Error) => None,
-            Kind::Message(_) if is_automatic(stanza) => None,
+            Kind::Message(_) if is_automatic(stanza) && !should_store(stanza) => None,
             // Each occupant of a room is a recipient. A domain of another server may have rooms.
             Kind::Message(_) if !self.hosts().contains(to.domain()) => Some(to.clone()),
             Kind::Message(_) | Kind::Presence(PresenceType::Available | PresenceType::Subscribe) => Some(to.to_bare()),
@@ -183,6 +217,7 @@ impl Router {
     async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
         let origin = self.storage().accounts().origin(account.id).await?;
         let until = origin.and_then(|origin| origin.young_until);
+        *account.young_until.lock() = Some(until.unwrap_or_default());
         Ok(until.is_some_and(|until| self.storage().now_micros() < until))
     }
 
@@ -210,6 +245,24 @@ impl Router {
 
 /// Limits of young accounts.
 impl Context {
+    /// Whether the sender of a stanza is a young account of this server.
+    #[must_use]
+    pub fn is_young_sender(&self, sender: &Jid) -> bool {
+        self.router.is_young_sender(sender)
+    }
+
+    /// Whether an account is young, also without a session. The database is asked once while the account is in memory.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
+        let known = *account.young_until.lock();
+        match known {
+            Some(until) => Ok(self.storage().now_micros() < until),
+            None => self.router.is_young(account).await,
+        }
+    }
+
     /// Counts a room that an account is about to create.
     ///
     /// # Errors
@@ -245,12 +298,12 @@ fn quota_of(account: &Account, limit: &Limit) -> String {
     format!("{} account {}", limit.name, account.id.get())
 }
 
-/// Whether a client sends this message by itself, as a receipt. Otherwise strangers could use up the quota of an account
-/// by writing to it.
+/// Whether a client sends this message by itself, as a receipt.
 fn is_automatic(message: &Stanza) -> bool {
     const AUTOMATIC: [&str; 5] = [ns::RECEIPTS, ns::MARKERS, ns::CHAT_STATES, ns::HINTS, ns::STANZA_IDS];
     let mut children = message.children.iter();
-    children.all(|child| AUTOMATIC.contains(&child.ns()) || child.name() == "thread")
+    let is_automatic = |child: &Child| AUTOMATIC.contains(&child.ns()) || child.is("thread", ns::CLIENT);
+    matches!(message.kind, Kind::Message(_)) && children.all(is_automatic)
 }
 
 /// Those whom a room or a node informs because of a stanza: invitees (XEP-0045 §7.8.2), new members (§9.3), and new

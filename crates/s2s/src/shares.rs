@@ -4,7 +4,7 @@
 //! Otherwise its recipient has asked for it, as for an answer or the messages of a room. Local accounts and remote domains
 //! have separate budgets, so other servers cannot keep local users from writing.
 
-use limits::{Bound, Budget, Limit, Permit, UNLIMITED, Unit};
+use limits::{Bound, Budget, Full, Limit, Permit, UNLIMITED, Unit};
 use protocol::Jid;
 use router::{Router, Trust};
 
@@ -131,15 +131,20 @@ impl Default for Shares {
 }
 
 impl Shares {
-    /// Takes one link. The error is the limit that has no room.
-    pub(crate) fn take_link(&self, party: Party<'_>, settings: &Settings) -> Result<LinkPermit, &'static Limit> {
+    /// Takes one link. The error has the limit if the party's own share is full.
+    pub(crate) fn take_link(
+        &self,
+        party: Party<'_>,
+        settings: &Settings,
+    ) -> Result<LinkPermit, Option<&'static Limit>> {
         self.account_links.resize(UNLIMITED, settings.account_links);
         let Party { origin, is_remote } = party;
         let (budget, limit) = match is_remote {
             true => (&self.domain_links, &DOMAIN_LINKS),
             false => (&self.account_links, &ACCOUNT_LINKS),
         };
-        let permit = budget.try_take(origin.to_owned(), 1).map_err(|_| limit)?;
+        let permit = budget.try_take(origin.to_owned(), 1);
+        let permit = permit.map_err(|full| (full == Full::Share).then_some(limit))?;
         Ok(LinkPermit { permit, is_remote })
     }
 
@@ -157,13 +162,13 @@ impl Shares {
         self.domain_links.used() > without_reserve(REMOTE_LINKS_MAX)
     }
 
-    /// Takes memory for a stanza. The error is the limit that has no room.
+    /// Takes memory for a stanza. The error has the limit if the party's own share is full.
     pub(crate) fn take_bytes(
         &self,
         party: Party<'_>,
         bytes: usize,
         settings: &Settings,
-    ) -> Result<Permit<String>, &'static Limit> {
+    ) -> Result<Permit<String>, Option<&'static Limit>> {
         let (budget, limit, share) = match party.is_remote {
             true => (&self.domain_bytes, &DOMAIN_BYTES, settings.queue.bytes / QUEUE_DIVISOR),
             false => (&self.account_bytes, &ACCOUNT_BYTES, settings.account_bytes),
@@ -178,7 +183,7 @@ impl Shares {
         };
         if own + bytes > share.min(left / FREE_DIVISOR).max(PARTY_BYTES_MIN) {
             limit.count_refusal();
-            return Err(limit);
+            return Err((own + bytes > share).then_some(limit));
         }
         Ok(budget.force(origin, bytes))
     }

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use limits::{Bound, Budget, Limit, Unit};
+use limits::{Bound, Budget, Full, Limit, Unit};
 use muc::{ArchivedRoom, RoomArchive, archived_message};
 use protocol::{
     Condition, Element, ErrorType, IqType, Kind, Stanza, StanzaError, ns,
@@ -135,8 +135,10 @@ async fn answer(
             let permit = archives
                 .remote_queries
                 .try_take(origin.clone(), query.size() + TASK_BYTES);
-            _query_permit = permit.map_err(|_| {
-                cx.note_excess(client, &REMOTE_QUERIES);
+            _query_permit = permit.map_err(|full| {
+                if full == Full::Share {
+                    cx.note_excess(client, &REMOTE_QUERIES);
+                }
                 too_many_queries()
             })?;
             let permit = timeout(CLIENT_TIMEOUT, cx.reserve_answer(&room.address, client)).await;

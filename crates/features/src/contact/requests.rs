@@ -1,17 +1,19 @@
 //! Quota of the subscription requests that wait for one account's answer. A quarter stays free for local accounts.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use limits::{Bound, Limit, Unit};
 use protocol::{Condition, ErrorType, Jid, PresenceType, StanzaError};
-use router::{Account, Context, Trust};
+use router::{Account, Context, MissingAccounts, Trust};
 
 use super::is_stranger;
-use crate::{RosterSettings, missing_accounts::MissingAccounts};
+use crate::RosterSettings;
 
 /// Divisors of the quota: the part that remote strangers leave free, and the part of one domain.
 const LOCAL_PART: usize = 4;
 const DOMAIN_PART: usize = 5;
+/// A young account finds room only while local strangers have less than this part.
+const YOUNG_PART: usize = 8;
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "roster_requests",
@@ -20,6 +22,7 @@ pub(crate) const REQUESTS: Limit = Limit {
     bounds: &[
         ("account", Bound::Property("roster.max_requests")),
         ("remote domain", Bound::PartOf("roster.max_requests", DOMAIN_PART)),
+        ("all young accounts", Bound::PartOf("roster.max_requests", YOUNG_PART)),
     ],
     excess: "The sender gets an error. Remote strangers leave a quarter free for local accounts. Requests of contacts and \
              trusted senders do not count.",
@@ -46,7 +49,7 @@ impl RequestsForNobody {
     }
 }
 
-/// Whether an account has room for a request of this bare JID.
+/// Whether an account has room for a request of this bare JID. If not, this notes who is to blame.
 pub(crate) fn has_room(cx: &Context, account: &Account, from: &Jid, settings: &RosterSettings) -> bool {
     let Some(profile) = account.loaded() else { return true };
     let contacts = profile.contacts();
@@ -55,9 +58,8 @@ pub(crate) fn has_room(cx: &Context, account: &Account, from: &Jid, settings: &R
 }
 
 /// Counts a request that has found no room, and returns the error for its sender.
-pub(crate) fn refuse(cx: &Context, from: &Jid) -> StanzaError {
+pub(crate) fn refuse() -> StanzaError {
     REQUESTS.count_refusal();
-    cx.note_excess(from, &REQUESTS);
     let text = "too many contact requests wait for this address; try again later";
     StanzaError::with_text(Condition::ResourceConstraint, text).of_type(ErrorType::Wait)
 }
@@ -74,16 +76,28 @@ fn fits<'a>(
         // At its first start, a gateway asks for a whole roster.
         return waiting.count() < settings.max_items + max;
     }
-    let origin = cx.origin(from);
-    let (mut strangers, mut remote, mut of_origin) = (0, 0, 0);
+    let (mut local, mut remote) = (0, 0);
+    let mut domains: HashMap<&str, (&Jid, usize)> = HashMap::new();
     for other in waiting {
-        let trust = cx.trust(account, other);
-        if trust.is_stranger() {
-            strangers += 1;
-            remote += usize::from(trust == Trust::RemoteStranger);
-            of_origin += usize::from(cx.origin(other) == origin);
+        match cx.trust(account, other) {
+            Trust::LocalStranger => local += 1,
+            Trust::RemoteStranger => {
+                remote += 1;
+                domains.entry(cx.origin(other)).or_insert((other, 0)).1 += 1;
+            }
+            Trust::Trusted | Trust::Contact => {}
         }
     }
-    let has_remote_room = trust == Trust::LocalStranger || remote < max - max / LOCAL_PART;
-    strangers < max && has_remote_room && of_origin < max.div_ceil(DOMAIN_PART)
+    let share = max.div_ceil(DOMAIN_PART);
+    if domains.get(cx.origin(from)).is_some_and(|(_, count)| *count >= share) {
+        cx.note_excess(from, &REQUESTS);
+        return false;
+    }
+    if trust == Trust::RemoteStranger && remote >= max - max / LOCAL_PART {
+        for (holder, _) in domains.values().filter(|(_, count)| *count > share.div_ceil(2)) {
+            cx.note_excess(&holder.to_domain(), &REQUESTS);
+        }
+        return false;
+    }
+    local + remote < max && (local < max.div_ceil(YOUNG_PART) || !cx.is_young_sender(from))
 }

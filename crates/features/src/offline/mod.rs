@@ -176,11 +176,12 @@ fn bounce() -> StanzaError {
 
 /// Like [`bounce`], for a message that finds no room. A chat room would remove an occupant for the usual error.
 fn quota_full(message: &Stanza) -> StanzaError {
-    let error = bounce();
-    match message.has("x", ns::MUC_USER) {
-        true => Condition::ResourceConstraint.into(),
-        false => error,
-    }
+    monitoring::OFFLINE_MESSAGES_BOUNCED.increment();
+    let condition = match message.has("x", ns::MUC_USER) {
+        true => Condition::ResourceConstraint,
+        false => Condition::ServiceUnavailable,
+    };
+    StanzaError::with_text(condition, "too many messages wait for this address; try again later")
 }
 
 impl Offline {

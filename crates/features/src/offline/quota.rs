@@ -5,24 +5,26 @@
 //! messages are counted, those in flight tell how much is stored at least.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
 use protocol::{Jid, Stanza, StanzaError};
-use router::{Account, Context, Trust};
+use router::{Account, Context, MissingAccounts, Trust};
 use storage::{AccountId, LogUsage, StorageError};
 
-use super::parts::{Claim, Part, STORED, parts_of_stored};
-use crate::{OfflineSettings, missing_accounts::MissingAccounts};
+use super::parts::{Claim, Part, STORED, holds_much, parts_of_stored};
+use crate::OfflineSettings;
 
 /// Time for which a count is cached.
 const CACHE_TIME: Duration = Duration::from_secs(10);
 /// Time for which a full quota is not counted again. So a flood of messages for a full account does not become a flood
 /// of queries.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
+/// Number of recounts for which a stranger's message waits for the acknowledgements of clients.
+const WAITS_MAX: usize = 8;
 /// Time for the database to count.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of accounts with cached counts.
@@ -55,6 +57,10 @@ struct Count {
     counted_at: Option<Instant>,
     /// Messages since then. Some of them may be delivered already.
     added: HashMap<Part, LogUsage>,
+    /// Strangers that have most of their shares, each with its parts.
+    holders: Vec<(Jid, Vec<Part>)>,
+    /// Shares for which a message has waited in vain. The next ones do not wait.
+    stalled: HashSet<Part>,
 }
 
 impl Quota {
@@ -73,8 +79,9 @@ impl Quota {
         settings: &OfflineSettings,
     ) -> Result<bool, StanzaError> {
         let claim = Claim::of(cx, account, message, settings);
-        match self.of(account.id).take(cx, account, &claim, settings).await {
-            Ok(has_room) => Ok(report(cx, &claim, has_room)),
+        let cached = self.of(account.id);
+        match cached.take(cx, account, &claim, settings).await {
+            Ok(has_room) => Ok(cached.count.lock().report(cx, &claim, has_room)),
             Err(StorageError::Unavailable(_)) => Ok(true),
             Err(error) => Err(cx.unavailable("counting stored messages", &error)),
         }
@@ -104,14 +111,16 @@ impl Quota {
             (has_room, !count.is_newer_than(CACHE_TIME))
         };
         if !has_room {
-            let taken = cached.take(cx, account, &claim, settings).await;
-            return report(cx, &claim, taken.unwrap_or_else(|_| cached.count.lock().take(&claim)));
+            let taken = cached.take_after_acks(cx, account, &claim, settings).await;
+            let mut count = cached.count.lock();
+            let has_room = taken.unwrap_or_else(|_| count.take(&claim));
+            return count.report(cx, &claim, has_room);
         }
         if is_old && let Ok(counting) = cached.counting.clone().try_lock_owned() {
-            let (cx, account) = (cx.clone(), account.clone());
+            let (cx, account, settings) = (cx.clone(), account.clone(), settings.clone());
             tokio::spawn(async move {
                 // An error leaves the estimate, until the next count.
-                let _ = cached.recount(&cx, &account).await;
+                let _ = cached.recount(&cx, &account, &settings).await;
                 drop(counting);
             });
         }
@@ -122,10 +131,10 @@ impl Quota {
     pub(super) fn take_missing(&self, cx: &Context, to: &Jid, message: &Stanza, settings: &OfflineSettings) -> bool {
         let nobody = Account::anonymous(to.to_bare());
         let claim = Claim::of(cx, &nobody, message, settings);
-        let has_room = self
-            .missing
-            .take(&nobody.jid, &claim.sender, |count| count.take(&claim));
-        report(cx, &claim, has_room)
+        self.missing.take(&nobody.jid, &claim.sender, |count| {
+            let has_room = count.take(&claim);
+            count.report(cx, &claim, has_room)
+        })
     }
 
     /// Removes the cached counts of an account, because messages are being delivered or deleted.
@@ -146,18 +155,39 @@ impl Quota {
     }
 }
 
-/// Tells the operator of a refusal, and returns `has_room`.
-fn report(cx: &Context, claim: &Claim, has_room: bool) -> bool {
-    if !has_room {
-        STORED.count_refusal();
-        if claim.trust.is_stranger() {
-            cx.note_excess(&claim.sender, &STORED);
-        }
-    }
-    has_room
-}
-
 impl Cached {
+    /// Like [`Self::take`], for an account with sessions. A burst of a remote stranger fills its share before a client can
+    /// acknowledge anything. So the message waits a little for that.
+    async fn take_after_acks(
+        &self,
+        cx: &Context,
+        account: &Account,
+        claim: &Claim,
+        settings: &OfflineSettings,
+    ) -> Result<bool, StorageError> {
+        let is_remote = claim.trust == Trust::RemoteStranger;
+        let Some((share, _)) = claim.parts.last().filter(|_| is_remote) else {
+            return self.take(cx, account, claim, settings).await;
+        };
+        for _ in 0..WAITS_MAX {
+            let has_room = self.take(cx, account, claim, settings).await?;
+            {
+                let mut count = self.count.lock();
+                if has_room {
+                    count.stalled.remove(share);
+                }
+                // A share that is empty gets no room by waiting: the message is too large.
+                let is_full = claim.exceeds_share(|part| count.used(part)) && count.used(*share).rows > 0;
+                if has_room || !is_full || count.stalled.contains(share) {
+                    return Ok(has_room);
+                }
+            }
+            tokio::time::sleep(RECOUNT_INTERVAL).await;
+        }
+        self.count.lock().stalled.insert(*share);
+        Ok(false)
+    }
+
     /// Counts a message if there is room. Asks the database if the cached count does not tell.
     async fn take(
         &self,
@@ -174,26 +204,27 @@ impl Cached {
         if let Some(has_room) = try_take() {
             return Ok(has_room);
         }
-        self.recount(cx, account).await?;
+        self.recount(cx, account, settings).await?;
         Ok(self.count.lock().take(claim))
     }
 
     /// Counts the stored messages. If the database does not answer, the messages in flight are taken for all of them for
     /// a while. The caller holds `counting`.
-    async fn recount(&self, cx: &Context, account: &Account) -> Result<(), StorageError> {
+    async fn recount(&self, cx: &Context, account: &Account, settings: &OfflineSettings) -> Result<(), StorageError> {
         let included = self.count.lock().added.clone();
-        let counted = tokio::time::timeout(COUNT_TIMEOUT, count_stored(cx, account)).await;
+        let counted = tokio::time::timeout(COUNT_TIMEOUT, count_stored(cx, account, settings)).await;
         let late = |_| {
             Err(StorageError::timed_out(
                 "stored messages were not counted within 2 seconds",
             ))
         };
-        let (counted, estimate, result) = match counted.unwrap_or_else(late) {
-            Ok(counted) => (counted, LogUsage::default(), Ok(())),
-            Err(error) => (HashMap::new(), account.in_flight_usage(), Err(error)),
+        let (stored, estimate, result) = match counted.unwrap_or_else(late) {
+            Ok(stored) => (stored, LogUsage::default(), Ok(())),
+            Err(error) => (Count::default(), account.in_flight_usage(), Err(error)),
         };
         let mut count = self.count.lock();
-        (count.counted, count.estimate, count.counted_at) = (counted, estimate, Some(Instant::now()));
+        (count.counted, count.estimate, count.counted_at) = (stored.counted, estimate, Some(Instant::now()));
+        count.holders = stored.holders;
         count.added.retain(|part, added| {
             let included = included.get(part).copied().unwrap_or_default();
             (added.rows, added.bytes) = (added.rows - included.rows, added.bytes - included.bytes);
@@ -203,17 +234,45 @@ impl Cached {
     }
 }
 
-async fn count_stored(cx: &Context, account: &Account) -> Result<HashMap<Part, LogUsage>, StorageError> {
-    let mut counted = HashMap::new();
+async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSettings) -> Result<Count, StorageError> {
+    let (mut count, mut senders) = (Count::default(), HashMap::new());
     for (peer, usage) in cx.storage().log().usage_by_peer(account.id.into()).await? {
-        for part in parts_of_stored(cx, account, &peer).await {
-            add(counted.entry(part).or_default(), usage);
+        let peer = peer.parse::<Jid>().unwrap_or_else(|_| account.jid.clone());
+        let parts = parts_of_stored(cx, account, &peer).await?;
+        for part in &parts {
+            add(count.counted.entry(*part).or_default(), usage);
+        }
+        if let Some(&share) = parts.last() {
+            // One address of a domain does not stand for the others.
+            let sender = senders.entry(share).and_modify(|(jid, _)| *jid = peer.to_domain());
+            sender.or_insert((peer, parts));
         }
     }
-    Ok(counted)
+    senders.retain(|share, (_, parts)| holds_much(parts, count.counted(*share), settings));
+    count.holders = senders.into_values().collect();
+    Ok(count)
 }
 
 impl Count {
+    /// Tells the operator of a refusal, and returns `has_room`. If the sender's own share has room, those are to blame
+    /// who fill the part that has none.
+    fn report(&self, cx: &Context, claim: &Claim, has_room: bool) -> bool {
+        if has_room {
+            return true;
+        }
+        STORED.count_refusal();
+        if claim.exceeds_share(|part| self.used(part)) {
+            cx.note_excess(&claim.sender, &STORED);
+        } else if let Some(full) = claim.full_parts(|part| self.used(part)).last() {
+            // Contacts can fill the whole quota.
+            let fills = |parts: &[Part]| full != Part::Quota && parts.contains(&full);
+            for (holder, _) in self.holders.iter().filter(|(_, parts)| fills(parts)) {
+                cx.note_excess(holder, &STORED);
+            }
+        }
+        false
+    }
+
     /// Like [`Self::take`]; `None` if the database has to count first.
     fn try_take(&mut self, cx: &Context, claim: &Claim, settings: &OfflineSettings) -> Option<bool> {
         if self.is_newer_than(CACHE_TIME) && !self.is_outrun(cx, claim, settings) && self.take(claim) {
@@ -225,11 +284,7 @@ impl Count {
 
     /// Adds a message if there is room for it, even if nothing was delivered since the count.
     fn take(&mut self, claim: &Claim) -> bool {
-        let has_room = claim.fits(|part| {
-            let mut usage = self.counted(part);
-            add(&mut usage, self.added(part));
-            usage
-        });
+        let has_room = claim.fits(|part| self.used(part));
         if has_room {
             let (rows, bytes) = (1, claim.size);
             for (part, _) in &claim.parts {
@@ -251,6 +306,12 @@ impl Count {
 
     fn is_newer_than(&self, age: Duration) -> bool {
         self.counted_at.is_some_and(|at| at.elapsed() < age)
+    }
+
+    fn used(&self, part: Part) -> LogUsage {
+        let mut usage = self.counted(part);
+        add(&mut usage, self.added(part));
+        usage
     }
 
     fn counted(&self, part: Part) -> LogUsage {

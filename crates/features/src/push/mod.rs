@@ -100,10 +100,8 @@ impl Feature for Push {
             if self.lookups.is_half_full() || self.notifications.is_half_full() {
                 return TASKS.count_refusal();
             }
-            if !self
-                .strangers
-                .try_spend(account.id, sender.trust, cx.origin(&sender.jid))
-            {
+            let (is_young, origin) = (cx.is_young_sender(&sender.jid), cx.origin(&sender.jid));
+            if !self.strangers.try_spend(account.id, sender.trust, is_young, origin) {
                 return;
             }
         }

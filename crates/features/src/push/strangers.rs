@@ -17,8 +17,11 @@ pub(crate) const OF_STRANGERS: Limit = Limit {
     bounds: &[
         ("all local strangers", Bound::Rate(LOCAL_STRANGERS)),
         ("local stranger", Bound::Rate(LOCAL_SENDER)),
-        ("all remote strangers", Bound::Rate(REMOTE_STRANGERS)),
-        ("remote domain", Bound::Rate(REMOTE_DOMAIN)),
+        (
+            "all remote strangers, or all young accounts",
+            Bound::Rate(REMOTE_STRANGERS),
+        ),
+        ("remote domain or young account", Bound::Rate(REMOTE_DOMAIN)),
     ],
     excess: "The message waits without a notification.",
 };
@@ -26,7 +29,7 @@ pub(crate) const OF_STRANGERS: Limit = Limit {
 /// The rates of all accounts.
 pub(super) struct StrangerRates {
     by_origin: KeyedRate<(AccountId, String)>,
-    together: KeyedRate<(AccountId, Trust)>,
+    together: KeyedRate<(AccountId, Trust, bool)>,
 }
 
 impl Default for StrangerRates {
@@ -40,13 +43,16 @@ impl Default for StrangerRates {
 
 impl StrangerRates {
     /// Counts a notification that a stranger of this origin causes. Returns false if there have been too many.
-    pub(super) fn try_spend(&self, account: AccountId, trust: Trust, origin: &str) -> bool {
-        let (of_origin, of_all) = match trust {
-            Trust::RemoteStranger => (REMOTE_DOMAIN, REMOTE_STRANGERS),
-            _ => (LOCAL_SENDER, LOCAL_STRANGERS),
+    pub(super) fn try_spend(&self, account: AccountId, trust: Trust, is_young: bool, origin: &str) -> bool {
+        let (of_origin, of_all) = match is_young || trust == Trust::RemoteStranger {
+            true => (REMOTE_DOMAIN, REMOTE_STRANGERS),
+            false => (LOCAL_SENDER, LOCAL_STRANGERS),
         };
         let (key, now) = ((account, origin.to_owned()), Instant::now().into_std());
         self.by_origin.try_spend(&key, of_origin, now, 1).is_ok()
-            && self.together.try_spend(&(account, trust), of_all, now, 1).is_ok()
+            && self
+                .together
+                .try_spend(&(account, trust, is_young), of_all, now, 1)
+                .is_ok()
     }
 }

@@ -195,6 +195,9 @@ pub(crate) fn without_archive(cluster: &ClusterHarness) {
 /// Juliet at node 2, who has not read the many messages that Romeo sent at node 1.
 async fn slow_reader(cluster: &ClusterHarness) -> Client {
     remove_quota(cluster);
+    // Messages of a stranger would overflow earlier.
+    let harness = cluster.harness(1);
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let mut romeo = romeo(cluster).await;
     let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
     cluster.settle().await;

@@ -228,11 +228,13 @@ async fn a_contact_request_arrives_without_its_text() {
 
 #[tokio::test]
 async fn a_hosts_policy_does_not_show_which_accounts_exist() {
-    for (policy, errors) in [(Hold, 0), (Refuse, 1)] {
+    for (policy, errors) in [(HoldRemote, 2), (Refuse, 22)] {
         let (harness, others, _juliet) = open(policy).await;
         for to in [JULIET, "nobody@localhost"] {
             let xml = format!("<message type='chat' from='{SELLER}' to='{to}'>{BODY}</message>");
-            harness.arrives(&xml).await;
+            for _ in 0..22 {
+                harness.arrives(&xml).await;
+            }
             assert_eq!(others.take().len(), errors, "{policy:?} {to}");
         }
     }
@@ -356,4 +358,40 @@ async fn a_users_block_removes_held_messages() {
     juliet.sends(block).await;
     harness.router.settled().await;
     assert_eq!(held(&harness).await, 1);
+}
+
+#[tokio::test]
+async fn presence_of_a_stranger_arrives_without_its_text() {
+    let (harness, _others, mut juliet) = open(Refuse).await;
+    harness.make_contacts(JULIET, "romeo@localhost").await;
+    for (from, expected) in [(SELLER, false), ("romeo@localhost/x", true)] {
+        for kind in ["", "type='unavailable'"] {
+            juliet.skips();
+            let xml = format!("<presence {kind} from='{from}' to='{BALCONY}'><status>Buy!</status></presence>");
+            harness.arrives(&xml).await;
+            assert_eq!(
+                juliet.next_stanza().unwrap().has("status", ns::CLIENT),
+                expected,
+                "{xml}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn young_accounts_leave_room_among_held_messages_and_nobody_is_named_for_a_full_total() {
+    let (harness, _others, _juliet) = open(Hold).await;
+    for number in 0..7 {
+        let from = format!("y{number}@localhost");
+        let limits = router::YoungLimits::of_account(i64::MAX, 30);
+        harness.young_account(&from).await.set_young_limits(Some(limits));
+        let _online = harness.client(&format!("{from}/x")).await;
+        for _ in 0..20 {
+            writes(&harness, &from).await;
+        }
+    }
+    writes(&harness, "paris@localhost").await;
+    assert_eq!(held(&harness).await, 100 + 1);
+    let senders = harness.router.senders().await.senders;
+    assert!(senders.iter().all(|sender| sender.excesses.is_empty()));
 }

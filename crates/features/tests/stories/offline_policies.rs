@@ -52,7 +52,7 @@ async fn each_policy_applies_beyond_the_quota() {
                 max_bytes,
             })
             .await;
-            harness.account("juliet@localhost").await;
+            harness.make_contacts("juliet@localhost", "paris@localhost").await;
             let mut romeo = harness.online(ROMEO).await;
             let mut paris = harness.online("paris@localhost/church").await;
             let long = "x".repeat(120);
@@ -63,7 +63,8 @@ async fn each_policy_applies_beyond_the_quota() {
                 says(&mut romeo, "juliet@localhost", &long).await;
             }
             if is_bounced {
-                romeo.receives(UNAVAILABLE);
+                let text = "<text xmlns='urn:ietf:params:xml:ns:xmpp-stanzas' xml:lang='en'>*</text></error>";
+                romeo.receives(&UNAVAILABLE.replace("</error>", text));
             }
             romeo.receives_nothing();
             let mut juliet = harness.client(JULIET).await;

@@ -108,19 +108,96 @@ async fn a_contact_and_a_new_colleague_get_through_while_any_number_of_domains_f
     assert_eq!([count(&requests, "paris@localhost"), count(&requests, HONEST)], [1, 1]);
 }
 
+/// The origins for which an excess is noted.
+async fn blamed(harness: &Harness) -> Vec<String> {
+    let senders = harness.router.senders().await.senders.into_iter();
+    let mut origins: Vec<_> = senders
+        .filter(|it| !it.excesses.is_empty())
+        .map(|it| it.origin)
+        .collect();
+    origins.sort();
+    origins
+}
+
 #[tokio::test]
-async fn local_strangers_leave_room_for_contacts() {
+async fn local_strangers_leave_room_for_remote_ones_and_for_contacts() {
     let (harness, _others) = server().await;
-    for number in 0..900 {
-        harness
-            .arrives(&message(&format!("s{}@localhost", number / 600), 1))
-            .await;
+    for (name, messages) in [("s0", 510), ("s1", 300), ("s2", 1), ("romeo", 1)] {
+        let from = format!("{name}@localhost");
+        harness.account(&from).await;
+        for _ in 0..messages {
+            harness.arrives(&message(&from, 1)).await;
+        }
     }
-    harness.arrives(&message("s2@localhost", 1)).await;
-    harness.arrives(&message("romeo@localhost", 1)).await;
+    harness.arrives(&message(HONEST, 1)).await;
+    assert_eq!(blamed(&harness).await, ["s0@localhost"]);
     let [messages, _] = waiting(&harness).await;
     let counts = ["s0", "s1", "s2", "romeo"].map(|name| count(&messages, &format!("{name}@localhost")));
-    assert_eq!(counts, [500, 300, 0, 1]);
+    assert_eq!((counts, count(&messages, HONEST)), ([500, 50, 0, 1], 1));
+}
+
+#[tokio::test]
+async fn young_accounts_leave_room_for_colleagues_and_other_servers() {
+    let (harness, _others) = server().await;
+    for number in 0..30 {
+        let from = format!("y{number}@localhost");
+        let limits = router::YoungLimits::of_account(i64::MAX, 30);
+        harness.young_account(&from).await.set_young_limits(Some(limits));
+        let mut young = harness.client(&format!("{from}/x")).await;
+        for _ in 0..if number < 4 { 60 } else { 0 } {
+            let receipt = "<message to='juliet@localhost'><received xmlns='urn:xmpp:receipts'/></message>";
+            young.sends(receipt).await;
+        }
+        young.sends("<presence type='subscribe' to='juliet@localhost'/>").await;
+        young.leaves().await;
+    }
+    writes_and_asks(&mut harness.client("paris@localhost/x").await).await;
+    harness.arrives(&message(HONEST, 1)).await;
+    let [messages, requests] = waiting(&harness).await;
+    assert_eq!(count(&messages, "y0@localhost"), 50);
+    assert_eq!(messages[150..], ["paris@localhost", HONEST]);
+    assert_eq!([requests.len(), count(&requests, "paris@localhost")], [25 + 1, 1]);
+}
+
+#[tokio::test]
+async fn those_who_fill_the_part_of_all_strangers_are_named_and_not_those_who_are_refused() {
+    for (stanza, each) in [
+        (&(|from: &str| message(from, 1)) as &dyn Fn(&str) -> String, 50),
+        (&request, 30),
+    ] {
+        let (harness, others) = server().await;
+        flood(&harness, 0..5, each, stanza).await;
+        harness.arrives(&stanza(HONEST)).await;
+        assert_eq!(others.take().len(), 1);
+        let junk: Vec<_> = (0..5).map(|number| format!("junk{number}.example")).collect();
+        assert_eq!(blamed(&harness).await, junk);
+    }
+}
+
+#[tokio::test]
+async fn a_burst_of_a_remote_stranger_reaches_a_client_that_reads() {
+    let (harness, others) = server().await;
+    let _sleeping = harness.online("juliet@localhost/phone").await.with_acknowledgements();
+    let mut juliet = harness.online(JULIET).await.with_acknowledgements();
+    let burst = async {
+        for _ in 0..300 {
+            harness.arrives(&message(HONEST, 1)).await;
+        }
+    };
+    let reading = async {
+        loop {
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            juliet.skips();
+            juliet.acknowledges();
+        }
+    };
+    tokio::select! {
+        biased;
+        () = reading => {}
+        () = burst => {}
+    }
+    others.receive_nothing();
+    assert!(blamed(&harness).await.is_empty());
 }
 
 #[tokio::test]
@@ -153,17 +230,25 @@ async fn guests_share_the_part_of_one_domain_also_after_they_have_left() {
 }
 
 #[tokio::test]
-async fn invitations_of_remote_strangers_to_local_rooms_count_as_one_domain() {
+async fn invitations_to_local_rooms_leave_room_for_those_of_better_known_people() {
     let rooms = RoomHarness::open().await;
     let harness = &rooms.harness;
-    harness.account("juliet@localhost").await;
+    harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let invitation = |inviter: &str| {
         let room = inviter.replace('@', "-");
         let x = format!("<x xmlns='http://jabber.org/protocol/muc#user'><invite from='{inviter}'/></x>");
         format!("<message from='{room}@conference.localhost' to='juliet@localhost'>{x}</message>")
     };
-    flood(harness, 0..10, 10, invitation).await;
+    for _ in 0..60 {
+        harness.arrives(&invitation("one@junk.example")).await;
+    }
+    harness.arrives(&invitation(HONEST)).await;
+    flood(harness, 0..10, 20, invitation).await;
     harness.arrives(&invitation("paris@localhost")).await;
+    for _ in 0..520 {
+        harness.arrives(&invitation("tybalt@localhost")).await;
+    }
+    harness.arrives(&invitation("romeo@localhost")).await;
     let mut juliet = harness.client(JULIET).await;
     let block = "<block xmlns='urn:xmpp:blocking'><item jid='s0@d0.junk0.example'/></block>";
     juliet.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
@@ -171,10 +256,12 @@ async fn invitations_of_remote_strangers_to_local_rooms_count_as_one_domain() {
     let [messages, _] = waiting(harness).await;
     assert_eq!(
         messages.len(),
-        50 - 1 + 1,
+        250 - 1 + 1,
         "the invitation of a blocked sender is left out"
     );
-    assert_eq!(count(&messages, "paris-localhost@conference.localhost"), 1);
+    for inviter in ["rosaline-elsewhere.example", "paris-localhost", "romeo-localhost"] {
+        assert_eq!(count(&messages, &format!("{inviter}@conference.localhost")), 1);
+    }
 }
 
 #[tokio::test]

@@ -112,3 +112,19 @@ async fn the_guests_of_one_address_share_their_new_recipients() {
         assert_eq!(is_refused(&mut guest, &message).await, expected, "{number}");
     }
 }
+
+#[tokio::test]
+async fn receipts_reach_few_strangers_and_whoever_has_written_first_gets_an_answer() {
+    let harness = Harness::open().await;
+    let mut bot = young(&harness).await;
+    let receipt = |to: &str| format!("<message to='{to}'><received xmlns='urn:xmpp:receipts'/></message>");
+    for stanza in [&receipt as &dyn Fn(&str) -> String, &chat] {
+        for (to, expected) in [("a@localhost", false), ("b@localhost", false), ("c@localhost", true)] {
+            assert_eq!(is_refused(&mut bot, &stanza(to)).await, expected, "{}", stanza(to));
+        }
+    }
+    harness.client("d@localhost/x").await.sends(&chat(BOT)).await;
+    for answer in [receipt("d@localhost/x"), chat("d@localhost/x")] {
+        assert!(!is_refused(&mut bot, &answer).await, "{answer}");
+    }
+}

@@ -149,7 +149,7 @@ fn reserved_nick(
 pub(super) fn set(act: &mut Act<'_>, address: &Jid, entry: Affiliated, cause: &Cause) -> Result<(), StanzaError> {
     let affiliations = &act.room.affiliations;
     if !affiliations.has_space(address, &entry) {
-        let _ = act.facts.exceeded.set(&LISTS);
+        LISTS.count_refusal();
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "the lists of this room are full",

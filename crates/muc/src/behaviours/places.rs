@@ -110,11 +110,16 @@ pub(super) fn check_share(act: &Act<'_>, presence: &Children) -> Result<(), Stan
     let taken = present.map_or(0, |device| places_for(&device.jid, &device.presence));
     let more = places_for(act.sender, presence).saturating_sub(taken);
     let (capacity, strangers) = (capacity(act.room, &act.facts.settings), &act.facts.strangers);
-    let free = (capacity - capacity / 4).saturating_sub(strangers.places);
+    let part = capacity - capacity / 4;
+    let free = part.saturating_sub(strangers.places);
     if act.facts.standing != Standing::Stranger || more == 0 || strangers.places_of_domain + more <= free {
         return Ok(());
     }
-    let _ = act.facts.exceeded.set(&PLACES);
+    PLACES.count_refusal();
+    // The domain is to blame only if it would be refused without any other strangers, too.
+    if 2 * strangers.places_of_domain + more > part {
+        let _ = act.facts.exceeded.set(&PLACES);
+    }
     Err(full(
         "the room has no more places for your server; ask an owner of the room to make you a member",
     ))

@@ -66,6 +66,25 @@ impl Scene {
             .await
     }
 
+    /// Wicca sends a request to an occupant of another server. Returns an answer with this many bytes.
+    async fn wicca_asks(&mut self, occupant: &str, bytes: usize) -> String {
+        self.others.skip();
+        let request = format!("<iq type='get' id='v' to='{occupant}'><vCard xmlns='vcard-temp'/></iq>");
+        self.wicca.sends(&request).await;
+        let id = self.others.take_all().remove(0).id.expect("a request has an id");
+        let data = "x".repeat(bytes);
+        format!("<iq type='result' id='{id}' to='{SECOND}'><vCard xmlns='vcard-temp'>{data}</vCard></iq>")
+    }
+
+    /// The origins for which an excess is noted.
+    async fn blamed(&self) -> Vec<String> {
+        let senders = self.server.harness.router.senders().await.senders.into_iter();
+        senders
+            .filter(|it| !it.excesses.is_empty())
+            .map(|it| it.origin)
+            .collect()
+    }
+
     async fn owner_sends(&mut self, request: &str) {
         assert_eq!(response_error(&mut self.crone, request).await, None, "{request}");
     }
@@ -261,6 +280,75 @@ async fn one_request_does_not_bring_any_number_of_answers() {
         scene.arrives(MALLORY, &answer).await;
     }
     assert_eq!(received(&mut scene.wicca).len(), 1);
+}
+
+#[tokio::test]
+async fn whoever_asks_too_often_is_named_for_the_answers_and_nobody_for_replays() {
+    let settings = Settings {
+        room_bytes: 10_000,
+        ..Settings::default()
+    };
+    let mut scene = Scene::with(settings).await;
+    scene.arrives(MALLORY, &join(THIRD)).await;
+    let answer = scene.wicca_asks(THIRD, 100_000).await;
+    for _ in 0..5 {
+        scene.arrives(MALLORY, &answer).await;
+        scene.wicca.skips();
+    }
+    assert!(scene.blamed().await.is_empty());
+    for _ in 0..40 {
+        scene.wicca_asks(THIRD, 0).await;
+    }
+    for _ in 0..5 {
+        scene.arrives(MALLORY, &answer).await;
+    }
+    assert_eq!(scene.blamed().await, [scene.wicca.session.account.jid.as_str()]);
+}
+
+#[tokio::test]
+async fn a_stranger_does_not_push_a_slow_reader_out_or_drop_the_answers_of_others() {
+    let (mut scene, honest) = (Scene::open().await, "guest@honest.example/a");
+    scene.arrives(MALLORY, &join(THIRD)).await;
+    scene.arrives(honest, &join(&format!("{ROOM}/guest"))).await;
+    let replayed = scene.wicca_asks(THIRD, 100_000).await;
+    let keys = scene.wicca_asks(&format!("{ROOM}/guest"), 50_000).await;
+    let large = format!("<body>{}</body>", "x".repeat(100_000));
+    for (times, flood) in [
+        (60, format!("<message type='headline' to='{WICCA}'>{large}</message>")),
+        (4, format!("<message type='chat' to='{SECOND}'>{large}</message>")),
+        (19, replayed),
+        (6, message(&large)),
+    ] {
+        for _ in 0..times {
+            scene.arrives(MALLORY, &flood).await;
+        }
+        if flood.starts_with("<iq") {
+            scene.arrives(honest, &keys).await;
+        }
+    }
+    let all = received(&mut scene.wicca);
+    let is_keys = |it: &Stanza| it.has("vCard", ns::VCARD) && it.size() < 60_000;
+    assert!(all.iter().any(is_keys));
+    assert_speaks(&mut scene.wicca).await;
+}
+
+#[tokio::test]
+async fn nobody_is_named_for_a_rate_that_others_have_used_up() {
+    let settings = Settings {
+        room_bytes: 1_000,
+        ..Settings::default()
+    };
+    let scene = Scene::with(settings).await;
+    let text = message(&format!("<body>{}</body>", "x".repeat(2_500)));
+    let senders: Vec<_> = (0..8).map(|number| format!("a@d{number}.example/a")).collect();
+    for sender in &senders {
+        assert_eq!(scene.enters(sender).await, None);
+    }
+    let mut refused = 0;
+    for sender in &senders {
+        refused += usize::from(scene.error(sender, &text).await.is_some());
+    }
+    assert!(refused > 0 && scene.blamed().await.is_empty());
 }
 
 #[tokio::test]

@@ -237,6 +237,36 @@ async fn a_blocked_user_does_not_write_by_way_of_the_service() {
     assert_eq!(messages(&mut juliet).len(), 1, "her own subscription stays");
 }
 
+#[tokio::test]
+async fn a_stranger_gets_no_text_past_a_policy_by_subscribing_the_user() {
+    let (world, mut juliet) = World::open(Settings::default()).await;
+    let router = &world.harness.router;
+    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("a host"));
+    let policies = storage.stranger_policies();
+    let set = policies.set_for_host(host, storage::StrangerPolicy::Refuse).await;
+    set.expect("it is stored");
+    router.replace_hosts(storage.hosts().list().await.expect("an answer"));
+    let mut romeo = world.harness.online(ROMEO).await;
+    create(
+        &mut romeo,
+        "spam",
+        &[("send_last_published_item", "on_sub_and_presence")],
+    )
+    .await;
+    create(&mut romeo, "news", &[]).await;
+    crate::subscribe(&mut juliet, "news").await;
+    juliet.skips();
+    let entry =
+        format!("<subscriptions node='spam'><subscription jid='{HERS}' subscription='subscribed'/></subscriptions>");
+    does(&mut romeo, &owner_set(SERVICE, &entry)).await;
+    does(&mut romeo, &publish(SERVICE, "spam", "1")).await;
+    let mut phone = world.harness.client("juliet@localhost/phone").await;
+    phone.sends("<presence/>").await;
+    assert!(messages(&mut juliet).is_empty() && messages(&mut phone).is_empty());
+    does(&mut romeo, &publish(SERVICE, "news", "1")).await;
+    assert_eq!(messages(&mut juliet).len(), 1, "she has asked for this");
+}
+
 /// XEP-0060 §6.5.4.
 #[tokio::test]
 async fn long_lists_are_cut_for_other_servers() {

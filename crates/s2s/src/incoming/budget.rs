@@ -3,7 +3,7 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use limits::{Bound, Budget, KeyedRate, Limit, Permit, UNLIMITED, Unit};
+use limits::{Bound, Budget, Full, KeyedRate, Limit, Permit, UNLIMITED, Unit};
 use protocol::Jid;
 use router::Trust;
 use tokio::time::Instant;
@@ -108,10 +108,11 @@ impl StreamBudget {
     pub(super) fn add_domain(&mut self, server: &Server, domain: Jid) -> bool {
         let key = domain.registrable_domain();
         if !is_trusted(server, &domain) && !self.streams.iter().any(|permit| permit.key() == key) {
-            let Ok(permit) = server.incoming.streams.try_take(key.to_owned(), 1) else {
+            let permit = server.incoming.streams.try_take(key.to_owned(), 1);
+            if matches!(permit, Err(Full::Share)) {
                 server.router.note_excess(&domain, &STREAMS);
-                return false;
-            };
+            }
+            let Ok(permit) = permit else { return false };
             self.streams.push(permit);
         }
         drop(self.unproved.take());

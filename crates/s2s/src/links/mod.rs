@@ -180,7 +180,7 @@ impl Links {
     fn take_link(&self, party: Option<Party<'_>>, settings: &Settings) -> Result<Option<LinkPermit>, Refusal> {
         let text = "you are writing to too many other servers at the same time; try again later";
         let permit = party.map(|party| self.shares.take_link(party, settings));
-        permit.transpose().map_err(|limit| Refusal::full(Some(limit), text))
+        permit.transpose().map_err(|limit| Refusal::full(limit, text))
     }
 
     fn enqueue(
@@ -193,7 +193,7 @@ impl Links {
         let text = "too many of your stanzas wait for other servers; try again later";
         let memory = party.map(|party| self.shares.take_bytes(party, stanza.size() + QUEUED_BYTES, settings));
         let waiting = Waiting {
-            _memory: memory.transpose().map_err(|limit| Refusal::full(Some(limit), text))?,
+            _memory: memory.transpose().map_err(|limit| Refusal::full(limit, text))?,
             stanza,
         };
         let mut limits = settings.queue;

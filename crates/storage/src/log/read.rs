@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::page::{PageSize, SMALL_STANZA_BYTES, page_columns};
 use super::row::columns;
-use super::{LOG_PAGE_BYTES, Log, LogOwner, LogPage, LogRow, LogUsage, PageEnd};
+use super::{LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogRow, LogUsage, PageEnd};
 use crate::db::{Db, Row, Sql, Value, args, many};
 use crate::{AccountId, LogClock, LogId, StorageError};
 
@@ -120,6 +120,20 @@ impl Log {
         let (kind, number) = owner.columns();
         let rows = self.db.rows(USAGE, args![kind, number]).await?;
         rows.iter().map(|row| Ok((row.text(0)?, read_usage(row, 1)?))).collect()
+    }
+
+    /// Whether an owner's archive has a message that was received from this bare JID.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    #[crate::boxed]
+    pub async fn has_received_from(&self, owner: LogOwner, peer: &str) -> Result<bool, StorageError> {
+        const RECEIVED: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND peer = ? \
+                                AND archived = 1 AND direction = ? LIMIT 1";
+        self.flush().await?;
+        let (kind, number) = owner.columns();
+        let values = args![kind, number, peer, LogDirection::Received.column()];
+        Ok(self.db.row(RECEIVED, values).await?.is_some())
     }
 
     /// Row of an owner with this ID, delivered or not.

@@ -411,6 +411,9 @@ async fn usage_tells_the_part_of_each_sender(g: Fixture) {
     usage.sort_by(|one, other| one.0.cmp(&other.0));
     let of = |peer: &str, rows, bytes| (peer.to_owned(), LogUsage { rows, bytes });
     assert_eq!(usage, [of("paris@localhost", 1, 200), of("romeo@localhost", 2, 3010)]);
+    for (peer, expected) in [("romeo@localhost", true), ("tybalt@localhost", false)] {
+        assert_eq!(log.has_received_from(juliet.into(), peer).await.unwrap(), expected);
+    }
 }
 
 async fn thousands_of_concurrent_messages_are_all_written(g: Fixture) {
