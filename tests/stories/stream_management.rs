@@ -1,5 +1,7 @@
 //! XEP-0198: Stream Management. Acknowledged stanzas are safe, others are sent again, and none arrives twice.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use protocol::{Element, Jid, ns, xep::delay::Delay};
 use storage::{Clock, SystemClock};
 use testkit::{

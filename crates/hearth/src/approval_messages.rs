@@ -38,7 +38,7 @@ async fn send_new(services: &Services, router: &Arc<Router>) -> Result<bool, Ops
     let actor = Actor::Local {
         user: "the server itself".to_owned(),
     };
-    let waiting = services.accounts.take_newly_waiting(&actor).await?;
+    let waiting = services.accounts.take_newly_waiting().await?;
     if waiting.is_empty() {
         return Ok(false);
     }

@@ -39,7 +39,7 @@ async fn an_office_of_2000_logs_in_although_200_clients_have_an_old_password() {
     let world = World::new().await;
     world.add_accounts(2_000, AccountSource::Import).await;
     // The first 50 come before anybody has succeeded.
-    let has_old_password = |number: &u16| *number < 50 || number % 13 == 0;
+    let has_old_password = |number: &u16| *number < 50 || number.is_multiple_of(13);
     for number in 0..2_000 {
         if has_old_password(&number) {
             for port in 1..=3 {

@@ -144,7 +144,8 @@ impl Feature for Archives {
 
     fn message_archived(&self, cx: &Context, account: &Account, message: &Stanza, row: LogId, is_stranger: bool) {
         let owner = account.id.into();
-        self.quotas.add(cx, owner, Some(&account.jid), message.size(), is_stranger);
+        self.quotas
+            .add(cx, owner, Some(&account.jid), message.size(), is_stranger);
         self.retractions.add(cx, account, message, row);
     }
 

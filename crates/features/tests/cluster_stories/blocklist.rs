@@ -1,5 +1,7 @@
 //! The block list of the server holds on all nodes at once.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use std::time::Duration;
 
 use testkit::{other_servers::OtherServers, test_cluster::ClusterHarness};

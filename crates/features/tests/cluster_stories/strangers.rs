@@ -1,5 +1,7 @@
 //! Strangers whose connections lead to any node: their counts, and the policy for their messages.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use protocol::{Kind, MessageType};
 use router::Suspicion;
 use storage::StrangerPolicy;

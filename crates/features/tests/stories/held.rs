@@ -1,5 +1,7 @@
 //! The policy of a host or a user that refuses or holds the messages of strangers.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use std::sync::{
     Arc,
     atomic::{AtomicUsize, Ordering},

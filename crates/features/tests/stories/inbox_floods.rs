@@ -1,5 +1,7 @@
 //! Floods for a client that reads slowly. It must keep its session, and get what others send.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use features::Settings;
 use protocol::{Condition, StanzaError};
 use testkit::{

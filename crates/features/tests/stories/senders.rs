@@ -1,5 +1,7 @@
 //! Counts of senders that write to strangers or hit limits.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use std::sync::Arc;
 
 use router::{SenderKind, Suspicion};

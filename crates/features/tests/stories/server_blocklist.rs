@@ -1,5 +1,7 @@
 //! The block list of the server: nothing passes, and nothing that waits is delivered.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use std::{collections::VecDeque, task::Poll, time::Duration};
 
 use protocol::{Condition, StanzaError};

@@ -1,5 +1,7 @@
 //! Shared block lists (RTBL): the server subscribes, fetches all items, and follows the changes.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use std::{fmt::Write as _, sync::Arc};
 
 use parking_lot::Mutex;

@@ -241,6 +241,9 @@ mod tests {
             path: id.clone(),
         });
         let text = error.to_string();
-        assert!(!text.contains(&id) && text.contains("https://s3.example/bucket/…?part=1: 404"), "{text}");
+        assert!(
+            !text.contains(&id) && text.contains("https://s3.example/bucket/…?part=1: 404"),
+            "{text}"
+        );
     }
 }

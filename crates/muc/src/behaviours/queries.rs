@@ -127,7 +127,7 @@ fn hide_address(answer: &mut Stanza, target: &Occupant, is_of_account: bool) {
                 items.for_each(|item| hide_in(item, target));
             }
             ns::DISCO_ITEMS => {
-                named(&mut payload, "item").for_each(|item| item.set_attr("jid", target.address.as_str()))
+                named(&mut payload, "item").for_each(|item| item.set_attr("jid", target.address.as_str()));
             }
             _ => continue,
         }

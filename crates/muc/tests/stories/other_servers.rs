@@ -1,5 +1,7 @@
 //! People of other servers in a room.
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use std::sync::Arc;
 
 use protocol::{Condition, Jid, Stanza, StanzaError};

@@ -1,5 +1,7 @@
 //! Private messages between occupants (XEP-0045 §7.5).
 
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
 use protocol::Condition;
 use storage::StrangerPolicy;
 

@@ -152,22 +152,21 @@ impl Accounts {
     /// called.
     ///
     /// # Errors
-    /// If the actor is no owner, or the database fails.
+    /// If the database fails.
     #[crate::boxed]
-    pub async fn take_newly_waiting(&self, actor: &Actor) -> Result<Vec<RegistrationInfo>, OpsError> {
-        actor.require_owner()?;
+    pub async fn take_newly_waiting(&self) -> Result<Vec<RegistrationInfo>, OpsError> {
         let rows = self.storage.accounts().take_newly_waiting().await?;
         Ok(rows.into_iter().map(|row| self.registration_info(row)).collect())
     }
 
     /// Rejects the accounts that have waited for [`APPROVAL_DAYS`]. Forgets the IP addresses of registrations, the names of
-    /// deleted accounts and the counts of young ones when their time is over.
+    /// deleted accounts and the counts of young ones when their time is over. This is a job of the server; the audit log
+    /// names `actor` for the rejections.
     ///
     /// # Errors
-    /// If the actor is no owner, or the database fails.
+    /// If the database fails.
     #[crate::boxed]
     pub async fn expire_registrations(&self, actor: &Actor) -> Result<(), OpsError> {
-        actor.require_owner()?;
         let (accounts, now) = (self.storage.accounts(), self.storage.now_micros());
         let days_ago = |days| now - i64::from(days) * DAY_MICROS;
         let rules = self.authenticator.settings().registration.clone();

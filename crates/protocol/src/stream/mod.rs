@@ -34,8 +34,8 @@ mod tokenizer;
 pub mod tree;
 pub mod writer;
 
-pub use document::{document, is_too_complex};
 pub(crate) use document::parse_stored;
+pub use document::{document, is_too_complex};
 pub(crate) use head::stanza_from_element;
 pub use head::{ID_BYTES, LANG_BYTES};
 pub use header::StreamHeader;

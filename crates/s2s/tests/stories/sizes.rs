@@ -41,7 +41,7 @@ async fn receives(peer: &mut Peer, ids: &[&str]) {
     }
 }
 
-async fn is_refused(client: &mut Client, id: &str) {
+async fn expect_refusal(client: &mut Client, id: &str) {
     client.waits().await;
     let answer = client.next_stanza().unwrap();
     assert_eq!(answer.id.as_deref(), Some(id));
@@ -57,7 +57,7 @@ async fn a_stanza_above_the_announced_size_gets_an_error_and_the_stream_stays() 
     let limits = "<limits xmlns='urn:xmpp:stream-limits:0'><max-bytes>131072</max-bytes></limits>";
     let mut peer = Peer::accept_stream(&listener, limits).await;
     receives(&mut peer, &["fits", "after"]).await;
-    is_refused(&mut ann, "large").await;
+    expect_refusal(&mut ann, "large").await;
     ann.receives_nothing();
     ben.receives_nothing();
 }
@@ -98,7 +98,7 @@ async fn stanzas_behind_one_that_breaks_the_stream_are_sent_again() {
         let mut second = Peer::accept_stream(&listener, features).await;
         write(&mut ben, "c", 10).await;
         receives(&mut second, &["a", "b", "c"]).await;
-        is_refused(&mut ann, "large").await;
+        expect_refusal(&mut ann, "large").await;
         ben.receives_nothing();
     }
 }
@@ -113,7 +113,7 @@ async fn a_message_that_is_too_deep_once_it_is_forwarded_gets_an_error_and_the_s
     write(&mut ben, "after", 10).await;
     let mut peer = Peer::accept_stream(&listener, "").await;
     receives(&mut peer, &["after"]).await;
-    is_refused(&mut ann, "deep").await;
+    expect_refusal(&mut ann, "deep").await;
 }
 
 #[tokio::test]

@@ -180,7 +180,10 @@ impl Files {
     #[crate::boxed]
     pub async fn id_of(&self, handle: &str) -> Result<Option<String>, StorageError> {
         const IDS: &str = "SELECT id FROM files WHERE account_id = ?";
-        let Some(account) = handle.split_once('-').and_then(|(account, _)| account.parse::<i64>().ok()) else {
+        let Some(account) = handle
+            .split_once('-')
+            .and_then(|(account, _)| account.parse::<i64>().ok())
+        else {
             return Ok(None);
         };
         let rows = self.db.rows(IDS, args![account]).await?;

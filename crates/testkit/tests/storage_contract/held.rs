@@ -103,7 +103,10 @@ async fn a_notice_is_due_for_new_messages_after_a_pause(g: Fixture) {
     assert!(!is_due().await);
     g.storage.held().discard(juliet, Some("a@x")).await.unwrap();
     hold(&g, juliet, "c@x", 1).await;
-    assert!(!is_due().await, "the pause outlasts the message that the notice told of");
+    assert!(
+        !is_due().await,
+        "the pause outlasts the message that the notice told of"
+    );
     g.time.advance(61 * SECOND);
     assert!(is_due().await);
     g.time.advance(61 * SECOND);
