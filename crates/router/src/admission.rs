@@ -15,6 +15,9 @@ use crate::{Context, Delivery, FilterResult, Router, Sender, Session, Trust, del
 
 const REMOTE_STRANGERS: Part = Part { free: 6, max: 12 };
 const LOCAL_STRANGERS: Part = Part { free: 12, max: 16 };
+/// Answers of strangers whom the client has asked. A flood of other strangers leaves room for them. But whoever was
+/// asked once can repeat the answer, so they must leave room for rooms.
+const ANSWERS: Part = Part { free: 16, max: 20 };
 /// Large, because a room sends the presence of all its occupants at once.
 const CONTACTS: Part = Part { free: 24, max: 30 };
 /// Messages of any room, and presence of a local one. A client that misses a message leaves the room.
@@ -25,8 +28,9 @@ pub(crate) const INBOX: Limit = Limit {
     subject: "Stanzas that wait for a client and cannot be stored, such as presence",
     unit: Unit::Count,
     bounds: &[("session", Bound::Property("sessions.inbox_stanzas"))],
-    excess: "Remote strangers fill three eighths of it at most, local strangers half, rooms seven eighths, and contacts \
-             nearly all. The same holds for its 4 MiB. Further stanzas of them are refused, and the session stays.",
+    excess: "Remote strangers fill three eighths of it at most, local strangers half, answers of strangers five \
+             eighths, rooms seven eighths, and contacts nearly all. The same holds for its 4 MiB. Further stanzas of \
+             them are refused, and the session stays.",
 };
 
 impl Router {
@@ -37,12 +41,11 @@ impl Router {
         if session.inbox.is_nearly_empty(size) {
             return FilterResult::Continue;
         }
-        let mut sender = self.sender_of(&session.account, stanza);
-        if sender.trust.is_stranger() && session.has_asked_for(stanza) {
-            sender.trust = Trust::Contact;
-        }
-        let Some(part) = self.part_of(&sender, stanza) else {
-            return FilterResult::Continue;
+        let sender = self.sender_of(&session.account, stanza);
+        let part = match self.part_of(&sender, stanza) {
+            None => return FilterResult::Continue,
+            Some(_) if sender.trust.is_stranger() && session.has_asked_for(stanza) => ANSWERS,
+            Some(part) => part,
         };
         let Err(full) = session.inbox.admit(part, self.share_of(&sender, stanza), size) else {
             return FilterResult::Continue;

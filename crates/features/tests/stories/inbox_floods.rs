@@ -186,6 +186,26 @@ async fn a_client_that_would_miss_a_message_of_a_room_leaves_it_and_is_told() {
 }
 
 #[tokio::test]
+async fn strangers_who_were_asked_once_cannot_push_a_client_out_of_a_room_with_answers() {
+    const ROOM: &str = "all@rooms.example";
+    let (harness, others, mut juliet) = victim(320).await;
+    juliet.sends(&join(&format!("{ROOM}/juliet"))).await;
+    let asked = (0..10).map(|number| format!("s@junk{number}.example"));
+    for stranger in asked.clone() {
+        let request = format!("<iq type='get' id='v' to='{stranger}'><vCard xmlns='vcard-temp'/></iq>");
+        juliet.sends(&request).await;
+    }
+    others.skip();
+    for stranger in asked.cycle().take(400) {
+        let answer = format!("<iq type='result' id='v' from='{stranger}' to='{JULIET}'/>");
+        harness.arrives(&answer).await;
+    }
+    harness.arrives(&in_room(ROOM, "still here")).await;
+    let all = read_all(&harness, &mut juliet).await;
+    assert!(has(&all, "still here") && !has(&all, "code='333'"));
+}
+
+#[tokio::test]
 async fn stored_messages_of_a_stranger_leave_room_and_end_no_session_when_another_client_takes_them() {
     let (harness, _others, mut juliet) = victim(4096).await;
     let mut desktop = harness.online("juliet@localhost/desktop").await;
