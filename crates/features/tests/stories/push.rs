@@ -293,17 +293,40 @@ async fn a_domain_wakes_a_phone_a_few_times_and_others_still_do() {
         let message = format!("<message from='{from}' to='juliet@localhost'><body>{text}</body></message>");
         harness.arrives(&message).await;
     }
+    assert_eq!(announced_until(&mut app, "honest").await, 10 + 1);
+}
+
+#[tokio::test]
+async fn a_young_account_wakes_a_phone_as_seldom_as_a_remote_domain() {
+    let harness = with_texts().await;
+    let mut app = App::of(&harness);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.leaves().await;
+    let bot = harness.young_account("bot@localhost").await;
+    bot.set_young_limits(Some(router::YoungLimits::of_account(i64::MAX, 30)));
+    for (sender, text, count) in [("bot", "spam", 15), ("paris", "hello", 15), ("nurse", "honest", 1)] {
+        let mut sender = harness.client(&format!("{sender}@localhost/x")).await;
+        for _ in 0..count {
+            let message = format!("<message to='juliet@localhost'><body>{text}</body></message>");
+            sender.sends(&message).await;
+        }
+    }
+    assert_eq!(announced_until(&mut app, "honest").await, 10 + 15 + 1);
+}
+
+/// Number of the messages that notifications announce, up to the one with this text.
+async fn announced_until(app: &mut App, text: &str) -> u32 {
     let mut announced = 0;
     loop {
-        let notification = notification(&mut app).await;
+        let notification = notification(app).await;
         let count = notification.summary.get("message-count").expect("a number");
         announced += count.parse::<u32>().expect("a number");
-        if notification.text() == Some("honest") {
-            break;
+        if notification.text() == Some(text) {
+            return announced;
         }
-        notification.accept(&app).await;
+        notification.accept(app).await;
     }
-    assert_eq!(announced, 10 + 1);
 }
 
 #[tokio::test]
