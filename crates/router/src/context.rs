@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use protocol::{Jid, Stanza, StanzaError, StreamError};
+use protocol::{Jid, Stanza, StanzaError, StreamError, sasl::anonymous::is_guest_name};
 use storage::{LogDirection, LogId, LogRow, Storage, StorageError};
 
 use crate::{
@@ -352,9 +352,8 @@ impl Context {
         if let Some(sender) = flow.sender {
             return sender.account.is_anonymous;
         }
-        // The names of guests are 32 hexadecimal digits. An account may have such a name, too.
-        let is_name = |name: &str| name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let may_be_guest = |user: &&Jid| user.local().is_some_and(is_name) && self.hosts().contains(user.domain());
+        let may_be_guest =
+            |user: &&Jid| user.local().is_some_and(is_guest_name) && self.hosts().contains(user.domain());
         let Some(user) = flow.initiator().filter(may_be_guest) else {
             return false;
         };

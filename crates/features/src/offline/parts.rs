@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use limits::{Bound, Limit, Unit};
-use protocol::{Jid, Stanza};
+use protocol::{Jid, Stanza, sasl::anonymous::is_guest_name};
 use router::{Account, Context, Trust};
 use storage::{LogUsage, StorageError};
 
@@ -20,8 +20,6 @@ const YOUNG: u16 = 3;
 const RELAYS: u16 = 5;
 /// Trusted senders have ten times the quota, beside it. A gateway may send a long history at once.
 const TRUSTED: u16 = 10 * WHOLE;
-/// Length of a guest's localpart.
-const GUEST_NAME_BYTES: usize = 32;
 
 const PROPERTY: &str = "offline.quota_messages";
 
@@ -156,7 +154,7 @@ pub(super) async fn parts_of_stored(cx: &Context, account: &Account, peer: &Jid)
     let is_young = match cx.find_account(peer).await? {
         Some(other) => cx.is_young(&other).await?,
         // A guest who has left looks like an account, and would get a new share with each login.
-        None if peer.local().is_some_and(|name| name.len() == GUEST_NAME_BYTES) => {
+        None if peer.local().is_some_and(is_guest_name) => {
             return Ok(vec![Part::Quota, Part::RemoteStrangers, sender(peer.domain())]);
         }
         // A spammer could delete each account to make room for the next.

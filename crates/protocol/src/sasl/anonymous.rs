@@ -5,6 +5,21 @@ use super::Failure;
 /// Longest trace in characters (RFC 4505 §2).
 const TRACE_MAX_CHARACTERS: usize = 255;
 
+/// Random bytes in a guest's localpart. Long enough that it cannot be guessed.
+pub const NAME_BYTES: usize = 16;
+
+/// The localpart of a guest (XEP-0175 §3): these random bytes as hexadecimal digits.
+#[must_use]
+pub fn guest_name(random: &[u8; NAME_BYTES]) -> String {
+    random.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Whether a localpart has the form of a [guest's](guest_name). An account may have such a name, too.
+#[must_use]
+pub fn is_guest_name(localpart: &str) -> bool {
+    localpart.len() == 2 * NAME_BYTES && localpart.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 /// Checks the client's only message.
 ///
 /// # Errors
@@ -20,6 +35,14 @@ pub fn check(message: &[u8]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_of_guests_are_recognised() {
+        assert!(is_guest_name(&guest_name(&[0x0f; NAME_BYTES])));
+        for other in ["juliet", &"f".repeat(31), &"g".repeat(32)] {
+            assert!(!is_guest_name(other), "{other}");
+        }
+    }
 
     #[test]
     fn trace_is_text_of_limited_length() {
