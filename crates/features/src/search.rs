@@ -1,14 +1,24 @@
-//! XEP-0055: Jabber Search. Users of this server find each other by the names in their vCards.
+//! XEP-0055: Jabber Search. Users of this server find each other by the names of their accounts, and by those in their
+//! vCards.
+//!
+//! A host answers at its own address, and at `search.` and its domain. Clients that come from Openfire look only for such
+//! a service, and expect its short form.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use protocol::{
-    Condition, Jid, StanzaError, ns,
-    xep::search::{Names, Search as Wanted, search_form},
+    Condition, Element, IqType, Jid, Kind, StanzaError, ns,
+    xep::{
+        disco::{Identity, Info, Item, Items},
+        search::{Names, Search as Wanted, search_form, short_search_form},
+    },
 };
 use pubsub::Pubsub;
-use router::{Answer, Feature, IqPayload, Request, Session, To, Xep, async_trait};
-use storage::FoundPerson;
+use router::{
+    Answer, Context, Feature, Flow, IqPayload, Registration, Request, Service, Session, To, Trust, Xep, async_trait,
+};
+use storage::{FoundPerson, PersonQuery, WithoutVcard};
 
 use crate::{LiveSettings, contact::audience::may_read_vcard};
 
@@ -21,18 +31,28 @@ const CHECKED_MAX: usize = 200;
 /// Cost of one search against the sender's rate limit, in bytes.
 const SEARCH_COST: usize = 16 * 1024;
 
-/// Answers searches at the server's address.
+/// Subdomain of the service, below the domain of its host.
+const PREFIX: &str = "search.";
+
+/// Name of the service for users.
+const NAME: &str = "User search";
+
+/// Answers searches at the server's address, and gives each host its service.
 pub(crate) struct Search {
-    settings: LiveSettings,
-    /// The nodes of which vCards are copies.
-    pubsub: Arc<Pubsub>,
+    directory: Arc<UserDirectory>,
+    /// Domains of the service.
+    served: Mutex<HashMap<String, Registration>>,
 }
 
 impl Search {
     pub(crate) fn new(settings: &LiveSettings, pubsub: &Arc<Pubsub>) -> Arc<Self> {
-        Arc::new(Self {
+        let directory = UserDirectory {
             settings: settings.clone(),
             pubsub: pubsub.clone(),
+        };
+        Arc::new(Self {
+            directory: Arc::new(directory),
+            served: Mutex::default(),
         })
     }
 }
@@ -52,73 +72,136 @@ impl Feature for Search {
     }
 
     fn is_announced(&self) -> bool {
-        self.settings.load().search.is_enabled
+        self.directory.settings.load().search.is_enabled
     }
 
     async fn answer(&self, request: &Request) -> Answer {
         if !self.is_announced() {
             return Err(Condition::ServiceUnavailable.into());
         }
-        let Some(searcher) = request.sender.as_ref().filter(|sender| !sender.account.is_anonymous) else {
-            return Err(StanzaError::with_text(
-                Condition::Forbidden,
-                "only users with an account here may search",
-            ));
-        };
-        if !request.is_set() {
-            return Ok(Some(search_form()));
+        let host = request.stanza.to.as_ref().map_or("", Jid::domain);
+        let searcher = Searcher::check(&request.cx, request.from(), request.sender.as_deref(), host)?;
+        Ok(Some(match request.is_set() {
+            true => self.directory.search(&searcher, &request.payload).await?,
+            false => search_form(),
+        }))
+    }
+
+    async fn settings_changed(&self, cx: &Context) {
+        let mut served = self.served.lock();
+        let hosts = cx.hosts().list().into_iter().filter(|_| self.is_announced());
+        let domains: Vec<String> = hosts.map(|host| format!("{PREFIX}{host}")).collect();
+        // Only a domain that is still ours stays. One that a component has had may be free again.
+        let services: HashMap<_, _> = cx.services().into_iter().collect();
+        let is_ours = |domain: &String| services.get(domain).is_some_and(|service| service.is_fallback());
+        served.retain(|domain, _| domains.contains(domain) && is_ours(domain));
+        for domain in domains.iter().filter(|domain| !services.contains_key(*domain)) {
+            let registration = cx.register(domain, self.directory.clone()).ok();
+            served.extend(registration.map(|registration| (domain.clone(), registration)));
         }
-        let wanted = Wanted::parse(&request.payload)?;
-        let found = self.find(request, searcher, &wanted.texts).await?;
-        Ok(Some(wanted.results(&found)))
     }
 }
 
-impl Search {
-    /// Finds people whom the searcher may see.
-    async fn find(
-        &self,
-        request: &Request,
-        searcher: &Session,
-        texts: &Names,
-    ) -> Result<Vec<(Jid, Names)>, StanzaError> {
-        let cx = &request.cx;
-        let domain = request.stanza.to.as_ref().map_or("", Jid::domain);
-        let Some(host) = cx.hosts().id(domain) else {
-            return Ok(Vec::new());
+/// The service of all hosts.
+struct UserDirectory {
+    settings: LiveSettings,
+    /// The nodes of which vCards are copies.
+    pubsub: Arc<Pubsub>,
+}
+
+#[async_trait]
+impl Service for UserDirectory {
+    async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        let is_get = match flow.stanza.kind {
+            Kind::Iq(kind) if kind.is_request() => kind == IqType::Get,
+            // RFC 6120 §8.2.3: a result without a request is dropped. Presence finds nobody here.
+            Kind::Iq(_) | Kind::Presence(_) => return Ok(()),
+            Kind::Message(_) => return Err(Condition::ServiceUnavailable.into()),
         };
-        searcher.add_cost(SEARCH_COST);
+        let stanza = &flow.stanza;
+        let (Some(from), Some(to), Some(payload)) = (&stanza.from, &stanza.to, stanza.children.first()) else {
+            return Err(Condition::BadRequest.into());
+        };
+        let host = to
+            .as_str()
+            .strip_prefix(PREFIX)
+            .filter(|host| cx.hosts().contains(host));
+        let host = host.ok_or(Condition::ServiceUnavailable)?;
+        let answer = match (payload.name(), payload.ns()) {
+            ("query", ns::DISCO_INFO | ns::DISCO_ITEMS) if payload.attr("node").is_some() => {
+                return Err(Condition::ItemNotFound.into());
+            }
+            ("query", ns::DISCO_INFO) if is_get => info(),
+            ("query", ns::DISCO_ITEMS) if is_get => Items::default().to_element(),
+            ("query", ns::SEARCH) => {
+                let searcher = Searcher::check(cx, from, flow.sender.map(Arc::as_ref), host)?;
+                match is_get {
+                    true => short_search_form(),
+                    false => self.search(&searcher, &payload.to_element()).await?,
+                }
+            }
+            _ => return Err(Condition::ServiceUnavailable.into()),
+        };
+        cx.send(stanza.result(Some(&answer))).await;
+        Ok(())
+    }
+
+    fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
+        if domain.strip_prefix(PREFIX) != Some(host) {
+            return None;
+        }
+        Some(Item {
+            jid: Jid::from_parts(None, domain, None).ok()?,
+            node: None,
+            name: Some(NAME.to_owned()),
+        })
+    }
+
+    fn is_fallback(&self) -> bool {
+        true
+    }
+
+    fn needs_certificate(&self) -> bool {
+        false
+    }
+}
+
+impl UserDirectory {
+    /// Answers a search with the people whom the searcher may see.
+    async fn search(&self, searcher: &Searcher<'_>, payload: &Element) -> Result<Element, StanzaError> {
+        let wanted = Wanted::parse(payload)?;
+        let cx = searcher.cx;
+        let host = cx.hosts().id(searcher.host).ok_or(Condition::ServiceUnavailable)?;
+        if let Some(session) = searcher.session {
+            session.add_cost(SEARCH_COST);
+        }
+        let query = searcher.query(&wanted).await?;
         let vcards = cx.storage().vcards();
-        let (mut found, mut checked, mut last) = (Vec::new(), 0, None);
+        let (mut found, mut checked, mut last) = (Vec::<(Jid, Names)>::new(), 0, None);
         while found.len() < RESULTS_MAX as usize && checked < CHECKED_MAX {
-            let page = vcards.search(host, texts, last, RESULTS_MAX).await;
+            let page = vcards.search(host, &query, last, RESULTS_MAX).await;
             let page = page.map_err(|error| cx.unavailable("searching for people", &error))?;
             last = page.last().map(|person| person.account);
-            if last.is_none() {
-                break;
-            }
+            let is_last_page = page.len() < RESULTS_MAX as usize;
             checked += page.len();
             for person in page {
-                if let Some(jid) = self.shown_to(request, searcher, &person, domain).await? {
+                if let Some(jid) = self.shown_to(searcher, &person).await? {
                     found.push((jid, person.names));
                 }
             }
+            if is_last_page {
+                break;
+            }
         }
         found.truncate(RESULTS_MAX as usize);
-        Ok(found)
+        Ok(wanted.results(&found))
     }
 
-    /// Address of a person, if the searcher may read the vCard.
-    async fn shown_to(
-        &self,
-        request: &Request,
-        searcher: &Session,
-        person: &FoundPerson,
-        domain: &str,
-    ) -> Result<Option<Jid>, StanzaError> {
-        let cx = &request.cx;
+    /// Address of a person, if the searcher may read the vCard, or could if there were one.
+    async fn shown_to(&self, searcher: &Searcher<'_>, person: &FoundPerson) -> Result<Option<Jid>, StanzaError> {
+        let Searcher { cx, jid: reader, .. } = *searcher;
         let unavailable = |error| cx.unavailable("looking up an account", &error);
-        let Ok(jid) = Jid::from_parts(Some(&person.localpart), domain, None) else {
+        let Ok(jid) = Jid::from_parts(Some(&person.localpart), searcher.host, None) else {
             return Ok(None);
         };
         let Some(account) = cx.find_account(&jid).await.map_err(unavailable)? else {
@@ -126,7 +209,68 @@ impl Search {
         };
         let profile = account.profile(cx.storage()).await.map_err(unavailable)?;
         let audience = self.settings.load().vcard.audience;
-        let is_shown = !profile.blocked().matches(&searcher.jid) && may_read_vcard(&account, audience, &searcher.jid);
-        Ok((is_shown && self.pubsub.shows_names(request, &account).await?).then_some(jid))
+        let is_shown = !profile.blocked().matches(reader) && may_read_vcard(&account, audience, reader);
+        Ok((is_shown && self.pubsub.shows_names(cx, reader, &account).await?).then_some(jid))
     }
+}
+
+/// Somebody who may search among the accounts of a host.
+struct Searcher<'a> {
+    cx: &'a Context,
+    jid: &'a Jid,
+    /// `None` for a component, or for a sender that an administrator has named.
+    session: Option<&'a Session>,
+    host: &'a str,
+}
+
+impl<'a> Searcher<'a> {
+    /// Refuses guests, and the users of other servers unless they are trusted.
+    fn check(cx: &'a Context, jid: &'a Jid, session: Option<&'a Session>, host: &'a str) -> Result<Self, StanzaError> {
+        let may_search = match session {
+            Some(session) => !session.account.is_anonymous,
+            // A room passes on what its occupants ask.
+            None => cx.trust_of_server(jid) == Trust::Trusted && !cx.is_relay(jid),
+        };
+        let refusal = || StanzaError::with_text(Condition::Forbidden, "only users with an account here may search");
+        may_search
+            .then_some(Self { cx, jid, session, host })
+            .ok_or_else(refusal)
+    }
+
+    /// The query for the database.
+    async fn query(&self, wanted: &Wanted) -> Result<PersonQuery, StanzaError> {
+        let [localpart, name, email] = wanted.any_of.clone();
+        // Users also enter whole JIDs.
+        let domain = format!("@{}", self.host);
+        let localpart = localpart.map(|text| text.to_lowercase().trim_end_matches(&domain).to_owned());
+        let mut texts = localpart.iter().chain(&wanted.texts);
+        let whole_name = texts.find(|text| !text.is_empty()).cloned();
+        // People without a vCard have published nothing. Whoever can register an account must not get a list of them.
+        let without_vcard = match self.session.map(|session| &session.account) {
+            Some(account) if account.jid.domain() != self.host => WithoutVcard::Hidden,
+            Some(account) if self.is_young(account).await? => WithoutVcard::Named(whole_name.unwrap_or_default()),
+            _ => WithoutVcard::Shown,
+        };
+        Ok(PersonQuery {
+            names: wanted.texts.clone(),
+            any_of: [localpart, name, email],
+            without_vcard,
+        })
+    }
+
+    async fn is_young(&self, account: &router::Account) -> Result<bool, StanzaError> {
+        let is_young = self.cx.is_young(account).await;
+        is_young.map_err(|error| self.cx.unavailable("looking up an account", &error))
+    }
+}
+
+fn info() -> Element {
+    let info = Info {
+        identities: vec![Identity::new("directory", "user", NAME)],
+        features: [ns::DISCO_INFO, ns::DISCO_ITEMS, ns::SEARCH]
+            .map(str::to_owned)
+            .to_vec(),
+        ..Info::default()
+    };
+    info.to_element()
 }

@@ -12,8 +12,8 @@ use protocol::{
     xep::{disco::Item, pubsub::NodeRequest},
 };
 use router::{
-    Account, Answer, Context, Feature, FilterResult, Flow, IqPayload, Phase, Request, Session, Side, To, Xep,
-    async_trait,
+    Account, Answer, Context, Feature, FilterResult, Flow, IqPayload, Phase, Request, Session, SharingChange, Side, To,
+    Xep, async_trait,
 };
 use tokio::time::{Instant, timeout};
 
@@ -23,7 +23,8 @@ use crate::{
     approval,
     call::{Actor, Call, storage_error},
     clients::Capabilities,
-    copies, disco,
+    copies::{self, group_bookmarks},
+    disco,
     engine::{Engine, no_node},
     last_items,
     notice::Done,
@@ -60,7 +61,7 @@ impl Pubsub {
 
     /// Handles a request about the nodes of an account.
     async fn handle(&self, request: &Request) -> Answer {
-        let parsed = NodeRequest::parse(&request.payload, request.is_set())?;
+        let mut parsed = NodeRequest::parse(&request.payload, request.is_set())?;
         let account = request.account.as_ref().ok_or_else(no_node)?;
         let actor = actor(request);
         if account.is_anonymous {
@@ -69,8 +70,10 @@ impl Pubsub {
                 false => no_node(),
             });
         }
+        let is_completed = request.is_own() && self.follow_old_bookmarks(request, account, &mut parsed).await?;
         if request.is_set() {
-            if delegate(request, account).await? {
+            // Another server would get the request as the client has sent it.
+            if !is_completed && delegate(request, account).await? {
                 return Ok(None);
             }
             self.lock(request, account).await;
@@ -79,6 +82,28 @@ impl Pubsub {
         let call = self.engine.call(&request.cx, &owner, actor, None).await?;
         let done = copies::handle(&self.engine, &call, parsed, request.is_set()).await?;
         Ok(self.finish(request, &call, done).await)
+    }
+
+    /// Notes that a client reads the old node of bookmarks, or completes the list that it publishes there. Returns
+    /// whether that has changed the request.
+    async fn follow_old_bookmarks(
+        &self,
+        request: &Request,
+        account: &Arc<Account>,
+        parsed: &mut NodeRequest,
+    ) -> Result<bool, StanzaError> {
+        match parsed {
+            NodeRequest::Items { node, .. } if node == ns::OLD_BOOKMARKS => self.note_bookmarks_read(request).await?,
+            NodeRequest::Publish { node, items, .. } if node == ns::OLD_BOOKMARKS => {
+                let list = items.iter_mut().find_map(|item| item.payload.as_mut());
+                if let Some(list) = list.filter(|list| list.is("storage", ns::OLD_BOOKMARKS)) {
+                    let completed = self.complete_bookmarks(request, account, list).await?;
+                    return Ok(std::mem::replace(list, completed) != *list);
+                }
+            }
+            _ => {}
+        }
+        Ok(false)
     }
 
     /// Sends the notices of a request, and returns its answer.
@@ -118,6 +143,35 @@ impl Pubsub {
         Ok(())
     }
 
+    /// Notes that the sender of a request is about to read its bookmarks as one list (XEP-0048).
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn note_bookmarks_read(&self, request: &Request) -> Result<(), StanzaError> {
+        match &request.sender {
+            Some(session) => self.engine.group_bookmarks.note_read(&request.cx, session).await,
+            None => Ok(()),
+        }
+    }
+
+    /// The list of bookmarks (XEP-0048) that a client writes, with the changes by groups since the client has read it.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn complete_bookmarks(
+        &self,
+        request: &Request,
+        account: &Arc<Account>,
+        list: &Element,
+    ) -> Result<Element, StanzaError> {
+        let Some(session) = &request.sender else {
+            return Ok(list.clone());
+        };
+        let (owner, actor) = (Owner::account(account), copies::itself(account));
+        let call = self.engine.call(&request.cx, &owner, actor, None).await?;
+        group_bookmarks::complete(&self.engine, &call, session, list).await
+    }
+
     /// Makes the account's nodes equal to bookmarks in private XML (XEP-0049). The request has the lock.
     ///
     /// # Errors
@@ -152,13 +206,19 @@ impl Pubsub {
         copies::visible_card(&call, card).await
     }
 
-    /// Whether the sender of a request may see the names and addresses in the account's vCard.
+    /// Whether somebody who is no guest may see the names and addresses in the account's vCard.
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn shows_names(&self, request: &Request, account: &Arc<Account>) -> Result<bool, StanzaError> {
+    pub async fn shows_names(&self, cx: &Context, reader: &Jid, account: &Arc<Account>) -> Result<bool, StanzaError> {
         let owner = Owner::account(account);
-        let call = self.engine.call(&request.cx, &owner, actor(request), None).await?;
+        let actor = Actor {
+            jid: reader.clone(),
+            is_account: reader.local().is_some() && cx.hosts().contains(reader.domain()),
+            is_guest: false,
+            is_owner: false,
+        };
+        let call = self.engine.call(cx, &owner, actor, None).await?;
         copies::shows_names(&call).await
     }
 }
@@ -281,26 +341,28 @@ impl Feature for Pubsub {
         &[("pubsub", "pep")]
     }
 
-    async fn account_items(&self, request: &Request) -> Vec<Item> {
+    async fn account_items(&self, request: &Request) -> Result<Vec<Item>, StanzaError> {
         match &request.account {
             Some(account) if !account.is_anonymous => {
                 let owner = Owner::account(account);
-                let call = self.engine.call(&request.cx, &owner, actor(request), None).await;
-                match call {
-                    Ok(call) => disco::nodes(&call).await.unwrap_or_default(),
-                    Err(_) => Vec::new(),
-                }
+                disco::nodes(&self.engine.call(&request.cx, &owner, actor(request), None).await?).await
             }
-            _ => Vec::new(),
+            _ => Ok(Vec::new()),
         }
     }
 
     async fn answer_node(&self, node: &str, request: &Request) -> Option<Answer> {
         let account = request.account.as_ref().filter(|account| !account.is_anonymous)?;
         let owner = Owner::account(account);
-        let call = self.engine.call(&request.cx, &owner, actor(request), None).await.ok()?;
-        let answer = disco::node(&call, node, &request.payload).await.ok()?;
-        Some(Ok(Some(answer)))
+        let answer = match self.engine.call(&request.cx, &owner, actor(request), None).await {
+            Ok(call) => disco::node(&call, node, &request.payload).await,
+            Err(error) => Err(error),
+        };
+        match answer {
+            // A hidden node looks like one that does not exist, and another feature may have that.
+            Err(error) if error.condition != Condition::InternalServerError => None,
+            answer => Some(answer.map(Some)),
+        }
     }
 
     fn filters(&self) -> &'static [(Side, Phase)] {
@@ -332,7 +394,11 @@ impl Feature for Pubsub {
         if session.account.is_anonymous {
             return;
         }
-        let prepared = timeout(PREPARE_TIMEOUT, copies::prepare(&self.engine, cx, &session.account));
+        let prepared = timeout(PREPARE_TIMEOUT, async {
+            let prepared = copies::prepare(&self.engine, cx, &session.account).await;
+            group_bookmarks::update(&self.engine, cx, &session.account).await;
+            prepared
+        });
         if !matches!(prepared.await, Ok(Ok(()))) {
             tracing::warn!(target: "pubsub", "could not prepare the nodes of an account; the next login tries again");
         }
@@ -387,6 +453,10 @@ impl Feature for Pubsub {
 
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
         last_items::on_node_message(&self.engine, cx, account, &stanza).await;
+    }
+
+    async fn sharing_changed(&self, cx: &Context, _change: &SharingChange) {
+        group_bookmarks::update_online(&self.engine, cx);
     }
 
     async fn settings_changed(&self, cx: &Context) {

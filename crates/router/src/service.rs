@@ -37,9 +37,30 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
+    /// Waits until everything that was sent from one domain to the other before has left this server. Returns false if
+    /// it could not be sent. This may take as long as [`Router::retry_time`].
+    async fn wait_until_sent(&self, _from: &Jid, _to: &Jid) -> bool {
+        true
+    }
+
     /// Whether the service sends accounts what others have written, as chat rooms do. Accounts then do not
     /// [trust](crate::Trust) it.
     fn is_relay(&self) -> bool {
+        false
+    }
+
+    /// Whether the service has its domain only as long as no other one asks for it, such as a component.
+    fn is_fallback(&self) -> bool {
+        false
+    }
+
+    /// Whether other servers connect to the service, so that certificates should have its domain.
+    fn needs_certificate(&self) -> bool {
+        true
+    }
+
+    /// Whether the chat rooms of a host are at this domain of the service.
+    fn has_rooms_of(&self, _domain: &str, _host: &str) -> bool {
         false
     }
 
@@ -58,7 +79,8 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// Handles messages of this service that a node did not get, in their order.
+    /// Handles messages of this service that a node did not get, in their order. If the node is gone, this comes
+    /// before [`Service::nodes_changed`].
     async fn messages_undelivered(&self, _cx: &Context, _node: u64, _messages: Vec<Bytes>) {}
 
     /// Other nodes have died or left, or this node has joined or left a cluster. [`Context::node`] and
@@ -107,6 +129,7 @@ struct Others {
 pub struct Registration {
     others: Weak<Others>,
     domain: String,
+    service: Weak<dyn Service>,
 }
 
 /// The domain belongs to a host or to another service.
@@ -128,14 +151,15 @@ impl Services {
     /// Gives a domain to a service of this node.
     ///
     /// # Errors
-    /// If the domain is a host, or another service has it.
+    /// If the domain is a host, or another service has it that is no [fallback](Service::is_fallback).
     pub fn register(&self, domain: &str, service: Arc<dyn Service>) -> Result<Registration, DomainTaken> {
         let taken = || DomainTaken(domain.to_owned());
         if self.hosts.contains(domain) {
             return Err(taken());
         }
+        let registered = Arc::downgrade(&service);
         self.others.change(|services| {
-            if services.contains_key(domain) {
+            if services.get(domain).is_some_and(|other| !other.is_fallback()) {
                 return Err(taken());
             }
             services.insert(domain.to_owned(), service);
@@ -144,6 +168,7 @@ impl Services {
         Ok(Registration {
             others: Arc::downgrade(&self.others),
             domain: domain.to_owned(),
+            service: registered,
         })
     }
 
@@ -214,7 +239,12 @@ impl Others {
 impl Drop for Registration {
     fn drop(&mut self) {
         if let Some(others) = self.others.upgrade() {
-            others.change(|services| services.remove(&self.domain));
+            others.change(|services| {
+                // A fallback may have lost its domain.
+                let is_ours = |service| Weak::ptr_eq(&Arc::downgrade(service), &self.service);
+                let has_domain = services.get(&self.domain).is_some_and(is_ours);
+                has_domain.then(|| services.remove(&self.domain))
+            });
         }
     }
 }

@@ -85,11 +85,13 @@ mod roster_row;
 mod second_factors;
 mod secrets;
 mod shared_blocklists;
+mod sleeping;
 mod statistics;
 mod storage;
 mod stranger_policies;
 mod tables;
 mod tokens;
+mod traces;
 mod vcard_search;
 mod vcards;
 mod waiting;
@@ -152,24 +154,26 @@ pub use pubsub::{
     ItemStart, LastItem, LastItemOwners, LastItemsFor, NewPubsubItem, NodeOwner, NodeOwnerId, NodeRelation, Pubsub,
     PubsubAffiliation, PubsubChange, PubsubItem, PubsubNode, PubsubSubscription, PubsubUsage,
 };
-pub use push_services::{PushService, PushServiceId, PushServices};
+pub use push_services::{PushDevice, PushService, PushServiceId, PushServices};
 pub use registrations::{NewRegistration, Registration, RegistrationFilter, RegistrationLimit, RegistrationQuota};
 pub use reported_warnings::ReportedWarnings;
 pub use reports::{Report, Reports, SentReport};
 pub use rooms::{
-    DestroyedRoom, FoundRoom, GroupAffiliations, ListedRoom, RoomAffiliation, RoomConfig, RoomFilter, RoomGroup,
-    RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOrder, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom,
-    VisitFilter, VisitorsChange,
+    DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange, RoomAffiliation,
+    RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant, RoomOrder, RoomVisit,
+    RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter, VisitorsChange,
 };
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};
 pub use secrets::Secrets;
 pub use shared_blocklists::{JidHash, SharedBlocklist, SharedListState};
+pub use sleeping::{SleepChange, Sleeping, SleepingSession};
 pub use statistics::{DayStatistics, Statistics};
 pub use storage::Storage;
 pub use stranger_policies::{StrangerPolicies, StrangerPolicy};
 pub use tokens::{NewToken, Token, TokenId, Tokens};
-pub use vcard_search::{FoundPerson, PersonNames};
+pub use traces::{TraceBlock, TraceNote, TraceNoteKind, Traces, trace_hash};
+pub use vcard_search::{FoundPerson, PersonNames, PersonQuery, WithoutVcard};
 pub use vcards::Vcards;
 pub use waiting::{Removal, Waiting};
 pub use young_uses::YoungUse;

@@ -1,4 +1,4 @@
-//! Names in vCards, by which users find each other (XEP-0055).
+//! Names of accounts and names in vCards, by which users find each other (XEP-0055).
 
 use std::collections::HashMap;
 
@@ -7,6 +7,31 @@ use crate::{Account, AccountId, HostId, StorageError, Vcards};
 
 /// First name, last name, nickname and email address of a person. Unknown ones are empty.
 pub type PersonNames = [String; 4];
+
+/// A search for people. A name matches a text if it contains it, in any case. `*` and spaces stand for any text.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PersonQuery {
+    /// Texts that must all match. Those for the first and the last name are both compared with the full name. The
+    /// localpart takes the place of a full name or a nickname that is missing.
+    pub names: PersonNames,
+    /// Texts of which one must match, if there are any: for the localpart, for the full name or the nickname, and for
+    /// the email address.
+    pub any_of: [Option<String>; 3],
+    /// Accounts without a vCard that can be found.
+    pub without_vcard: WithoutVcard,
+}
+
+/// Accounts without a vCard that a search can find. Locked ones are never among them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum WithoutVcard {
+    /// None.
+    #[default]
+    Hidden,
+    /// The one with this localpart.
+    Named(String),
+    /// All.
+    Shown,
+}
 
 /// An account that a search has found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,20 +61,26 @@ macro_rules! upsert {
     };
 }
 
-/// Builds the query. `$find` is the database's substring function, which has no wildcards.
+/// A pattern that matches nothing: neither XML nor a JID can contain this character.
+const NO_MATCH: &str = "\u{1}";
+
+/// Builds the query. `$full_name` is the database's way to join the first and the last name.
 macro_rules! search {
-    ($find:literal) => {
+    ($full_name:literal) => {
         concat!(
-            "SELECT a.id, a.localpart, n.first_name, n.last_name, n.nickname, n.email \
-             FROM vcard_names n JOIN accounts a ON a.id = n.account_id WHERE a.host_id = ? AND a.id > ? AND (? = '' OR ",
-            $find,
-            "n.first_name_folded, ?) > 0) AND (? = '' OR ",
-            $find,
-            "n.last_name_folded, ?) > 0) AND (? = '' OR ",
-            $find,
-            "n.nickname_folded, ?) > 0) AND (? = '' OR ",
-            $find,
-            "n.email_folded, ?) > 0) ORDER BY a.id LIMIT ?"
+            "SELECT id, localpart, first_name, last_name, nickname, email FROM (\
+             SELECT a.id, a.localpart, COALESCE(n.first_name, '') AS first_name, \
+             COALESCE(n.last_name, '') AS last_name, COALESCE(n.nickname, '') AS nickname, \
+             COALESCE(n.email, '') AS email, COALESCE(",
+            $full_name,
+            ", ' ') AS full_name, COALESCE(n.nickname_folded, '') AS nick, COALESCE(n.email_folded, '') AS mail \
+             FROM accounts a LEFT JOIN vcard_names n ON n.account_id = a.id WHERE a.host_id = ? AND a.id > ? \
+             AND (n.account_id IS NOT NULL OR (a.locked = 0 AND a.localpart LIKE ? ESCAPE '!'))) people \
+             WHERE COALESCE(NULLIF(full_name, ' '), localpart) LIKE ? ESCAPE '!' \
+             AND COALESCE(NULLIF(full_name, ' '), localpart) LIKE ? ESCAPE '!' \
+             AND COALESCE(NULLIF(nick, ''), localpart) LIKE ? ESCAPE '!' AND mail LIKE ? ESCAPE '!' \
+             AND (localpart LIKE ? ESCAPE '!' OR full_name LIKE ? ESCAPE '!' OR nick LIKE ? ESCAPE '!' \
+             OR mail LIKE ? ESCAPE '!') ORDER BY id LIMIT ?"
         )
     };
 }
@@ -86,30 +117,44 @@ impl Vcards {
         Ok(names)
     }
 
-    /// Finds accounts of a host by names that contain these texts, in any case. An empty text matches every name.
-    /// Returns at most `limit` accounts, in the order of their ids, that come after the account `after`.
+    /// Finds accounts of a host. Returns at most `limit` accounts, in the order of their ids, that come after the account
+    /// `after`.
     #[crate::boxed]
     pub async fn search(
         &self,
         host: HostId,
-        texts: &PersonNames,
+        query: &PersonQuery,
         after: Option<AccountId>,
         limit: u32,
     ) -> Result<Vec<FoundPerson>, StorageError> {
-        const SEARCH: Sql = Sql::of_each(search!("instr("), search!("strpos("), search!("INSTR("));
-        let folded = fold(texts);
-        let [first, last, nickname, email] = folded.each_ref().map(String::as_str);
+        const SEARCH: Sql = Sql::differing(
+            search!("n.first_name_folded || ' ' || n.last_name_folded"),
+            search!("CONCAT(n.first_name_folded, ' ', n.last_name_folded)"),
+        );
+        let without_vcard = match &query.without_vcard {
+            WithoutVcard::Hidden => NO_MATCH.to_owned(),
+            WithoutVcard::Named(localpart) => literal(cut(localpart)),
+            WithoutVcard::Shown => pattern(""),
+        };
+        let [first, last, nickname, email] = query.names.each_ref().map(|text| pattern(text));
+        let has_any = query.any_of.iter().any(Option::is_some);
+        let [any_localpart, any_name, any_email] = query.any_of.each_ref().map(|text| match text {
+            Some(text) => pattern(text),
+            None if has_any => NO_MATCH.to_owned(),
+            None => pattern(""),
+        });
         let values = args![
             host.get(),
             after.map_or(0, AccountId::get),
-            first,
-            first,
-            last,
-            last,
-            nickname,
-            nickname,
-            email,
-            email,
+            without_vcard.as_str(),
+            first.as_str(),
+            last.as_str(),
+            nickname.as_str(),
+            email.as_str(),
+            any_localpart.as_str(),
+            any_name.as_str(),
+            any_name.as_str(),
+            any_email.as_str(),
             i64::from(limit)
         ];
         let rows = self.db.rows(SEARCH, values).await?;
@@ -161,6 +206,18 @@ fn values<'a>(account: AccountId, names: &'a PersonNames, folded: &'a PersonName
 
 fn fold(names: &PersonNames) -> PersonNames {
     names.each_ref().map(|name| name.to_lowercase())
+}
+
+/// The pattern for `LIKE` that finds the words of a text, in their order.
+fn pattern(text: &str) -> String {
+    let words = cut(text).split(['*', ' ']).filter(|word| !word.is_empty());
+    words.fold("%".to_owned(), |pattern, word| pattern + &literal(word) + "%")
+}
+
+/// The pattern for `LIKE` that matches only this text, in lower case.
+fn literal(text: &str) -> String {
+    let text = text.to_lowercase();
+    text.replace('!', "!!").replace('%', "!%").replace('_', "!_")
 }
 
 fn cut(name: &str) -> &str {

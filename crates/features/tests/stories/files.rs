@@ -56,6 +56,7 @@ async fn a_user_finds_the_service_and_gets_a_slot() {
             "<iq type='result' id='i' from='localhost' to='romeo@localhost/orchard'>\
              <query xmlns='http://jabber.org/protocol/disco#items'>\
              <item jid='pubsub.localhost' name='Publish-subscribe'/>\
+             <item jid='search.localhost' name='User search'/>\
              <item jid='upload.localhost' name='HTTP File Upload'/></query></iq>",
         )
         .await;

@@ -2,9 +2,14 @@
 
 use features::{SearchSettings, Settings, VcardAudience, VcardSettings};
 use protocol::{Element, xep::data_forms::Form};
-use testkit::test_router::{Client, Harness};
+use router::TrustSettings;
+use testkit::{
+    other_servers::OtherServers,
+    test_router::{Client, Harness, jid},
+};
 
 const ROMEO: &str = "romeo@localhost/orchard";
+const SERVICE: &str = "search.localhost";
 const CAPULETS: &str = "<last>capulet</last>";
 
 /// Juliet and Tybalt Capulet, and Paris, with their vCards.
@@ -30,9 +35,13 @@ async fn residents(harness: &Harness) -> [Client; 3] {
 }
 
 async fn ask(client: &mut Client, kind: &str, inside: &str) -> Element {
+    ask_at(client, "localhost", kind, inside).await
+}
+
+async fn ask_at(client: &mut Client, to: &str, kind: &str, inside: &str) -> Element {
     client
         .sends(&format!(
-            "<iq type='{kind}' id='s' to='localhost'><query xmlns='jabber:iq:search'>{inside}</query></iq>"
+            "<iq type='{kind}' id='s' to='{to}'><query xmlns='jabber:iq:search'>{inside}</query></iq>"
         ))
         .await;
     client.next_stanza().expect("every request has a response").to_element()
@@ -79,6 +88,89 @@ async fn people_are_found_by_the_names_in_their_vcards() {
     assert_eq!(table.reported.len(), 5);
 }
 
+/// Names of the accounts that the service finds. Plain fields and a data form must find the same.
+async fn found(client: &mut Client, fields: &[(&str, &str)]) -> Vec<String> {
+    let plain: Vec<_> = fields
+        .iter()
+        .map(|(name, value)| format!("<{name}>{value}</{name}>"))
+        .collect();
+    let answer = ask_at(client, SERVICE, "set", &plain.concat()).await;
+    let items = answer.elements().flat_map(Element::elements);
+    let jids: Vec<_> = items.filter_map(|item| item.get("jid")).collect();
+    let field = |(name, value): &(&str, &str)| format!("<field var='{name}'><value>{value}</value></field>");
+    let fields: String = fields.iter().map(field).collect();
+    let form = format!("<x xmlns='jabber:x:data' type='submit'>{fields}</x>");
+    let answer = ask_at(client, SERVICE, "set", &form).await;
+    let table = answer.elements().find_map(Form::find_in);
+    let table = table.unwrap_or_else(|| panic!("no table: {}", answer.to_xml()));
+    let in_table: Vec<_> = table.items.iter().map(|row| row[0].values[0].as_str()).collect();
+    assert_eq!(in_table, jids, "{fields}");
+    jids.iter().map(|jid| jid.replace("@localhost", "")).collect()
+}
+
+#[tokio::test]
+async fn one_field_finds_the_account_name_the_full_name_and_the_email_address() {
+    let harness = Harness::open().await;
+    let mut cleo = harness.client("cm@localhost/desk").await;
+    cleo.sends(
+        "<iq type='set' id='v'><vCard xmlns='vcard-temp'><N><GIVEN>Cleo</GIVEN><FAMILY>Marsh</FAMILY></N>\
+         <EMAIL><USERID>sales@benefit.example</USERID></EMAIL></vCard></iq>",
+    )
+    .await;
+    harness.account("ben@localhost").await;
+    let mut romeo = harness.client(ROMEO).await;
+    let cases: [(&[(&str, &str)], &[&str]); 12] = [
+        (&[("search", "cleo marsh")], &["cm"]),
+        (&[("search", "c*sh")], &["cm"]),
+        (&[("search", "sales@")], &["cm"]),
+        (&[("search", "Ben")], &["cm", "ben"]),
+        (&[("search", "Ben@localhost")], &["ben"]),
+        (&[("search", "ben"), ("Username", "1"), ("Email", "0")], &["ben"]),
+        (&[("search", "ben"), ("Email", "true")], &["cm"]),
+        (&[("search", "*")], &["cm", "ben", "romeo"]),
+        (&[("search", "%")], &[]),
+        (&[("last", "Cleo")], &["cm"]),
+        (&[("last", "ben")], &["ben"]),
+        (&[("first", "cleo"), ("last", "stone")], &[]),
+    ];
+    for (fields, expected) in cases {
+        assert_eq!(found(&mut romeo, fields).await, expected, "{fields:?}");
+    }
+    let answer = ask_at(&mut romeo, SERVICE, "set", "<search>ben</search><Name>0</Name>").await;
+    assert!(answer.to_xml().contains("<not-acceptable "), "no box is on");
+}
+
+#[tokio::test]
+async fn a_young_account_finds_somebody_without_a_vcard_only_by_the_whole_name() {
+    let harness = Harness::open().await;
+    let _residents = residents(&harness).await;
+    harness.account("ben@localhost").await;
+    harness.young_account("new@localhost").await;
+    let mut new = harness.client("new@localhost/x").await;
+    assert_eq!(found(&mut new, &[("search", "*")]).await, ["juliet", "tybalt", "paris"]);
+    assert!(found(&mut new, &[("search", "be")]).await.is_empty());
+    assert_eq!(found(&mut new, &[("search", "Ben")]).await, ["ben"]);
+    assert_eq!(found(&mut new, &[("last", "ben")]).await, ["ben"]);
+}
+
+#[tokio::test]
+async fn users_of_other_servers_search_only_if_they_are_trusted() {
+    let harness = Harness::open().await;
+    let _residents = residents(&harness).await;
+    let others = OtherServers::of(&harness.router);
+    harness.router.set_trust(TrustSettings {
+        senders: vec![jid("partner.example")],
+        ..TrustSettings::default()
+    });
+    for (domain, expected) in [("far.example", "<forbidden "), ("partner.example", "juliet@localhost")] {
+        let query = format!("<query xmlns='jabber:iq:search'>{CAPULETS}</query>");
+        let request = format!("<iq type='set' id='s' from='remy@{domain}/x' to='{SERVICE}'>{query}</iq>");
+        harness.arrives(&request).await;
+        let answer = others.take().pop().expect("an answer").to_xml();
+        assert!(answer.contains(expected), "{answer}");
+    }
+}
+
 #[tokio::test]
 async fn people_are_hidden_from_those_whom_they_block() {
     let harness = Harness::open().await;
@@ -88,6 +180,7 @@ async fn people_are_hidden_from_those_whom_they_block() {
         .await;
     let mut romeo = harness.client(ROMEO).await;
     assert_eq!(search(&mut romeo, CAPULETS).await, ["tybalt@localhost"]);
+    assert!(found(&mut romeo, &[("search", "juliet")]).await.is_empty());
 }
 
 #[tokio::test]
@@ -104,6 +197,8 @@ async fn only_contacts_are_found_if_only_they_may_read_the_vcard() {
     let [mut juliet, ..] = residents(&harness).await;
     let mut romeo = harness.client(ROMEO).await;
     assert!(search(&mut romeo, CAPULETS).await.is_empty());
+    harness.account("ben@localhost").await;
+    assert_eq!(found(&mut romeo, &[("search", "*")]).await, ["romeo"]);
     juliet
         .sends("<iq type='set' id='r'><query xmlns='jabber:iq:roster'><item jid='romeo@localhost'/></query></iq>")
         .await;
@@ -115,8 +210,10 @@ async fn strangers_and_guests_cannot_search() {
     let harness = Harness::open().await;
     let _residents = residents(&harness).await;
     let mut guest = harness.guest("guest@localhost/x").await;
-    let answer = ask(&mut guest, "set", CAPULETS).await.to_xml();
-    assert!(answer.contains("<forbidden "), "{answer}");
+    for to in ["localhost", SERVICE] {
+        let answer = ask_at(&mut guest, to, "set", CAPULETS).await.to_xml();
+        assert!(answer.contains("<forbidden "), "{answer}");
+    }
 
     // The answer would go to another server. So the stranger has the address of a local client here.
     let mut romeo = harness.client(ROMEO).await;
@@ -148,4 +245,7 @@ async fn a_search_needs_a_name_and_can_be_turned_off() {
         assert!(answer.contains("<service-unavailable "), "{answer}");
     }
     assert!(!harness.router.features().host_features().contains(&"jabber:iq:search"));
+    assert!(harness.router.services().is_local(SERVICE));
+    harness.router.announce_settings().await;
+    assert!(!harness.router.services().is_local(SERVICE));
 }

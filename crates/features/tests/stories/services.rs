@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use features::{PubsubSettings, Settings};
+use features::{PubsubSettings, SearchSettings, Settings};
 use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
 use router::{Context, DomainTaken, Flow, Service, async_trait};
 use testkit::test_router::{Client, Harness, jid};
@@ -29,6 +29,24 @@ impl Service for Echo {
             name: Some("Echo".to_owned()),
         })
     }
+}
+
+#[tokio::test]
+async fn the_search_leaves_its_domain_to_another_service_as_long_as_that_wants_it() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.client(ROMEO).await;
+    let mut ask = async || {
+        harness.router.announce_settings().await;
+        let query = "<query xmlns='http://jabber.org/protocol/disco#info'/>";
+        let request = format!("<iq type='get' id='i' to='search.localhost'>{query}</iq>");
+        romeo.sends(&request).await;
+        romeo.next_stanza().expect("an answer").to_xml()
+    };
+    assert!(ask().await.contains("category='directory'"));
+    let registration = harness.router.services().register("search.localhost", Arc::new(Echo));
+    assert!(ask().await.contains("type='get'"), "the echo");
+    drop(registration);
+    assert!(ask().await.contains("category='directory'"));
 }
 
 #[tokio::test]
@@ -86,6 +104,7 @@ async fn a_host_lists_its_services() {
     };
     let harness = Harness::with(Settings {
         pubsub,
+        search: SearchSettings { is_enabled: false },
         ..Settings::default()
     })
     .await;

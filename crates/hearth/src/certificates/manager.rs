@@ -59,7 +59,8 @@ impl LocalCertificates for CertificateManager {
 
     fn service_domains(&self, host: &str) -> Vec<String> {
         let services = self.router.as_ref().map(|router| router.services().list());
-        let domains = services.into_iter().flatten().map(|(domain, _)| domain);
+        let services = services.into_iter().flatten();
+        let domains = services.filter_map(|(domain, service)| service.needs_certificate().then_some(domain));
         let hosts = self.domains.load();
         domains
             .filter(|domain| host_of(domain, &hosts) == Some(host))

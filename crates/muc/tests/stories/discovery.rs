@@ -2,7 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use protocol::{Condition, Stanza, xep::disco::Info};
+use protocol::{
+    Condition, Stanza,
+    xep::{
+        data_forms::{FieldKind, Form},
+        disco::Info,
+    },
+};
 use testkit::{
     test_rooms::{RoomHarness, join},
     test_router::Client,
@@ -34,8 +40,10 @@ async fn info(client: &mut Client, to: &str) -> Info {
 #[tokio::test]
 async fn the_server_lists_the_service_and_that_lists_the_public_rooms() {
     let (server, mut crone, _wicca, mut hag) = coven().await;
-    let services =
-        format!("<item jid='{SERVICE}' name='Chat rooms'/><item jid='pubsub.localhost' name='Publish-subscribe'/>");
+    let services = format!(
+        "<item jid='{SERVICE}' name='Chat rooms'/><item jid='pubsub.localhost' name='Publish-subscribe'/>\
+         <item jid='search.localhost' name='User search'/>"
+    );
     hag.asks(&query("items", "localhost"), &items("localhost", HAG, &services))
         .await;
     let features = info(&mut hag, SERVICE).await.features;
@@ -225,4 +233,50 @@ async fn a_room_that_is_not_in_memory_answers_from_the_database() {
     let mut guest = server.online("guest@localhost/a").await;
     let known = info(&mut guest, ROOM).await;
     assert_eq!(known.identities[0].name.as_deref(), Some("A Dark Cave"));
+}
+
+#[tokio::test]
+async fn fields_have_their_registered_types_and_lists_offer_their_values() {
+    let (_server, mut crone, _wicca, _hag) = coven().await;
+    crone.sends(&configure(&[("muc#roomconfig_maxusers", "33")])).await;
+    crone.skips();
+    let forms = info(&mut crone, ROOM).await.forms;
+    for var in ["muc#roominfo_subjectmod", "muc#roomconfig_allowinvites"] {
+        assert_eq!(
+            forms[0].find(var).and_then(|field| field.kind),
+            Some(FieldKind::Boolean),
+            "{var}"
+        );
+    }
+    let query = "<query xmlns='http://jabber.org/protocol/muc#owner'/>";
+    crone
+        .sends(&format!("<iq type='get' id='q' to='{ROOM}'>{query}</iq>"))
+        .await;
+    let answer = crone.next_stanza().expect("an answer").children[0].to_element();
+    let fields = Form::find_in(&answer).expect("a form").fields;
+    for field in fields.iter().filter(|field| field.kind == Some(FieldKind::ListSingle)) {
+        assert!(
+            field.options.iter().any(|(_, option)| *option == field.values[0]),
+            "{field:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_service_has_archives_and_unique_names_and_a_room_tells_its_name() {
+    let (_server, _crone, _wicca, mut hag) = coven().await;
+    let features = info(&mut hag, SERVICE).await.features;
+    assert!(features.contains(&"urn:xmpp:mam:2".to_owned()), "{features:?}");
+    let mut names = BTreeSet::new();
+    for _ in 0..2 {
+        let unique = "<unique xmlns='http://jabber.org/protocol/muc#unique'/>";
+        hag.sends(&format!("<iq type='get' id='u' to='{SERVICE}'>{unique}</iq>"))
+            .await;
+        names.insert(hag.next_stanza().expect("an answer").children[0].text());
+    }
+    assert_eq!(names.len(), 2, "{names:?}");
+    let forms = info(&mut hag, ROOM).await.forms;
+    for var in ["muc#roomconfig_roomname", "muc#roominfo_description"] {
+        assert!(forms[0].find(var).is_some(), "{var}");
+    }
 }

@@ -153,8 +153,11 @@ async fn portable_export_and_import_keep_all_account_data() {
     let blocked = async |fixture: &Fixture, id| fixture.storage.blocking().list(id).await.unwrap();
     assert_eq!(blocked(&to, new).await, blocked(&from, old).await);
     let host = to.storage.hosts().find("one.example").await.unwrap().unwrap();
-    let texts = ["juliet", "", "", ""].map(str::to_owned);
-    let found = to.storage.vcards().search(host, &texts, None, 10).await.unwrap();
+    let query = storage::PersonQuery {
+        names: ["juliet", "", "", ""].map(str::to_owned),
+        ..storage::PersonQuery::default()
+    };
+    let found = to.storage.vcards().search(host, &query, None, 10).await.unwrap();
     assert_eq!(found.len(), 1, "searches find the imported account");
     let waiting = to
         .accounts

@@ -83,8 +83,11 @@ async fn many_accounts_are_created_with_their_data(g: Fixture) {
         assert_eq!(g.storage.blocking().list(id).await.unwrap(), blocked[1..]);
         assert_eq!(g.storage.vcards().get(id).await.unwrap().unwrap(), b"<vCard/>");
     }
-    let texts = ["jul", "", "", ""].map(str::to_owned);
-    let found = g.storage.vcards().search(g.host, &texts, None, 100).await.unwrap();
+    let query = storage::PersonQuery {
+        names: ["jul", "", "", ""].map(str::to_owned),
+        ..storage::PersonQuery::default()
+    };
+    let found = g.storage.vcards().search(g.host, &query, None, 100).await.unwrap();
     assert_eq!(found.len(), localparts.len());
 }
 

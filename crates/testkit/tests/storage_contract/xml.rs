@@ -1,12 +1,13 @@
 //! vCards, private XML and block lists.
 
-use storage::{ListQuota, PersonNames, StorageError};
+use storage::{ListQuota, PersonNames, PersonQuery, StorageError, WithoutVcard};
 
 use crate::Fixture;
 
 on_every_database!(
     a_vcard_can_be_stored_and_replaced,
     people_are_found_by_parts_of_their_names,
+    one_text_finds_people_with_and_without_a_vcard,
     private_xml_is_stored_by_name_and_namespace,
     the_total_size_of_private_xml_is_limited,
     several_private_elements_are_stored_together_or_not_at_all,
@@ -32,9 +33,44 @@ async fn a_vcard_can_be_stored_and_replaced(g: Fixture) {
     assert_eq!(vcards.get(juliet).await.unwrap(), None);
 }
 
+async fn one_text_finds_people_with_and_without_a_vcard(g: Fixture) {
+    let vcards = g.storage.vcards();
+    let id = g.account("cm").await;
+    vcards.set(id, b"<vCard/>", 100).await.unwrap();
+    let names = ["Cléo", "Marsh", "", "ben-fan@example.org"].map(str::to_owned);
+    vcards.set_names(id, &names).await.unwrap();
+    g.account("ben").await;
+    g.account("b_n!").await;
+    let named = |name: &str| WithoutVcard::Named(name.to_owned());
+    for (text, places, without_vcard, expected) in [
+        ("BEN", [true; 3], WithoutVcard::Shown, vec!["cm", "ben"]),
+        ("ben", [true, true, false], WithoutVcard::Shown, vec!["ben"]),
+        ("ben", [false, true, false], WithoutVcard::Shown, vec![]),
+        ("CLÉO Marsh", [false, true, false], WithoutVcard::Shown, vec!["cm"]),
+        ("_n!", [true; 3], WithoutVcard::Shown, vec!["b_n!"]),
+        ("*", [true; 3], WithoutVcard::Shown, vec!["cm", "ben", "b_n!"]),
+        ("*", [true; 3], WithoutVcard::Hidden, vec!["cm"]),
+        ("*", [true; 3], named("Ben"), vec!["cm", "ben"]),
+        ("*", [true; 3], named("b%"), vec!["cm"]),
+    ] {
+        let query = PersonQuery {
+            any_of: places.map(|is_on| is_on.then(|| text.to_owned())),
+            without_vcard,
+            ..PersonQuery::default()
+        };
+        let found = vcards.search(g.host, &query, None, 10).await.unwrap();
+        let localparts: Vec<_> = found.iter().map(|found| found.localpart.as_str()).collect();
+        assert_eq!(localparts, expected, "{query:?}");
+    }
+}
+
 async fn people_are_found_by_parts_of_their_names(g: Fixture) {
     let vcards = g.storage.vcards();
     let names = |names: [&str; 4]| -> PersonNames { names.map(str::to_owned) };
+    let by_names = |texts| PersonQuery {
+        names: names(texts),
+        ..PersonQuery::default()
+    };
     let other_host = g.storage.hosts().add("montague.example").await.unwrap();
     let long = "x".repeat(10_000);
     for (account, stored) in [
@@ -54,18 +90,21 @@ async fn people_are_found_by_parts_of_their_names(g: Fixture) {
         (["", "", "of", ""], vec!["tybalt"]),
         (["", "", "%", ""], vec!["juliet"]),
         (["", "", "_", ""], vec![]),
+        (["", "juliet", "", ""], vec!["juliet"]),
+        (["j*t let", "", "", ""], vec!["juliet"]),
+        (["", "", "nur", ""], vec!["nurse"]),
         (["", "", "", "@"], vec!["juliet"]),
         (["replaced", "", "", ""], vec![]),
         (["", "", "", ""], vec!["juliet", "tybalt", "nurse"]),
     ] {
-        let texts = names(texts);
+        let texts = by_names(texts);
         let found = vcards.search(g.host, &texts, None, 10).await.unwrap();
         let localparts: Vec<_> = found.iter().map(|found| found.localpart.as_str()).collect();
         assert_eq!(localparts, expected, "{texts:?}");
         let elsewhere = vcards.search(other_host, &texts, None, 10).await.unwrap();
         assert!(elsewhere.is_empty(), "{texts:?}");
     }
-    let all = names([""; 4]);
+    let all = by_names([""; 4]);
     let first = vcards.search(g.host, &all, None, 1).await.unwrap();
     assert_eq!(first[0].names[0], "Juliet");
     let rest = vcards.search(g.host, &all, Some(first[0].account), 10).await.unwrap();

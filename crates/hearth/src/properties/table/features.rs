@@ -75,6 +75,15 @@ pub(super) static ROWS: &[Property] = &[
         ),
     ),
     live(
+        "trust.iq_recipients",
+        Kind::List(SENDERS),
+        |s| &mut s.router.trust.iq_recipients,
+        StaticText(
+            "Accounts and hosts whose clients get requests (IQs) from everybody, such as bots. Everybody can then find \
+             out whether they are online.",
+        ),
+    ),
+    live(
         "offline.policy",
         Kind::Choice(&["store-or-bounce", "always", "store-or-drop", "bounce", "drop"]),
         |s| &mut s.features.offline.policy,
@@ -237,7 +246,9 @@ pub(super) static ROWS: &[Property] = &[
         "search.enabled",
         Kind::Bool,
         |s| &mut s.features.search.is_enabled,
-        StaticText("Whether users find each other by the names in their vCards (XEP-0055)."),
+        StaticText(
+            "Whether users find each other by the names of their accounts and by those in their vCards (XEP-0055).",
+        ),
     ),
     live(
         "private.max_bytes",
