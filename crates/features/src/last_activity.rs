@@ -54,13 +54,17 @@ impl Feature for LastActivity {
         &[(Side::Receiving, Phase::Guard)]
     }
 
-    /// §4: refuses requests to a client from senders who may not see its presence.
+    /// §4: refuses requests to a client from senders who may not see its presence. Users of the same host may ask, like
+    /// anything else that the router lets them ask a client.
     fn filter(&self, _side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
         let (Kind::Iq(IqType::Get), Some(from), Some(account)) = (flow.stanza.kind, &flow.stanza.from, &flow.recipient)
         else {
             return FilterResult::Continue;
         };
-        if flow.stanza.has("query", ns::LAST_ACTIVITY) && !may_see(account, from) {
+        if flow.stanza.has("query", ns::LAST_ACTIVITY)
+            && !may_see(account, from)
+            && from.domain() != account.jid.domain()
+        {
             return FilterResult::Refuse(Condition::ServiceUnavailable.into());
         }
         FilterResult::Continue

@@ -8,8 +8,8 @@ use protocol::{Child, Condition, Jid, Kind, PresenceType, Stanza, StanzaError, n
 use router::{Account, Context, Feature, FilterResult, Flow, Phase, Session, SessionEntry, Side, async_trait};
 
 use crate::contact::audience::{
-    self, PRESENCE, addressed, available, fetch_presence, is_available, may_see, probe, send_to_session, show,
-    show_local, unavailable,
+    self, PRESENCE, addressed, available, broadcast, copies_cost, fetch_presence, is_available, may_see, probe,
+    send_to_session, show, show_local, unavailable,
 };
 use node_loss::RemoteDirected;
 
@@ -18,10 +18,6 @@ const STATUS_BYTES_MAX: usize = 1024;
 
 /// Maximum size of a presence, in bytes. It goes to many, and is sent again to everybody who comes online.
 const PRESENCE_BYTES_MAX: usize = 16 * 1024;
-
-/// A copy for one contact costs this part of its bytes against the sender's rate limit. So a usual presence to 5,000
-/// contacts costs as much as sending 200 KB, and stops nobody.
-const COPY_COST_DIVISOR: usize = 16;
 
 /// Checks for the session that sent a probe from another node, and the time between them. Its entry arrives within a
 /// second or never.
@@ -103,22 +99,22 @@ fn check_size(stanza: &Stanza) -> FilterResult {
     ))
 }
 
-/// Cost of sending a presence to this number of contacts, in bytes.
-fn copies_cost(presence: &Stanza, copies: usize) -> usize {
-    presence.size() * copies / COPY_COST_DIVISOR
-}
-
 /// §4.2.2, §4.4.2: available presence; §4.6.3: directed presence.
 async fn sent_available(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
     let priority = priority(&stanza)?;
+    if stanza.to.is_some() && session.is_invisible() {
+        let text = "you are invisible; become visible to enter a room or to show yourself to somebody";
+        return Err(StanzaError::with_text(Condition::NotAcceptable, text));
+    }
     if stanza.to.is_some() {
         return send_directed(cx, session, stanza).await;
     }
     let is_initial = session.priority().is_none();
     let presence = Arc::new(stanza);
     cx.make_available(session, presence.clone(), priority).await;
-    let copies = broadcast(cx, &session.account, &presence).await;
-    session.add_cost(copies_cost(&presence, copies));
+    if !session.is_invisible() {
+        broadcast(cx, session, &presence).await;
+    }
     send_to_own_sessions(cx, &session.account, &presence);
     if is_initial {
         fetch_initial_presence(cx, session).await;
@@ -155,14 +151,6 @@ async fn send_directed(cx: &Context, session: &Arc<Session>, stanza: Stanza) -> 
     Ok(())
 }
 
-/// Sends presence to the contacts who may see it (§4.2.2), each by its bare JID. Returns their number.
-async fn broadcast(cx: &Context, account: &Account, presence: &Stanza) -> usize {
-    let watchers = cx.watchers(account);
-    let count = watchers.len();
-    cx.broadcast_presence(presence, watchers).await;
-    count
-}
-
 /// Sends presence to the account's own available sessions, including the sender (§4.2.2).
 fn send_to_own_sessions(cx: &Context, account: &Account, presence: &Stanza) {
     for session in available(cx, &account.jid) {
@@ -189,8 +177,10 @@ async fn fetch_initial_presence(cx: &Context, session: &Arc<Session>) {
 fn tell_joined_nodes(cx: &Context, session: &Session) {
     let Some(presence) = session.presence() else { return };
     let account = &session.account;
-    let mut audience: Vec<_> = cx.watchers(account).into_iter().collect();
-    audience.push(account.jid.clone());
+    let mut audience = vec![account.jid.clone()];
+    if !session.is_invisible() {
+        audience.extend(cx.watchers(account));
+    }
     cx.send_presence_to_nodes(&presence, &audience);
     let mut seen = cx.watched(account);
     seen.insert(account.jid.clone());
@@ -256,7 +246,9 @@ async fn ended(cx: &Context, session: &Session) {
 async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza, was_available: bool) {
     let mut informed = HashSet::new();
     if was_available {
-        informed = cx.watchers(&session.account);
+        if !session.is_invisible() {
+            informed = cx.watchers(&session.account);
+        }
         send_to_own_sessions(cx, &session.account, stanza);
     }
     cx.broadcast_presence(stanza, informed.clone()).await;

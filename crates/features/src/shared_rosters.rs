@@ -6,22 +6,44 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{Element, Jid, StreamCondition, StreamError};
-use router::{Account, Affected, Context, Feature, Session, SharingChange, async_trait};
-
-use crate::contact::{
-    State,
-    audience::{PRESENCE, probe, send_to_session, unavailable},
-    push,
+use protocol::{Element, Jid, StreamCondition, StreamError, ns};
+use router::{
+    Account, Affected, Answer, Context, Feature, IqPayload, Request, Session, SharingChange, To, async_trait,
 };
 
-/// Announces changes of shared groups.
+use crate::{
+    contact::{
+        State,
+        audience::{PRESENCE, probe, send_to_session, unavailable},
+        push,
+    },
+    errors,
+};
+
+/// Announces changes of shared groups, and tells clients which groups of their rosters are shared.
 pub(crate) struct SharedRosters;
 
 #[async_trait]
 impl Feature for SharedRosters {
     fn name(&self) -> &'static str {
         "shared_rosters"
+    }
+
+    fn answers(&self) -> &'static [IqPayload] {
+        &[(To::OwnAccount, "sharedgroup", ns::SHARED_GROUPS)]
+    }
+
+    // COMPAT(Spark, 3.0): it asks at its start, and then does not offer to edit these groups.
+    async fn answer(&self, request: &Request) -> Answer {
+        if request.is_set() {
+            return Err(errors::wrong_type());
+        }
+        let (account, index) = (errors::owner(request)?, request.cx.sharing());
+        let names = index.group_names(&account.jid).into_iter();
+        let groups = names.map(|name| Element::new("group", ns::SHARED_GROUPS).text(name));
+        Ok(Some(
+            Element::new("sharedgroup", ns::SHARED_GROUPS).children_from(groups),
+        ))
     }
 
     async fn sharing_changed(&self, cx: &Context, change: &SharingChange) {
@@ -149,11 +171,14 @@ impl AffectedAccount<'_> {
     async fn show(&self, cx: &Context, change: &SharingChange) {
         let changes = self.changes(cx, change);
         for session in &self.sessions {
-            let Some(presence) = session.presence() else { continue };
-            cx.broadcast_presence(&presence, changes.shown.clone()).await;
-            cx.broadcast_presence(&unavailable(&session.jid), changes.hidden.clone())
-                .await;
-            cx.send_to_nodes(PRESENCE, &changes.newly_seen, &probe(&session.jid));
+            if let Some(presence) = session.shown_presence() {
+                cx.broadcast_presence(&presence, changes.shown.clone()).await;
+                cx.broadcast_presence(&unavailable(&session.jid), changes.hidden.clone())
+                    .await;
+            }
+            if session.priority().is_some() {
+                cx.send_to_nodes(PRESENCE, &changes.newly_seen, &probe(&session.jid));
+            }
         }
     }
 

@@ -75,6 +75,8 @@ pub const BOSH: &str = "http://jabber.org/protocol/httpbind";
 pub const ADMIN: &str = "http://jabber.org/protocol/admin";
 /// XEP-0055: Jabber Search.
 pub const SEARCH: &str = "jabber:iq:search";
+/// Openfire's query for the names of shared groups. It has no XEP.
+pub const SHARED_GROUPS: &str = "http://www.jivesoftware.org/protocol/sharedgroup";
 /// XEP-0065: SOCKS5 Bytestreams.
 pub const BYTESTREAMS: &str = "http://jabber.org/protocol/bytestreams";
 /// XEP-0077: In-Band Registration.
@@ -113,6 +115,8 @@ pub const TIME: &str = "urn:xmpp:time";
 pub const DELAY: &str = "urn:xmpp:delay";
 /// XEP-0215: External Service Discovery.
 pub const EXTERNAL_SERVICES: &str = "urn:xmpp:extdisco:2";
+/// XEP-0215 up to version 0.6, which Jitsi Meet and older libraries use.
+pub const EXTERNAL_SERVICES_1: &str = "urn:xmpp:extdisco:1";
 /// XEP-0220: Server Dialback.
 pub const DIALBACK: &str = "jabber:server:dialback";
 /// XEP-0220: stream feature of Server Dialback.
@@ -179,6 +183,14 @@ pub const OCCUPANT_ID: &str = "urn:xmpp:occupant-id:0";
 pub const RETRACT: &str = "urn:xmpp:message-retract:1";
 /// XEP-0425: Moderated Message Retraction.
 pub const MODERATE: &str = "urn:xmpp:message-moderate:1";
+/// XEP-0424 before version 0.4.
+pub const OLD_RETRACT: &str = "urn:xmpp:message-retract:0";
+/// XEP-0425 before version 0.3.
+pub const OLD_MODERATE: &str = "urn:xmpp:message-moderate:0";
+/// XEP-0422: Message Fastening. The old forms of retraction and moderation name their message with it.
+pub const FASTEN: &str = "urn:xmpp:fasten:0";
+/// XEP-0428: Fallback Indication.
+pub const FALLBACK: &str = "urn:xmpp:fallback:0";
 /// XEP-0390: Entity Capabilities 2.0.
 pub const CAPS2: &str = "urn:xmpp:caps";
 /// XEP-0402: PEP Native Bookmarks; also the node that holds them.

@@ -1,22 +1,29 @@
-//! XEP-0016: Privacy Lists, for clients that do not know the blocking command yet. There is one list, which has the
-//! addresses of the block list (XEP-0191 §5). Every other rule is refused.
+//! XEP-0016: Privacy Lists, for clients that do not know the blocking command yet. One list has the addresses of
+//! the block list (XEP-0191 §5). A second one is built in: a session that activates it is invisible (XEP-0126 §3.1), and
+//! the block list still holds for it. Every other rule is refused.
 
 use std::collections::BTreeSet;
 
 use protocol::{
     Condition, Element, Jid, StanzaError, ns,
-    xep::privacy_lists::{Others, PrivacyRequest, Rule},
+    xep::privacy_lists::{Others, PrivacyRequest, Rule, Stanzas},
 };
 use router::{Account, Answer, Request, Session};
 
 use super::Blocking;
 use crate::{
-    contact::{audience::send_to_session, push},
+    contact::{
+        audience::{broadcast, send_to_session, unavailable},
+        push,
+    },
     errors,
 };
 
 /// Name of the list. Psi has always used this one.
 const LIST: &str = "blocked";
+
+/// Name of the list that hides a session's presence.
+const INVISIBLE: &str = "invisible";
 
 /// Flag of sessions that use privacy lists, and so get their changes (§2.2).
 const INTERESTED: &str = ns::PRIVACY_LISTS;
@@ -29,7 +36,14 @@ pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
     }
     let blocked = blocked(account);
     match parsed {
-        PrivacyRequest::GetNames => Ok(Some(names(&blocked))),
+        PrivacyRequest::GetNames => {
+            let is_invisible = request.sender.as_ref().is_some_and(|session| session.is_invisible());
+            Ok(Some(names(&blocked, is_invisible)))
+        }
+        PrivacyRequest::Get(name) if name == INVISIBLE => Ok(Some(invisible_list())),
+        PrivacyRequest::Set(name, rules) if name == INVISIBLE && is_invisible_list(&rules) => Ok(None),
+        PrivacyRequest::SetActive(Some(name)) if name == INVISIBLE => set_invisible(request, true).await,
+        PrivacyRequest::SetDefault(Some(name)) if name == INVISIBLE => Err(unsupported()),
         PrivacyRequest::Get(name) => {
             check_exists(&name, &blocked)?;
             Ok(Some(list(&blocked)))
@@ -40,11 +54,14 @@ pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
             }
             replace(feature, request, account, &blocked, &addresses(rules)?).await
         }
-        PrivacyRequest::SetActive(Some(name)) | PrivacyRequest::SetDefault(Some(name)) => {
+        PrivacyRequest::SetActive(name) => {
+            name.map_or(Ok(()), |name| check_exists(&name, &blocked))?;
+            set_invisible(request, false).await
+        }
+        PrivacyRequest::SetDefault(Some(name)) => {
             check_exists(&name, &blocked)?;
             Ok(None)
         }
-        PrivacyRequest::SetActive(None) => Ok(None),
         PrivacyRequest::SetDefault(None) if blocked.is_empty() => Ok(None),
         PrivacyRequest::SetDefault(None) => Err(StanzaError::with_text(
             Condition::NotAcceptable,
@@ -56,9 +73,37 @@ pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
 /// Tells a session that uses privacy lists that the block list has changed.
 pub(super) fn push_to(session: &Session) {
     if session.has_flag(INTERESTED) {
-        let change = Element::new("query", ns::PRIVACY_LISTS).child(named("list"));
+        let change = Element::new("query", ns::PRIVACY_LISTS).child(named("list", LIST));
         send_to_session(session, push::new_push(&session.jid).child(&change));
     }
+}
+
+/// Hides or shows the presence of the session that has sent the request.
+async fn set_invisible(request: &Request, is_invisible: bool) -> Answer {
+    let session = request.sender.as_ref().ok_or_else(unsupported)?;
+    if session.set_invisible(is_invisible)
+        && let Some(presence) = session.presence()
+    {
+        let gone = unavailable(&session.jid);
+        broadcast(&request.cx, session, if is_invisible { &gone } else { &presence }).await;
+    }
+    Ok(None)
+}
+
+fn invisible_list() -> Element {
+    let element = |name| Element::new(name, ns::PRIVACY_LISTS);
+    let item = element("item").attr("action", "deny").attr("order", "1");
+    let list = named("list", INVISIBLE).child(item.child(element("presence-out")));
+    element("query").child(list)
+}
+
+/// Whether a list hides the user's presence from everybody, and does nothing else.
+fn is_invisible_list(rules: &[Rule]) -> bool {
+    let Some((first, later)) = rules.split_first() else {
+        return false;
+    };
+    let hides = first.is_block && first.others == Others::All && first.stanzas == Stanzas::PresenceOut;
+    hides && later.iter().all(|rule| !rule.is_block)
 }
 
 fn blocked(account: &Account) -> BTreeSet<String> {
@@ -76,16 +121,20 @@ fn check_exists(name: &str, blocked: &BTreeSet<String>) -> Result<(), StanzaErro
     Err(Condition::ItemNotFound.into())
 }
 
-fn names(blocked: &BTreeSet<String>) -> Element {
-    let query = Element::new("query", ns::PRIVACY_LISTS);
-    if blocked.is_empty() {
-        return query;
-    }
-    query.child(named("default")).child(named("list"))
+/// The built-in list is named only while it is active: clients would offer to edit it.
+fn names(blocked: &BTreeSet<String>, is_invisible: bool) -> Element {
+    let has_list = !blocked.is_empty();
+    let children = [
+        is_invisible.then(|| named("active", INVISIBLE)),
+        has_list.then(|| named("default", LIST)),
+        has_list.then(|| named("list", LIST)),
+        is_invisible.then(|| named("list", INVISIBLE)),
+    ];
+    Element::new("query", ns::PRIVACY_LISTS).children_from(children.into_iter().flatten())
 }
 
-fn named(element: &str) -> Element {
-    Element::new(element, ns::PRIVACY_LISTS).attr("name", LIST)
+fn named(element: &str, list: &str) -> Element {
+    Element::new(element, ns::PRIVACY_LISTS).attr("name", list)
 }
 
 fn list(blocked: &BTreeSet<String>) -> Element {
@@ -96,14 +145,14 @@ fn list(blocked: &BTreeSet<String>) -> Element {
             .attr("action", "deny")
             .attr("order", (place + 1).to_string())
     });
-    Element::new("query", ns::PRIVACY_LISTS).child(named("list").children_from(items))
+    Element::new("query", ns::PRIVACY_LISTS).child(named("list", LIST).children_from(items))
 }
 
 /// The addresses that a list blocks, if it does nothing else. At its end it may allow everybody else.
 fn addresses(mut rules: Vec<Rule>) -> Result<BTreeSet<Jid>, StanzaError> {
     rules.pop_if(|last| !last.is_block && last.others == Others::All);
     let blocked = rules.into_iter().map(|rule| match rule.others {
-        Others::Address(jid) if rule.is_block && rule.is_for_all_stanzas => Ok(jid),
+        Others::Address(jid) if rule.is_block && rule.stanzas == Stanzas::All => Ok(jid),
         _ => Err(unsupported()),
     });
     blocked.collect()
@@ -112,7 +161,8 @@ fn addresses(mut rules: Vec<Rule>) -> Result<BTreeSet<Jid>, StanzaError> {
 fn unsupported() -> StanzaError {
     StanzaError::with_text(
         Condition::FeatureNotImplemented,
-        "this server has one privacy list, which is named blocked and can only block addresses",
+        "this server has two privacy lists: blocked can only block addresses, and invisible, as the active list, \
+         hides your presence from everybody",
     )
 }
 

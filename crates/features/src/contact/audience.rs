@@ -7,6 +7,10 @@ use router::{Account, Context, Delivery, Session};
 
 use crate::VcardAudience;
 
+/// A copy for one contact costs this part of its bytes against the sender's rate limit. So a usual presence to 5,000
+/// contacts costs as much as sending 200 KB, and stops nobody.
+const COPY_COST_DIVISOR: usize = 16;
+
 /// Whether `other` may see the presence of `account`. An account sees its own.
 pub(crate) fn may_see(account: &Account, other: &Jid) -> bool {
     let is_blocked = || account.loaded().is_none_or(|profile| profile.blocked().matches(other));
@@ -38,6 +42,18 @@ pub(crate) fn is_available(cx: &Context, account: &Jid) -> bool {
     !available(cx, account).is_empty() || cx.remote_sessions(account).iter().any(|entry| entry.priority.is_some())
 }
 
+/// Sends a session's presence to the contacts who may see it (RFC 6121 §4.2.2), each by its bare JID.
+pub(crate) async fn broadcast(cx: &Context, session: &Session, presence: &Stanza) {
+    let watchers = cx.watchers(&session.account);
+    session.add_cost(copies_cost(presence, watchers.len()));
+    cx.broadcast_presence(presence, watchers).await;
+}
+
+/// Cost of sending a presence to this number of contacts, in bytes.
+pub(crate) fn copies_cost(presence: &Stanza, copies: usize) -> usize {
+    presence.size() * copies / COPY_COST_DIVISOR
+}
+
 /// Name of the feature that answers probes between nodes.
 pub(crate) const PRESENCE: &str = "presence";
 
@@ -50,16 +66,26 @@ pub(crate) async fn show(cx: &Context, account: &Account, to: &Jid) {
 /// Like [`show`], for the sessions of this node.
 pub(crate) async fn show_local(cx: &Context, account: &Account, to: &Jid) {
     for session in available(cx, &account.jid) {
-        if let Some(presence) = session.presence() {
+        if let Some(presence) = presence_for(&session, to) {
             cx.send(addressed(&presence, to)).await;
         }
+    }
+}
+
+/// The presence of a session for a viewer. An invisible session has it only for its own account.
+fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
+    match viewer.bare_str() == session.account.jid.as_str() {
+        true => session.presence(),
+        false => session.shown_presence(),
     }
 }
 
 /// Sends unavailable presence of the account's available sessions to `to`.
 pub(crate) async fn hide(cx: &Context, account: &Account, to: &Jid) {
     for session in available(cx, &account.jid) {
-        cx.send(unavailable(&session.jid).to(to.clone())).await;
+        if !session.is_invisible() {
+            cx.send(unavailable(&session.jid).to(to.clone())).await;
+        }
     }
     for entry in cx.remote_sessions(&account.jid) {
         if entry.priority.is_some() {
@@ -78,7 +104,7 @@ pub(crate) async fn fetch_presence(cx: &Context, session: &Session, contacts: &H
         }
         for other in available(cx, contact) {
             if may_see(&other.account, &session.jid)
-                && let Some(presence) = other.presence()
+                && let Some(presence) = presence_for(&other, &session.jid)
             {
                 send_to_session(session, addressed(&presence, &session.jid));
             }

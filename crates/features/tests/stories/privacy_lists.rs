@@ -1,6 +1,6 @@
 //! XEP-0016: Privacy Lists, for clients that do not know the blocking command.
 
-use protocol::Condition;
+use protocol::{Condition, Kind, PresenceType};
 use testkit::{
     refusals::refusal,
     test_router::{Client, Harness},
@@ -132,6 +132,62 @@ async fn the_list_can_be_chosen_but_not_switched_off() {
         sets(&mut juliet, choice).await;
         assert_eq!(refusal(&mut juliet), Condition::ItemNotFound, "{choice}");
     }
+}
+
+/// Takes what has arrived, and returns the presence from Juliet's balcony: `true` for available.
+fn seen(client: &mut Client) -> Vec<bool> {
+    let stanzas = std::iter::from_fn(|| client.next_stanza());
+    let of_juliet = stanzas.filter(|stanza| stanza.from.as_ref().is_some_and(|from| from.as_str() == JULIET));
+    of_juliet
+        .map(|stanza| stanza.kind == Kind::Presence(PresenceType::Available))
+        .collect()
+}
+
+#[tokio::test]
+async fn an_invisible_client_sees_its_contacts_and_is_not_seen() {
+    let harness = Harness::open().await;
+    harness.make_contacts("romeo@localhost", "juliet@localhost").await;
+    let mut romeo = harness.online("romeo@localhost/orchard").await;
+    let mut juliet = harness.client(JULIET).await;
+    let list = "<list name='invisible'><item action='deny' order='1'><presence-out/></item></list>";
+    for request in [list, "<active name='invisible'/>"] {
+        sets(&mut juliet, request).await;
+        juliet.receives(&format!("<iq type='result' id='s' to='{JULIET}'/>"));
+    }
+    juliet
+        .asks(&GET_LIST.replace("blocked", "invisible"), &result(list))
+        .await;
+    let get_names = "<iq type='get' id='l'><query xmlns='jabber:iq:privacy'/></iq>";
+    let names = result("<active name='invisible'/><list name='invisible'/>");
+    juliet.asks(get_names, &names).await;
+    juliet.sends("<presence/>").await;
+    juliet.receives_in_any_order(&[
+        &format!("<presence from='{JULIET}' to='juliet@localhost'/>"),
+        &format!("<presence from='romeo@localhost/orchard' to='{JULIET}'/>"),
+    ]);
+    juliet.sends("<presence to='romeo@localhost'/>").await;
+    assert_eq!(refusal(&mut juliet), Condition::NotAcceptable, "directed presence");
+    let photo = "<PHOTO><TYPE>image/png</TYPE><BINVAL>AAAA</BINVAL></PHOTO>";
+    let card = format!("<iq type='set' id='v'><vCard xmlns='vcard-temp'>{photo}</vCard></iq>");
+    juliet.sends(&card).await;
+    romeo.sends("<presence type='probe' to='juliet@localhost'/>").await;
+    assert_eq!(
+        seen(&mut romeo),
+        [false; 0],
+        "after presence, a new picture and a probe"
+    );
+    for (user, expected) in [("romeo", &[][..]), ("juliet", &[true])] {
+        let mut later = harness.client(&format!("{user}@localhost/later")).await;
+        later.sends("<presence/>").await;
+        assert_eq!(seen(&mut later), expected, "a later login of {user}");
+    }
+
+    sets(&mut juliet, "<active/>").await;
+    assert_eq!(seen(&mut romeo), [true]);
+    sets(&mut juliet, "<active name='invisible'/>").await;
+    assert_eq!(seen(&mut romeo), [false]);
+    juliet.leaves().await;
+    assert_eq!(seen(&mut romeo), [false; 0], "after her logout");
 }
 
 #[tokio::test]

@@ -138,7 +138,6 @@ async fn strangers_do_not_see_the_last_activity() {
     let mut answers = Vec::new();
     for to in [
         "juliet@localhost",
-        "juliet@localhost/balcony",
         "juliet@localhost/chamber",
         "nobody@localhost",
         "nobody@localhost/x",
@@ -147,13 +146,19 @@ async fn strangers_do_not_see_the_last_activity() {
     }
     assert!(answers[0].contains("<service-unavailable "), "{answers:?}");
     assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
+    // This lets other requests of the stranger reach her.
+    juliet
+        .sends("<message to='remy@far.example/x'><body>Who?</body></message>")
+        .await;
+    juliet.skips();
+    let request = format!("<iq type='get' id='l' from='remy@far.example/x' to='{JULIET}'>{LAST}</iq>");
+    harness.arrives(&request).await;
     juliet.receives_nothing();
 }
 
 #[tokio::test]
-async fn a_last_activity_query_of_a_contact_reaches_the_client() {
+async fn a_last_activity_query_from_the_same_host_reaches_the_client() {
     let harness = Harness::open().await;
-    harness.make_contacts("romeo@localhost", "juliet@localhost").await;
     let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
     romeo

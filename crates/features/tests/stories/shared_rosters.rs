@@ -67,6 +67,24 @@ async fn group_members_are_in_each_others_rosters_only() {
 }
 
 #[tokio::test]
+async fn a_client_can_ask_which_groups_of_its_roster_are_shared() {
+    let harness = Harness::open().await;
+    let _lovers = lovers(&harness).await;
+    let query = |inside| {
+        format!(
+            "<sharedgroup xmlns='{}'>{inside}</sharedgroup>",
+            protocol::ns::SHARED_GROUPS
+        )
+    };
+    for (user, groups) in [(ROMEO, "<group>Lovers</group>"), (NURSE, "")] {
+        let mut client = harness.client(&format!("{user}/x")).await;
+        let request = format!("<iq type='get' id='g'>{}</iq>", query(""));
+        let answer = format!("<iq type='result' id='g' to='{user}/x'>{}</iq>", query(groups));
+        client.asks(&request, &answer).await;
+    }
+}
+
+#[tokio::test]
 async fn group_members_see_each_others_presence_without_a_subscription_request() {
     let harness = Harness::open().await;
     let _lovers = lovers(&harness).await;

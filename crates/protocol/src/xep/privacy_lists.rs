@@ -28,8 +28,19 @@ pub struct Rule {
     pub is_block: bool,
     /// The others to whom the rule applies.
     pub others: Others,
-    /// Whether the rule applies to all kinds of stanzas.
-    pub is_for_all_stanzas: bool,
+    /// The stanzas to which the rule applies.
+    pub stanzas: Stanzas,
+}
+
+/// The stanzas to which a rule applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Stanzas {
+    /// All kinds.
+    All,
+    /// Only the user's own presence.
+    PresenceOut,
+    /// Another selection.
+    Other,
 }
 
 /// The others to whom a rule applies.
@@ -95,14 +106,16 @@ impl Rule {
             (Some("group" | "subscription"), Some(_)) => Others::Contacts,
             _ => return Err(bad_request("an item has no valid type or value")),
         };
-        let named = STANZAS
-            .iter()
-            .filter(|name| item.find(name, ns::PRIVACY_LISTS).is_some());
+        let stanzas = match STANZAS.map(|name| item.find(name, ns::PRIVACY_LISTS).is_some()) {
+            [false, false, false, false] | [true, true, true, true] => Stanzas::All,
+            [false, false, false, true] => Stanzas::PresenceOut,
+            _ => Stanzas::Other,
+        };
         Ok(Self {
             order: order.ok_or_else(|| bad_request("an item has no valid order"))?,
             is_block,
             others,
-            is_for_all_stanzas: matches!(named.count(), 0 | 4),
+            stanzas,
         })
     }
 }
@@ -179,17 +192,17 @@ mod tests {
                       <item type='jid' value='Tybalt@Example.com' action='deny' order='3'><message/></item>\
                       <item type='group' value='Enemies' action='deny' order='5'>\
                       <message/><iq/><presence-in/><presence-out/></item></list>";
-        let rule = |order, is_block, others, is_for_all_stanzas| Rule {
+        let rule = |order, is_block, others, stanzas| Rule {
             order,
             is_block,
             others,
-            is_for_all_stanzas,
+            stanzas,
         };
         let tybalt = Others::Address("tybalt@example.com".parse().unwrap());
         let rules = vec![
-            rule(3, true, tybalt, false),
-            rule(5, true, Others::Contacts, true),
-            rule(9, false, Others::All, true),
+            rule(3, true, tybalt, Stanzas::Other),
+            rule(5, true, Others::Contacts, Stanzas::All),
+            rule(9, false, Others::All, Stanzas::All),
         ];
         assert_eq!(parse(inside, true), Ok(PrivacyRequest::Set("a".to_owned(), rules)));
     }

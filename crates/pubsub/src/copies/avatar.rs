@@ -137,7 +137,9 @@ async fn changed(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stan
         let Some(presence) = available.and_then(|_| session.change_presence(set_id)) else {
             continue;
         };
-        cx.broadcast_presence(&presence, cx.watchers(&session.account)).await;
+        if !session.is_invisible() {
+            cx.broadcast_presence(&presence, cx.watchers(&session.account)).await;
+        }
         own.push(Stanza::clone(&presence).to(account.clone()));
     }
     own

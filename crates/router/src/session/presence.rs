@@ -18,6 +18,9 @@ const EXCESS_BYTES_MAX: usize = 512 * 1024;
 /// Value of `priority` while the session is not available. Real priorities are −128 to 127.
 pub(super) const UNAVAILABLE: i16 = i16::MIN;
 
+/// Flag of sessions that hide their presence from other accounts.
+const INVISIBLE: &str = "invisible";
+
 impl Session {
     /// Priority of the available presence; `None` if the session is not available.
     #[must_use]
@@ -29,6 +32,27 @@ impl Session {
     #[must_use]
     pub fn presence(&self) -> Option<Arc<Stanza>> {
         self.presence.lock().clone()
+    }
+
+    /// The [presence](Self::presence) that other accounts may get; `None` also while the session is invisible.
+    #[must_use]
+    pub fn shown_presence(&self) -> Option<Arc<Stanza>> {
+        self.presence().filter(|_| !self.is_invisible())
+    }
+
+    /// Whether the session hides its presence from other accounts (XEP-0126).
+    #[must_use]
+    pub fn is_invisible(&self) -> bool {
+        self.has_flag(INVISIBLE)
+    }
+
+    /// Sets whether the session hides its presence. Returns whether that has changed. Nobody is notified.
+    pub fn set_invisible(&self, is_invisible: bool) -> bool {
+        let mut flags = self.flags.lock();
+        match is_invisible {
+            true => flags.insert(INVISIBLE.into()),
+            false => flags.remove(INVISIBLE),
+        }
     }
 
     /// Stores the available presence. Use [`crate::Router::make_available`] for the initial presence.
@@ -120,6 +144,21 @@ impl Session {
     #[must_use]
     pub fn take_directed(&self) -> Vec<Jid> {
         std::mem::take(&mut *self.directed.lock()).into_keys().collect()
+    }
+
+    /// Whether the client has sent presence to an occupant JID of this room.
+    pub(crate) fn has_entered(&self, room: &Jid) -> bool {
+        let directed = self.directed.lock();
+        directed
+            .keys()
+            .any(|to| !to.is_bare() && to.bare_str() == room.bare_str())
+    }
+
+    /// Bare JIDs of all who have learned the full JID, from a room or from the client.
+    pub(super) fn informed(&self) -> Vec<String> {
+        let mut informed: Vec<String> = self.room_viewers.lock().iter().map(Jid::to_string).collect();
+        informed.extend(self.recipients.lock().iter().map(Jid::to_string));
+        informed
     }
 
     /// Notes that the client has sent its full JID to `to`.

@@ -198,6 +198,13 @@ impl SharingIndex {
         positions.map(|position| self.groups[position].number).collect()
     }
 
+    /// Names with which shared groups appear in the account's roster.
+    #[must_use]
+    pub fn group_names(&self, account: &Jid) -> BTreeSet<&str> {
+        let groups = self.visible(account).into_iter().map(|position| &self.groups[position]);
+        groups.map(|group| group.display_name.as_str()).collect()
+    }
+
     /// Members of the groups that the account sees.
     pub(super) fn visible_accounts(&self, account: &Jid) -> HashSet<Jid> {
         let positions = self.visible(account).into_iter();

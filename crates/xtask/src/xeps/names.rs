@@ -15,7 +15,7 @@ pub(super) const FOR_CLIENTS: &[u16] = &[85, 106, 184, 249, 380];
 
 /// XEPs that are not supported completely, or need an explanation.
 pub(super) const NOTES: &[(u16, Status, &str)] = &[
-    (16, Status::Partial, "One list, which is the block list of XEP-0191."),
+    (16, Status::Partial, "Two lists: the block list of XEP-0191, and one that makes a client invisible."),
     (175, Status::Complete, "Off by default."),
     (390, Status::Partial, "Read in the presence of clients."),
     (431, Status::Complete, "Off by default."),
