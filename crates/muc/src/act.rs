@@ -242,7 +242,11 @@ impl<'a> Act<'a> {
     pub(crate) fn tell_others(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause) {
         if self.room.is_visible(occupant.role) {
             let announcement = Announcement { occupant, kind, cause };
-            self.output.notices.extend(announcement.to_others(self.room));
+            let mut notices = announcement.to_others(self.room);
+            for notice in &mut notices {
+                self.repeat_id(occupant, &mut notice.stanza);
+            }
+            self.output.notices.extend(notices);
         }
     }
 
@@ -259,8 +263,21 @@ impl<'a> Act<'a> {
     /// Sends an occupant its own presence, with more status codes.
     pub(crate) fn tell_self(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause, codes: &[u16]) {
         let announcement = Announcement { occupant, kind, cause };
-        let stanza = announcement.for_self(self.room, codes);
+        let mut stanza = announcement.for_self(self.room, codes);
+        self.repeat_id(occupant, &mut stanza);
         self.tell_occupant(occupant, stanza);
+    }
+
+    /// Gives a presence of an occupant the id of the presence with which that occupant has caused it (XEP-0045 §7.2.2).
+    /// Libraries such as Smack wait for that id.
+    pub(crate) fn repeat_id(&self, occupant: &Occupant, presence: &mut Stanza) {
+        let is_presence = matches!(
+            self.stanza.kind,
+            Kind::Presence(PresenceType::Available | PresenceType::Unavailable)
+        );
+        if is_presence && occupant.devices.iter().any(|device| device.jid == *self.sender) {
+            presence.id.clone_from(&self.stanza.id);
+        }
     }
 
     /// Gives an occupant another role, and shows it to everybody.

@@ -14,8 +14,6 @@ pub(crate) mod status {
     pub(crate) const NON_ANONYMOUS: u16 = 100;
     pub(crate) const CONFIGURATION_CHANGED: u16 = 104;
     pub(crate) const SELF: u16 = 110;
-    pub(crate) const LOGGED: u16 = 170;
-    pub(crate) const NOT_LOGGED: u16 = 171;
     pub(crate) const NOW_NON_ANONYMOUS: u16 = 172;
     pub(crate) const NOW_SEMI_ANONYMOUS: u16 = 173;
     pub(crate) const CREATED: u16 = 201;
@@ -25,6 +23,7 @@ pub(crate) mod status {
     pub(crate) const KICKED: u16 = 307;
     pub(crate) const NO_LONGER_AFFILIATED: u16 = 321;
     pub(crate) const NOW_MEMBERS_ONLY: u16 = 322;
+    pub(crate) const SHUTDOWN: u16 = 332;
     pub(crate) const TECHNICAL_PROBLEM: u16 = 333;
 }
 

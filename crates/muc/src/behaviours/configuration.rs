@@ -55,7 +55,7 @@ pub(super) fn configure(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaErro
     }
     let before = Arc::clone(&act.room.config);
     let changed = before.changed_by(form)?;
-    let was_locked = std::mem::take(&mut act.room.is_locked);
+    act.room.is_locked = false;
     let codes = codes(&before, &changed);
     if changed != *before {
         act.room.config = Arc::new(changed);
@@ -67,7 +67,7 @@ pub(super) fn configure(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaErro
     if act.room.config.visible_roles != before.visible_roles {
         show_and_hide(act, &before);
     }
-    if !codes.is_empty() && !was_locked {
+    if !codes.is_empty() {
         act.output.notices.push(configuration_message(act.room, &codes));
     }
     Ok(())
@@ -117,13 +117,6 @@ pub(super) fn cancel(act: &mut Act<'_>) -> Result<(), StanzaError> {
 /// Status codes for a change (§10.2.1).
 fn codes(before: &Config, after: &Config) -> Vec<u16> {
     let mut codes = Vec::new();
-    if before.is_archived != after.is_archived {
-        codes.push(if after.is_archived {
-            status::LOGGED
-        } else {
-            status::NOT_LOGGED
-        });
-    }
     if before.addresses_for != after.addresses_for {
         codes.push(match after.is_non_anonymous() {
             true => status::NOW_NON_ANONYMOUS,
@@ -132,7 +125,6 @@ fn codes(before: &Config, after: &Config) -> Vec<u16> {
     }
     let has_other_changes = *before
         != Config {
-            is_archived: before.is_archived,
             addresses_for: before.addresses_for,
             ..after.clone()
         };

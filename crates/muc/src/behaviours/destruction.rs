@@ -5,7 +5,7 @@ use protocol::{
     xep::muc::{Affiliation, Item, Role, user_element},
 };
 
-use crate::{act::Act, request::Destruction, rights::Right};
+use crate::{act::Act, notice::status, request::Destruction, rights::Right};
 
 /// An owner destroys the room.
 pub(super) fn request(act: &mut Act<'_>, destruction: &Destruction) -> Result<(), StanzaError> {
@@ -21,12 +21,13 @@ pub(super) fn destroy(act: &mut Act<'_>, destruction: &Destruction) {
         role: Some(Role::None),
         ..Item::default()
     };
-    let x = user_element(Some(&item), &[]).child(element(destruction));
+    let x = user_element(Some(&item), &[status::SELF]).child(element(destruction));
     let occupants = std::mem::take(&mut act.room.occupants);
     for occupant in occupants.iter() {
-        let presence = Stanza::presence(PresenceType::Unavailable)
+        let mut presence = Stanza::presence(PresenceType::Unavailable)
             .from(occupant.address.clone())
             .child(&x);
+        act.repeat_id(occupant, &mut presence);
         act.tell_occupant(occupant, presence);
     }
     act.output.destroyed = Some(destruction.clone());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Children, PresenceType, StanzaError, ns};
 
-use super::{admission, availability, history, nicknames, password, places, subject};
+use super::{admission, availability, avatar, history, nicknames, password, places, subject};
 use crate::{
     act::Act,
     notice::{Announcement, Cause, status, strip},
@@ -88,14 +88,15 @@ fn welcome(act: &mut Act<'_>, occupant: &Arc<Occupant>, join: &Join, is_assigned
         announcement.to_one(act.room, occupant, act.sender)
     });
     act.output.notices.extend(roster);
+    // An archive is no public log (§7.2.12), of which clients would have to warn with status 170.
     let codes = [
         (act.room.config.is_non_anonymous(), status::NON_ANONYMOUS),
-        (act.room.config.is_archived, status::LOGGED),
         (act.facts.is_new_room, status::CREATED),
         (is_assigned, status::NICKNAME_ASSIGNED),
     ];
     let codes = codes.into_iter().filter_map(|(applies, code)| applies.then_some(code));
     act.tell_self(occupant, PresenceType::Available, &cause, &codes.collect::<Vec<_>>());
+    avatar::send(act);
     history::send(act, join.history);
     subject::send(act);
 }

@@ -81,8 +81,9 @@ pub(super) fn remove_stranger(act: &mut Act<'_>) {
     };
     let codes = [status::SELF, status::KICKED, status::TECHNICAL_PROBLEM];
     let address = act.stanza.to.clone().unwrap_or_else(|| act.room.address.clone());
-    let presence = Stanza::presence(PresenceType::Unavailable)
+    let mut presence = Stanza::presence(PresenceType::Unavailable)
         .from(address)
         .child(&user_element(Some(&item), &codes));
+    presence.id.clone_from(&act.stanza.id);
     act.tell(act.sender, presence);
 }

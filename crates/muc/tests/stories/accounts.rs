@@ -43,7 +43,7 @@ async fn a_new_account_inherits_no_affiliation_and_a_room_without_owner_can_be_t
     hag.sends(&join(&format!("{ROOM}/newhag"))).await;
     hag.next_stanza();
     let item = format!("affiliation='none' role='participant' jid='{HAG}'");
-    hag.receives(&present(&format!("{ROOM}/newhag"), HAG, &item, &[110, 170]));
+    hag.receives(&present(&format!("{ROOM}/newhag"), HAG, &item, &[110]));
 
     let host = router.hosts().id("localhost").expect("it is served");
     let rooms = router

@@ -25,7 +25,7 @@ async fn whoever_enters_gets_the_others_first_then_themselves_then_the_subject()
     let mut hag = server.online(HAG).await;
     hag.sends(&join(THIRD)).await;
     hag.receives(&present(FIRST, HAG, OWNER, &[]));
-    hag.receives(&present(THIRD, HAG, &format!("{PARTICIPANT} jid='{HAG}'"), &[110, 170]));
+    hag.receives(&present(THIRD, HAG, &format!("{PARTICIPANT} jid='{HAG}'"), &[110]));
     hag.receives(&no_subject(HAG));
     hag.receives_nothing();
     // Moderators see real addresses.
@@ -38,12 +38,7 @@ async fn the_first_one_creates_the_room_and_opens_it_to_others() {
     let server = RoomHarness::open().await;
     let (mut crone, mut hag) = (server.online(CRONE).await, server.online(HAG).await);
     crone.sends(&join(FIRST)).await;
-    crone.receives(&present(
-        FIRST,
-        CRONE,
-        &format!("{OWNER} jid='{CRONE}'"),
-        &[110, 170, 201],
-    ));
+    crone.receives(&present(FIRST, CRONE, &format!("{OWNER} jid='{CRONE}'"), &[110, 201]));
     crone.receives(&no_subject(CRONE));
     assert_eq!(refused_entry(&mut hag, THIRD).await, Condition::ItemNotFound);
     crone.asks(&accept_defaults(ROOM), &done("open", CRONE)).await;
@@ -82,14 +77,14 @@ async fn a_room_whose_creator_does_not_configure_it_is_destroyed() {
     crone.sends(&cancel).await;
     let destroyed = format!(
         "<presence type='unavailable' from='{FIRST}' to='{CRONE}'><x xmlns='http://jabber.org/protocol/muc#user'>\
-         <item affiliation='none' role='none'/><destroy/></x></presence>"
+         <item affiliation='none' role='none'/><status code='110'/><destroy/></x></presence>"
     );
     crone.receives(&destroyed);
     crone.receives(&done("cancel", CRONE));
     // The next one creates it anew.
     let mut hag = server.online(HAG).await;
     hag.sends(&join(THIRD)).await;
-    hag.receives(&present(THIRD, HAG, &format!("{OWNER} jid='{HAG}'"), &[110, 170, 201]));
+    hag.receives(&present(THIRD, HAG, &format!("{OWNER} jid='{HAG}'"), &[110, 201]));
 }
 
 #[tokio::test]
@@ -200,7 +195,7 @@ async fn a_non_anonymous_room_warns_and_shows_all_addresses() {
         client.receives(&present(from, guest, &format!("{item} jid='{jid}'"), &[]));
     }
     let own = format!("{PARTICIPANT} jid='{guest}'");
-    client.receives(&present(&format!("{ROOM}/guest"), guest, &own, &[110, 100, 170]));
+    client.receives(&present(&format!("{ROOM}/guest"), guest, &own, &[110, 100]));
     wicca.receives(&present(&format!("{ROOM}/guest"), WICCA, &own, &[]));
 }
 
@@ -211,7 +206,7 @@ async fn a_client_that_enters_again_gets_everything_again() {
     hag.sends(&join(THIRD)).await;
     hag.receives(&present(FIRST, HAG, OWNER, &[]));
     hag.receives(&present(SECOND, HAG, PARTICIPANT, &[]));
-    hag.receives(&present(THIRD, HAG, &format!("{PARTICIPANT} jid='{HAG}'"), &[110, 170]));
+    hag.receives(&present(THIRD, HAG, &format!("{PARTICIPANT} jid='{HAG}'"), &[110]));
     hag.receives(&no_subject(HAG));
     hag.receives_nothing();
     wicca.receives_nothing();
@@ -447,7 +442,7 @@ async fn a_registered_user_gets_the_reserved_nickname() {
         bard.next_stanza();
     }
     let item = format!("affiliation='member' role='participant' jid='{full}'");
-    let own = present(&format!("{ROOM}/bard"), full, &item, &[110, 170, 210]);
+    let own = present(&format!("{ROOM}/bard"), full, &item, &[110, 210]);
     bard.receives(&own);
     // The client has lost its synchronization, and enters again with its own nickname.
     bard.skips();

@@ -53,7 +53,7 @@ async fn an_occupant_stays_until_the_last_device_has_left() {
         THIRD,
         HAG,
         &format!("affiliation='none' role='participant' jid='{tablet}'"),
-        &[110, 170],
+        &[110],
     ));
     wicca.skips();
     hag.leaves().await;
@@ -80,11 +80,7 @@ async fn a_temporary_room_ends_with_its_last_occupant_and_a_persistent_one_does_
         }
         let mut crone = server.online(CRONE).await;
         crone.sends(&join(FIRST)).await;
-        let codes: &[u16] = if is_persistent == "1" {
-            &[110, 170]
-        } else {
-            &[110, 170, 201]
-        };
+        let codes: &[u16] = if is_persistent == "1" { &[110] } else { &[110, 201] };
         let item = format!("affiliation='owner' role='moderator' jid='{CRONE}'");
         crone.receives(&present(FIRST, CRONE, &item, codes));
     }

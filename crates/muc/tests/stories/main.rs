@@ -1,12 +1,15 @@
 //! Stories of people in chat rooms, on one server and without sockets. Their sections are those of XEP-0045.
 
+mod absent_members;
 mod accounts;
 mod administrators;
 mod archive;
 mod avatars;
+mod bulk;
 mod discovery;
 mod entering;
 mod failures;
+mod group_bookmarks;
 mod groups;
 mod hats;
 mod hostile;
@@ -17,6 +20,7 @@ mod moderators;
 mod nicknames;
 mod other_servers;
 mod owners;
+mod presence_ids;
 mod private_messages;
 mod queries;
 mod registration;

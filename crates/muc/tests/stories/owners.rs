@@ -102,8 +102,8 @@ async fn occupants_learn_of_changes_that_concern_their_privacy() {
     for (field, codes) in [
         (("muc#roomconfig_whois", "anyone"), &[172][..]),
         (("muc#roomconfig_whois", "moderators"), &[173]),
-        (("muc#roomconfig_enablelogging", "0"), &[171]),
-        (("muc#roomconfig_enablelogging", "1"), &[170]),
+        (("muc#roomconfig_enablelogging", "0"), &[104]),
+        (("muc#roomconfig_enablelogging", "1"), &[104]),
         (("muc#roomconfig_roomname", "Coven"), &[104]),
         (("muc#roomconfig_roomname", "Coven"), &[]),
     ] {
@@ -190,7 +190,7 @@ async fn a_destroyed_room_sends_everybody_elsewhere_and_keeps_its_address() {
     for (client, to, nick) in [(&mut crone, CRONE, FIRST), (&mut hag, HAG, THIRD)] {
         client.receives(&format!(
             "<presence type='unavailable' from='{nick}' to='{to}'><x xmlns='http://jabber.org/protocol/muc#user'>\
-             <item affiliation='none' role='none'/>{destruction}</x></presence>"
+             <item affiliation='none' role='none'/><status code='110'/>{destruction}</x></presence>"
         ));
     }
     crone.receives(&done("d", CRONE));
@@ -199,7 +199,7 @@ async fn a_destroyed_room_sends_everybody_elsewhere_and_keeps_its_address() {
     assert_eq!(refused_entry(&mut hag, THIRD).await, Condition::Gone);
     crone.sends(&join(FIRST)).await;
     let item = format!("affiliation='owner' role='moderator' jid='{CRONE}'");
-    crone.receives(&present(FIRST, CRONE, &item, &[110, 170, 201]));
+    crone.receives(&present(FIRST, CRONE, &item, &[110, 201]));
 }
 
 #[tokio::test]

@@ -1,0 +1,59 @@
+//! The room repeats the id of a presence (XEP-0045 §7.2.2). Smack waits for it, and for the status 110.
+
+use std::iter;
+
+use protocol::Kind;
+use testkit::{test_rooms::RoomHarness, test_router::Client};
+
+use crate::support::{CRONE, FIRST, ROOM, THIRD, change_lists, coven};
+
+const ENTERS: &str = "<x xmlns='http://jabber.org/protocol/muc'/>";
+
+/// Ids of the presences that a client has got. `is_own`: those with the status 110, or else the others.
+fn ids(client: &mut Client, is_own: bool) -> Vec<String> {
+    let presences = iter::from_fn(|| client.next_stanza()).filter(|stanza| matches!(stanza.kind, Kind::Presence(_)));
+    let wanted = presences.filter(|presence| presence.to_xml().contains("code='110'") == is_own);
+    wanted
+        .map(|presence| presence.id.as_deref().unwrap_or("none").to_owned())
+        .collect()
+}
+
+#[tokio::test]
+async fn each_presence_comes_back_with_its_id() {
+    let (_server, mut crone, _wicca, mut hag) = coven().await;
+    let oldhag = format!("{ROOM}/oldhag");
+    for (id, attributes, inside, own, of_others) in [
+        ("away", format!("to='{THIRD}'"), "<show>away</show>", 1, 1),
+        ("renames", format!("to='{oldhag}'"), "", 2, 2),
+        ("leaves", format!("type='unavailable' to='{oldhag}'"), "", 1, 1),
+        ("is-not-there", format!("to='{THIRD}'"), "", 1, 0),
+        ("enters", format!("to='{THIRD}'"), ENTERS, 1, 1),
+        ("enters-again", format!("to='{THIRD}'"), ENTERS, 1, 0),
+    ] {
+        hag.sends(&format!("<presence id='{id}' {attributes}>{inside}</presence>"))
+            .await;
+        assert_eq!(ids(&mut hag, true), vec![id; own]);
+        assert_eq!(ids(&mut crone, false), vec![id; of_others]);
+    }
+    hag.sends(&format!("<presence id='taken' to='{FIRST}'/>")).await;
+    assert_eq!(ids(&mut hag, false), ["taken"]);
+    // The id of a request belongs to its answer.
+    crone
+        .sends(&change_lists("<item nick='thirdwitch' role='none'/>"))
+        .await;
+    assert_eq!(ids(&mut hag, true), ["none"]);
+}
+
+#[tokio::test]
+async fn the_creator_who_leaves_a_locked_room_gets_the_id_and_the_own_status() {
+    let server = RoomHarness::open().await;
+    let mut crone = server.occupant(CRONE, FIRST).await;
+    crone
+        .sends(&format!("<presence id='l' type='unavailable' to='{FIRST}'/>"))
+        .await;
+    crone.receives(&format!(
+        "<presence type='unavailable' id='l' from='{FIRST}' to='{CRONE}'>\
+         <x xmlns='http://jabber.org/protocol/muc#user'><item affiliation='none' role='none'/><status code='110'/>\
+         <destroy/></x></presence>"
+    ));
+}
