@@ -53,6 +53,8 @@ pub(crate) struct Affiliated {
     pub(crate) reason: Option<String>,
     /// Whether an owner or administrator has made the entry. Others do not beat the ban of a domain.
     pub(crate) is_granted: bool,
+    /// Whether the user has asked for the room's messages while absent.
+    pub(crate) gets_messages: bool,
 }
 
 impl Affiliations {
@@ -129,6 +131,23 @@ impl Affiliations {
         self.get(user)?.nick.as_ref()
     }
 
+    /// Whether a user has asked for the room's messages while absent.
+    pub(crate) fn gets_messages(&self, user: &Jid) -> bool {
+        self.get(user).is_some_and(|entry| entry.gets_messages)
+    }
+
+    /// Users who have asked for the room's messages while absent. They may have lost the right to them.
+    pub(crate) fn receivers(&self) -> impl Iterator<Item = &Jid> {
+        let entries = self.entries.iter().filter(|(_, entry)| entry.gets_messages);
+        entries.map(|(address, _)| address)
+    }
+
+    /// Whether the same addresses are banned as in another state.
+    pub(crate) fn has_same_bans(&self, other: &Self) -> bool {
+        let [own, other] = [self, other].map(|all| all.list(Affiliation::Outcast).map(|(address, _)| address));
+        own.eq(other)
+    }
+
     /// Whether a nickname, or one that looks like it, is reserved for somebody else.
     pub(crate) fn is_reserved(&self, nick: &Nickname, user: &Jid) -> bool {
         self.entries.iter().any(|(address, entry)| {
@@ -155,6 +174,9 @@ impl Affiliations {
             used.entries < (ENTRIES_MAX / part) as u64 && used.bytes + new as u64 <= (BYTES_MAX / part) as u64
         };
         let is_domain = |address: &Jid| address.local().is_none();
+        // An administrator has chosen the members of groups. Thousands of them may register.
+        let is_unchosen =
+            |address: &Jid, entry: &Affiliated| !entry.is_granted && !self.by_groups.contains_key(address);
         let domain = address.registrable_domain();
         if new <= old || self.is_void(address, entry) {
             true
@@ -163,11 +185,11 @@ impl Affiliations {
                 || fits(BANS_PART, &|other, entry| {
                     is_ban(entry) && is_domain(other) == is_domain(address)
                 })
-        } else if !entry.is_granted && before.is_none() {
+        } else if is_unchosen(address, entry) && before.is_none() {
             has_space
-                && fits(NOT_GRANTED_PART, &|_, entry| !entry.is_granted)
+                && fits(NOT_GRANTED_PART, &is_unchosen)
                 && fits(DOMAIN_PART, &|other, entry| {
-                    !entry.is_granted && is_within(other, domain)
+                    is_unchosen(other, entry) && is_within(other, domain)
                 })
         } else {
             has_space
@@ -202,6 +224,11 @@ impl Affiliations {
         let others = others.filter(move |(address, _)| !self.entries.contains_key(*address));
         let all = self.entries.iter().chain(others);
         all.filter(move |(address, _)| self.of(address) == affiliation)
+    }
+
+    /// People who have an affiliation as members of groups.
+    pub(crate) fn group_members(&self) -> impl Iterator<Item = &Jid> {
+        self.by_groups.keys()
     }
 
     /// Replaces the affiliations of people as members of groups.
@@ -280,6 +307,7 @@ impl Affiliations {
                 is_granted: row.is_granted.unwrap_or(!may_be_registered),
                 nick: row.nick.as_deref().map(Nickname::new),
                 reason: row.reason,
+                gets_messages: row.gets_messages,
             };
             Some((row.jid.parse::<Jid>().ok()?, entry))
         };
@@ -306,6 +334,7 @@ impl Affiliations {
             nick: entry.nick.as_ref().map(|nick| nick.as_str().to_owned()),
             reason: entry.reason.clone(),
             is_granted: Some(entry.is_granted),
+            gets_messages: entry.gets_messages,
         });
         (
             changed.collect(),

@@ -26,6 +26,8 @@ pub(crate) enum Right {
     ListOccupants,
     SeeAddresses,
     ReadArchive,
+    /// Get the messages of the room without being in it.
+    ReadWhileAbsent,
     /// Retract the messages of others.
     ModerateMessages,
     /// Read the lists of moderators, participants and visitors.
@@ -111,6 +113,8 @@ const RULES: &[Rule] = {
         rule(ReadArchive, OUTSIDE, ANYBODY, |room, _| {
             !room.is_members_only && !room.is_password_protected
         }),
+        rule(ReadWhileAbsent, OUTSIDE, Owner, always),
+        rule(ReadWhileAbsent, OUTSIDE, Member, |room, _| !room.is_password_protected),
         rule(ModerateMessages, Moderator, ANYBODY, always),
         rule(ReadRoles, Moderator, ANYBODY, always),
         rule(ReadRoles, OUTSIDE, Admin, always),
@@ -148,9 +152,7 @@ impl Privileges {
 /// `forbidden` if the actor may not change such roles at all, `not-allowed` if the target is protected.
 pub(crate) fn check_role_change(actor: Privileges, target: Privileges, new: Role) -> Result<(), StanzaError> {
     let is_admin = actor.affiliation >= Affiliation::Admin;
-    let concerns_moderator = new == Role::Moderator || target.role == Role::Moderator;
-    // §5.1.3: only administrators make, lower and kick moderators.
-    if !is_admin && (actor.role < Role::Moderator || concerns_moderator) {
+    if !is_admin && actor.role < Role::Moderator {
         return Err(Condition::Forbidden.into());
     }
     let is_protected = match new {
@@ -165,6 +167,10 @@ pub(crate) fn check_role_change(actor: Privileges, target: Privileges, new: Role
             Condition::NotAllowed,
             "the affiliation of this occupant is too high for that",
         ));
+    }
+    // §5.1.3: only administrators make, lower and kick moderators.
+    if !is_admin && (new == Role::Moderator || target.role == Role::Moderator) {
+        return Err(Condition::Forbidden.into());
     }
     Ok(())
 }

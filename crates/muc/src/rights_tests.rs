@@ -178,6 +178,10 @@ fn changes_of_roles_need_a_high_enough_affiliation() {
         ((Moderator, Owner), (Moderator, Admin), Participant, not_allowed),
         ((Moderator, Owner), (Moderator, Admin), KICK, Ok(())),
         ((Moderator, Admin), (Moderator, Owner), KICK, not_allowed),
+        ((Moderator, NOBODY), (Moderator, Admin), KICK, not_allowed),
+        ((Moderator, Member), (Moderator, Owner), KICK, not_allowed),
+        ((Moderator, NOBODY), (Moderator, Owner), Visitor, not_allowed),
+        ((Moderator, NOBODY), (Moderator, Owner), Participant, not_allowed),
         // An administrator need not be in the room.
         ((KICK, Admin), (Participant, NOBODY), KICK, Ok(())),
     ] {

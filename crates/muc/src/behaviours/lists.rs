@@ -27,7 +27,8 @@ pub(super) fn read(act: &Act<'_>, wanted: &Item) -> Result<Answer, StanzaError> 
 
 fn affiliated(act: &Act<'_>, affiliation: Affiliation) -> Result<Vec<Item>, StanzaError> {
     match affiliation {
-        Affiliation::None => return Err(Condition::BadRequest.into()),
+        // Clients that read all lists ask for this one, too.
+        Affiliation::None => return act.require(Right::ReadBans).map(|()| Vec::new()),
         Affiliation::Outcast => act.require(Right::ReadBans)?,
         _ => act.require(Right::ReadMembers)?,
     }

@@ -3,8 +3,11 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use protocol::{
-    Condition, Jid, StanzaError,
-    xep::muc::{Affiliation, Item, Role},
+    Condition, Jid, MessageType, Stanza, StanzaError,
+    xep::{
+        hints::Hint,
+        muc::{Affiliation, Item, Role, user_element},
+    },
 };
 use storage::RoomAffiliation;
 
@@ -13,8 +16,9 @@ use crate::{
     act::Act,
     affiliations::{Affiliated, Affiliations, LISTS},
     nickname::Nickname,
-    notice::{Cause, status},
+    notice::{Cause, Notice, status},
     occupants::Occupant,
+    request::CHANGES_MAX,
     rights::check_affiliation_change,
 };
 
@@ -70,11 +74,12 @@ fn change_both(act: &mut Act<'_>, item: &Item, affiliation: Affiliation, role: R
 fn change(act: &mut Act<'_>, item: &Item, affiliation: Affiliation) -> Result<(), StanzaError> {
     let address = address(act, item)?;
     let before = act.room.affiliations.of(&address);
-    check_affiliation_change(act.privileges().affiliation, before, affiliation)?;
     // §9.1.
-    if affiliation == Affiliation::Outcast && address.as_str() == act.sender.bare_str() {
+    if affiliation == Affiliation::Outcast && before >= Affiliation::Admin && address.as_str() == act.sender.bare_str()
+    {
         return Err(StanzaError::with_text(Condition::Conflict, "you cannot ban yourself"));
     }
+    check_affiliation_change(act.privileges().affiliation, before, affiliation)?;
     if address.local().is_none() && affiliation > Affiliation::None {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
@@ -99,6 +104,7 @@ fn change(act: &mut Act<'_>, item: &Item, affiliation: Affiliation) -> Result<()
         nick: reserved_nick(act, &address, item, affiliation)?,
         reason: item.reason.clone().filter(|_| affiliation != Affiliation::None),
         is_granted: true,
+        gets_messages: affiliation >= Affiliation::Member && act.room.affiliations.gets_messages(&address),
     };
     let cause = Cause {
         reason: item.reason.clone(),
@@ -159,7 +165,11 @@ pub(super) fn set(act: &mut Act<'_>, address: &Jid, entry: Affiliated, cause: &C
     let concerned: Vec<_> = concerned
         .map(|occupant| (affiliations.of(&occupant.user), occupant))
         .collect();
+    let before = affiliations.of(address);
     Arc::make_mut(&mut act.room.affiliations).set(address, entry);
+    if act.room.affiliations.of(address) != before {
+        announce_absent(act, address);
+    }
     // Hundreds may be banned at once. They need not see each other leave.
     for (_, occupant) in &concerned {
         if act.room.affiliations.of(&occupant.user) == Affiliation::Outcast {
@@ -170,6 +180,32 @@ pub(super) fn set(act: &mut Act<'_>, address: &Jid, entry: Affiliated, cause: &C
         apply(act, &occupant, before, cause);
     }
     Ok(())
+}
+
+/// §10.3, §10.6, §10.7: announces the new affiliation of somebody whose presence does not show it. Clients need the
+/// members of a private room to encrypt for them. Only occupants who see real addresses are told.
+fn announce_absent(act: &mut Act<'_>, address: &Jid) {
+    let room = &*act.room;
+    if room.is_locked || !room.occupants.of_user(address).is_empty() {
+        return;
+    }
+    let item = Item {
+        affiliation: Some(room.affiliations.of(address)),
+        jid: Some(address.to_bare()),
+        ..Item::default()
+    };
+    let is_told = |viewer: &&Arc<Occupant>| room.sees_addresses(viewer);
+    let viewers = room.occupants.iter().filter(is_told);
+    let to: Vec<Jid> = viewers.flat_map(|viewer| viewer.jids()).collect();
+    if to.is_empty() {
+        return;
+    }
+    // A client that enters later reads the lists.
+    let message = Stanza::message(MessageType::Normal)
+        .from(room.address.clone())
+        .child(&user_element(Some(&item), &[]))
+        .child(&Hint::NoStore.to_element());
+    act.output.notices.push(Notice::to_these(message, to));
 }
 
 /// Kicks the occupants that the server has blocked, and removes their entries that no administrator has made.
@@ -202,7 +238,14 @@ pub(crate) fn change_groups(act: &mut Act<'_>, members: &[RoomAffiliation]) {
     let occupants: Vec<_> = occupants
         .map(|occupant| (act.room.affiliations.of(&occupant.user), occupant))
         .collect();
+    let before = Arc::clone(&act.room.affiliations);
     Arc::make_mut(&mut act.room.affiliations).set_group_members(members);
+    let after = Arc::clone(&act.room.affiliations);
+    let members: BTreeSet<&Jid> = before.group_members().chain(after.group_members()).collect();
+    let changed = members.into_iter().filter(|user| before.of(user) != after.of(user));
+    for user in changed.take(CHANGES_MAX) {
+        announce_absent(act, user);
+    }
     for (before, occupant) in occupants {
         apply(act, &occupant, before, &Cause::default());
     }
@@ -251,6 +294,7 @@ pub(super) fn replace_list(
     for (address, affiliation) in added.chain(removed).collect::<Vec<_>>() {
         let entry = Affiliated {
             nick: act.room.affiliations.nick_of(address).cloned(),
+            gets_messages: act.room.affiliations.gets_messages(address),
             ..Affiliated::new(affiliation)
         };
         set(act, address, entry, &Cause::default())?;

@@ -30,8 +30,14 @@ fn decide(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
     if form.get_bool(ALLOW) != Some(true) {
         return Ok(());
     }
-    let nick = form.get("muc#roomnick").unwrap_or_default();
-    roles::change(act, nick, Role::Participant, None)
+    // Before anything else: other errors would tell who is in the room.
+    act.require(Right::ReadRoles)?;
+    let by_address = || {
+        let visitor: Jid = form.get("muc#jid")?.parse().ok()?;
+        Some(act.room.occupants.of(&visitor)?.nick.as_str().to_owned())
+    };
+    let nick = form.get("muc#roomnick").map(str::to_owned).or_else(by_address);
+    roles::change(act, &nick.unwrap_or_default(), Role::Participant, None)
 }
 
 fn request(act: &mut Act<'_>, visitor: &Occupant, form: &Form) -> Result<(), StanzaError> {
@@ -67,8 +73,9 @@ fn voice_request_form(visitor: &Jid, occupant: &Occupant) -> Form {
         .title("Request for voice")
         .instruction("Somebody would like to speak in this room.")
         .field(
-            Field::new("muc#role", FieldKind::TextSingle)
+            Field::new("muc#role", FieldKind::ListSingle)
                 .label("Requested role")
+                .option("Participant", Role::Participant.as_str())
                 .value(Role::Participant.as_str()),
         )
         .field(

@@ -15,6 +15,12 @@ pub(super) fn change(act: &mut Act<'_>, nick: &str, role: Role, reason: Option<&
     let target = target
         .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "nobody in this room has this nickname"))?;
     check_role_change(act.privileges(), act.room.privileges_of(&target), role)?;
+    if role == Role::None && target.devices.iter().any(|device| device.jid == *act.sender) {
+        return Err(StanzaError::with_text(
+            Condition::NotAllowed,
+            "you cannot kick yourself",
+        ));
+    }
     let cause = Cause {
         reason: reason.map(str::to_owned),
         actor: act.actor(),

@@ -4,8 +4,8 @@ use protocol::Condition;
 use testkit::test_rooms::join;
 
 use crate::support::{
-    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, change_lists, configure, coven, done, list, presence, present, read_list,
-    refused, refused_entry,
+    CRONE, FIRST, HAG, ROOM, THIRD, WICCA, affiliated, change_lists, configure, coven, done, list, presence, present,
+    read_list, refused, refused_entry,
 };
 
 const NOBODY: &str = "affiliation='none' role='none'";
@@ -70,7 +70,9 @@ async fn a_ban_is_lifted_by_address_and_not_by_a_nickname_of_somebody_else() {
         crone.skips();
         wicca.skips();
         let by_both = "<item affiliation='none' jid='hag66@localhost' nick='thirdwitch'/>";
-        crone.asks(&change_lists(by_both), &done("change", CRONE)).await;
+        crone.sends(&change_lists(by_both)).await;
+        crone.receives(&affiliated(CRONE, "hag66@localhost", "none"));
+        crone.receives(&done("change", CRONE));
         wicca.receives_nothing();
         guest.leaves().await;
         hag.sends(&join(THIRD)).await;
@@ -187,5 +189,39 @@ async fn lists_are_only_for_those_who_may_know_the_addresses() {
                 "{affiliation}"
             );
         }
+    }
+}
+
+/// §9.1.
+#[tokio::test]
+async fn an_administrator_cannot_ban_or_kick_herself() {
+    let (_server, mut crone, mut wicca, _hag) = coven().await;
+    let change = |affiliation| {
+        change_lists(&format!(
+            "<item affiliation='{affiliation}' jid='wiccarocks@localhost'/>"
+        ))
+    };
+    crone.sends(&change("admin")).await;
+    wicca.skips();
+    assert_eq!(refused(&mut wicca, &change("outcast")).await, Condition::Conflict);
+    let kick = change_lists("<item nick='secondwitch' role='none'/>");
+    assert_eq!(refused(&mut wicca, &kick).await, Condition::NotAllowed);
+    wicca.asks(&read_list("affiliation='none'"), &list(WICCA, "")).await;
+}
+
+#[tokio::test]
+async fn occupants_who_see_addresses_learn_of_the_affiliations_of_absent_users() {
+    let (_server, mut crone, mut wicca, _hag) = coven().await;
+    let change = |affiliation| change_lists(&format!("<item affiliation='{affiliation}' jid='hecate@localhost'/>"));
+    crone.sends(&change("member")).await;
+    crone.receives(&affiliated(CRONE, "hecate@localhost", "member"));
+    crone.receives(&done("change", CRONE));
+    crone.asks(&change("member"), &done("change", CRONE)).await;
+    wicca.receives_nothing();
+    crone.sends(&configure(&[("muc#roomconfig_whois", "anyone")])).await;
+    wicca.skips();
+    for affiliation in ["outcast", "none", "owner"] {
+        crone.sends(&change(affiliation)).await;
+        wicca.receives(&affiliated(WICCA, "hecate@localhost", affiliation));
     }
 }

@@ -9,29 +9,31 @@ use testkit::{
 };
 
 use crate::support::{
-    CRONE, ROOM, SECOND, WICCA, change_lists, configure, coven, done, list, presence, present, read_list, refused,
-    register,
+    CRONE, ROOM, SECOND, WICCA, affiliated, change_lists, configure, coven, done, list, presence, present, read_list,
+    refused, register,
 };
 
-const GROUP: &str = "witches";
+pub(crate) const GROUP: &str = "witches";
 
 /// Makes the group an administrator of the room.
-async fn appoint_group(server: &RoomHarness) {
+pub(crate) async fn appoint_group(server: &RoomHarness) {
+    give_room(server, GROUP, Some("admin")).await;
+}
+
+/// Sets the affiliation of a group with the room.
+pub(crate) async fn give_room(server: &RoomHarness, group: &str, affiliation: Option<&str>) {
     let router = &server.harness.router;
     let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("it is served"));
     let room = storage.rooms().find(host, "coven").await.expect("the database answers");
-    let group = storage.groups().get(host, GROUP).await.expect("the database answers");
+    let group = storage.groups().get(host, group).await.expect("the database answers");
     let (room, group) = (room.expect("the room exists"), group.expect("the group exists"));
-    let set = storage
-        .rooms()
-        .set_group(room.number, group.number, Some("admin"))
-        .await;
+    let set = storage.rooms().set_group(room.number, group.number, affiliation).await;
     set.expect("the database answers");
     notice_changes(server).await;
 }
 
 /// Lets the server notice changed groups.
-async fn notice_changes(server: &RoomHarness) {
+pub(crate) async fn notice_changes(server: &RoomHarness) {
     let router = &server.harness.router;
     router.refresh_sharing().await.expect("the database answers");
     router.settled().await;
@@ -121,4 +123,15 @@ async fn a_registered_nickname_does_not_make_the_affiliation_of_a_group_last() {
         refused(&mut wicca, &join(SECOND)).await,
         Condition::RegistrationRequired
     );
+}
+
+#[tokio::test]
+async fn moderators_learn_of_absent_members_of_a_group() {
+    let (server, mut crone, mut wicca, _hag) = coven().await;
+    server.harness.account("hecate@localhost").await;
+    let group = TestGroup::create(&server.harness.router, "localhost", GROUP, ShownTo::Nobody, &[]).await;
+    group.add(&[&jid("hecate@localhost")]).await;
+    appoint_group(&server).await;
+    crone.receives(&affiliated(CRONE, "hecate@localhost", "admin"));
+    wicca.receives_nothing();
 }

@@ -66,7 +66,6 @@ async fn invalid_requests_are_refused_with_their_condition() {
             change_lists("<item affiliation='member' jid='example.org'/>"),
             Condition::NotAcceptable,
         ),
-        (read_list("affiliation='none'"), Condition::BadRequest),
         (read_list("role='none' affiliation='king'"), Condition::BadRequest),
         (owner(""), Condition::BadRequest),
         (owner("<destroy jid='@'/>"), Condition::JidMalformed),

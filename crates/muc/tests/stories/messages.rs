@@ -5,8 +5,8 @@ use protocol::{Condition, StanzaError};
 use testkit::test_rooms::{RoomHarness, join};
 
 use crate::support::{
-    CRONE, FIRST, HAG, ROOM, SECOND, THIRD, WICCA, change_lists, configure, coven, done, groupchat, read_list, refusal,
-    refused, says,
+    CRONE, FIRST, HAG, ROOM, SECOND, THIRD, WICCA, affiliated, change_lists, configure, coven, done, groupchat,
+    read_list, refusal, refused, says,
 };
 
 #[tokio::test]
@@ -194,8 +194,33 @@ async fn stanzas_and_lists_that_are_too_large_are_refused() {
             format!("<item affiliation='outcast' jid='{number}.{part}@localhost'><reason>{reason}</reason></item>")
         };
         let bans: String = (0..250).map(ban).collect();
-        crone.asks(&change_lists(&bans), &done("change", CRONE)).await;
+        crone.sends(&change_lists(&bans)).await;
+        for number in 0..250 {
+            crone.receives(&affiliated(CRONE, &format!("{number}.{part}@localhost"), "outcast"));
+        }
+        crone.receives(&done("change", CRONE));
     }
     let list = refused(&mut crone, &read_list("affiliation='outcast'")).await;
     assert_eq!(list, Condition::ResourceConstraint);
+}
+
+#[tokio::test]
+async fn a_message_has_one_trace_however_many_occupants_get_it() {
+    let (server, _crone, _wicca, mut hag) = coven().await;
+    let (router, mut stranger) = (&server.harness.router, server.online("hecate@localhost/broom").await);
+    for client in [&mut hag, &mut stranger] {
+        says(client, "<body>hi</body>").await;
+    }
+    let ways = async |user| testkit::traces::ways(router, user, ROOM).await;
+    assert_eq!(ways(WICCA).await, ["distributed[3]"]);
+    assert!(
+        ways(HAG)
+            .await
+            .contains(&"from-client(pda) stored-in-room distributed[3]".to_owned())
+    );
+    assert!(
+        ways("hecate@localhost")
+            .await
+            .contains(&"from-client(broom) refused[not-acceptable]".to_owned())
+    );
 }

@@ -48,7 +48,7 @@ async fn only_moderators_kick_and_not_those_above_them() {
         .await;
     hag.skips();
     wicca.skips();
-    assert_eq!(refused(&mut hag, &kick("firstwitch")).await, Condition::Forbidden);
+    assert_eq!(refused(&mut hag, &kick("firstwitch")).await, Condition::NotAllowed);
     assert_eq!(refused(&mut hag, &kick("nobody")).await, Condition::ItemNotFound);
     hag.sends(&kick("secondwitch")).await;
     let item = format!("<item affiliation='none' role='none' jid='{WICCA}'><actor nick='thirdwitch'/></item>");
@@ -123,7 +123,12 @@ async fn a_visitor_requests_voice_and_a_moderator_decides() {
     let request = form(&[("muc#role", "participant")]);
     client.sends(&request).await;
     let question = crone.next_stanza().expect("a moderator is asked").to_xml();
-    for text in [guest, "muc#roomnick", "muc#request_allow"] {
+    for text in [
+        guest,
+        "var='muc#role' type='list-single'",
+        "muc#roomnick",
+        "muc#request_allow",
+    ] {
         assert!(question.contains(text), "{text} in {question}");
     }
     wicca.receives_nothing();
@@ -146,4 +151,29 @@ async fn a_visitor_requests_voice_and_a_moderator_decides() {
     wicca.skips();
     says(&mut client, "<body>hi</body>").await;
     wicca.receives(&groupchat(&format!("{ROOM}/guest"), WICCA, "<body>hi</body>"));
+}
+
+#[tokio::test]
+async fn a_decision_on_voice_may_name_the_visitor_by_the_address_alone() {
+    let (_server, mut crone, mut wicca, mut hag) = coven().await;
+    crone
+        .sends(&change_lists("<item nick='thirdwitch' role='visitor'/>"))
+        .await;
+    wicca.skips();
+    hag.skips();
+    let allow = |visitor: &str| {
+        format!(
+            "<message to='{ROOM}'><x xmlns='jabber:x:data' type='submit'>\
+             <field var='FORM_TYPE'><value>http://jabber.org/protocol/muc#request</value></field>\
+             <field var='muc#jid'><value>{visitor}</value></field>\
+             <field var='muc#request_allow'><value>1</value></field></x></message>"
+        )
+    };
+    // A participant cannot find out by it who is in the room.
+    for guess in [HAG, "hecate@localhost/broom"] {
+        assert_eq!(refused(&mut wicca, &allow(guess)).await, Condition::Forbidden);
+    }
+    crone.sends(&allow(HAG)).await;
+    let item = "<item affiliation='none' role='participant'><actor nick='firstwitch'/></item>";
+    wicca.receives(&presence(&format!("from='{THIRD}' to='{WICCA}'"), "", item, &[]));
 }

@@ -83,6 +83,14 @@ pub(crate) fn notice(to: &str, codes: &[u16]) -> String {
     )
 }
 
+/// Message of the room about the affiliation of a user who is not in it.
+pub(crate) fn affiliated(to: &str, user: &str, affiliation: &str) -> String {
+    format!(
+        "<message from='{ROOM}' to='{to}'><x xmlns='http://jabber.org/protocol/muc#user'>\
+         <item affiliation='{affiliation}' jid='{user}'/></x><no-store xmlns='urn:xmpp:hints'/></message>"
+    )
+}
+
 /// Changes lists of the room, with these items.
 pub(crate) fn change_lists(items: &str) -> String {
     format!(
