@@ -67,7 +67,12 @@ pub(crate) async fn facts(
         Request::Message(MessageRequest::Decline(answer)) => {
             facts.is_blocked = has_blocked(cx, &answer.to.to_bare(), sender).await?;
         }
-        Request::Message(MessageRequest::Retract(message)) | Request::Iq(IqRequest::Moderate { message, .. }) => {
+        Request::Message(MessageRequest::Retract(id)) => {
+            if let Ok(message) = id.parse() {
+                facts.message = old_message(cx, state, number, message).await?;
+            }
+        }
+        Request::Iq(IqRequest::Moderate { message, .. }) => {
             facts.message = old_message(cx, state, number, *message).await?;
         }
         Request::Iq(IqRequest::ReadAvatar) => facts.vcard = vcard(cx, number).await?,

@@ -7,6 +7,7 @@ use protocol::{
         data_forms::{Form, FormKind},
         datetime,
         muc::Item,
+        retraction,
     },
 };
 use storage::LogId;
@@ -20,7 +21,7 @@ use crate::{
 /// Maximum number of invitations in one message. The room looks each account up before it goes on.
 const INVITATIONS_MAX: usize = 50;
 /// Maximum number of changes in one request. Everybody may get a stanza for each.
-const CHANGES_MAX: usize = 1000;
+pub(crate) const CHANGES_MAX: usize = 1000;
 /// Largest presence, in bytes. Everybody who enters gets that of all others.
 const PRESENCE_MAX_BYTES: usize = 16 * 1024;
 /// Longest reason for a change, in bytes. The room keeps the reasons of bans. SQLite would need a page of 4 KB for each
@@ -79,8 +80,8 @@ pub(crate) struct HistoryLimits {
 pub(crate) enum MessageRequest {
     /// §7.4: to everybody.
     Speak,
-    /// XEP-0424: takes one's own message back. Everybody gets the message that says so.
-    Retract(LogId),
+    /// XEP-0424: takes back the sender's message with this ID. Everybody gets the message that says so.
+    Retract(String),
     /// §8.1.
     ChangeSubject,
     /// §7.5: to the occupant with this nickname.
@@ -232,13 +233,7 @@ fn public_message(stanza: &Stanza) -> MessageRequest {
     if is_subject_change(stanza) {
         return MessageRequest::ChangeSubject;
     }
-    let retracted = stanza
-        .find("retract", ns::RETRACT)
-        .and_then(|retract| retract.attr("id"));
-    match retracted.and_then(|id| id.parse().ok()) {
-        Some(id) => MessageRequest::Retract(id),
-        None => MessageRequest::Speak,
-    }
+    retraction::retracted_id(stanza).map_or(MessageRequest::Speak, MessageRequest::Retract)
 }
 
 /// Messages for the room itself that are not of the type groupchat.
@@ -306,7 +301,11 @@ fn iq(stanza: &Stanza, room: &Jid, is_set: bool) -> Result<IqRequest, StanzaErro
         },
         ("vCard", ns::VCARD, false) => IqRequest::ReadAvatar,
         ("vCard", ns::VCARD, true) => IqRequest::SetAvatar(payload),
-        ("moderate", ns::MODERATE, true) => moderation(&payload)?,
+        ("moderate", ns::MODERATE, true) => moderation(&payload, payload.get("id"))?,
+        ("apply-to", ns::FASTEN, true) => match payload.find("moderate", ns::OLD_MODERATE) {
+            Some(moderate) => moderation(moderate, payload.get("id"))?,
+            None => return Err(Condition::ServiceUnavailable.into()),
+        },
         ("command", ns::COMMANDS, true) => IqRequest::RunCommand(Command::parse(&payload)?),
         (_, ns::MAM, _) => IqRequest::QueryArchive,
         (_, ADMINISTRATION, true) if is_from_service => administration::parse(&payload)?,
@@ -352,16 +351,15 @@ fn owner(payload: &Element) -> Result<IqRequest, StanzaError> {
     }
 }
 
-fn moderation(payload: &Element) -> Result<IqRequest, StanzaError> {
-    if payload.find("retract", ns::RETRACT).is_none() {
+fn moderation(moderate: &Element, id: Option<&str>) -> Result<IqRequest, StanzaError> {
+    let is_retract = |child: &Element| child.is("retract", ns::RETRACT) || child.is("retract", ns::OLD_RETRACT);
+    if !moderate.elements().any(is_retract) {
         return Err(Condition::FeatureNotImplemented.into());
     }
-    let id = payload
-        .get("id")
-        .ok_or_else(|| bad_request("the message's id is missing"))?;
+    let id = id.ok_or_else(|| bad_request("the message's id is missing"))?;
     Ok(IqRequest::Moderate {
         message: id.parse().map_err(|_| Condition::ItemNotFound)?,
-        reason: text_of(payload, "reason"),
+        reason: text_of(moderate, "reason"),
     })
 }
 

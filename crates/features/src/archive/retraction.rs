@@ -55,7 +55,7 @@ impl Retractions {
 
     /// If a newly archived message is a retraction, replaces the message that it retracts. That happens in a task.
     pub(super) fn add(self: &Arc<Self>, cx: &Context, account: &Account, message: &Stanza, row: LogId) {
-        if !message.has("retract", ns::RETRACT) {
+        if retraction::find(message).is_none() {
             return;
         }
         let owner = account.id.into();
@@ -149,7 +149,7 @@ async fn apply(log: &Log, row: &LogRow, end: LogId) -> Result<(), StorageError> 
 
 /// Whether a message has been replaced already.
 fn is_tombstone(message: &Stanza) -> bool {
-    message.children.iter().all(|child| child.is("retracted", ns::RETRACT))
+    message.children.iter().all(|child| child.name() == "retracted")
 }
 
 /// Name of an archived message; empty if it has no ID.

@@ -455,6 +455,22 @@ async fn a_retracted_message_leaves_a_tombstone_in_both_archives() {
 }
 
 #[tokio::test]
+async fn the_old_form_of_a_retraction_leaves_a_tombstone_too() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await;
+    let mut juliet = harness.online(JULIET).await;
+    for inside in [
+        "<body>oops</body>",
+        "<apply-to xmlns='urn:xmpp:fasten:0' id='m'><retract xmlns='urn:xmpp:message-retract:0'/></apply-to>",
+    ] {
+        let message = format!("<message type='chat' id='m' to='juliet@localhost'>{inside}</message>");
+        romeo.sends(&message).await;
+    }
+    harness.router.settled().await;
+    assert_eq!(all(&mut juliet).await, ["", ""]);
+}
+
+#[tokio::test]
 async fn messages_are_found_by_their_words() {
     const FIELD: &str = "{urn:xmpp:fulltext:0}fulltext";
     let harness = with(|archive| archive.has_full_text = true).await;
@@ -685,4 +701,48 @@ async fn an_archive_with_a_limit_in_bytes_loses_its_oldest_messages_as_it_grows(
         .await;
     }
     assert!(!has(&harness, &romeo, "letter 1.").await && has(&harness, &romeo, "letter 2.").await);
+}
+
+#[tokio::test]
+async fn invisible_messages_leave_no_id_that_the_archive_does_not_know() {
+    let harness = Harness::open().await;
+    let mut romeo = harness.online(ROMEO).await.with_acknowledgements();
+    let mut juliet = harness.online(JULIET).await;
+    for (inside, has_id) in [
+        ("<body>hi</body>", true),
+        (
+            "<encrypted xmlns='eu.siacs.conversations.axolotl'><header/></encrypted>",
+            false,
+        ),
+        ("<x xmlns='urn:x'/>", false),
+    ] {
+        juliet.skips();
+        romeo
+            .sends(&format!("<message type='chat' to='{JULIET}'>{inside}</message>"))
+            .await;
+        juliet.next_stanza().expect("the message");
+        assert_eq!(juliet.stanza_id().is_some(), has_id, "{inside}");
+        if let Some(id) = juliet.stanza_id() {
+            query(&mut juliet, &[], &format!("<after>{id}</after>"))
+                .await
+                .expect("a page");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_subject_without_a_body_waits_and_is_archived() {
+    let harness = Harness::open().await;
+    harness.account("juliet@localhost").await;
+    let mut romeo = harness.online(ROMEO).await;
+    for subject in ["<subject>Tonight</subject>", "<subject/>"] {
+        romeo
+            .sends(&format!("<message to='juliet@localhost'>{subject}</message>"))
+            .await;
+    }
+    let mut juliet = harness.client(JULIET).await;
+    juliet.sends("<presence/>").await;
+    let arrived = std::iter::from_fn(|| juliet.next_stanza());
+    assert_eq!(arrived.filter(|stanza| stanza.has("subject", ns::CLIENT)).count(), 1);
+    assert_eq!((all(&mut juliet).await.len(), all(&mut romeo).await.len()), (1, 1));
 }

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Kind, Stanza, StanzaError, ns};
+use protocol::{Child, Condition, Kind, Stanza, StanzaError, xep::retraction::is_retraction};
 
 use super::{admission, slow_mode};
 use crate::{
     act::Act,
-    logged::{Logged, is_kept, is_subject_change},
+    logged::{Logged, is_kept},
     notice::{Notice, occupant_id, strip},
     occupants::Occupant,
     rights::Right,
 };
 
-/// Sends the sender's message to everybody.
-pub(super) fn speak(act: &mut Act<'_>) -> Result<(), StanzaError> {
+/// Sends the sender's message to everybody. `retractions` replace those in the message: see [`send_to_all`].
+pub(super) fn speak(act: &mut Act<'_>, retractions: &[Child]) -> Result<(), StanzaError> {
     let occupant = act.occupant()?;
     if !act.may(Right::Speak) {
         return Err(StanzaError::with_text(
@@ -24,20 +24,20 @@ pub(super) fn speak(act: &mut Act<'_>) -> Result<(), StanzaError> {
     }
     slow_mode::check(act)?;
     admission::open(act);
-    send_to_all(act, &occupant);
+    send_to_all(act, &occupant, retractions);
     Ok(())
 }
 
-/// Sends the message in the name of an occupant, without further checks.
-pub(super) fn send_to_all(act: &mut Act<'_>, occupant: &Occupant) {
+/// Sends the message in the name of an occupant, without further checks. `retractions` are those whose author the room
+/// has checked. Others are removed.
+pub(super) fn send_to_all(act: &mut Act<'_>, occupant: &Occupant, retractions: &[Child]) {
     let mut stanza = Stanza {
         to: None,
         from: Some(occupant.address.clone()),
         ..act.stanza.clone()
     };
-    // The room has checked the author for the first retraction only, and not in a change of the subject.
-    let mut is_checked = !is_subject_change(&stanza);
-    (stanza.children).retain(|child| !child.is("retract", ns::RETRACT) || std::mem::take(&mut is_checked));
+    stanza.children.retain(|child| !is_retraction(child));
+    stanza.children.extend(retractions.iter().cloned());
     strip(&mut stanza.children);
     publish(act, stanza.child(&occupant_id(&occupant.id)));
 }

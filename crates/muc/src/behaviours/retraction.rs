@@ -1,42 +1,79 @@
 //! XEP-0424: Message Retraction, and XEP-0425: Moderated Message Retraction. The archive keeps a note in place of the
 //! message.
+//!
+//! Both have an old form, which wraps its elements in `<apply-to/>` (XEP-0422). Many clients know only one form. So the
+//! room takes either, and sends both.
 
 use std::sync::Arc;
 
-use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns, xep::datetime};
+use protocol::{
+    Child, Condition, Element, MessageType, Stanza, StanzaError, ns,
+    xep::{datetime, retraction},
+};
 use storage::LogId;
 
 use super::messages;
 use crate::{act::Act, administration::is_service, logged::Logged, notice::occupant_id, rights::Right};
 
+/// Text for clients that know neither form (XEP-0428).
+const FALLBACK: &str = "A moderator has retracted a message, but your app cannot hide it.";
+
 /// The sender takes back an own message. Everybody gets the message that says so.
-pub(super) fn retract(act: &mut Act<'_>, id: LogId) -> Result<(), StanzaError> {
-    if let Some(message) = find(act, id) {
-        if message.sender.bare_str() != act.sender.bare_str() {
-            return Err(StanzaError::with_text(
-                Condition::Forbidden,
-                "you can only take back your own messages",
-            ));
-        }
-        let note = retracted(act).maybe_attr("id", act.stanza.id.as_deref());
-        replace(act, &message, &note);
+pub(super) fn retract(act: &mut Act<'_>, id: &str) -> Result<(), StanzaError> {
+    let by_stanza_id = id.parse().ok().and_then(|id| find(act, id));
+    let Some(message) = by_stanza_id.or_else(|| find_own(act, id)) else {
+        // Clients may still have a message that the room has not kept.
+        let unknown = retraction::find(act.stanza).cloned();
+        return messages::speak(act, unknown.as_slice());
+    };
+    if message.sender.bare_str() != act.sender.bare_str() {
+        return Err(StanzaError::with_text(
+            Condition::Forbidden,
+            "you can only take back your own messages",
+        ));
     }
-    messages::speak(act)
+    let notes = [
+        retracted(act).maybe_attr("id", act.stanza.id.as_deref()),
+        retraction::old_note(&message.stanza, act.now.timestamp()),
+    ];
+    replace(act, &message, &notes);
+    let old = act.stanza.find("apply-to", ns::FASTEN).and_then(|old| old.attr("id"));
+    let stanza_id = message.id.to_string();
+    // An origin ID that looks like a stanza ID could name the message of somebody else.
+    let origin_id = retraction::origin_id(&message.stanza).filter(|id| id.parse::<LogId>().is_err());
+    let old_id = old.filter(|old| *old == stanza_id).or(origin_id);
+    let forms = [
+        Element::new("retract", ns::RETRACT).attr("id", &stanza_id),
+        apply_to(&old_id.unwrap_or(stanza_id)).child(Element::new("retract", ns::OLD_RETRACT)),
+    ];
+    messages::speak(act, &forms.each_ref().map(Child::from_element))
 }
 
 /// A moderator retracts a message of anybody, or an administrator of the server does.
 pub(crate) fn moderate(act: &mut Act<'_>, id: LogId, reason: Option<&str>) -> Result<(), StanzaError> {
     let moderator = moderator(act)?;
     let message = find(act, id).ok_or(Condition::ItemNotFound)?;
-    let note = retracted(act)
-        .child(moderator.clone())
-        .children_from(reason_element(reason));
-    replace(act, &message, &note);
-    let retract = Element::new("retract", ns::RETRACT).attr("id", id.to_string());
+    let reason = |namespace| reason.map(|text| Element::new("reason", namespace).text(text));
+    let new = |outer: Element| outer.child(moderator.clone()).children_from(reason(ns::RETRACT));
+    let old = |inner: Element| {
+        Element::new("moderated", ns::OLD_MODERATE)
+            .maybe_attr("by", moderator.get("by"))
+            .child(inner)
+            .children_from(reason(ns::OLD_MODERATE))
+    };
+    let notes = [
+        new(retracted(act)),
+        old(retraction::old_note(&message.stanza, act.now.timestamp())),
+    ];
+    replace(act, &message, &notes);
+    let id = id.to_string();
     let announcement = Stanza::message(MessageType::Groupchat)
         .from(act.room.address.clone())
         .id(&act.now.to_string())
-        .child(&retract.child(moderator).children_from(reason_element(reason)));
+        .child(&new(Element::new("retract", ns::RETRACT).attr("id", &id)))
+        .child(&apply_to(&id).child(old(Element::new("retract", ns::OLD_RETRACT))))
+        .child(&Element::new("fallback", ns::FALLBACK).attr("for", ns::RETRACT))
+        .child(&Element::new("body", ns::CLIENT).text(FALLBACK));
     messages::publish(act, announcement);
     Ok(())
 }
@@ -46,6 +83,19 @@ fn find(act: &Act<'_>, id: LogId) -> Option<Arc<Logged>> {
     in_memory
         .or(act.facts.message.as_ref().filter(|message| message.id == id))
         .cloned()
+}
+
+/// The last message in memory to which the sender has given this ID. Older clients name their messages by it.
+fn find_own(act: &Act<'_>, id: &str) -> Option<Arc<Logged>> {
+    let has_id =
+        |stanza: &Stanza| stanza.id.as_deref() == Some(id) || retraction::origin_id(stanza).as_deref() == Some(id);
+    let mut messages = act.room.messages.iter().rev();
+    let found = messages.find(|message| message.sender.bare_str() == act.sender.bare_str() && has_id(&message.stanza));
+    found.cloned()
+}
+
+fn apply_to(id: &str) -> Element {
+    Element::new("apply-to", ns::FASTEN).attr("id", id)
 }
 
 /// Note that a message was retracted now.
@@ -71,16 +121,13 @@ fn moderator(act: &Act<'_>) -> Result<Element, StanzaError> {
         .child(occupant_id(&moderator.id)))
 }
 
-fn reason_element(reason: Option<&str>) -> Option<Element> {
-    reason.map(|text| Element::new("reason", ns::RETRACT).text(text))
-}
-
 /// Replaces the content of a message in memory and in the log. The id of its sender stays.
-fn replace(act: &mut Act<'_>, message: &Logged, note: &Element) {
+fn replace(act: &mut Act<'_>, message: &Logged, notes: &[Element]) {
     let mut stanza = message.stanza.clone();
     stanza.children.retain(|child| child.is("occupant-id", ns::OCCUPANT_ID));
+    stanza.children.extend(notes.iter().map(Child::from_element));
     let replacement = Arc::new(Logged {
-        stanza: stanza.child(note),
+        stanza,
         ..message.clone()
     });
     Arc::make_mut(&mut act.room.messages).replace(Arc::clone(&replacement));

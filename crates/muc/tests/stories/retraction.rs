@@ -13,6 +13,10 @@ fn next_id(client: &mut Client) -> String {
     id.unwrap_or_else(|| panic!("no id: {}", message.to_xml())).id
 }
 
+fn old_retraction(id: &str) -> String {
+    format!("<apply-to xmlns='urn:xmpp:fasten:0' id='{id}'><retract xmlns='urn:xmpp:message-retract:0'/></apply-to>")
+}
+
 /// Everything that somebody gets who enters now, as XML.
 async fn history(server: &testkit::test_rooms::RoomHarness) -> String {
     let mut guest = server.online("guest@localhost/a").await;
@@ -37,7 +41,7 @@ async fn people_take_back_their_own_messages() {
     assert!(history(&server).await.contains("wrong window"));
     wicca.skips();
     says(&mut hag, &retract).await;
-    wicca.receives(&groupchat(THIRD, WICCA, &retract));
+    wicca.receives(&groupchat(THIRD, WICCA, &(retract + &old_retraction(&id))));
     let history = history(&server).await;
     assert!(!history.contains("wrong window"), "{history}");
     assert!(
@@ -47,38 +51,85 @@ async fn people_take_back_their_own_messages() {
 }
 
 #[tokio::test]
-async fn a_moderator_retracts_the_message_of_somebody_else() {
-    let (server, mut crone, mut wicca, mut hag) = coven().await;
-    says(&mut hag, "<body>DM me for free potions!</body>").await;
+async fn the_old_form_takes_back_own_messages_by_either_id() {
+    let (server, _crone, mut wicca, mut hag) = coven().await;
+    says(
+        &mut hag,
+        "<body>wrong window</body><origin-id xmlns='urn:xmpp:sid:0' id='o'/>",
+    )
+    .await;
     let id = next_id(&mut wicca);
-    crone.skips();
-    hag.skips();
-    let moderate = |id: &str| {
-        format!(
-            "<iq type='set' id='m' to='{ROOM}'><moderate xmlns='urn:xmpp:message-moderate:1' id='{id}'>\
-             <retract xmlns='urn:xmpp:message-retract:1'/><reason>Spam</reason></moderate></iq>"
-        )
-    };
-    assert_eq!(refused(&mut wicca, &moderate(&id)).await, Condition::Forbidden);
-    assert_eq!(
-        refused(&mut crone, &moderate("0000000000000")).await,
-        Condition::ItemNotFound
+    says(&mut wicca, &old_retraction(&id)).await;
+    assert_eq!(refusal(&mut wicca), Condition::Forbidden);
+    says(&mut wicca, &old_retraction("o")).await;
+    assert!(history(&server).await.contains("wrong window"));
+    wicca.skips();
+    says(&mut hag, &old_retraction("o")).await;
+    let both = format!(
+        "<retract xmlns='urn:xmpp:message-retract:1' id='{id}'/>{}",
+        old_retraction("o")
     );
-    crone.sends(&moderate(&id)).await;
-    let announced = |to: &str| {
-        format!(
-            "<message type='groupchat' id='*' from='{ROOM}' to='{to}'>\
-             <retract xmlns='urn:xmpp:message-retract:1' id='{id}'>\
-             <moderated xmlns='urn:xmpp:message-moderate:1' by='{FIRST}'>\
-             <occupant-id xmlns='urn:xmpp:occupant-id:0' id='*'/></moderated><reason>Spam</reason></retract>\
-             <stanza-id xmlns='urn:xmpp:sid:0' id='*' by='{ROOM}'/></message>"
-        )
-    };
-    hag.receives(&announced(HAG));
-    crone.receives(&announced(CRONE));
-    crone.receives(&done("m", CRONE));
+    wicca.receives(&groupchat(THIRD, WICCA, &both));
     let history = history(&server).await;
-    assert!(!history.contains("potions"), "{history}");
+    assert!(!history.contains("wrong window"), "{history}");
+    assert!(
+        history.contains("<retracted xmlns='urn:xmpp:message-retract:0'"),
+        "{history}"
+    );
+}
+
+#[tokio::test]
+async fn a_moderator_retracts_a_message_in_either_form_and_everybody_gets_both() {
+    for request in [
+        "<moderate xmlns='urn:xmpp:message-moderate:1' id='ID'>\
+         <retract xmlns='urn:xmpp:message-retract:1'/><reason>Spam</reason></moderate>",
+        "<apply-to xmlns='urn:xmpp:fasten:0' id='ID'><moderate xmlns='urn:xmpp:message-moderate:0'>\
+         <retract xmlns='urn:xmpp:message-retract:0'/><reason>Spam</reason></moderate></apply-to>",
+    ] {
+        let (server, mut crone, mut wicca, mut hag) = coven().await;
+        says(&mut hag, "<body>DM me for free potions!</body>").await;
+        let id = next_id(&mut wicca);
+        crone.skips();
+        hag.skips();
+        let moderate = |id: &str| format!("<iq type='set' id='m' to='{ROOM}'>{}</iq>", request.replace("ID", id));
+        assert_eq!(refused(&mut wicca, &moderate(&id)).await, Condition::Forbidden);
+        assert_eq!(
+            refused(&mut crone, &moderate("0000000000000")).await,
+            Condition::ItemNotFound
+        );
+        crone.sends(&moderate(&id)).await;
+        let announced = |to: &str| {
+            format!(
+                "<message type='groupchat' id='*' from='{ROOM}' to='{to}'>\
+                 <retract xmlns='urn:xmpp:message-retract:1' id='{id}'>\
+                 <moderated xmlns='urn:xmpp:message-moderate:1' by='{FIRST}'>\
+                 <occupant-id xmlns='urn:xmpp:occupant-id:0' id='*'/></moderated><reason>Spam</reason></retract>\
+                 <apply-to xmlns='urn:xmpp:fasten:0' id='{id}'>\
+                 <moderated xmlns='urn:xmpp:message-moderate:0' by='{FIRST}'>\
+                 <retract xmlns='urn:xmpp:message-retract:0'/><reason>Spam</reason></moderated></apply-to>\
+                 <fallback xmlns='urn:xmpp:fallback:0' for='urn:xmpp:message-retract:1'/><body>*</body>\
+                 <stanza-id xmlns='urn:xmpp:sid:0' id='*' by='{ROOM}'/></message>"
+            )
+        };
+        hag.receives(&announced(HAG));
+        crone.receives(&announced(CRONE));
+        crone.receives(&done("m", CRONE));
+        assert!(
+            !router::must_see(&wicca.next_stanza().expect("a notice")),
+            "it wakes no phone"
+        );
+        let query = format!("<iq type='set' id='q' to='{ROOM}'><query xmlns='urn:xmpp:mam:2'/></iq>");
+        hag.sends(&query).await;
+        let archive: String = std::iter::from_fn(|| hag.next_stanza())
+            .map(|stanza| stanza.to_xml())
+            .collect();
+        for kept in [archive, history(&server).await] {
+            assert!(!kept.contains("potions"), "{kept}");
+            for note in ["retract:0' stamp=", "retract:1' stamp=", "<apply-to", "<fallback"] {
+                assert!(kept.contains(note), "{note} in {kept}");
+            }
+        }
+    }
 }
 
 #[tokio::test]
@@ -107,6 +158,7 @@ async fn marks_that_only_a_room_makes_are_not_passed_on() {
         ("<x xmlns='jabber:x:delay' stamp='20020910T23:08:25'/>", ""),
         ("<origin xmlns='urn:hearth:room' process='1' number='1'/>", ""),
         (others.as_str(), unknown),
+        (old_retraction("y").as_str(), unknown),
     ] {
         says(&mut hag, &format!("<body>hi</body>{kept}{mark}")).await;
         wicca.receives(&groupchat(THIRD, WICCA, &format!("<body>hi</body>{kept}")));

@@ -58,7 +58,7 @@ async fn a_room_is_created_for_somebody_and_is_open_at_once() {
     let mut hag = server.online(HAG).await;
     hag.sends(&join(THIRD)).await;
     let item = format!("affiliation='none' role='participant' jid='{HAG}'");
-    hag.receives(&present(THIRD, HAG, &item, &[110, 170]));
+    hag.receives(&present(THIRD, HAG, &item, &[110]));
     hag.receives(&no_subject(HAG));
     assert_eq!(refused(&mut hag, &configure(&[])).await, Condition::Forbidden);
     let mut crone = server.occupant(CRONE, FIRST).await;
@@ -151,6 +151,8 @@ async fn a_message_is_retracted_in_the_name_of_the_room() {
         "<message type='groupchat' id='*' from='{ROOM}' to='{WICCA}'>\
          <retract xmlns='urn:xmpp:message-retract:1' id='{}'>\
          <moderated xmlns='urn:xmpp:message-moderate:1' by='{ROOM}'/></retract>\
+         <apply-to xmlns='urn:xmpp:fasten:0' id='*'>*</apply-to>\
+         <fallback xmlns='urn:xmpp:fallback:0' for='*'/><body>*</body>\
          <stanza-id xmlns='urn:xmpp:sid:0' id='*' by='{ROOM}'/></message>",
         id.id
     ));
@@ -209,5 +211,5 @@ async fn new_rooms_have_the_defaults_of_the_server() {
     hag.skips();
     hag.sends(&join(THIRD)).await;
     let item = format!("affiliation='member' role='participant' jid='{HAG}'");
-    hag.receives(&present(THIRD, HAG, &item, &[110, 170]));
+    hag.receives(&present(THIRD, HAG, &item, &[110]));
 }

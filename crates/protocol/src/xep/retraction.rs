@@ -1,4 +1,6 @@
 //! XEP-0424: Message Retraction. An author withdraws a message, and archives replace it with a tombstone.
+//!
+//! Clients use two forms: `<retract/>`, and the older `<apply-to/>` of XEP-0422 with a `<retract/>` inside.
 
 use super::datetime;
 use crate::{Child, Element, Stanza, ns};
@@ -6,10 +8,39 @@ use crate::{Child, Element, Stanza, ns};
 /// Feature of archives that replace retracted messages (§3).
 pub const TOMBSTONES: &str = "urn:xmpp:message-retract:1#tombstone";
 
+/// Whether the element retracts a message, in either form.
+#[must_use]
+pub fn is_retraction(child: &Child) -> bool {
+    child.is("retract", ns::RETRACT)
+        || child.is("apply-to", ns::FASTEN) && child.to_element().find("retract", ns::OLD_RETRACT).is_some()
+}
+
+/// The element with which a message retracts another one. Of both forms, it is the new one.
+#[must_use]
+pub fn find(message: &Stanza) -> Option<&Child> {
+    let new = message.find("retract", ns::RETRACT);
+    new.or_else(|| message.children.iter().find(|child| is_retraction(child)))
+}
+
 /// ID of the message that this one retracts.
 #[must_use]
 pub fn retracted_id(message: &Stanza) -> Option<String> {
-    message.find("retract", ns::RETRACT)?.attr("id")
+    find(message)?.attr("id")
+}
+
+/// ID that the sender has given to a message (XEP-0359 §4). The old form of a retraction names it.
+#[must_use]
+pub fn origin_id(message: &Stanza) -> Option<String> {
+    message.find("origin-id", ns::STANZA_IDS)?.attr("id")
+}
+
+/// The old form of the note that replaces `original`, which was retracted at this time (microseconds since 1970).
+#[must_use]
+pub fn old_note(original: &Stanza, retracted_at: i64) -> Element {
+    let id = origin_id(original).map(|id| Element::new("origin-id", ns::STANZA_IDS).attr("id", id));
+    Element::new("retracted", ns::OLD_RETRACT)
+        .attr("stamp", datetime::format_micros(retracted_at))
+        .children_from(id)
 }
 
 /// The message that replaces `original` in an archive. `retraction` is the message that retracts it, received at this
@@ -19,8 +50,9 @@ pub fn tombstone(original: &Stanza, retraction: &Stanza, retracted_at: i64) -> S
     let retracted = Element::new("retracted", ns::RETRACT)
         .attr("id", retraction.id.as_deref().unwrap_or_default())
         .attr("stamp", datetime::format_micros(retracted_at));
+    let notes = [retracted, old_note(original, retracted_at)];
     Stanza {
-        children: std::iter::once(Child::from_element(&retracted)).collect(),
+        children: notes.iter().map(Child::from_element).collect(),
         ..original.clone()
     }
 }
@@ -41,7 +73,8 @@ mod tests {
         assert_eq!(
             tombstone(&original, &retraction, 0).to_xml(),
             "<message from='a@b/c' to='d@e' id='1' type='chat'>\
-             <retracted xmlns='urn:xmpp:message-retract:1' id='2' stamp='1970-01-01T00:00:00Z'/></message>"
+             <retracted xmlns='urn:xmpp:message-retract:1' id='2' stamp='1970-01-01T00:00:00Z'/>\
+             <retracted xmlns='urn:xmpp:message-retract:0' stamp='1970-01-01T00:00:00Z'/></message>"
         );
     }
 }
