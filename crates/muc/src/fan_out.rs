@@ -59,6 +59,10 @@ impl FanOut<'_> {
             let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
             match to {
                 Recipients::Everybody => by_node.extend(nodes.iter().map(|node| (*node, Vec::new()))),
+                // One node has to see all copies of a private message, so that the account stores it once.
+                Recipients::These(to) if initiator.is_some() && self.has_several_nodes(&to) => {
+                    by_node.insert(self.node, to);
+                }
                 Recipients::These(to) => {
                     for jid in to {
                         by_node.entry(self.node_of(&jid)).or_default().push(jid);
@@ -74,6 +78,11 @@ impl FanOut<'_> {
             }
         }
         deliveries
+    }
+
+    fn has_several_nodes(&self, to: &[Jid]) -> bool {
+        to.windows(2)
+            .any(|pair| self.node_of(&pair[0]) != self.node_of(&pair[1]))
     }
 
     /// Node of an address, which may have just left the room, or may not be in it.

@@ -2,8 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
 
+use std::collections::BTreeSet;
+
 use protocol::Condition;
 use storage::StrangerPolicy;
+use testkit::{test_rooms::RoomHarness, test_router::Client};
 
 use crate::support::{FIRST, HAG, SECOND, THIRD, WICCA, change_lists, configure, coven, refused};
 
@@ -113,5 +116,67 @@ async fn the_sender_learns_that_a_policy_has_refused_a_private_message() {
         hag.sends(&chat(SECOND)).await;
         wicca.sends(&chat(THIRD)).await;
         hag.receives(&received(HAG));
+    }
+}
+
+/// Number of messages in the archive of a client's account.
+async fn archived(client: &mut Client) -> usize {
+    client.skips();
+    client
+        .sends("<iq type='set' id='q'><query xmlns='urn:xmpp:mam:2'/></iq>")
+        .await;
+    let answers = std::iter::from_fn(|| client.next_stanza());
+    answers.filter(|answer| answer.has("result", "urn:xmpp:mam:2")).count()
+}
+
+#[tokio::test]
+async fn a_private_message_for_several_devices_is_archived_once_with_one_id() {
+    let (server, _crone, mut wicca, mut hag) = coven().await;
+    let mut tablet = server.occupant("hag66@localhost/tablet", THIRD).await;
+    // The same message again is another message.
+    for count in 1..=2 {
+        hag.skips();
+        tablet.skips();
+        wicca.sends(&chat(THIRD)).await;
+        assert!(hag.next_stanza().is_some() && tablet.next_stanza().is_some());
+        assert_eq!(hag.stanza_id().unwrap(), tablet.stanza_id().unwrap());
+        assert_eq!((archived(&mut hag).await, archived(&mut wicca).await), (count, count));
+    }
+}
+
+#[tokio::test]
+async fn copies_from_another_server_are_one_message_whoever_is_online() {
+    let marked = "><body>hi</body><x xmlns='http://jabber.org/protocol/muc#user'/>";
+    // Older rooms and gateways do not mark their messages.
+    for rest in [marked, " id='1'><body>hi</body>"] {
+        for online in [&[][..], &["desk"], &["phone", "desk"]] {
+            let server = RoomHarness::open().await;
+            server.harness.account("ann@localhost").await;
+            let mut devices = Vec::new();
+            for resource in online {
+                devices.push(server.online(&format!("ann@localhost/{resource}")).await);
+            }
+            devices.iter_mut().for_each(Client::skips);
+            for resource in ["phone", "desk"] {
+                let header = format!("type='chat' from='hall@muc.far.example/ben' to='ann@localhost/{resource}'");
+                server
+                    .harness
+                    .arrives(&format!("<message {header}{rest}</message>"))
+                    .await;
+            }
+            let mut ids = BTreeSet::new();
+            for device in &mut devices {
+                assert!(device.next_stanza().is_some(), "{online:?}");
+                ids.insert(device.stanza_id().unwrap());
+                device.receives_nothing();
+            }
+            assert!(ids.len() <= 1, "{online:?}");
+            let mut third = server.harness.client("ann@localhost/third").await.waiting_for_tasks();
+            third.sends("<presence/>").await;
+            let waiting =
+                std::iter::from_fn(|| third.next_stanza()).filter(|stanza| stanza.has("body", "jabber:client"));
+            assert_eq!(waiting.count(), usize::from(online.is_empty()), "{online:?}");
+            assert_eq!(archived(&mut third).await, 1, "{online:?} {rest}");
+        }
     }
 }

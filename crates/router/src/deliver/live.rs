@@ -8,9 +8,10 @@ use storage::{LogDirection, LogId};
 use super::{
     nodes::send_to_node,
     recipients::{Recipients, Route, find_route},
+    repeats::is_of_room,
 };
 use crate::{
-    Account, Delivery, FilterResult, Flow, Router, Session, SessionEntry, carbons::CopyRecipients,
+    Account, Delivery, FilterResult, Flow, Router, Session, SessionEntry, Step, carbons::CopyRecipients,
     message_rules::should_store, message_store, peers::Entries,
 };
 
@@ -69,6 +70,7 @@ pub(super) fn deliver_live(
         is_stored: is_archived
             || can_store
                 && (recipients.need_row(flow.number.is_some() || flow.held_id.is_some())
+                    || flow.fingerprint.is_some() && is_of_room(&flow.stanza)
                     || recipients.local.iter().any(is_crowded)),
     };
     if let Some(row) = id.row() {
@@ -77,6 +79,8 @@ pub(super) fn deliver_live(
             message_store::append(router, account, row, &flow.stanza, is_archived, flow.ack_guard())
         })?;
         message_store::add_stanza_id(account, &mut flow.stanza, row);
+        router.repeats.add_first(flow, row, recipients.jids());
+        router.trace_flow(flow, if is_archived { Step::Archived } else { Step::Stored });
     }
     message_store::throttle_sender(router, flow);
     let taken = send_to_recipients(router, flow, account, id, &recipients);
@@ -109,6 +113,35 @@ pub(super) fn deliver_live(
         .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
 }
 
+/// If a message is a further copy of a stored one, delivers it with the row of that one, and returns true. Only the
+/// session that it names gets it.
+pub(super) fn deliver_repeat(router: &Arc<Router>, flow: &mut Flow<'_>, account: &Account, to: &Jid) -> bool {
+    let now = || router.storage().log().next_id().timestamp();
+    let repeat = (flow.fingerprint).and_then(|fingerprint| router.repeats.add_copy(fingerprint, to, now()));
+    let Some(repeat) = repeat else { return false };
+    let _guard = router.cluster_state().routing_guard(to.bare_str());
+    let Route::Sessions(mut recipients) = find_route(router, flow, to) else {
+        return true;
+    };
+    if repeat.is_delivered || recipients.jids().all(|jid| jid != to) {
+        return true;
+    }
+    recipients.copies = CopyRecipients::default();
+    let (row, sessions) = (repeat.row, recipients.generations());
+    account.in_flight().add(row, &sessions, &recipients.nodes());
+    message_store::add_stanza_id(account, &mut flow.stanza, row);
+    let id = MessageId {
+        id: row,
+        is_stored: true,
+    };
+    if !send_to_recipients(router, flow, account, id, &recipients).by_recipient {
+        for session in sessions {
+            account.in_flight().give_back(row, session);
+        }
+    }
+    true
+}
+
 /// Clients that have taken a message.
 #[derive(Clone, Copy, Default)]
 struct Taken {
@@ -127,24 +160,29 @@ impl Taken {
 /// Sends a message to its recipients, for which its row is in flight. If none of them can take it, it is still in the
 /// flow. If there are no copies either, its row is in flight to the last local recipient.
 fn send_to_recipients(
-    router: &Router,
+    router: &Arc<Router>,
     flow: &mut Flow<'_>,
     account: &Account,
     id: MessageId,
     recipients: &Recipients,
 ) -> Taken {
     let mut taken = send_to_remote(router, account, flow, id.row(), recipients);
+    let trace = flow.trace;
     let release_row = |session: &Session| {
         if let Some(row) = id.row() {
             // No other node waits for the release, because the row was appended here.
             account.in_flight().give_back(row, session.generation);
         }
     };
-    let push = |session: &Session, stanza| session.inbox.push(router.mark_stranger(session, id.delivery(stanza)));
+    let push = |flow: &mut Flow<'_>, session: &Arc<Session>, stanza| {
+        let delivery = router.mark_stranger(session, router.with_trace(session, id.delivery(stanza), trace));
+        let queued = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery));
+        queued.inspect(|()| flow.note_reached(&session.jid))
+    };
     if !recipients.copies.local.is_empty() {
         let copy = Carbon::Received.of(&flow.stanza, &account.jid);
         for session in &recipients.copies.local {
-            match push(session, copy.clone().to(session.jid.clone())) {
+            match push(flow, session, copy.clone().to(session.jid.clone())) {
                 Ok(()) => taken.by_copy = true,
                 Err(_) => release_row(session),
             }
@@ -154,12 +192,14 @@ fn send_to_recipients(
         return taken;
     };
     for session in others {
-        match push(session, flow.stanza.clone()) {
+        let stanza = flow.stanza.clone();
+        match push(flow, session, stanza) {
             Ok(()) => taken.by_recipient = true,
             Err(_) => release_row(session),
         }
     }
-    match push(last, flow.take_stanza()) {
+    let stanza = flow.take_stanza();
+    match push(flow, last, stanza) {
         Ok(()) => taken.by_recipient = true,
         Err(refused) => {
             if taken.is_any() {
@@ -175,7 +215,7 @@ fn send_to_recipients(
 fn send_to_remote(
     router: &Router,
     account: &Account,
-    flow: &Flow<'_>,
+    flow: &mut Flow<'_>,
     log_id: Option<LogId>,
     recipients: &Recipients,
 ) -> Taken {
@@ -187,6 +227,7 @@ fn send_to_remote(
         if send_to_node(router, flow, log_id, behind, node, to, copies) {
             taken.by_recipient |= !to.is_empty();
             taken.by_copy |= !copies.is_empty();
+            to.iter().chain(copies).for_each(|entry| flow.note_reached(&entry.jid));
         } else if let Some(id) = log_id {
             account.in_flight().release_remote(id, node, 0);
         }

@@ -168,6 +168,12 @@ impl Recipients {
         }
     }
 
+    /// Full JIDs of the sessions that get the message itself.
+    pub(super) fn jids(&self) -> impl Iterator<Item = &Jid> {
+        let local = self.local.iter().map(|session| &session.jid);
+        local.chain(self.remote.iter().map(|entry| &entry.jid))
+    }
+
     /// Generations of the sessions on this node.
     pub(super) fn generations(&self) -> SmallVec<[u64; 2]> {
         let sessions = self.local.iter().chain(&self.copies.local);
