@@ -22,6 +22,8 @@ use crate::{
 
 /// After a pause, a user may send the amount of so many seconds at once.
 const USER_BURST_SECS: u32 = 10;
+/// The same for the number of stanzas of ordinary work that comes in bulk: see [`Traffic::burst_secs`].
+const BULK_BURST_SECS: u32 = 100;
 /// The same for all members, and for all local users: thousands enter at once after a restart.
 const ROOM_BURST_SECS: u32 = 15;
 /// The same for strangers: hundreds of one domain enter at once after a restart of their server.
@@ -56,14 +58,14 @@ pub(crate) const USER_STANZAS: Limit = Limit {
     subject: "Stanzas of one user per second: to everybody in a room, to single occupants, and to the room, each",
     unit: Unit::Count,
     bounds: &[("user in a room", Bound::Property("muc.user_rate_per_second"))],
-    excess: REFUSED,
+    excess: "The stanza is refused. Trusted senders and local moderators are exempt when they write to single occupants.",
 };
 pub(crate) const USER_BYTES: Limit = Limit {
     name: "muc_user_bytes",
     subject: "Size of the stanzas of one user in a room, per second",
     unit: Unit::Bytes,
     bounds: &[("user in a room", Bound::Property("muc.user_bytes_per_second"))],
-    excess: REFUSED,
+    excess: USER_STANZAS.excess,
 };
 pub(crate) const DOMAIN_STANZAS: Limit = Limit {
     name: "muc_domain_stanzas",
@@ -160,6 +162,7 @@ pub(crate) struct Traffic<'a> {
     pub(crate) sender: &'a Jid,
     pub(crate) standing: Standing,
     pub(crate) way: Way,
+    pub(crate) is_iq: bool,
     pub(crate) bytes: usize,
 }
 
@@ -239,9 +242,14 @@ impl Rates {
     pub(crate) fn of_sending(&self, traffic: &Traffic<'_>) -> Costs<'_> {
         let (room, way, settings) = (traffic.room, traffic.way, traffic.settings);
         let mut costs = Costs::default();
-        if !matches!(way, Way::Answer | Way::Exit) {
-            let user = (room, way, traffic.sender.bare_str());
-            costs.add(&self.user_stanzas, user, rate(settings.user_rate, USER_BURST_SECS), 1);
+        if !matches!(way, Way::Answer | Way::Exit) && !traffic.is_exempt() {
+            let (user, burst_secs) = ((room, way, traffic.sender.bare_str()), traffic.burst_secs());
+            costs.add(
+                &self.user_stanzas,
+                (user, burst_secs),
+                rate(settings.user_rate, burst_secs),
+                1,
+            );
             let bytes = rate(settings.user_bytes, USER_BURST_SECS);
             costs.add(&self.user_bytes, user, bytes, traffic.bytes);
         }
@@ -272,6 +280,7 @@ impl Rates {
         };
         match (traffic.standing, traffic.way) {
             (Standing::Moderator, _) | (_, Way::Answer | Way::Room | Way::Exit) => {}
+            _ if traffic.is_exempt() => {}
             (Standing::Member | Standing::LocalUser, _) => share(None, 1, ROOM_BURST_SECS),
             (Standing::Stranger, _) => {
                 share(Some(traffic.origin()), DOMAIN_PART, STRANGER_BURST_SECS);
@@ -357,6 +366,31 @@ impl Rates {
 }
 
 impl Traffic<'_> {
+    /// Whether no rate of the room limits the stanza. A program that leads a meeting writes to hundreds of occupants at
+    /// once. That costs no more than writing to them directly, and the room's queue slows it down.
+    fn is_exempt(&self) -> bool {
+        let is_local_moderator = || self.standing == Standing::Moderator && !counts_by_domain(self.cx, self.sender);
+        self.way == Way::Individuals && (is_local_moderator() || self.is_trusted())
+    }
+
+    /// Seconds whose stanzas the sender may send at once. Moderators change long lists with one request for each entry,
+    /// and a client that enters asks each occupant for a vCard.
+    fn burst_secs(&self) -> u32 {
+        let is_bulk = match (self.standing, self.way) {
+            (Standing::Stranger, _) => false,
+            (Standing::Moderator, Way::Individuals | Way::Room) => true,
+            (_, Way::Individuals) => self.is_iq,
+            (Standing::LocalUser, _) => false,
+            (Standing::Member | Standing::Moderator, _) => self.is_trusted(),
+        };
+        if is_bulk { BULK_BURST_SECS } else { USER_BURST_SECS }
+    }
+
+    /// Whether the sender is a component, or an administrator has named it. Other rooms send what anybody has written.
+    fn is_trusted(&self) -> bool {
+        self.cx.trust_of_server(self.sender) == Trust::Trusted && !self.cx.is_relay(self.sender)
+    }
+
     fn origin(&self) -> &str {
         self.cx.origin(self.sender)
     }
