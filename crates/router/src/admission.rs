@@ -51,6 +51,7 @@ impl Router {
             return FilterResult::Continue;
         };
         INBOX.count_refusal();
+        self.trace_session(session, stanza, crate::Step::InboxFull);
         // A contact is refused only when the client is far behind, which need not be the contact's fault. And the client
         // may have asked for an answer.
         let is_answer = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
@@ -63,6 +64,12 @@ impl Router {
     /// Like [`Self::admit`], for a stanza that may be a message of a room. A client cannot see that it has missed one. So it
     /// leaves the room, and is told why. It can enter again, and read the room's archive.
     pub(crate) fn admit_or_leave(self: &Arc<Self>, session: &Session, stanza: &Stanza) -> FilterResult {
+        self.note_room_viewers(session, stanza);
+        // The connection of a phone may be dead long before that is noticed.
+        let is_behind = session.has_push() && !session.inbox.is_nearly_empty(stanza.size());
+        if is_behind && crate::sleep::is_of_no_use_later(stanza) || !session.note_history(stanza) {
+            return FilterResult::Drop;
+        }
         let decision = self.admit(session, stanza);
         let is_missed = !decision.is_continue()
             && stanza.kind == Kind::Message(MessageType::Groupchat)

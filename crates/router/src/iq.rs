@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError};
+use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns};
 
 use crate::{
     Account, Answer, Delivery, FilterResult, Flow, IqSenders, Request, Router, Session, SessionEntry, To, Trust,
@@ -69,6 +69,12 @@ async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Resul
     {
         return Ok(());
     }
+    if let Some(account) = &account
+        && flow.stanza.kind == Kind::Iq(IqType::Result)
+        && flow.stanza.has("query", ns::REGISTER)
+    {
+        Box::pin(router.note_registration_form(account, &flow.stanza)).await;
+    }
     let is_stranger = is_request_of_stranger(router, flow, account.as_deref(), to);
     if is_stranger && router.trust_settings.load().iq_senders == IqSenders::Contacts {
         return no_recipient(flow);
@@ -96,18 +102,30 @@ fn is_request_of_stranger(router: &Router, flow: &Flow<'_>, account: Option<&Acc
     if !trust.is_stranger() || router.is_relay(from) {
         return false;
     }
-    match router.trust_settings.load().iq_senders {
+    let settings = router.trust_settings.load();
+    let mut open = settings.iq_recipients.iter().map(Jid::as_str);
+    if open.any(|open| open == to.bare_str() || open == to.domain()) {
+        return false;
+    }
+    match settings.iq_senders {
         IqSenders::Contacts => true,
-        IqSenders::Usual => trust == Trust::RemoteStranger || from.domain() != to.domain(),
+        IqSenders::Usual => is_unusual_sender(trust, from, to),
         IqSenders::Everybody => false,
     }
 }
 
+/// Whether a sender is neither trusted, nor a contact, nor a user of the recipient's host.
+pub(crate) fn is_unusual_sender(trust: Trust, from: &Jid, to: &Jid) -> bool {
+    trust == Trust::RemoteStranger || trust == Trust::LocalStranger && from.domain() != to.domain()
+}
+
 impl Session {
     /// Whether the sender of a request cannot have guessed the full JID. A client that has sent a message or directed
-    /// presence has shown it.
+    /// presence has shown it, and so has a non-anonymous room.
     pub(crate) fn is_known_to_sender(&self, request: &Stanza) -> bool {
-        self.has_flag(UNGUESSABLE_RESOURCE) || self.has_written_to_sender(request)
+        self.has_flag(UNGUESSABLE_RESOURCE)
+            || self.has_written_to_sender(request)
+            || request.from.as_ref().is_some_and(|from| self.is_shown_to(from))
     }
 }
 
@@ -119,7 +137,7 @@ fn is_on_other_node(router: &Router, flow: &Flow<'_>, to: &Jid) -> bool {
 
 /// Sends the stanza to the client, or to the node where the client is. Returns false, and leaves the stanza in the flow,
 /// if there is no such client, or if it must not get requests of this stranger.
-fn forward(router: &Router, flow: &mut Flow<'_>, to: &Jid, is_stranger: bool) -> Result<bool, StanzaError> {
+fn forward(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid, is_stranger: bool) -> Result<bool, StanzaError> {
     let _guard = router.cluster_state().routing_guard(to.bare_str());
     if let Some(session) = router.directory().find(to) {
         if is_stranger && !session.is_known_to_sender(&flow.stanza) {
@@ -130,7 +148,8 @@ fn forward(router: &Router, flow: &mut Flow<'_>, to: &Jid, is_stranger: bool) ->
             FilterResult::Drop => return Ok(true),
             FilterResult::Refuse(error) => return Err(error),
         }
-        match session.inbox.push(Delivery::new(flow.take_stanza())) {
+        let delivery = Delivery::new(flow.take_stanza());
+        match router.queue_watched(&session, delivery, |delivery| session.inbox.push(delivery)) {
             Ok(()) => return Ok(true),
             // The session may just have moved to another node.
             Err(refused) => flow.stanza = *refused.into_delivery().stanza,

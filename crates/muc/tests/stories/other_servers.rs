@@ -6,10 +6,13 @@ use std::sync::Arc;
 
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use router::{AnswerPermit, Context, Flow, Service, async_trait};
-use testkit::{other_servers::OtherServers, test_rooms::join};
+use testkit::{
+    other_servers::OtherServers,
+    test_rooms::{RoomHarness, join},
+};
 use tokio::sync::Mutex;
 
-use crate::support::{CRONE, FIRST, ROOM, coven, gone, present, says};
+use crate::support::{CRONE, FIRST, ROOM, SECOND, WICCA, configure, coven, gone, present, says};
 
 const ROSALINE: &str = "rosaline@elsewhere.example/mask";
 const NICK: &str = "coven@conference.localhost/rosaline";
@@ -123,4 +126,28 @@ async fn they_enter_when_the_queue_for_their_server_has_room() {
     });
     router.settled().await;
     assert!(crone.next_stanza().is_some());
+}
+
+#[tokio::test]
+async fn they_may_send_requests_to_the_real_addresses_that_a_non_anonymous_room_shows() {
+    // The owner sees all addresses in any room, but that does not show her own.
+    for (whois, is_delivered) in [("anyone", true), ("moderators", false)] {
+        let server = RoomHarness::open().await;
+        let _others = OtherServers::of(&server.harness.router);
+        let mut crone = server.occupant(CRONE, FIRST).await;
+        crone.sends(&configure(&[("muc#roomconfig_whois", whois)])).await;
+        let enters = join(NICK).replacen(' ', &format!(" from='{ROSALINE}' "), 1);
+        server.harness.arrives(&enters).await;
+        server.harness.router.settled().await;
+        let mut wicca = server.occupant(WICCA, SECOND).await;
+        for client in [&mut crone, &mut wicca] {
+            for (from, is_expected) in [(ROSALINE, is_delivered), ("tybalt@elsewhere.example/a", false)] {
+                client.skips();
+                let to = &client.session.jid;
+                let ping = format!("<iq type='get' id='p' from='{from}' to='{to}'><ping xmlns='urn:xmpp:ping'/></iq>");
+                server.harness.arrives(&ping).await;
+                assert_eq!(client.next_stanza().is_some(), is_expected, "{whois}: {ping}");
+            }
+        }
+    }
 }

@@ -146,17 +146,9 @@ impl Session {
         std::mem::take(&mut *self.directed.lock()).into_keys().collect()
     }
 
-    /// Whether the client has sent presence to an occupant JID of this room.
-    pub(crate) fn has_entered(&self, room: &Jid) -> bool {
-        let directed = self.directed.lock();
-        directed
-            .keys()
-            .any(|to| !to.is_bare() && to.bare_str() == room.bare_str())
-    }
-
     /// Bare JIDs of all who have learned the full JID, from a room or from the client.
     pub(super) fn informed(&self) -> Vec<String> {
-        let mut informed: Vec<String> = self.room_viewers.lock().iter().map(Jid::to_string).collect();
+        let mut informed = self.room_viewers();
         informed.extend(self.recipients.lock().iter().map(Jid::to_string));
         informed
     }

@@ -1,0 +1,85 @@
+//! Strangers to whom a room has shown the full JID of a session. They may send it requests: see `iq`.
+//!
+//! In a non-anonymous room, everybody sees the real JIDs of all others. So those whose JIDs a client gets there have
+//! got its own, too. That does not hold in other rooms, where a moderator sees without being seen.
+
+use std::mem;
+
+use protocol::{Element, Jid, Kind, MessageType, PresenceType, Stanza, ns};
+
+use super::EnteredRooms;
+use crate::{Router, Session, iq::is_unusual_sender};
+
+/// Maximum number of strangers that a session remembers for one room. The oldest are forgotten.
+const ROOM_MAX: usize = 250;
+/// The same for all its rooms.
+const SESSION_MAX: usize = 1000;
+/// Longest JID that is remembered, in bytes.
+const JID_BYTES_MAX: usize = 200;
+
+impl Router {
+    /// Notes what a room says about real JIDs in a stanza for a session (XEP-0045 §7.2.3, §10.2.1).
+    pub(crate) fn note_room_viewers(&self, session: &Session, stanza: &Stanza) {
+        let Some(from) = &stanza.from else { return };
+        let is_of_room = match stanza.kind {
+            Kind::Presence(kind) => kind == PresenceType::Available,
+            Kind::Message(MessageType::Groupchat) => from.is_bare(),
+            _ => false,
+        };
+        let x = is_of_room.then(|| stanza.find("x", ns::MUC_USER)).flatten();
+        // Most presence in a large room has neither a JID nor a status code, and need not be parsed for each occupant.
+        let Some(x) = x.filter(|x| x.bytes().windows(4).any(|text| matches!(text, b"jid=" | b"ode="))) else {
+            return;
+        };
+        let x = x.to_element();
+        let stranger = self.stranger_in(&x, session).filter(|_| !from.is_bare());
+        let rooms = &mut session.sleep.0.lock().rooms;
+        if let Some(stranger) = stranger {
+            rooms.add_stranger(from, stranger);
+        }
+        let has = |code| x.elements().any(|status| status.get("code") == Some(code));
+        if let Some(room) = rooms.find(from) {
+            room.is_non_anonymous = (room.is_non_anonymous || has("100") || has("172")) && !has("173");
+        }
+    }
+
+    /// The user whose real JID a room shows, unless that user may send requests anyway.
+    fn stranger_in(&self, x: &Element, session: &Session) -> Option<Jid> {
+        let shown = x.find("item", ns::MUC_USER)?.get("jid");
+        let user: Jid = shown.filter(|jid| jid.len() <= JID_BYTES_MAX)?.parse().ok()?;
+        is_unusual_sender(self.trust(&session.account, &user), &user, &session.jid).then(|| user.to_bare())
+    }
+}
+
+impl Session {
+    /// Whether a room has shown the full JID to this stranger.
+    pub(crate) fn is_shown_to(&self, sender: &Jid) -> bool {
+        let state = self.sleep.0.lock();
+        state.rooms.viewers().any(|viewer| viewer.as_str() == sender.bare_str())
+    }
+
+    /// Bare JIDs of all such strangers.
+    pub(crate) fn room_viewers(&self) -> Vec<String> {
+        self.sleep.0.lock().rooms.viewers().map(Jid::to_string).collect()
+    }
+}
+
+impl EnteredRooms {
+    fn viewers(&self) -> impl Iterator<Item = &Jid> {
+        let non_anonymous = self.0.iter().filter(|room| room.is_non_anonymous);
+        non_anonymous.flat_map(|room| &room.strangers)
+    }
+
+    fn add_stranger(&mut self, address: &Jid, stranger: Jid) {
+        let is_full = self.0.iter().map(|room| room.strangers.len()).sum::<usize>() >= SESSION_MAX;
+        let Some(room) = self.find(address).filter(|room| !room.strangers.contains(&stranger)) else {
+            return;
+        };
+        let mut strangers = mem::take(&mut room.strangers).into_vec();
+        strangers.push(stranger);
+        if is_full || strangers.len() > ROOM_MAX {
+            strangers.remove(0);
+        }
+        room.strangers = strangers.into();
+    }
+}
