@@ -6,6 +6,7 @@ use protocol::{
     Child, Condition, Element, IqType, Jid, Kind, StanzaError, ns,
     xep::{
         disco::{Identity, Info, Item, Items},
+        muc::OFFLINE_FEATURE,
         rsm::{PageInfo, PageRequest},
     },
 };
@@ -19,8 +20,11 @@ pub(crate) const TITLE: &str = "Chat rooms";
 /// Rooms in one answer.
 const ROOMS_MAX: u32 = 200;
 
+/// XEP-0307: Unique Room Names for Multi-User Chat.
+const UNIQUE: &str = "http://jabber.org/protocol/muc#unique";
+
 /// Features of the service.
-const FEATURES: [&str; 10] = [
+const FEATURES: [&str; 12] = [
     ns::MUC,
     "http://jabber.org/protocol/muc#stable_id",
     "http://jabber.org/protocol/muc#self-ping-optimization",
@@ -31,6 +35,8 @@ const FEATURES: [&str; 10] = [
     ns::OCCUPANT_ID,
     ns::RSM,
     ns::CHANNEL_SEARCH,
+    UNIQUE,
+    OFFLINE_FEATURE,
 ];
 
 /// Handles a stanza for the domain itself.
@@ -50,7 +56,8 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
     }
     let answer = match (payload.name.as_str(), payload.ns.as_str(), kind) {
         ("ping", ns::PING, IqType::Get) => None,
-        ("query", ns::DISCO_INFO, IqType::Get) => Some(info()),
+        ("query", ns::DISCO_INFO, IqType::Get) => Some(info(shared)),
+        ("unique", UNIQUE, IqType::Get) => Some(Element::new("unique", UNIQUE).text(secure_random::hex_id())),
         ("query", ns::DISCO_ITEMS, IqType::Get) => {
             let asker = flow.stanza.from.as_ref().unwrap_or(&service);
             Some(rooms(cx, shared, &service, &payload, list_bytes_max(cx, asker)).await?)
@@ -64,10 +71,12 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
     Ok(())
 }
 
-fn info() -> Element {
+fn info(shared: &Shared) -> Element {
+    let archive = shared.archive.get().map(|archive| archive.features());
+    let archive = archive.filter(|features| features.contains(&ns::MAM)).map(|_| ns::MAM);
     let info = Info {
         identities: vec![Identity::new("conference", "text", TITLE)],
-        features: FEATURES.map(str::to_owned).into(),
+        features: FEATURES.into_iter().chain(archive).map(str::to_owned).collect(),
         ..Info::default()
     };
     info.to_element()

@@ -5,7 +5,7 @@ use protocol::{
     xep::{
         data_forms::{Field, FieldKind, Form, FormKind},
         disco::{Identity, Info, Item, Items},
-        muc::INFO_FORM,
+        muc::{INFO_FORM, OFFLINE_FEATURE},
     },
 };
 
@@ -21,7 +21,7 @@ use crate::{
 const OWN_NICKNAME: &str = "x-roomuser-item";
 
 /// Features of every room.
-const FEATURES: [&str; 14] = [
+const FEATURES: [&str; 17] = [
     ns::MUC,
     // Messages come back with the id that the client gave them (§7.4).
     "http://jabber.org/protocol/muc#stable_id",
@@ -38,6 +38,9 @@ const FEATURES: [&str; 14] = [
     ns::RETRACT,
     "urn:xmpp:message-retract:1#tombstone",
     ns::MODERATE,
+    ns::OLD_RETRACT,
+    ns::OLD_MODERATE,
+    OFFLINE_FEATURE,
 ];
 
 /// Answers a request for information.
@@ -125,7 +128,6 @@ fn form(act: &Act<'_>) -> Form {
     let flag = |value: bool| Some(if value { "1" } else { "0" }.to_owned());
     let picture = act.room.avatar_hash.as_deref().map(str::to_owned);
     let fields = [
-        ("muc#roominfo_description", Some(room.description.clone())),
         ("muc#roominfo_subject", subject),
         ("muc#roominfo_subjectmod", flag(room.participants_may_change_subject)),
         ("muc#roominfo_occupants", Some(act.room.occupants.len().to_string())),
@@ -138,13 +140,26 @@ fn form(act: &Act<'_>) -> Form {
         ("muc#roomconfig_pubsub", Some(room.pubsub_node.clone())),
         ("muc#roomconfig_allowinvites", flag(room.members_may_invite)),
     ];
-    let mut form = Form::of_type(FormKind::Result, INFO_FORM);
+    // These two are there even if they are empty. Clients tell by them that a room has no name of its own.
+    let text = |var, value: &String| Field::new(var, FieldKind::TextSingle).value(value.clone());
+    let mut form = Form::of_type(FormKind::Result, INFO_FORM)
+        .field(text("muc#roomconfig_roomname", &room.title))
+        .field(text("muc#roominfo_description", &room.description));
     let known = fields
         .into_iter()
         .filter_map(|(var, value)| Some((var, value.filter(|value| !value.is_empty())?)));
     form.fields
-        .extend(known.map(|(var, value)| Field::new(var, FieldKind::TextSingle).value(value)));
+        .extend(known.map(|(var, value)| Field::new(var, kind_of(var)).value(value)));
     form
+}
+
+/// The registered type of a field (XEP-0045 §15.5, XEP-0486). Libraries check it.
+fn kind_of(var: &str) -> FieldKind {
+    match var {
+        "muc#roominfo_subjectmod" | "muc#roomconfig_allowinvites" => FieldKind::Boolean,
+        "muc#roominfo_avatarhash" => FieldKind::TextMulti,
+        _ => FieldKind::TextSingle,
+    }
 }
 
 fn subject(room: &RoomState) -> Option<String> {

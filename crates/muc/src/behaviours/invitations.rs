@@ -82,9 +82,14 @@ fn send(act: &mut Act<'_>, invitation: &Invitation) {
         .children_from(reason.map(|text| Element::new("reason", ns::MUC_USER).text(text)))
         .children_from(invitation.continuation.clone());
     let password = act.room.config.required_password();
+    // Many clients know only the element of a direct invitation (XEP-0249).
+    let direct = Element::new("x", ns::CONFERENCE)
+        .attr("jid", &act.room.address)
+        .maybe_attr("password", password)
+        .maybe_attr("reason", invitation.reason.as_ref());
     let password = password.map(|text| Element::new("password", ns::MUC_USER).text(text));
     let x = Element::new("x", ns::MUC_USER).child(invite).children_from(password);
-    let message = from_room(act, &x);
+    let message = from_room(act, &x).child(&direct);
     act.pass_on(vec![invitation.to.clone()], message);
 }
 

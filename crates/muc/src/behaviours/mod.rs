@@ -71,8 +71,8 @@ fn presence(act: &mut Act<'_>, request: PresenceRequest) -> Result<(), StanzaErr
 
 fn message(act: &mut Act<'_>, request: MessageRequest) -> Result<(), StanzaError> {
     match request {
-        MessageRequest::Speak => messages::speak(act),
-        MessageRequest::Retract(message) => retraction::retract(act, message),
+        MessageRequest::Speak => messages::speak(act, &[]),
+        MessageRequest::Retract(id) => retraction::retract(act, &id),
         MessageRequest::ChangeSubject => subject::change(act),
         MessageRequest::WritePrivately(nick) => private_messages::send(act, &nick),
         MessageRequest::Invite(invitations) => invitations::invite(act, &invitations),
@@ -105,7 +105,7 @@ fn iq(act: &mut Act<'_>, request: IqRequest) -> Result<Answer, StanzaError> {
         IqRequest::ReadRegistration => return registration::read(act),
         IqRequest::Register(form) => registration::register(act, &form)?,
         IqRequest::Unregister => registration::unregister(act)?,
-        IqRequest::ReadAvatar => return Ok(avatar::read(act)),
+        IqRequest::ReadAvatar => return avatar::read(act),
         IqRequest::SetAvatar(vcard) => avatar::set(act, vcard)?,
         IqRequest::Moderate { message, reason } => moderate(act, message, reason.as_deref())?,
         IqRequest::Create { form, .. } => configuration::create(act, &form)?,

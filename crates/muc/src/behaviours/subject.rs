@@ -1,6 +1,6 @@
 //! The subject of a room (XEP-0045 §7.2.15, §8.1).
 
-use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns};
+use protocol::{Condition, Element, MessageType, Stanza, StanzaError, ns, xep::stanza_id};
 
 use super::messages;
 use crate::{act::Act, rights::Right};
@@ -21,14 +21,19 @@ pub(super) fn change(act: &mut Act<'_>) -> Result<(), StanzaError> {
         let text = format!("a subject may have at most {} KiB", MESSAGE_BYTES_MAX / 1024);
         return Err(StanzaError::with_text(Condition::NotAcceptable, text));
     }
-    messages::send_to_all(act, &occupant);
+    messages::send_to_all(act, &occupant, &[]);
     Ok(())
 }
 
 /// Sends the subject to the sender, who has just entered. A room without one sends an empty subject.
 pub(super) fn send(act: &mut Act<'_>) {
     let message = match &act.room.subject {
-        Some(subject) => subject.old(&act.room.address),
+        // Without its IDs: a client would drop it as a repetition, or take it for the end of the archive.
+        Some(subject) => {
+            let mut message = subject.old(&act.room.address);
+            stanza_id::strip(&mut message, &act.room.address);
+            Stanza { id: None, ..message }
+        }
         None => Stanza::message(MessageType::Groupchat)
             .from(act.room.address.clone())
             .child(&Element::new("subject", ns::CLIENT)),

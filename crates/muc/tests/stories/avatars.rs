@@ -1,10 +1,17 @@
 //! Pictures of rooms (XEP-0486).
 
 use protocol::Condition;
+use testkit::test_rooms::join;
 
-use crate::support::{CRONE, HAG, ROOM, WICCA, coven, done, notice, refused};
+use crate::support::{CRONE, HAG, ROOM, SECOND, WICCA, coven, done, notice, refused};
 
 const PICTURE: &str = "<PHOTO><TYPE>image/png</TYPE><BINVAL>aGVsbG8=</BINVAL></PHOTO>";
+/// SHA-1 of its bytes.
+const HASH: &str = "aaf4c61ddcc5e8a2dabede0f3b482cd9aea9434d";
+
+fn picture(to: &str, hash: &str) -> String {
+    format!("<presence from='{ROOM}' to='{to}'><x xmlns='vcard-temp:x:update'><photo>{hash}</photo></x></presence>")
+}
 
 fn set(inside: &str) -> String {
     format!("<iq type='set' id='s' to='{ROOM}'><vCard xmlns='vcard-temp'>{inside}</vCard></iq>")
@@ -16,8 +23,13 @@ async fn an_owner_gives_the_room_a_picture_and_everybody_can_see_it() {
     assert_eq!(refused(&mut hag, &set(PICTURE)).await, Condition::Forbidden);
     crone.sends(&set(PICTURE)).await;
     crone.receives(&notice(CRONE, &[104]));
+    crone.receives(&picture(CRONE, HASH));
     crone.receives(&done("s", CRONE));
     wicca.receives(&notice(WICCA, &[104]));
+    wicca.receives(&picture(WICCA, HASH));
+    wicca.sends(&join(SECOND)).await;
+    let welcome: Vec<_> = std::iter::from_fn(|| wicca.next_stanza()).collect();
+    assert!(welcome.iter().any(|stanza| stanza.to_xml().contains(HASH)));
     hag.skips();
     let read = format!("<iq type='get' id='g' to='{ROOM}'><vCard xmlns='vcard-temp'/></iq>");
     let card = |inside: &str| {
@@ -28,10 +40,10 @@ async fn an_owner_gives_the_room_a_picture_and_everybody_can_see_it() {
     let info = format!("<iq type='get' id='i' to='{ROOM}'><query xmlns='http://jabber.org/protocol/disco#info'/></iq>");
     guest.sends(&info).await;
     let info = guest.next_stanza().expect("information").to_xml();
-    // SHA-1 of "hello", by its present name and by that of older clients.
-    let hash = "aaf4c61ddcc5e8a2dabede0f3b482cd9aea9434d";
-    assert_eq!(info.matches(hash).count(), 2, "{info}");
+    // By its present name and by that of older clients.
+    assert_eq!(info.matches(HASH).count(), 2, "{info}");
     crone.sends(&set("")).await;
-    hag.skips();
-    hag.asks(&read, &card("")).await;
+    hag.receives(&notice(HAG, &[104]));
+    hag.receives(&picture(HAG, ""));
+    assert_eq!(refused(&mut hag, &read).await, Condition::ItemNotFound);
 }

@@ -14,10 +14,18 @@ fn invite(to: &str) -> String {
     )
 }
 
-fn invited(to: &str, from: &str, more: &str) -> String {
+fn invited(to: &str, from: &str, password: &str) -> String {
+    let (more, attribute) = match password {
+        "" => Default::default(),
+        _ => (
+            format!("<password>{password}</password>"),
+            format!("password='{password}'"),
+        ),
+    };
     format!(
         "<message id='i' from='{ROOM}' to='{to}'><x xmlns='http://jabber.org/protocol/muc#user'><invite from='{from}'>\
-         <reason>This is the place for all good witches!</reason></invite>{more}</x></message>"
+         <reason>This is the place for all good witches!</reason></invite>{more}</x>\
+         <x xmlns='jabber:x:conference' jid='{ROOM}' reason='*' {attribute}/></message>"
     )
 }
 
@@ -34,11 +42,7 @@ async fn an_invitation_brings_the_password_and_can_be_declined() {
     wicca.skips();
     hag.skips();
     hag.sends(&invite("hecate@localhost")).await;
-    hecate.receives(&invited(
-        "hecate@localhost",
-        "hag66@localhost",
-        "<password>cauldronburn</password>",
-    ));
+    hecate.receives(&invited("hecate@localhost", "hag66@localhost", "cauldronburn"));
     hecate
         .sends(&format!(
             "<message id='d' to='{ROOM}'><x xmlns='http://jabber.org/protocol/muc#user'>\

@@ -40,6 +40,7 @@ async fn a_subject_alone_changes_the_subject_and_anything_else_is_a_message() {
             last.has("subject", "jabber:client") && !last.has("body", "jabber:client"),
             "{inside}"
         );
+        assert!(!last.has("stanza-id", "urn:xmpp:sid:0"), "{inside}");
         assert_eq!(is_set, changes, "{inside}: {}", last.to_xml());
     }
 }
