@@ -28,6 +28,7 @@ const PAGES: &[(&str, &str)] = &[
     ("offline", "/accounts/juliet@localhost/offline"),
     ("held", "/accounts/juliet@localhost/held"),
     ("abuse", "/abuse"),
+    ("trace", "/trace"),
     ("strangers", "/abuse/strangers"),
     ("archive", "/accounts/juliet@localhost/archive"),
     ("vcard", "/accounts/juliet@localhost/vcard"),

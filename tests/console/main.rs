@@ -93,5 +93,6 @@ mod setup;
 mod siege;
 mod spoofing;
 mod stored_markup;
+mod traces;
 mod uploads;
 mod wizard;

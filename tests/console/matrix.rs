@@ -53,6 +53,8 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("POST", "/accounts/{address}/held/release", CHANGE),
     ("POST", "/accounts/{address}/held/discard", CHANGE),
     ("GET", "/abuse", ALL),
+    ("GET", "/trace", OWNER),
+    ("POST", "/trace/search", OWNER),
     ("GET", "/abuse/strangers", ALL),
     ("POST", "/hosts/{host}/strangers", CHANGE),
     ("GET", "/accounts/{address}/archive", ALL),

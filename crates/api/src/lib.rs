@@ -90,6 +90,7 @@ pub use resources::{
         DiscardedMessages, HeldMessage, HeldMessages, HeldSender, ReleasedMessages, StrangerPolicy, Strangers,
     },
     tokens::{CreatedToken, Token, TokenList},
+    traces::{MessageTrace, MessageTraces, TraceGap, TraceStep},
     transfer::{ImportResult, OmittedData, RecordPage, RefusedAccount},
     warnings::{Warning, WarningList},
 };

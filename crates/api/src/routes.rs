@@ -18,7 +18,7 @@ use crate::{
         components, contacts, destroyed_rooms, devices, directories, files, groups, history, hosts, invitations,
         lockouts, logs, mail, members, nodes, offline, properties, published, published_nodes, registrations, reports,
         room_administrators, room_archives, room_groups, room_people, room_visits, rooms, s2s, search, senders, server,
-        sessions, statistics, strangers, tokens, transfer, vcards, warnings,
+        sessions, statistics, strangers, tokens, traces, transfer, vcards, warnings,
     },
 };
 
@@ -113,6 +113,7 @@ pub(crate) fn all() -> Vec<Route> {
         statistics::routes(),
         strangers::routes(),
         tokens::routes(),
+        traces::routes(),
         transfer::routes(),
         vcards::routes(),
         warnings::routes(),

@@ -9,6 +9,7 @@
 //! | state that outlives a connection, and the end of a session | `bound_stream` |
 //! | resumption (XEP-0198) | `stream_management`, `resume` |
 //! | resumption on another node of the cluster | `remote_resume` |
+//! | streams of phones that sleep | `sleep` |
 //! | inactive clients (XEP-0352) | `client_state` |
 //! | pause while the node is fenced | `fence` |
 //! | shutdown of the server | `shutdown` |
@@ -24,6 +25,7 @@ mod resume;
 mod session;
 mod settings;
 mod shutdown;
+mod sleep;
 mod stream_management;
 
 use std::sync::{Arc, Weak, atomic::AtomicBool};
@@ -196,6 +198,9 @@ impl Server {
     /// Discards a stanza whose sender was blocked while it waited for the client. Returns whether it did.
     fn discard_if_blocked(&self, session: &Session, delivery: &router::Delivery) -> bool {
         let is_blocked = self.router.blocklist().refuses(&delivery.stanza);
+        if is_blocked {
+            self.router.trace(&delivery.stanza, router::Step::BlockedByServer);
+        }
         if let (true, Some(row)) = (is_blocked, delivery.log_id) {
             self.router.discard_row(session, row);
         }

@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use protocol::{Element, Jid, StreamCondition, StreamError};
-use router::{Account, ClientInfo, Delivery, InboxEvent, Session};
+use router::{Account, ClientInfo, Delivery, InboxEvent, Session, SleepingStream};
 use storage::{AccountId, LogId};
 use stream::{
     HandledCountTooHigh, random_id,
@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 use crate::{
     Server,
     bound_stream::{BoundStream, end},
-    remote_resume,
+    remote_resume, sleep,
     stream_management::StreamManagement,
 };
 
@@ -140,10 +140,14 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
         let session = bound.session.clone();
         for delivery in bound.undelivered_mut() {
             server.router.store_delivery(&session, delivery).await;
-            announce_waiting(server, &session, [&*delivery]);
         }
         bound.keep_due(server.settings().held_presences);
         server.router.on_disconnected(&session);
+        if let Some(owner) = server.myself.upgrade().filter(|_| session.can_sleep()) {
+            // In a task of its own: this one is larger, and counts as a connection.
+            server.streams.spawn(sleep::keep(owner, bound));
+            return;
+        }
     }
     match wait(server, &mut bound).await {
         Some(claim) => claim.send(bound),
@@ -177,20 +181,10 @@ async fn wait(server: &Server, bound: &mut BoundStream) -> Option<Claim> {
                 InboxEvent::Rows => server.router.read_overflow(&session),
                 InboxEvent::Close(_) => return None,
             }
-            announce_waiting(server, &session, &bound.due);
             bound.keep_due(settings.held_presences);
         }
     };
     tokio::time::timeout(timeout, claimed).await.ok().flatten()
-}
-
-/// Tells the features which stanzas wait for a client without a connection.
-fn announce_waiting<'a>(server: &Server, session: &Session, waiting: impl IntoIterator<Item = &'a Delivery>) {
-    for delivery in waiting {
-        server
-            .router
-            .announce_waiting(&session.account, Some(session), &delivery.stanza);
-    }
 }
 
 /// A resumed stream, and the reply to the client.
@@ -204,6 +198,8 @@ pub(crate) enum ResumeError {
     /// The stream is unknown, belongs to another account or was not released in time. The client gets this `<failed/>`
     /// and can bind a resource.
     Failed(Element),
+    /// Like `Failed`, but the session with this resource still sleeps. The client's next session replaces it.
+    Asleep { failed: Element, resource: String },
     /// An error that ends the client's connection, such as an acknowledgement of stanzas that were never sent.
     Stream(StreamError),
 }
@@ -223,7 +219,10 @@ pub(crate) async fn take_over(
     request: &Element,
 ) -> Result<Resumed, ResumeError> {
     let version = client.credentials_version;
-    let resumed = claim_requested(server, account, client, request).await?;
+    let resumed = match claim_requested(server, account, client, request).await {
+        Err(ResumeError::Failed(failed)) => return Err(Box::pin(explain(server, account, request, failed)).await),
+        other => other?,
+    };
     // A change after this finds the session in the directory of this node, and closes it.
     match server.router.is_login_valid(account, version).await {
         Ok(true) => {
@@ -240,6 +239,22 @@ pub(crate) async fn take_over(
             let error = StreamError::with_text(StreamCondition::InternalServerError, text);
             Err(ResumeError::Stream(error))
         }
+    }
+}
+
+/// The error for a stream that was not resumed. Its session may still sleep, on any node or in the database.
+async fn explain(server: &Server, account: &Account, request: &Element, failed: Element) -> ResumeError {
+    let h = request.get("h").and_then(|h| h.parse().ok());
+    let ended = match request.get("previd").zip(h) {
+        Some((id, h)) => server.router.find_sleeping(account, id, h).await,
+        None => None,
+    };
+    match ended {
+        Some(SleepingStream { resource, handled }) => ResumeError::Asleep {
+            failed: handled.map_or(failed, |h| not_found(Some(h))),
+            resource,
+        },
+        None => ResumeError::Failed(failed),
     }
 }
 
@@ -322,7 +337,9 @@ pub(crate) async fn synchronize(
         return Ok(0);
     };
     session.set_connected();
-    let rows: Vec<LogId> = outbox.acknowledge(h)?.filter_map(|delivery| delivery.log_id).collect();
+    let received = outbox.acknowledge(h)?.inspect(|delivery| session.confirm(delivery));
+    let received = received.inspect(|it| server.router.trace_delivery(session, it, router::Step::Acknowledged));
+    let rows: Vec<LogId> = received.filter_map(|delivery| delivery.log_id).collect();
     server.acknowledge(session, rows);
     let unacked = outbox.take();
     // XEP-0352 §5: after the resumption the client is active, so it gets all stanzas that were held back.

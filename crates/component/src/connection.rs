@@ -15,10 +15,10 @@ use stream::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{Server, negotiation::shutting_down, service::not_connected};
+use crate::{Server, negotiation::shutting_down};
 
 /// Limits for the stanzas that wait for one component.
-const QUEUE: QueueLimits = QueueLimits {
+pub(crate) const QUEUE: QueueLimits = QueueLimits {
     stanzas: 10_000,
     bytes: 16 << 20,
 };
@@ -143,7 +143,7 @@ pub(crate) async fn serve(
     let end = stream.run(claim).await;
     server.forget(&component);
     for Waiting { stanza, .. } in component.queue.take_all() {
-        server.router.return_to_sender(&stanza, &not_connected()).await;
+        server.take_back(&stanza).await;
     }
     let (domain, text) = (&component.domain, end.as_ref().and_then(|error| error.text.as_deref()));
     tracing::info!(target: "component", domain, %address, text, "a component has disconnected");
@@ -214,7 +214,13 @@ impl ComponentStream<'_> {
             let event = tokio::select! {
                 event = poll_fn(|cx| self.stream.poll_event(cx, Some(&component.queue))) => event,
                 () = &mut lost => return None,
-                () = stopping.cancelled() => return Some(Some(shutting_down())),
+                () = stopping.cancelled() => {
+                    // Rooms have just told their occupants that they stop.
+                    for waiting in component.queue.take_all() {
+                        self.stream.connection().write_stanza(&waiting.stanza);
+                    }
+                    return Some(Some(shutting_down()));
+                }
                 () = component.closing.cancelled() => {
                     let text = "another connection has replaced this one, or the component was removed";
                     return Some(Some(StreamError::with_text(StreamCondition::Conflict, text)));
@@ -241,6 +247,9 @@ impl ComponentStream<'_> {
         match frame {
             Frame::Stanza(stanza) => self.stanza(stanza).await,
             Frame::Malformed(Malformed { stanza, error }) => {
+                if (stanza.from.as_ref()).is_some_and(|from| from.domain() == self.component.domain) {
+                    self.server.router.trace_malformed(&stanza, &error);
+                }
                 self.stream.connection().refuse(&stanza, &error);
                 Ok(())
             }

@@ -45,13 +45,23 @@ impl Service for ComponentService {
                 let text = "guests cannot write to this service; log in with an account";
                 Err(StanzaError::with_text(Condition::NotAllowed, text))
             }
-            Some(server) => server.send(cx, &flow.stanza),
+            Some(server) => {
+                monitoring::COMPONENT_STANZAS_SENT.increment();
+                server.send(&flow.stanza)
+            }
             None => Err(not_connected()),
         };
         match sent {
             Err(error) if expects_answer(&flow.stanza) => Err(error),
             _ => Ok(()),
         }
+    }
+
+    async fn wait_until_sent(&self, _from: &Jid, to: &Jid) -> bool {
+        // A connected component gets its queue before its stream is closed.
+        self.0
+            .upgrade()
+            .is_some_and(|server| server.node_of(to.domain()).is_some())
     }
 
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
@@ -74,7 +84,10 @@ impl Service for ComponentService {
         match postcard::from_bytes(&message) {
             Ok(Message::Stanza(xml)) => {
                 let Ok(stanza) = Stanza::parse(xml) else { return };
-                let pushed = server.push(&stanza).unwrap_or_else(|| Err(not_connected()));
+                let pushed = match server.router.retry_time(&stanza).is_zero() {
+                    true => server.push(&stanza).unwrap_or_else(|| Err(not_connected())),
+                    false => server.send(&stanza),
+                };
                 if let Err(error) = pushed {
                     let router = server.router.clone();
                     server
@@ -93,7 +106,7 @@ impl Service for ComponentService {
             if let Ok(Message::Stanza(xml)) = postcard::from_bytes(&message)
                 && let Ok(stanza) = Stanza::parse(xml)
             {
-                server.router.return_to_sender(&stanza, &not_connected()).await;
+                server.take_back(&stanza).await;
             }
         }
     }
@@ -101,13 +114,14 @@ impl Service for ComponentService {
 
 impl Server {
     /// Sends a stanza to the component of its recipient's domain, on whatever node that is connected.
-    fn send(&self, cx: &Context, stanza: &Stanza) -> Result<(), StanzaError> {
-        monitoring::COMPONENT_STANZAS_SENT.increment();
+    pub(crate) fn pass_on(&self, stanza: &Stanza) -> Result<(), StanzaError> {
         if let Some(pushed) = self.push(stanza) {
             return pushed;
         }
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
-        let node = self.node_of(domain).filter(|node| *node != cx.node());
+        let node = self
+            .node_of(domain)
+            .filter(|node| *node != self.router.context().node());
         let xml = stanza.to_xml();
         match node.is_some_and(|node| self.tell(node, &Message::Stanza(xml.as_bytes()))) {
             true => Ok(()),
@@ -119,7 +133,8 @@ impl Server {
     fn push(&self, stanza: &Stanza) -> Option<Result<(), StanzaError>> {
         let domain = stanza.to.as_ref().map_or("", Jid::domain);
         let component = self.connected.lock().get(domain).cloned();
-        component.map(|component| component.push(&self.router, stanza.clone()))
+        let pushed = component?.push(&self.router, stanza.clone());
+        Some(pushed.inspect(|()| self.router.trace_outgoing(stanza, router::Step::SentToComponent)))
     }
 
     /// Closes the connection of a component to this node.

@@ -23,6 +23,7 @@ const PEOPLE: &[Page] = &[
     ("/sessions", Label("Sessions")),
     ("/rooms", Label("Chat rooms")),
     ("/files", Label("Files")),
+    ("/trace", Label("Where is my message?")),
     ("/abuse", Label("Abuse")),
     ("/statistics", Label("Statistics")),
 ];
@@ -97,6 +98,10 @@ const SEARCH_WORDS: &[Page] = &[
         Label("approve reject waiting sign-up bots deleted reserved names##search"),
     ),
     ("/files", Label("uploads pictures attachments##search")),
+    (
+        "/trace",
+        Label("trace lost missing messages not delivered did not arrive late push notification##search"),
+    ),
     ("/abuse", Label("spam flood who floods senders limits attack##search")),
     ("/abuse/strangers", Label("spam refuse hold held only contacts##search")),
     ("/reports", Label("spam abuse##search")),

@@ -97,6 +97,7 @@ fn routes() -> Vec<Route> {
         pages::history::routes(),
         pages::administrators::routes(),
         pages::tokens::routes(),
+        pages::trace::routes(),
         pages::lockouts::routes(),
         pages::database::routes(),
         pages::logs::routes(),

@@ -92,6 +92,7 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     ("contacts.sales", Label("Contacts for sales")),
     ("contacts.status", Label("Status pages")),
     ("outage_status.files", Label("Files about outages")),
+    ("provider.details", Label("Facts for the list of providers")),
     ("vcard.audience", Label("Who can see vCards")),
     ("search.enabled", Label("Users can find each other by name")),
     ("version.shown", Label("Report the version of this server")),
@@ -99,6 +100,10 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     (
         "trust.iq_senders",
         Label("Calls and other requests reach a client from"),
+    ),
+    (
+        "trust.iq_recipients",
+        Label("Accounts and hosts that get requests from everybody"),
     ),
     ("offline.policy", Label("Messages for users who are offline")),
     (
@@ -309,6 +314,7 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     ),
     ("accounts.cached", Label("Accounts kept in memory")),
     ("sm.resume_secs", Label("Time to resume a lost connection")),
+    ("sm.sleep_secs", Label("Time that a phone may sleep")),
     ("sm.hand_over_secs", Label("Time to change to another server")),
     ("sm.max_unacked", Label("Maximum number of unacknowledged stanzas")),
     ("sm.max_unacked_bytes", Label("Maximum size of unacknowledged stanzas")),
@@ -395,6 +401,8 @@ pub(crate) const LABELS: &[(&str, Label)] = &[
     ("mail.sender", Label("Sender of mail")),
     ("mail.warn", Label("Mail addresses for serious warnings")),
     ("audit.keep_days", Label("The audit log is kept for")),
+    ("trace.keep_days", Label("Traces of messages are kept for")),
+    ("trace.max_bytes", Label("Space for traces of messages")),
     (
         "properties.history_keep_days",
         Label("The history of settings is kept for"),

@@ -50,7 +50,7 @@ pub(crate) const TOPICS: &[Topic] = &[
         slug: "about",
         title: Label("Information for users"),
         about: Label("Greetings, contact addresses, and news about outages."),
-        prefixes: &["greetings.", "contacts.", "outage_status."],
+        prefixes: &["greetings.", "contacts.", "outage_status.", "provider."],
     },
     Topic {
         slug: "privacy",
@@ -172,8 +172,8 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "administration",
         title: Label("Administration"),
-        about: Label("The console, and how long the audit log and the history are kept."),
-        prefixes: &["console.", "database.", "audit.", "properties."],
+        about: Label("The console, and how long the audit log, the history and the traces of messages are kept."),
+        prefixes: &["console.", "database.", "audit.", "trace.", "properties."],
     },
     Topic {
         slug: "more",
@@ -206,7 +206,7 @@ impl Topic {
 
 /// Whether the text of a property may have several lines.
 pub(crate) fn has_lines(name: &str) -> bool {
-    name.starts_with("greetings.")
+    name.starts_with("greetings.") || name == "provider.details"
 }
 
 #[cfg(test)]

@@ -121,6 +121,28 @@ pub(crate) async fn delete_expired(
     }
 }
 
+/// Writes the traces of messages, and deletes old ones. In a cluster the senior node deletes them.
+pub(crate) async fn keep_traces(
+    router: Arc<router::Router>,
+    clustering: Clustering,
+    node: String,
+    stop: CancellationToken,
+) {
+    let trimming = async {
+        let mut times = tokio::time::interval(Duration::from_secs(300));
+        while is_due(&mut times, &clustering, &node, &stop).await {
+            if let Err(error) = router.trim_traces().await {
+                tracing::warn!(%error, "could not delete old traces of messages; retrying in 5 min");
+            }
+        }
+    };
+    let work = async { tokio::join!(router.write_traces(), trimming) };
+    stop.run_until_cancelled(work).await;
+    if let Err(error) = router.end_traces().await {
+        tracing::warn!(%error, "could not write the last traces of messages");
+    }
+}
+
 /// Deletes the contents of expired files, and old invitations. In a cluster the senior node does this.
 pub(crate) async fn delete_expired_links(
     files: Files,

@@ -208,6 +208,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         rooms: Rooms::new(storage.clone(), rooms, audit.clone()),
         second_factors: SecondFactors::new(storage.clone(), audit.clone(), sealing.clone()),
         senders: Senders::new(storage.clone(), Arc::clone(&live)),
+        traces: ops::Traces::new(storage.clone(), Arc::clone(&live), audit.clone()),
         sessions: Sessions::new(storage.clone(), live, cluster, audit.clone()),
         warnings: Warnings::new(storage.clone(), clustering.clone(), servers.clone(), audit.clone()),
         servers,

@@ -8,12 +8,13 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use protocol::{Jid, Stanza};
 use router::{AckGuard, Context, FilterResult, WorkGuard, should_store};
 use tokio::{
-    sync::mpsc::UnboundedReceiver,
+    sync::{mpsc::UnboundedReceiver, watch},
     time::{Instant, sleep, timeout_at},
 };
 
 use crate::{
-    arrival::{ARRIVAL_MAX, Arrivals},
+    arrival::{ARRIVAL_MAX, Arrivals, departure},
+    lasting::is_remote,
     logged::Origin,
     ownership::Claimed,
     queues::Reserved,
@@ -58,6 +59,8 @@ pub(crate) struct Relay {
     reading_time: ReadingTime,
     slow_readers: SlowReaders,
     arrivals: Arrivals,
+    /// Held while this node stops and still serves remote occupants.
+    handing_over: Option<watch::Receiver<()>>,
 }
 
 /// Node that runs the room.
@@ -94,6 +97,7 @@ impl Relay {
             reading_time: ReadingTime::new(Instant::now()),
             slow_readers: SlowReaders::default(),
             arrivals: Arrivals::default(),
+            handing_over: None,
         }
     }
 
@@ -142,8 +146,28 @@ impl Relay {
             RelayEvent::Forget(address) => self.tell_room(RoomEvent::Forget(address)),
             RelayEvent::GroupsChanged(groups) => self.tell_room(RoomEvent::GroupsChanged(groups)),
             RelayEvent::RemoveBlocked(answer) => self.tell_room(RoomEvent::RemoveBlocked(answer)),
-            RelayEvent::Stop => self.tell_room(RoomEvent::Stop),
+            RelayEvent::Undelivered { node, deliveries } => self.tell_room(RoomEvent::Undelivered { node, deliveries }),
+            RelayEvent::Stop => self.stop().await,
         }
+        if self.handing_over.is_some() && self.remote_devices().next().is_none() {
+            self.handing_over = None;
+        }
+    }
+
+    /// Ends the room if it runs here. Otherwise its owner is asked to serve the remote occupants of this node.
+    async fn stop(&mut self) {
+        if matches!(self.owner, Owner::Here(_)) || !self.shared.is_stopping() || self.cx.nodes().is_empty() {
+            return self.tell_room(RoomEvent::Stop);
+        }
+        self.handing_over = Some(self.shared.handing_over.subscribe());
+        let departures: Vec<_> = self.remote_devices().map(|it| departure(it, &self.room)).collect();
+        for stanza in departures {
+            self.forward(ClientStanza::of_server(stanza)).await;
+        }
+    }
+
+    fn remote_devices(&self) -> impl Iterator<Item = &Jid> {
+        self.record.devices.keys().filter(|device| is_remote(&self.cx, device))
     }
 
     fn tell_room(&self, event: RoomEvent) {
@@ -416,6 +440,7 @@ impl Relay {
                 FilterResult::Continue => cx.send(stanza).await,
                 FilterResult::Drop => {}
                 FilterResult::Refuse(error) => {
+                    self.cx.trace_refusal(&stanza, &error);
                     if let Some(answer) = stanza.bounce(&error) {
                         self.cx.send(answer).await;
                     }
@@ -425,11 +450,7 @@ impl Relay {
     }
 
     async fn remove_slow_reader(&mut self, client: Jid) {
-        let removal = ClientStanza {
-            stanza: slow_readers::removal(&client, &self.room),
-            ack_guard: None,
-            reserved: Reserved::default(),
-        };
+        let removal = ClientStanza::of_server(slow_readers::removal(&client, &self.room));
         let number = self.forward(removal).await;
         self.slow_readers.add(client, number);
     }
@@ -456,8 +477,11 @@ impl Relay {
     async fn end_visit(&mut self, device: &Jid) {
         let stanzas = self.arrivals.end(device);
         self.send_all(device, stanzas).await;
-        let next = self.cx.node_of(device).filter(|node| *node != self.cx.node());
-        if let Some(next) = next {
+        let candidates = match self.shared.is_stopping() && is_remote(&self.cx, device) {
+            true => self.cx.nodes(),
+            false => Vec::from_iter(self.cx.node_of(device).filter(|node| *node != self.cx.node())),
+        };
+        for next in candidates {
             let content = Content::Delivered(device.clone());
             self.shared.send(&self.cx, next, &self.room, content);
         }

@@ -22,7 +22,10 @@ pub(crate) async fn answer(cx: &Context, shared: &Shared, room: &Jid, stanza: &S
     let answers = match try_answer(cx, shared, room, stanza).await {
         Ok(Some(answers)) => answers,
         Ok(None) => return false,
-        Err(error) => stanza.bounce(&error).into_iter().collect(),
+        Err(error) => {
+            cx.trace_refusal(stanza, &error);
+            stanza.bounce(&error).into_iter().collect()
+        }
     };
     for answer in answers {
         cx.send(answer).await;
@@ -44,15 +47,22 @@ async fn try_answer(
     let request = Request::decode(stanza, room)?;
     let sender = match (&request, &stanza.from) {
         (Request::Presence(PresenceRequest::Join(_)) | Request::Iq(IqRequest::Create { .. }), _) => return Ok(None),
-        (
-            Request::Presence(PresenceRequest::Leave) | Request::Ignore | Request::Undelivered | Request::Refusal(_),
-            _,
-        )
-        | (_, None) => return Ok(Some(Vec::new())),
+        (Request::Ignore | Request::Undelivered | Request::Refusal(_), _) | (_, None) => return Ok(Some(Vec::new())),
         (_, Some(sender)) => sender,
     };
     let host = shared.host_of(cx, room).ok_or_else(no_such_room)?;
     let permit = shared.loading.take(cx.origin(sender).to_owned(), 1).await;
+    // The room has lost its node, and the sender may be in it.
+    let is_occupied = cx
+        .storage()
+        .rooms()
+        .has_occupants(host, room.local().unwrap_or_default());
+    if (is_occupied.await).map_err(|error| cx.unavailable("looking up a room", &error))? {
+        return Ok(None);
+    }
+    if matches!(request, Request::Presence(PresenceRequest::Leave)) {
+        return Ok(Some(Vec::new()));
+    }
     let loaded = persist::load_without_messages(cx.storage(), host, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
     // A temporary room without people is left over from a crash, and so is one that is not open yet.

@@ -15,6 +15,7 @@
 //! | console logins and set-up | `console/` |
 //! | API tokens | `tokens` |
 //! | senders that write to strangers or hit limits | `senders` |
+//! | the way of each message between two addresses | `traces` |
 //! | addresses with failed logins | `lockouts` |
 //! | the block list of the server; shared lists | `blocklist/` |
 //! | connections with the servers of other domains; components | `remote_servers`, `components` |
@@ -70,6 +71,7 @@ mod session_control;
 mod sessions;
 mod setting;
 mod tokens;
+mod traces;
 mod warnings;
 
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
@@ -169,6 +171,7 @@ pub use storage::{
     PoolUsage, QueueUsage, Shared, SharedListState, SlowStatement, StrangerPolicy, TableUsage,
 };
 pub use tokens::{NewTokenRequest, TokenError, TokenInfo, Tokens};
+pub use traces::{GapInfo, StepInfo, TraceOutcome, TraceReport, TraceSearch, TracedMessage, Traces};
 pub use warnings::{Warning, WarningList, Warnings};
 
 use protocol::xep::Xep;

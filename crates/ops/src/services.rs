@@ -3,7 +3,7 @@
 use crate::{
     Accounts, Acme, Administrators, Audit, Backups, Blocklist, Certificates, ChatPage, Clustering, Components,
     Databases, Directories, Files, Groups, Hosts, Invitations, Lockouts, Logins, Logs, Mail, Properties, RemoteServers,
-    Rooms, SecondFactors, Senders, Servers, Sessions, Tokens, Warnings,
+    Rooms, SecondFactors, Senders, Servers, Sessions, Tokens, Traces, Warnings,
 };
 
 /// All operations for administrators. The console, the REST API and ad-hoc commands share them.
@@ -65,6 +65,8 @@ pub struct Services {
     pub sessions: Sessions,
     /// Tokens for the API.
     pub tokens: Tokens,
+    /// Traces of messages.
+    pub traces: Traces,
     /// Warnings, which administrators can dismiss.
     pub warnings: Warnings,
 }

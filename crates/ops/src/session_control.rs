@@ -3,7 +3,7 @@
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError};
-use router::{Released, Removed, RequestError, Router, SenderList, Share};
+use router::{FoundTraces, Released, Removed, RequestError, Router, SenderList, Share, TraceQuery};
 use storage::{AccountId, Clock, HostId, SystemClock};
 use text::Text;
 
@@ -64,6 +64,11 @@ pub trait SessionControl: Send + Sync {
 
     /// Removes what an account has left waiting for others: [`Router::remove_sent_by`].
     fn remove_sent_by<'a>(&'a self, _sender: &'a Jid, _removed: &'a mut Removed) -> Change<'a, bool> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    /// Finds the messages between two addresses, on all nodes.
+    fn find_traces<'a>(&'a self, _query: &'a TraceQuery) -> Change<'a, FoundTraces> {
         Box::pin(std::future::ready(Err(OpsError::NoServer)))
     }
 
@@ -267,6 +272,10 @@ impl SessionControl for LocalSessions {
     fn release_held<'a>(&'a self, account: &'a Jid, id: AccountId, peer: Option<&'a str>) -> Change<'a, Released> {
         let account = self.0.accounts().get_or_insert(id, account);
         Box::pin(async move { Ok(self.0.release_held(&account, peer).await?) })
+    }
+
+    fn find_traces<'a>(&'a self, query: &'a TraceQuery) -> Change<'a, FoundTraces> {
+        Box::pin(async { Ok(self.0.find_traces(query).await?) })
     }
 
     fn senders(&self) -> Change<'_, SenderList> {

@@ -20,7 +20,7 @@ use protocol::{
 use storage::LogId;
 
 use crate::{
-    Account, Flow, Router, Session, SessionEntry, deliver,
+    Account, Delivery, Flow, Router, Session, SessionEntry, deliver,
     directory::Sessions,
     message_rules::should_copy,
     message_store,
@@ -128,7 +128,7 @@ pub(crate) fn for_session(session: &Session, message: Stanza) -> Stanza {
 
 impl Router {
     /// Sends copies of a message from a client to the account's other clients. `row` is that of the account's archive.
-    pub(crate) fn copy_sent(&self, session: &Session, message: &Stanza, row: Option<LogId>) {
+    pub(crate) fn copy_sent(self: &Arc<Self>, session: &Session, message: &Stanza, row: Option<LogId>) {
         if let Some(to) = &message.to
             && should_copy(message, Carbon::Sent)
             && self.copy_to_others(session, Carbon::Sent, message, row)
@@ -138,7 +138,7 @@ impl Router {
     }
 
     /// Sends copies of an error to the account's other clients, if they have a copy of the message that it answers.
-    pub(crate) fn copy_error(&self, session: &Session, error: &Stanza) {
+    pub(crate) fn copy_error(self: &Arc<Self>, session: &Session, error: &Stanza) {
         if is_copied(error, Some(session)) {
             self.copy_to_others(session, Carbon::Received, error, None);
         }
@@ -146,7 +146,7 @@ impl Router {
 
     /// Sends copies of a message that no client takes, because all have a negative priority or none (§6.1). `row` is that
     /// of the message, if it waits in the log.
-    pub(crate) async fn copy_waiting(&self, flow: &Flow<'_>, account: &Account, row: Option<LogId>) {
+    pub(crate) async fn copy_waiting(self: &Arc<Self>, flow: &mut Flow<'_>, account: &Account, row: Option<LogId>) {
         let is_copied = flow.hops == 0 && should_copy(&flow.stanza, Carbon::Received);
         if !is_copied || !self.has_sessions(&account.jid) {
             return;
@@ -154,35 +154,45 @@ impl Router {
         // A client that has become available meanwhile has got the message itself.
         let _lock = account.delivery_lock().await;
         let sender = flow.sender.map(|sender| &sender.jid);
-        self.copy_to_devices(account, Carbon::Received, &flow.stanza, row, |jid, priority| {
+        let copies = self.copy_to_devices(account, Carbon::Received, &flow.stanza, row, |jid, priority| {
             sender == Some(jid) || priority.is_some_and(|priority| priority >= 0)
         });
+        copies.local.iter().for_each(|session| flow.note_reached(&session.jid));
+        copies.remote.iter().for_each(|entry| flow.note_reached(&entry.jid));
     }
 
     /// Sends copies to the account's other clients. Returns whether there are any.
-    fn copy_to_others(&self, session: &Session, direction: Carbon, message: &Stanza, row: Option<LogId>) -> bool {
-        self.copy_to_devices(&session.account, direction, message, row, |jid, _| *jid == session.jid)
+    fn copy_to_others(
+        self: &Arc<Self>,
+        session: &Session,
+        direction: Carbon,
+        message: &Stanza,
+        row: Option<LogId>,
+    ) -> bool {
+        let copies = self.copy_to_devices(&session.account, direction, message, row, |jid, _| *jid == session.jid);
+        !copies.is_empty()
     }
 
-    /// Sends copies to the account's clients for which `is_left_out` is false; each other node gets one. Returns whether
-    /// there are any.
+    /// Sends copies to the account's clients for which `is_left_out` is false; each other node gets one. Returns these
+    /// clients.
     fn copy_to_devices(
-        &self,
+        self: &Arc<Self>,
         account: &Account,
         direction: Carbon,
         message: &Stanza,
         row: Option<LogId>,
         is_left_out: impl Fn(&Jid, Option<i8>) -> bool,
-    ) -> bool {
+    ) -> CopyRecipients {
         let cluster_state = self.cluster_state();
         let _guard = cluster_state.routing_guard(account.jid.as_str());
         let sessions = self.directory().sessions(account.jid.as_str());
         let entries = cluster_state.remote_sessions.of(account.jid.as_str());
         let recipients = CopyRecipients::among(&sessions, &entries, is_left_out);
         if recipients.is_empty() {
-            return false;
+            return recipients;
         }
         let copy = copy_with_id(account, direction, message, row);
+        let trace = Some(self.trace_for(account, message));
         for session in &recipients.local {
             if !self.admit(session, &copy).is_continue() {
                 continue;
@@ -190,14 +200,18 @@ impl Router {
             if direction == Carbon::Received {
                 session.note_archive_read(row);
             }
-            deliver::send_to_session(self, session, copy.clone().to(session.jid.clone()));
+            let delivery = self.with_trace(session, Delivery::new(copy.clone().to(session.jid.clone())), trace);
+            if let Err(refused) = self.queue_watched(session, delivery, |delivery| session.inbox.push(delivery)) {
+                // The session may just have moved to another node.
+                deliver::send_to_session(self, session, *refused.into_delivery().stanza);
+            }
         }
         let stanza = frame::bytes(&copy);
         for entries in recipients.remote.chunk_by(|one, other| one.node == other.node) {
             let to = targets(entries);
             cluster_state.send(entries[0].node, &Frame::Copies { to, stanza: &stanza });
         }
-        true
+        recipients
     }
 }
 

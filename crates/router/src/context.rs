@@ -64,6 +64,14 @@ impl Context {
         self.router.services().find(to.domain())?.reserve_answer(from, to).await
     }
 
+    /// Waits until the stanzas for somebody who is no client of this server have left it: [`Service::wait_until_sent`].
+    pub async fn wait_until_sent(&self, from: &Jid, to: &Jid) -> bool {
+        match self.router.services().find(to.domain()) {
+            Some(service) => service.wait_until_sent(from, to).await,
+            None => false,
+        }
+    }
+
     /// Connects a service with the same service on other nodes: [`Services::connect`](crate::Services::connect).
     ///
     /// # Panics
@@ -147,7 +155,10 @@ impl Context {
         let id = self.router.storage().log().next_id();
         let is_archived = self.router.is_archived(account, stanza, LogDirection::Received);
         message_store::append(&self.router, account, id, stanza, is_archived, ack_guard)?;
-        self.router.announce_waiting(account, None, stanza);
+        if is_archived {
+            self.trace(stanza, crate::Step::Archived);
+        }
+        self.trace(stanza, crate::Step::StoredOffline);
         Ok(id)
     }
 

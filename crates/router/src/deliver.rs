@@ -5,23 +5,26 @@
 //! | choice of sessions (RFC 6121 §8.5) | `recipients` |
 //! | delivery to live sessions, and the message log | `live` |
 //! | stanzas for sessions on other nodes | `nodes` |
+//! | messages that arrive once for each device | `repeats` |
 
 mod live;
 mod nodes;
 mod recipients;
+mod repeats;
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, StanzaError};
+use protocol::{Condition, Jid, Kind, MessageType, StanzaError};
 
 use crate::{
-    Account, FilterResult, Flow, Router, Side, UndeliveredMessage, expects_answer, message_rules::should_store,
+    Account, FilterResult, Flow, Router, Side, Step, UndeliveredMessage, expects_answer, message_rules::should_store,
     message_store,
 };
 use live::{DeliveryOutcome, deliver_live};
 pub(crate) use nodes::{send_frame, send_to_node, send_to_session};
 pub(crate) use recipients::remote_sessions;
 use recipients::{Route, find_route};
+pub(crate) use repeats::Repeats;
 
 /// Delivers a message. Without a recipient it is for the sender's own account (RFC 6120 §10.3.1).
 pub(crate) async fn message(router: &Arc<Router>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
@@ -62,9 +65,25 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
     };
     let is_admitted = match &account {
         Some(account) => filter_received(router, flow, account).await?,
-        None => filter_for_unknown(router, flow)?,
+        None => {
+            router.trace_flow(flow, Step::UnknownAccount);
+            filter_for_unknown(router, flow)?
+        }
     };
     if !is_admitted || !router.screen_message(flow, account.as_ref(), to).await? {
+        return Ok(());
+    }
+    if let Some(account) = &account
+        && flow.stanza.kind == Kind::Message(MessageType::Groupchat)
+        && flow.hops == 0
+        && router.take_room_message(&flow.stanza, account).await?
+    {
+        return Ok(());
+    }
+    flow.fingerprint = router.repeats.fingerprint(flow, to);
+    if let Some(account) = &account
+        && live::deliver_repeat(router, flow, account, to)
+    {
         return Ok(());
     }
     if let Some(account) = &account
@@ -72,14 +91,22 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
     {
         return Ok(());
     }
+    if let Some(account) = &account {
+        router.note_devices(flow, account, to);
+    }
     let outcome = deliver_to_sessions(router, flow, account.as_ref(), to)?;
     match (outcome, account) {
-        (DeliveryOutcome::Done, _) => Ok(()),
+        (DeliveryOutcome::Done, None) => Ok(()),
+        (DeliveryOutcome::Done, Some(account)) => {
+            router.wake_unreached(flow, &account);
+            Ok(())
+        }
         // The row makes it an offline message already.
         (DeliveryOutcome::StoredOnly(row), Some(account)) => {
+            router.trace_flow(flow, Step::StoredOffline);
             account.in_flight().abandon(row);
             account.mark_waiting(row);
-            router.announce_waiting(&account, None, &flow.stanza);
+            router.wake_unreached(flow, &account);
             router.replay_again(&account).await;
             Ok(())
         }
@@ -128,8 +155,14 @@ fn deliver_to_sessions(
         (Route::Sessions(recipients), Some(account)) => deliver_live(router, flow, account, to, recipients),
         // An account that does not exist is treated like one that is offline (RFC 6121 §8.5.1).
         (Route::Offline | Route::Sessions(_), _) => Ok(DeliveryOutcome::Undelivered),
-        (Route::Bounce, _) => Err(Condition::ServiceUnavailable.into()),
-        (Route::Drop, _) => Ok(DeliveryOutcome::Done),
+        (Route::Bounce, _) => {
+            router.trace_flow(flow, Step::NotStored);
+            Err(Condition::ServiceUnavailable.into())
+        }
+        (Route::Drop, _) => {
+            router.trace_flow(flow, Step::NotStored);
+            Ok(DeliveryOutcome::Done)
+        }
     }
 }
 
@@ -146,8 +179,14 @@ pub(crate) async fn filter_received<'a>(
     if !router.admit_remote_stranger(flow, Some(account))? {
         return Ok(false);
     }
+    router.review_trace(flow);
     flow.recipient = Some(account.clone());
-    match router.features().filter(Side::Receiving, flow) {
+    let result = router.features().filter(Side::Receiving, flow);
+    let is_blocked = |from: &Jid| account.loaded().is_some_and(|profile| profile.blocked().matches(from));
+    if !result.is_continue() && flow.stanza.from.as_ref().is_some_and(is_blocked) {
+        router.trace_flow(flow, Step::BlockedByRecipient);
+    }
+    match result {
         FilterResult::Continue => Ok(true),
         FilterResult::Drop => Ok(false),
         FilterResult::Refuse(error) => Err(error),
@@ -180,8 +219,18 @@ async fn store_undelivered(
         .await;
     message_store::throttle_sender(router, flow);
     let row = stored?;
+    if let Some(row) = row {
+        router.repeats.add_first(flow, row, std::iter::empty());
+    }
     if let Some(account) = account {
         router.copy_waiting(flow, &account, row).await;
+        if row.is_some() {
+            if flow.unreached.is_none() && flow.hops == 0 {
+                let has_none = account.push_devices(|_| true).is_empty();
+                router.trace_flow(flow, if has_none { Step::NoPushService } else { Step::NoPushForKind });
+            }
+            router.wake_unreached(flow, &account);
+        }
     }
     Ok(())
 }

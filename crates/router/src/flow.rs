@@ -8,7 +8,7 @@ use std::sync::{
 use parking_lot::Mutex;
 use protocol::{Element, IqType, Jid, Kind, Stanza};
 
-use crate::{Account, AckGuard, Context, Session, To, pending_acks::StanzaNumber};
+use crate::{Account, AckGuard, Context, Session, To, pending_acks::StanzaNumber, push::Unreached};
 
 /// A stanza on its way through this server.
 pub struct Flow<'a> {
@@ -36,6 +36,12 @@ pub struct Flow<'a> {
     pub(crate) is_counted: bool,
     /// ID under which the message was held, if it is being released.
     pub(crate) held_id: Option<storage::LogId>,
+    /// Hash of a message that may arrive once for each device: see `deliver::repeats`.
+    pub(crate) fingerprint: Option<u64>,
+    /// Devices with push whose sessions have not got the message so far.
+    pub(crate) unreached: Option<Box<Unreached>>,
+    /// The trace of the stanza, once it is known.
+    pub(crate) trace: Option<crate::Trace>,
     /// Stanzas to send after this one.
     pub(crate) effects: Vec<Stanza>,
     /// Locks to hold until these are sent.
@@ -62,6 +68,9 @@ impl<'a> Flow<'a> {
             local_only: false,
             is_counted: false,
             held_id: None,
+            trace: None,
+            fingerprint: None,
+            unreached: None,
             effects: Vec::new(),
             locks: Vec::new(),
         }

@@ -75,6 +75,7 @@ impl Router {
     ) -> Result<(), StanzaError> {
         let stored = self.store_held(account, author, message).await;
         stored.map_err(|error| self.unavailable("holding a message", &error))??;
+        self.trace(message, crate::Step::Held);
         // The message is stored, so its sender must not get an error now.
         log_failure(self.send_notice(account).await);
         Ok(())
@@ -178,6 +179,7 @@ impl Router {
             tracing::error!(target: "router", id = %message.id, "a held message is damaged");
             return false;
         };
+        self.trace(&stanza, crate::Step::Released);
         let mut flow = Flow::new(stanza, None);
         flow.held_id = Some(message.id);
         // The recipient wants it, so the share of strangers does not apply.

@@ -11,6 +11,7 @@
 //! | choosing the service of the recipient's domain | `service`, `hosts` |
 //! | streams with many senders: order of their stanzas, and errors for them | `sender_queues`, `undeliverable` |
 //! | messages: filters of the recipient, and the choice of sessions | `deliver`; copies for other clients: `carbons` |
+//! | messages of rooms for members who are absent | `absent_members` |
 //! | contacts and strangers; senders that hit limits | `trust`, `senders` |
 //! | lower limits for young accounts and guests | `young` |
 //! | messages of strangers that are refused or held | `strangers`, `held` |
@@ -19,6 +20,7 @@
 //! | room for strangers and contacts in the inbox of a session | `admission` |
 //! | queries of archives | `archive` |
 //! | which messages are stored, archived and copied | `message_rules` |
+//! | devices that a stanza wakes | `push` |
 //! | IQs, and requests sent by the server itself | `iq`, `pending_requests` |
 //! | presence | `presence` |
 //! | stored messages, and acknowledgements that wait for the database | `message_store`, `pending_acks`, `in_flight` |
@@ -26,7 +28,9 @@
 //! | start and end of a session | `bind`, `session_end` |
 //! | replay of stored messages | `available`, without those of `archive_reads` |
 //! | sessions that a login above the session limit replaces | `suspended` |
+//! | sessions of phones that have no connection for days | `sleep` |
 //! | live sessions | `directory`, `session`, `session_counts`, `session_stats`, `stanza_capture`, `recent_recipients` |
+//! | the way of each message, for operators | `trace` |
 //! | accounts in memory | `accounts`, `account` |
 //! | accounts that see each other's presence | `audience` |
 //! | accounts and hosts that are deleted | `removal` |
@@ -38,6 +42,7 @@
 //! A [`Feature`] filters stanzas and answers requests; a [`Service`] receives all stanzas for a domain. Both act
 //! through their [`Context`].
 
+mod absent_members;
 mod account;
 mod accounts;
 mod admission;
@@ -74,6 +79,7 @@ mod peers;
 mod pending_acks;
 mod pending_requests;
 mod presence;
+mod push;
 mod recent_recipients;
 mod remote_strangers;
 mod removal;
@@ -87,10 +93,12 @@ mod session_end;
 mod session_stats;
 mod settings;
 mod sharing;
+mod sleep;
 mod slow_stanzas;
 mod stanza_capture;
 mod strangers;
 mod suspended;
+mod trace;
 mod trust;
 mod undeliverable;
 mod young;
@@ -137,6 +145,7 @@ pub use peers::{
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
 pub use protocol::xep::Xep;
+pub use push::{Alert, must_see};
 pub use sender_queues::SenderQueues;
 pub use senders::{SenderCounts, SenderKind, SenderList, Suspicion};
 pub use service::{AnswerPermit, DomainTaken, Registration, Service, Services};
@@ -144,11 +153,13 @@ pub use session::{ClientInfo, ClientTls, Session};
 pub use session_stats::{Acks, SessionStats, Traffic};
 pub use settings::{IqSenders, Settings, TrustSettings};
 pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, SharingChange, SharingIndex, View};
+pub use sleep::{LostStream, SleepEvent, Sleeper, SleepingStream};
 pub use stanza_capture::{
     CAPTURED_BYTES_MAX, CAPTURED_STANZAS_MAX, CaptureBatch, CapturedStanza, Direction, StanzaCapture,
 };
+pub use trace::{FoundMessage, FoundStep, FoundTraces, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSettings};
 pub use trust::{Sender, Trust};
-pub use undeliverable::{expects_answer, in_doubt, is_in_doubt};
+pub use undeliverable::{ROOM_RETRY_TIME, expects_answer, in_doubt, is_in_doubt};
 pub use young::YoungLimits;
 
 /// Limits that this crate enforces.
@@ -164,6 +175,11 @@ pub const LIMITS: &[&limits::Limit] = &[
     &held::WRITES,
     &missing_accounts::REMEMBERED,
     &archive::READS,
+    &trace::SHARES,
+    &trace::UNWRITTEN,
+    &sleep::BACKLOG,
+    &sleep::KEPT,
+    &sleep::UNWRITTEN,
     &young::RECIPIENTS,
     &young::ROOMS,
     &young::UPLOADS,
@@ -189,7 +205,11 @@ pub struct Router {
     features: Features,
     pending_requests: PendingRequests,
     archive_reads: limits::Budget<String>,
+    repeats: deliver::Repeats,
     senders: senders::Senders,
+    sleep: sleep::Sleep,
+    trace_buffers: trace::Buffers,
+    trace_writer: tokio::sync::Mutex<trace::Writer>,
     remote_strangers: remote_strangers::RemoteStrangers,
     held_writes: limits::Budget<String>,
     held_for_nobody: MissingAccounts<held::Usage>,
@@ -221,8 +241,11 @@ impl Router {
         );
         let services = Services::new(hosts.clone());
         services.connect(Arc::new(senders::NodeRequests));
+        services.connect(Arc::new(trace::NodeRequests));
         services.connect(Arc::new(blocklist::BlocklistService));
         Arc::new(Self {
+            trace_buffers: trace::Buffers::new(settings.trace, storage.now_micros()),
+            trace_writer: tokio::sync::Mutex::default(),
             services,
             blocklist: blocklist::BlocklistState::default(),
             accounts,
@@ -232,7 +255,9 @@ impl Router {
             features: Features::new(features),
             pending_requests: PendingRequests::default(),
             archive_reads: archive::reads(),
+            repeats: deliver::Repeats::default(),
             senders: senders::Senders::default(),
+            sleep: sleep::Sleep::default(),
             remote_strangers: remote_strangers::RemoteStrangers::default(),
             held_writes: held::writes(),
             held_for_nobody: MissingAccounts::default(),

@@ -142,6 +142,7 @@ impl Router {
         };
         let Err(text) = admitted else { return Ok(true) };
         self.note_excess(sender, limit);
+        self.trace_flow(flow, crate::Step::RateExceeded);
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
 }

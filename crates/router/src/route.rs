@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError};
+use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::LogDirection;
 
 use crate::{
-    FilterResult, Flow, Router, Session, Side, deliver, message_store, panics::catch_panic, pending_acks::StanzaNumber,
+    FilterResult, Flow, Router, Session, Side, Step, deliver, message_store, panics::catch_panic, pending_acks::StanzaNumber,
 };
 
 impl Router {
@@ -14,6 +14,8 @@ impl Router {
     pub(crate) async fn handle(self: Arc<Self>, sender: Arc<Session>, stanza: Stanza, number: Option<StanzaNumber>) {
         let mut flow = Flow::new(stanza, Some(&sender));
         flow.number = number;
+        self.begin_trace(&mut flow);
+        self.trace_returned_error(&flow.stanza);
         let outcome = match sender.account.profile(self.storage()).await {
             Ok(_) => catch_panic(self.send_for_client(&mut flow)).await,
             Err(error) => Err(self.unavailable("loading the sender's account", &error)),
@@ -40,6 +42,9 @@ impl Router {
         note_recipient(flow);
         if self.send_copies(flow).await? {
             return Ok(());
+        }
+        if flow.stanza.kind == Kind::Iq(IqType::Set) && flow.stanza.has("query", ns::REGISTER) {
+            Box::pin(self.note_room_registration(flow)).await?;
         }
         self.note_correspondent(flow);
         self.keep_sent(flow)?;
@@ -74,6 +79,7 @@ impl Router {
                 flow.ack_guard(),
             )?);
             flow.keep_commit();
+            self.trace_flow(flow, Step::ArchivedForSender);
             message_store::throttle_sender(self, flow);
         }
         self.copy_sent(sender, &flow.stanza, row);
@@ -89,7 +95,10 @@ impl Router {
         match (self.features().handling_sent(kind), flow.sender) {
             (Some(feature), Some(sender)) => {
                 let cx = self.context_for(flow.initiator().cloned());
-                feature.presence_sent(&cx, sender, flow.stanza.clone()).await
+                self.note_sent_presence(sender, &flow.stanza);
+                let outcome = feature.presence_sent(&cx, sender, flow.stanza.clone()).await;
+                self.update_record(sender);
+                outcome
             }
             _ if flow.stanza.to.is_none() => Ok(()),
             _ => self.dispatch(flow).await,
@@ -98,13 +107,15 @@ impl Router {
 
     /// Routes a stanza created by the server or a feature. It has both addresses.
     pub async fn route(self: &Arc<Self>, stanza: Stanza) {
-        self.route_flow(Flow::new(stanza, None)).await;
+        self.trace_returned_error(&stanza);
+        self.route_for(stanza, None).await;
     }
 
     /// Like [`Self::route`], with the [initiator](Flow::initiator) of the stanza.
     pub(crate) async fn route_for(self: &Arc<Self>, stanza: Stanza, initiator: Option<Jid>) {
         let mut flow = Flow::new(stanza, None);
         flow.initiator = initiator;
+        self.begin_trace(&mut flow);
         self.route_flow(flow).await;
     }
 
@@ -124,6 +135,7 @@ impl Router {
     pub(crate) async fn finish(self: &Arc<Self>, mut flow: Flow<'_>, outcome: Result<(), StanzaError>) {
         if let Err(error) = outcome {
             flow.release_acknowledgement();
+            self.trace_refusal(&flow.stanza, &error);
             self.bounce(&flow.stanza, flow.sender, &error).await;
         }
         for effect in std::mem::take(&mut flow.effects) {

@@ -22,6 +22,7 @@ impl Router {
     pub fn on_disconnected(self: &Arc<Self>, session: &Session) {
         session.stats.set_connected(false);
         session.inbox.set_away(true);
+        self.wake_unconfirmed(session);
         let account = &session.account;
         for (row, origins) in account.in_flight().disconnect(session.generation) {
             self.notify_released(account, &origins, row, RowOutcome::Disconnected);
@@ -55,13 +56,15 @@ impl Router {
         let held = (is_replay_due || !waiting.is_empty()).then(|| self.hold_messages_of_others(session));
         for one in &mut waiting {
             if let Waiting::Whole(delivery) = one {
+                self.trace_delivery(session, delivery, crate::Step::NotAcknowledged);
                 self.store_delivery(session, delivery).await;
             }
         }
         // A client that logs in now gets them in order, too.
         self.on_disconnected(session);
         let cx = self.context_for(Some(session.account.jid.clone()));
-        for feature in self.features().iter() {
+        let goes_on = self.end_or_keep_record(session);
+        for feature in self.features().iter().filter(|_| !goes_on) {
             feature.session_ended(&cx, session).await;
         }
         let (rows, others) = inbox::split_rows(waiting);
@@ -107,7 +110,7 @@ impl Router {
         }
     }
 
-    async fn redirect_all(self: &Arc<Self>, ended: &Session, stanzas: Vec<Stanza>) {
+    pub(crate) async fn redirect_all(self: &Arc<Self>, ended: &Session, stanzas: Vec<Stanza>) {
         for (count, stanza) in stanzas.into_iter().enumerate() {
             self.redirect(ended, stanza).await;
             if count % REDIRECT_BATCH == REDIRECT_BATCH - 1 {
@@ -123,7 +126,7 @@ impl Router {
         match stanza.kind {
             Kind::Message(_) if should_store(&stanza) => {
                 stanza.to = Some(ended.account.jid.clone());
-                self.route(stanza).await;
+                self.route_after(stanza, 0).await;
             }
             Kind::Iq(kind) if kind.is_request() && stanza.from.as_ref() != Some(&ended.account.jid) => {
                 if let Some(answer) = stanza.bounce(&Condition::ServiceUnavailable.into()) {

@@ -14,6 +14,8 @@ pub struct Settings {
     pub cached_accounts: usize,
     /// Trust at the start. [`Router::set_trust`](crate::Router::set_trust) changes it.
     pub trust: TrustSettings,
+    /// Traces of messages at the start. [`Router::set_trace`](crate::Router::set_trace) changes them.
+    pub trace: crate::TraceSettings,
 }
 
 impl Default for Settings {
@@ -23,6 +25,7 @@ impl Default for Settings {
             inbox_stanzas: 4096,
             cached_accounts: 10_000,
             trust: TrustSettings::default(),
+            trace: crate::TraceSettings::default(),
         }
     }
 }
@@ -34,6 +37,8 @@ pub struct TrustSettings {
     pub senders: Vec<Jid>,
     /// Senders whose requests reach a client.
     pub iq_senders: IqSenders,
+    /// Bare JIDs and hosts whose clients get requests from everybody, such as bots.
+    pub iq_recipients: Vec<Jid>,
     /// Messages and contact requests that a remote domain may send to strangers in an hour; 0: any number.
     pub domain_messages: u32,
 }
@@ -43,6 +48,7 @@ impl Default for TrustSettings {
         Self {
             senders: Vec::new(),
             iq_senders: IqSenders::default(),
+            iq_recipients: Vec::new(),
             domain_messages: 5_000,
         }
     }

@@ -1,17 +1,62 @@
 //! Stanzas that another server or a component does not get.
 
-use std::sync::Arc;
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
-use protocol::{Condition, Element, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
+use protocol::{Condition, Element, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 
 use crate::Router;
 
 /// Name and namespace of the application-specific condition of [`in_doubt`].
 const IN_DOUBT: (&str, &str) = ("unconfirmed", "urn:hearth:errors");
+/// Time for which the stanzas of a room wait for an occupant who cannot be reached. A restart of a server takes less.
+pub const ROOM_RETRY_TIME: Duration = Duration::from_secs(5 * 60);
+/// Time for which the presence waits that tells an occupant of the removal from a room.
+const REMOVAL_RETRY_TIME: Duration = Duration::from_secs(24 * 60 * 60);
 
 impl Router {
+    /// Time for which a stanza waits while its server or component cannot be reached. It is zero unless a room of this
+    /// server sends the stanza to a client. Other senders get an error and can try again; a room cannot.
+    #[must_use]
+    pub fn retry_time(&self, stanza: &Stanza) -> Duration {
+        let is_for_client = stanza.to.as_ref().is_some_and(|to| !to.is_bare());
+        let is_from_room = || stanza.from.as_ref().is_some_and(|from| self.is_relay(from));
+        match stanza.kind {
+            _ if !is_for_client || !is_from_room() => Duration::ZERO,
+            Kind::Iq(kind) if kind.is_request() => Duration::ZERO,
+            Kind::Presence(PresenceType::Unavailable) if is_self_presence(stanza) => REMOVAL_RETRY_TIME,
+            _ => ROOM_RETRY_TIME,
+        }
+    }
+
+    /// Returns stanzas that wait no longer. A room gets one error for each occupant who has missed something, also if
+    /// that is only presence. It then removes the occupant, who enters again.
+    pub async fn return_all(self: &Arc<Self>, stanzas: Vec<Stanza>, error: &StanzaError) {
+        let mut reported = HashSet::new();
+        for stanza in stanzas {
+            if self.retry_time(&stanza) != ROOM_RETRY_TIME {
+                self.return_to_sender(&stanza, error).await;
+            } else if let Some(answer) = stanza.bounce(error)
+                && reported.insert((stanza.from.as_ref().map(Jid::to_bare), stanza.to))
+            {
+                monitoring::STANZAS_RETURNED.with(error.condition.as_str()).increment();
+                self.route_bounce(answer).await;
+            }
+        }
+    }
+
     /// Returns an undeliverable stanza with an error to its sender, if that [expects an answer](expects_answer).
     pub async fn return_to_sender(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
+        self.trace_refusal(stanza, error);
+        self.return_error(stanza, error).await;
+    }
+
+    /// Like [`Self::return_to_sender`], for a stanza that is malformed or too large.
+    pub async fn refuse_malformed(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
+        self.trace_malformed(stanza, error);
+        self.return_error(stanza, error).await;
+    }
+
+    async fn return_error(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
         if expects_answer(stanza)
             && let Some(answer) = stanza.bounce(error)
         {
@@ -19,6 +64,13 @@ impl Router {
             self.route_bounce(answer).await;
         }
     }
+}
+
+/// Whether presence of a room is about its recipient (XEP-0045 §7.2.2, status 110).
+fn is_self_presence(presence: &Stanza) -> bool {
+    let is_self = |child: &Element| child.is("status", ns::MUC_USER) && child.get("code") == Some("110");
+    let user = presence.find("x", ns::MUC_USER);
+    user.is_some_and(|user| user.to_element().elements().any(is_self))
 }
 
 /// Error for a stanza that may or may not have arrived, because its stream broke.

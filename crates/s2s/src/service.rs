@@ -6,7 +6,13 @@ use bytes::Bytes;
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
 use router::{AnswerPermit, Context, Flow, Service, async_trait, expects_answer};
 
-use crate::{Server, failure::Failure, links::Pair, outgoing, shares::Party};
+use crate::{
+    Server,
+    failure::Failure,
+    links::{Pair, Waiting},
+    outgoing,
+    shares::Party,
+};
 
 /// Name of the service among all that talk to other nodes.
 pub(crate) const NAME: &str = "s2s";
@@ -37,6 +43,14 @@ impl Service for RemoteService {
         let link = server.links.get(&Pair::of(from, to))?;
         let limits = server.settings.load().queue;
         Some(Box::new(link.reserve_answer(limits).await))
+    }
+
+    async fn wait_until_sent(&self, from: &Jid, to: &Jid) -> bool {
+        let server = self.0.upgrade();
+        match server.and_then(|server| server.links.get(&Pair::of(from, to))) {
+            Some(link) => link.wait_until_sent().await,
+            None => false,
+        }
     }
 
     fn name(&self) -> &'static str {
@@ -75,10 +89,22 @@ impl Server {
         }
         let pair = Pair::of(from, to);
         monitoring::S2S_STANZAS_SENT.increment();
+        self.router.trace_outgoing(stanza, router::Step::QueuedForServer);
         let cause = initiator.unwrap_or(to);
-        let pushed = self
-            .links
-            .push(pair, stanza.clone(), Party::of(&self.router, cause), &settings);
+        let retry_time = self.router.retry_time(stanza);
+        let (waiting, party) = (Waiting::new(stanza.clone(), retry_time), Party::of(&self.router, cause));
+        let pushed = self.links.push(pair, waiting, party, &settings);
+        if pushed.is_err()
+            && !retry_time.is_zero()
+            && let Some((mut returned, error)) = self.links.take_overflow(&Pair::of(from, to))
+        {
+            // The occupants have missed too much. Their rooms remove them, and there is room to tell them so.
+            returned.push(stanza.clone());
+            let router = self.router.clone();
+            self.tasks
+                .spawn(async move { router.return_all(returned, &error).await });
+            return Ok(());
+        }
         let started = pushed.map_err(|refusal| {
             // A domain is not to blame for presence and messages that wait because its server is slow.
             if let Some(limit) = refusal.limit

@@ -283,6 +283,7 @@ impl Accounts {
         pubsub::leave_nodes(&mut tx, account).await?;
         let deleted = tx.execute("DELETE FROM accounts WHERE id = ?", args![account]).await?;
         if let Some(row) = row.filter(|_| deleted > 0) {
+            Box::pin(tx.erase_traces(address, self.clock.now_micros())).await?;
             Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now_micros())).await?;
         }
         tx.commit().await?;

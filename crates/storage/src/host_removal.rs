@@ -70,7 +70,7 @@ impl Hosts {
             }
             self.delete_archives(host).await?;
             // Boxed, because the nested futures would be too large for the stack.
-            let batch = self.logins.changing(None, self.delete_account_batch(host));
+            let batch = self.logins.changing(None, self.delete_account_batch(host, domain));
             deleted.accounts += Box::pin(batch).await?;
         }
         Box::pin(self.delete_rooms(host)).await?;
@@ -172,8 +172,8 @@ impl Hosts {
     }
 
     /// Deletes a batch of accounts and returns their number.
-    async fn delete_account_batch(&self, host: HostId) -> Result<u64, StorageError> {
-        const SOME: &str = "SELECT id FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
+    async fn delete_account_batch(&self, host: HostId, domain: &str) -> Result<u64, StorageError> {
+        const SOME: &str = "SELECT id, localpart FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
         const MARK_GROUPS_CHANGED: &str = "UPDATE roster_groups SET version = ? WHERE id IN (SELECT m.group_id FROM \
                             roster_group_members m JOIN accounts c ON c.id = m.account_id \
                             WHERE c.host_id = ? AND c.id <= ?)";
@@ -192,6 +192,10 @@ impl Hosts {
         for id in &ids {
             tx.delete_log(*id).await?;
             pubsub::leave_nodes(&mut tx, *id).await?;
+        }
+        for row in &rows {
+            let jid = format!("{}@{domain}", row.text(1)?);
+            tx.erase_traces(&jid, self.clock.now_micros()).await?;
         }
         let count = tx.execute(ACCOUNTS, args![host.get(), *last]).await?;
         tx.commit().await?;

@@ -46,6 +46,8 @@ struct Inner {
     private: PrivateXml,
     blocking: Blocking,
     correspondents: crate::Correspondents,
+    traces: crate::Traces,
+    sleeping: crate::Sleeping,
     blocklist: Blocklist,
     waiting: Waiting,
     push_services: PushServices,
@@ -109,7 +111,9 @@ impl Storage {
             vcards: Vcards::new(db.clone()),
             private: PrivateXml::new(db.clone()),
             blocking: Blocking::new(db.clone()),
+            traces: crate::Traces::new(db.clone()),
             correspondents: crate::Correspondents::new(db.clone()),
+            sleeping: crate::Sleeping::new(db.clone()),
             blocklist: Blocklist::new(db.clone(), Arc::clone(&clock)),
             waiting: Waiting::new(db.clone(), log.clone()),
             push_services: PushServices::new(db.clone(), Arc::clone(&clock)),
@@ -319,6 +323,18 @@ impl Storage {
     #[must_use]
     pub fn correspondents(&self) -> &crate::Correspondents {
         &self.inner.correspondents
+    }
+
+    /// Traces of messages.
+    #[must_use]
+    pub fn traces(&self) -> &crate::Traces {
+        &self.inner.traces
+    }
+
+    /// Sessions that outlive their server.
+    #[must_use]
+    pub fn sleeping(&self) -> &crate::Sleeping {
+        &self.inner.sleeping
     }
 
     /// XEP-0357 push services.

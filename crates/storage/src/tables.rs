@@ -18,7 +18,7 @@ pub(crate) enum Content {
     Lasting,
     /// Uploaded files, which a backup can leave out.
     Files,
-    /// State of running servers, and logins that end soon. No backup contains them.
+    /// State of running servers, traces of messages, and logins that end soon. No backup contains them.
     Volatile,
     /// Index of other tables. No backup contains it: the servers make it again.
     Index,
@@ -53,6 +53,9 @@ pub(crate) const TABLES: &[Table] = tables![
     "vcards": Lasting,
     "vcard_names": Lasting,
     "push_services": Lasting,
+    "sleeping_sessions": Volatile,
+    "sleeping_progress": Volatile,
+    "sleeping_messages": Lasting,
     "pubsub_nodes": Lasting,
     "pubsub_items": Lasting,
     "pubsub_affiliations": Lasting,
@@ -61,6 +64,7 @@ pub(crate) const TABLES: &[Table] = tables![
     "room_affiliations": Lasting,
     "room_hats": Lasting,
     "room_visits": Lasting,
+    "room_occupants": Volatile,
     "reports": Lasting,
     "host_stranger_policies": Lasting,
     "account_stranger_policies": Lasting,
@@ -74,6 +78,8 @@ pub(crate) const TABLES: &[Table] = tables![
     "roster_group_viewers": Lasting,
     "room_groups": Lasting,
     "room_administrators": Lasting,
+    "room_registrations": Lasting,
+    "group_bookmarks": Lasting,
     "message_log": Lasting,
     "message_words": Index,
     "message_names": Index,
@@ -93,6 +99,8 @@ pub(crate) const TABLES: &[Table] = tables![
     "cluster_node": Volatile,
     "server_ids": Volatile,
     "node_history": Volatile,
+    "trace_blocks": Volatile,
+    "trace_notes": Volatile,
     "administrators": Lasting,
     "console_sessions": Volatile,
     "console_pending_logins": Volatile,

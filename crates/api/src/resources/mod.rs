@@ -45,6 +45,7 @@ pub(crate) mod sessions;
 pub(crate) mod statistics;
 pub(crate) mod strangers;
 pub(crate) mod tokens;
+pub(crate) mod traces;
 pub(crate) mod transfer;
 pub(crate) mod vcards;
 pub(crate) mod warnings;

@@ -110,12 +110,26 @@ impl Negotiation {
                 self.connection().write_element(&failed);
                 Ok(Step::Continue)
             }
+            Err(ResumeError::Asleep { failed, resource }) => {
+                self.former_resource = Some(resource);
+                self.connection().write_element(&failed);
+                Ok(Step::Continue)
+            }
             Err(ResumeError::Stream(error)) => Err(error.into()),
         }
     }
 
     /// Completes the negotiation.
     pub(super) fn bound(&mut self, bound: BoundStream) -> Step {
+        if let Some(former) = self.former_resource.take() {
+            // Without its push registration the sleeping session ends.
+            let (router, session) = (self.server.router.clone(), bound.session.clone());
+            tokio::spawn(async move {
+                if let Err(error) = router.claim_push(&session, Some(&former)).await {
+                    tracing::warn!(target: "c2s", %error, "could not move a push registration to a new session");
+                }
+            });
+        }
         let limits = self.settings.limits;
         self.connection().set_limits(limits);
         self.login.set_bound();

@@ -67,6 +67,7 @@ impl ConnectedStream {
         }
         let Malformed { mut stanza, error } = malformed;
         stanza.from = Some(self.bound.session.jid.clone());
+        self.server.router.trace_malformed(&stanza, &error);
         self.answer(refusal(&stanza, &error));
     }
 
@@ -117,6 +118,10 @@ impl ConnectedStream {
             ("r", Some(management)) => management.send_ack(&bound.session, &mut **connection),
             ("a", Some(management)) => {
                 let acknowledged = management.outbox.receive_ack(element)?;
+                let acknowledged = acknowledged.inspect(|delivery| {
+                    bound.session.confirm(delivery);
+                    (server.router).trace_delivery(&bound.session, delivery, router::Step::Acknowledged);
+                });
                 let rows = acknowledged.filter_map(|delivery| delivery.log_id).collect();
                 bound.session.stats.set_unacked(management.outbox.unacked().len());
                 server.acknowledge(&bound.session, rows);
@@ -134,9 +139,13 @@ fn refusal(stanza: &Stanza, error: &StanzaError) -> Option<Stanza> {
 }
 
 /// Answers requests that belong to negotiation: a second bind is refused (RFC 6120 §7.1), and a session (RFC 3921 §3)
-/// exists already.
+/// exists already. They may be addressed to the client's own server.
 fn answer_late_negotiation(stanza: &Stanza) -> Option<Result<Stanza, StanzaError>> {
-    if stanza.kind != Kind::Iq(IqType::Set) || stanza.to.is_some() {
+    if stanza.kind != Kind::Iq(IqType::Set) {
+        return None;
+    }
+    let own_server = stanza.from.as_ref()?.domain();
+    if stanza.to.as_ref().is_some_and(|to| to.as_str() != own_server) {
         return None;
     }
     let child = stanza.children.first()?;

@@ -28,6 +28,10 @@ impl ConnectedStream {
         self.bound.record_written(self.connection.take_bytes_written());
         if !self.bound.unwritten.is_empty() {
             let written = mem::take(&mut self.bound.unwritten);
+            for delivery in &written {
+                (self.server.router).trace_delivery(&self.bound.session, delivery, router::Step::Written);
+            }
+            written.iter().for_each(|delivery| self.bound.session.confirm(delivery));
             let rows = written.into_iter().filter_map(|delivery| delivery.log_id).collect();
             self.server.acknowledge(&self.bound.session, rows);
         }
@@ -46,12 +50,14 @@ impl ConnectedStream {
         let (server, session) = (&self.server, &self.bound.session);
         self.bound.due.retain(|due| !server.discard_if_blocked(session, due));
         self.bound.hold_back(self.settings.held_presences);
+        // A device with push is woken unless its client acknowledges soon. An earlier request does not cover these stanzas.
+        let is_urgent = !self.bound.due.is_empty() && self.bound.session.has_unconfirmed();
         self.write_due();
         let must_ask = |outbox: &Outbox<Delivery>| {
             // A full outbox may have few stanzas, if they are large.
             outbox.should_request() || outbox.needs_request() && self.is_outbox_full()
         };
-        if self.outbox().is_some_and(must_ask) {
+        if is_urgent || self.outbox().is_some_and(must_ask) {
             self.request_ack();
         }
         self.check_shutdown()
@@ -85,6 +91,7 @@ impl ConnectedStream {
             if session.capture.is_open() {
                 session.capture.record(Direction::Out, &delivery.stanza);
             }
+            self.server.router.trace_sent(session, delivery);
             self.connection.write_stanza(&delivery.stanza);
             self.bound.mark_sent();
         }

@@ -72,6 +72,7 @@ pub(crate) mod setup;
 pub(crate) mod statistics;
 pub(crate) mod strangers;
 pub(crate) mod tokens;
+pub(crate) mod trace;
 pub(crate) mod vcard;
 pub(crate) mod warnings;
 pub(crate) mod welcome;

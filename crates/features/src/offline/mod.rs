@@ -5,9 +5,9 @@ mod quota;
 
 use std::{sync::Arc, time::Duration};
 
-use protocol::{Condition, Stanza, StanzaError, ns};
+use protocol::{Condition, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, AckGuard, ClaimError, Context, Delivery, Feature, FilterResult, LogCursor, ReplayEnd, Session,
+    Account, AckGuard, ClaimError, Context, Delivery, Feature, FilterResult, LogCursor, ReplayEnd, Session, Step,
     UndeliveredMessage, Xep, async_trait, read_stored, should_store,
 };
 use storage::{LogId, LogRow};
@@ -82,6 +82,7 @@ impl Feature for Offline {
             }
             return FilterResult::Continue;
         }
+        cx.trace(message, Step::QuotaFull);
         match settings.policy {
             OfflinePolicy::StoreOrDrop | OfflinePolicy::Drop => {
                 monitoring::OFFLINE_MESSAGES_DROPPED.increment();
@@ -119,7 +120,8 @@ enum Decision {
 /// Decides by the policy about messages that can be stored (XEP-0160 §3, XEP-0334 §4.2). Of the others, only those with
 /// a text are bounced.
 fn decide(policy: OfflinePolicy, stanza: &Stanza) -> Decision {
-    if !should_store(stanza) {
+    // Of the messages of rooms, the router passes on only those that no archive has.
+    if !should_store(stanza) && stanza.kind != Kind::Message(MessageType::Groupchat) {
         return if stanza.has("body", ns::CLIENT) {
             Decision::Bounce
         } else {
@@ -145,6 +147,9 @@ async fn handle_undelivered(
     let settings = feature.settings.load().offline.clone();
     let decision = decide(settings.policy, &message.stanza);
     let (quota, stanza) = (&feature.quota, &message.stanza);
+    if matches!(decision, Decision::Bounce | Decision::Drop) || account.is_some_and(|account| account.is_anonymous) {
+        cx.trace(stanza, Step::NotStored);
+    }
     let has_room = match (decision, account) {
         (Decision::Bounce, _) => return Err(bounce()),
         (Decision::Drop, _) => return drop_message(message.ack_guard),
@@ -153,6 +158,9 @@ async fn handle_undelivered(
         (_, Some(account)) => message.is_counted || quota.take(cx, account, stanza, &settings).await?,
         (_, None) => (stanza.to.as_ref()).is_none_or(|to| quota.take_missing(cx, to, stanza, &settings)),
     };
+    if !has_room && account.is_some() {
+        cx.trace(stanza, Step::QuotaFull);
+    }
     match account {
         Some(account) if has_room => feature.store(cx, account, message).await,
         _ if has_room || settings.policy == OfflinePolicy::StoreOrDrop => drop_message(message.ack_guard),
@@ -280,15 +288,20 @@ fn send_row(cx: &Context, session: &Session, row: &LogRow) -> SendResult {
         return SendResult::Skipped;
     };
     if cx.blocklist().refuses(&stanza) {
+        cx.trace(&stanza, Step::BlockedByServer);
         cx.discard_row(session, row.id);
         return SendResult::Skipped;
     }
     let is_read = row.is_archived && session.reads_from_archive(row.id);
     if is_read || is_from_blocked(cx, account, &stanza) {
+        if !is_read {
+            cx.trace(&stanza, Step::BlockedByRecipient);
+        }
         cx.storage().log().acknowledge(account.id, [row.id]);
         session.release_row(row.id);
         return SendResult::Skipped;
     }
+    session.note_replayed(&stanza);
     match session.inbox.push_stored(Delivery::stored(stanza, row.id)) {
         Ok(()) => {
             session.mark_seen(row.id);

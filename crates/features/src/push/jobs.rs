@@ -8,16 +8,19 @@ use std::{
 use limits::{Bound, Budget, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::xep::push_notifications::Summary;
+use router::Trace;
 use storage::AccountId;
 
 /// Maximum number of tasks. Each takes some kilobytes.
 const JOBS_MAX: usize = 10_000;
 /// Maximum number of tasks of one account. It has at most 16 services, but the tasks of replaced ones may still run.
 const JOBS_OF_ACCOUNT_MAX: usize = 64;
+/// Maximum number of messages whose traces get one answer of a service.
+const TRACES_MAX: usize = 64;
 
 pub(crate) const TASKS: Limit = Limit {
     name: "push_tasks",
-    subject: "Push notifications that wait for the database, and as many that wait for their service",
+    subject: "Push notifications that wait for their service",
     unit: Unit::Count,
     bounds: &[
         ("server", Bound::Fixed(JOBS_MAX)),
@@ -35,6 +38,8 @@ pub(super) struct Jobs<K> {
 struct Job {
     /// Summary of what has arrived since the task has begun its work.
     arrived: Option<Summary>,
+    /// Traces of the messages that the next answer of the service is for.
+    traces: Vec<Trace>,
     _permit: Permit<AccountId>,
 }
 
@@ -63,6 +68,7 @@ impl<K: Eq + Hash + Clone> Jobs<K> {
             Entry::Vacant(place) => {
                 place.insert(Job {
                     arrived: None,
+                    traces: Vec::new(),
                     _permit: self.budget.try_take(account, 1).ok()?,
                 });
                 Some(summary)
@@ -78,6 +84,33 @@ impl<K: Eq + Hash + Clone> Jobs<K> {
             running.remove(&key);
         }
         next
+    }
+
+    /// Notes a message whose trace gets an answer of the service. Returns false if there is no task.
+    pub(super) fn add_trace(&self, account: AccountId, subject: K, trace: Trace) -> bool {
+        let mut running = self.running.lock();
+        let Some(job) = running.get_mut(&(account, subject)) else {
+            return false;
+        };
+        if trace.is_recorded() && job.traces.len() < TRACES_MAX {
+            job.traces.push(trace);
+        }
+        true
+    }
+
+    /// Adds the traces that were noted to those that still wait for an answer.
+    pub(super) fn take_traces(&self, account: AccountId, subject: K, traces: &mut Vec<Trace>) {
+        if let Some(job) = self.running.lock().get_mut(&(account, subject)) {
+            traces.append(&mut job.traces);
+        }
+        traces.truncate(TRACES_MAX);
+    }
+
+    /// Whether something has arrived for a running task.
+    pub(super) fn has_next(&self, account: AccountId, subject: &K) -> bool {
+        let running = self.running.lock();
+        let job = running.get(&(account, subject.clone()));
+        job.is_some_and(|job| job.arrived.is_some())
     }
 
     /// Ends a task that has no more use.

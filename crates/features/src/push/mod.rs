@@ -1,57 +1,56 @@
-//! XEP-0357: Push Notifications. When a message waits, the push service of the client's app wakes it.
+//! XEP-0357: Push Notifications. Stores the registrations of clients, and notifies their push services. The router
+//! decides which device a stanza wakes.
 
 mod jobs;
+mod notify;
 mod strangers;
-mod summary;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use protocol::{
-    Condition, ErrorType, IqType, Jid, Stanza, StanzaError, ns,
-    stream::tree,
-    xep::push_notifications::{PushRequest, Summary},
+    Condition, Jid, StanzaError, ns,
+    xep::push_notifications::{PRIORITY, PushRequest, Summary},
 };
-use router::{Account, Answer, Context, Feature, IqPayload, Request, RequestError, Session, To, Xep, async_trait};
-use storage::{AccountId, PushService, PushServiceId, StorageError};
+use router::{Account, Alert, Answer, Context, Feature, IqPayload, Request, Session, Step, To, Xep, async_trait};
+use storage::{PushDevice, PushService, PushServiceId, StorageError};
 
-use crate::{LiveSettings, errors};
+use crate::{LiveSettings, PushSettings, PushText, errors};
 use jobs::Jobs;
 pub(crate) use jobs::TASKS;
 pub(crate) use strangers::OF_STRANGERS;
 use strangers::StrangerRates;
 
-/// Time that a push service has to answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time between two queries for the services of an account that has none.
-const NO_SERVICE_PAUSE: Duration = Duration::from_secs(1);
+/// Text in place of the message's own.
+const PLACEHOLDER: &str = "New message";
 
 /// Stores the push services of clients, and notifies them.
-#[derive(Clone)]
 pub(crate) struct Push {
     settings: LiveSettings,
-    lookups: Arc<Jobs<Target>>,
     notifications: Arc<Jobs<PushServiceId>>,
-    strangers: Arc<StrangerRates>,
-}
-
-/// Resource of the client that a message waits for; `None`: any client.
-type Target = Option<String>;
-
-/// Account that a message waits for.
-#[derive(Clone)]
-struct Recipient {
-    account: AccountId,
-    host: Jid,
+    strangers: StrangerRates,
 }
 
 impl Push {
     pub(crate) fn new(settings: &LiveSettings) -> Arc<Self> {
         Arc::new(Self {
             settings: settings.clone(),
-            lookups: Arc::default(),
             notifications: Arc::default(),
-            strangers: Arc::default(),
+            strangers: StrangerRates::default(),
         })
+    }
+
+    /// Counts an alert against the limits for strangers. Returns false if it must not wake the device.
+    fn admit(&self, cx: &Context, account: &Account, device: &PushService, alert: &Alert) -> bool {
+        if !alert.trust.is_stranger() {
+            return true;
+        }
+        if self.notifications.is_half_full() {
+            TASKS.count_refusal();
+            return false;
+        }
+        let (is_young, origin) = (cx.is_young_sender(&alert.author), cx.origin(&alert.author));
+        self.strangers
+            .try_spend(account.id, device, alert.trust, is_young, origin)
     }
 }
 
@@ -72,6 +71,10 @@ impl Feature for Push {
         ]
     }
 
+    fn own_account_features(&self) -> &'static [&'static str] {
+        &[PRIORITY]
+    }
+
     async fn answer(&self, request: &Request) -> Answer {
         if !request.is_set() {
             return Err(errors::wrong_type());
@@ -82,37 +85,45 @@ impl Feature for Push {
             let text = "this address cannot be a push service; name the service of the app, without a resource";
             return Err(StanzaError::with_text(Condition::NotAllowed, text));
         }
-        change(request, account.id, &parsed).await.map_err(|error| {
+        let changed = request.cx.change_push(account, change(request, account, &parsed)).await;
+        changed.map_err(|error| {
             errors::storage(&request.cx, "changing push services", &error, Condition::NotAcceptable)
         })?;
         Ok(None)
     }
 
-    fn stanza_waits(&self, cx: &Context, account: &Account, session: Option<&Session>, stanza: &Stanza) {
-        if account.is_anonymous {
-            return;
+    async fn session_bound(&self, cx: &Context, session: &Arc<Session>) {
+        find_registrations(cx, session).await;
+    }
+
+    async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {
+        // It has the same resource as before, so its registrations only have to be in memory.
+        if let Err(error) = session.account.profile(cx.storage()).await {
+            tracing::warn!(target: "push", %error, "could not read the push registrations of a session");
         }
-        let Some(summary) = summary::summary(stanza, &self.settings.load().push) else {
-            return;
-        };
-        let sender = cx.sender_of(account, stanza);
-        if sender.trust.is_stranger() {
-            if self.lookups.is_half_full() || self.notifications.is_half_full() {
-                return TASKS.count_refusal();
+    }
+
+    fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
+        let summary = summary(alert, &self.settings.load().push);
+        for device in devices {
+            let trace = |step| cx.trace_device(alert.trace, step, &device.resource, &device.service);
+            if !self.admit(cx, account, device, alert) {
+                trace(Step::NoPushAtLimit);
+                continue;
             }
-            let (is_young, origin) = (cx.is_young_sender(&sender.jid), cx.origin(&sender.jid));
-            if !self.strangers.try_spend(account.id, sender.trust, is_young, origin) {
-                return;
+            let first = self.notifications.begin(account.id, device.id, summary.clone());
+            match self.notifications.add_trace(account.id, device.id, alert.trace) {
+                true => trace(Step::Pushed),
+                false => trace(Step::NoPushAtLimit),
             }
-        }
-        let target = session.map(|session| session.resource().to_owned());
-        if let Some(summary) = self.lookups.begin(account.id, target.clone(), summary) {
-            let (push, cx) = (self.clone(), cx.on_behalf_of(&account.jid));
-            let recipient = Recipient {
-                account: account.id,
-                host: account.jid.to_domain(),
-            };
-            tokio::spawn(async move { push.find_services(&cx, &recipient, target, summary).await });
+            if let Some(summary) = first {
+                let notifier = notify::Notifier {
+                    cx: cx.on_behalf_of(&account.jid),
+                    account: account.clone(),
+                    device: device.clone(),
+                };
+                tokio::spawn(notifier.run(self.notifications.clone(), summary));
+            }
         }
     }
 }
@@ -123,114 +134,42 @@ fn can_be_service(cx: &Context, address: &Jid) -> bool {
     address.is_bare() && !cx.hosts().contains(address.domain()) && !cx.is_relay(address)
 }
 
-async fn change(request: &Request, account: AccountId, parsed: &PushRequest) -> Result<(), StorageError> {
+async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> Result<(), StorageError> {
     let services = request.cx.storage().push_services();
     match parsed {
         PushRequest::Enable { service, node, options } => {
-            let resource = request.sender.as_ref().map(|session| session.resource());
+            let device = request.sender.as_ref().map(|session| PushDevice {
+                resource: session.resource(),
+                client: &session.client.id,
+            });
             let options = options.as_ref().map(|form| form.to_element().to_xml());
             let options = options.as_ref().map(String::as_bytes);
             services
-                .enable(account, service.as_str(), node, resource.unwrap_or_default(), options)
+                .enable(account.id, service.as_str(), node, &device.unwrap_or_default(), options)
                 .await
         }
-        PushRequest::Disable { service, node } => services.disable(account, service.as_str(), node.as_deref()).await,
+        PushRequest::Disable { service, node } => services.disable(account.id, service.as_str(), node.as_deref()).await,
     }
 }
 
-impl Push {
-    /// Notifies the services of the target, until nothing new waits.
-    async fn find_services(&self, cx: &Context, recipient: &Recipient, target: Target, mut summary: Summary) {
-        loop {
-            let mut services = cx
-                .storage()
-                .push_services()
-                .list(recipient.account)
-                .await
-                .unwrap_or_else(|error| {
-                    tracing::warn!(target: "push", %error, "could not read push services");
-                    monitoring::DATABASE_ERRORS.increment();
-                    Vec::new()
-                });
-            services.retain(|service| target.as_ref().is_none_or(|resource| service.resource == *resource));
-            if services.is_empty() {
-                tokio::time::sleep(NO_SERVICE_PAUSE).await;
-            }
-            for service in services {
-                self.notify(cx, recipient, service, summary.clone());
-            }
-            match self.lookups.next(recipient.account, &target) {
-                Some(next) => summary = next,
-                None => return,
-            }
-        }
-    }
-
-    /// Notifies a service. If it has not answered the notification before, this one waits.
-    fn notify(&self, cx: &Context, recipient: &Recipient, service: PushService, summary: Summary) {
-        if let Some(summary) = self.notifications.begin(recipient.account, service.id, summary) {
-            let (push, cx, recipient) = (self.clone(), cx.clone(), recipient.clone());
-            tokio::spawn(async move { push.send(&cx, &recipient, service, summary).await });
-        }
-    }
-
-    async fn send(&self, cx: &Context, recipient: &Recipient, mut service: PushService, summary: Summary) {
-        let mut next = Some(summary);
-        while let Some(summary) = next {
-            let result = match notification(cx, &recipient.host, &service, &summary) {
-                Some(notification) => cx.request(notification, ANSWER_TIMEOUT).await.map(|_| ()),
-                None => Err(RequestError::Refused(Condition::JidMalformed.into())),
-            };
-            if !record(cx, &mut service, result).await {
-                return self.notifications.stop(recipient.account, &service.id);
-            }
-            next = self.notifications.next(recipient.account, &service.id);
-        }
+/// Gives a new session the registrations of its device. If that fails, they wake the device as one without a session.
+async fn find_registrations(cx: &Context, session: &Session) {
+    if let Err(error) = cx.claim_push(session).await {
+        tracing::warn!(target: "push", %error, "could not give a new session the push registrations of its device");
     }
 }
 
-/// The request for a service; `None` if the present rules refuse its address.
-fn notification(cx: &Context, host: &Jid, service: &PushService, summary: &Summary) -> Option<Stanza> {
-    let options = service.options.as_deref();
-    let options = options.and_then(|xml| tree::parse(xml, ns::CLIENT).ok());
-    let to = service
-        .service
-        .parse::<Jid>()
-        .ok()
-        .filter(|to| can_be_service(cx, to))?;
-    let request = Stanza::iq(IqType::Set).from(host.clone()).to(to);
-    Some(request.child(&summary.publish_to(&service.node, options)))
-}
-
-/// Records the answer of a service. Returns whether it may get further notifications.
-async fn record(cx: &Context, service: &mut PushService, result: Result<(), RequestError>) -> bool {
-    let services = cx.storage().push_services();
-    let (label, stored) = match &result {
-        Ok(()) if service.is_failing => ("accepted", services.succeeded(service.id).await),
-        Ok(()) => ("accepted", Ok(())),
-        Err(RequestError::Refused(error)) if !may_pass(error) => ("refused", services.remove(service.id).await),
-        Err(_) => ("failed", services.failed(service.id).await),
+/// What the settings allow a push service to learn of an alert.
+fn summary(alert: &Alert, settings: &PushSettings) -> Summary {
+    let text = match settings.message_text {
+        PushText::None => None,
+        PushText::Placeholder => Some(PLACEHOLDER),
+        // A call or an invitation has no text, and must wake as well.
+        PushText::Full => alert.text.as_deref().or(Some(PLACEHOLDER)),
     };
-    service.is_failing = label == "failed";
-    monitoring::PUSH_NOTIFICATIONS.with(label).increment();
-    if let Err(error) = result {
-        tracing::debug!(target: "push", service = service.service, %error, "a push service was not notified");
+    Summary {
+        messages: alert.count,
+        sender: alert.from.clone().filter(|_| settings.has_sender),
+        text: text.map(str::to_owned),
     }
-    if let Err(error) = stored {
-        tracing::warn!(target: "push", %error, "could not store the answer of a push service");
-    }
-    label != "refused"
-}
-
-/// Whether an error says that the service cannot be reached, or cannot answer now. With any other, it does not want
-/// notifications for this client.
-fn may_pass(error: &StanzaError) -> bool {
-    let is_outage = matches!(
-        error.condition,
-        Condition::InternalServerError
-            | Condition::RemoteServerNotFound
-            | Condition::RemoteServerTimeout
-            | Condition::ServiceUnavailable
-    );
-    is_outage || error.kind == ErrorType::Wait
 }

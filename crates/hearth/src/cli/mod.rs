@@ -10,6 +10,7 @@ mod argument_help;
 mod backend;
 mod backup;
 mod blocklist;
+mod calls;
 mod certificate;
 mod cluster;
 mod component;
@@ -46,6 +47,7 @@ mod shell;
 mod stranger;
 mod time;
 mod token;
+mod trace;
 mod transfer;
 mod warning;
 
@@ -63,6 +65,7 @@ use argument_help::add_argument_help;
 pub(crate) use backend::{AdminBackend, get, post};
 pub(crate) use backup::{BackupOptions, RestoreOptions};
 pub(crate) use blocklist::BlocklistCommand;
+pub(crate) use calls::CallsCommand;
 pub(crate) use certificate::CertificateCommand;
 pub(crate) use cluster::ClusterCommand;
 pub(crate) use component::ComponentCommand;
@@ -87,6 +90,7 @@ pub(crate) use sender::SenderCommand;
 pub(crate) use session::SessionCommand;
 pub(crate) use stranger::StrangerCommand;
 pub(crate) use token::TokenCommand;
+pub(crate) use trace::TraceOptions;
 pub(crate) use warning::WarningCommand;
 
 use crate::{
@@ -124,7 +128,7 @@ pub(crate) struct Common {
 pub(crate) enum Command {
     /// Run the server.
     Run(RunOptions),
-    /// Check configuration, database, certificates, ports, DNS and limits, and say what to do.
+    /// Check configuration, database, certificates, ports, DNS, calls, compliance and limits, and say what to do.
     Check,
     /// Ask the running server whether it is ready for clients. The exit status is 0 if it is, and 1 if not.
     Health,
@@ -178,6 +182,9 @@ pub(crate) enum Command {
     /// Chat rooms.
     #[command(subcommand)]
     Room(RoomCommand),
+    /// Audio and video calls: set up coturn, which relays them.
+    #[command(subcommand)]
+    Calls(CallsCommand),
     /// Groups and chat rooms of an Openfire server.
     #[command(subcommand)]
     Openfire(OpenfireCommand),
@@ -196,6 +203,8 @@ pub(crate) enum Command {
     /// Domains and accounts that write to strangers or hit limits.
     #[command(subcommand)]
     Sender(SenderCommand),
+    /// Where is my message? Show the way of each message between two addresses, without its text.
+    Trace(TraceOptions),
     /// Messages of strangers: refuse or hold them, and release those that are held.
     #[command(subcommand)]
     Stranger(StrangerCommand),
@@ -303,6 +312,9 @@ async fn run_on_backend(command: Command, configuration: &Configuration, output:
     if owner_process::is_current() {
         return Ok(owner_process::serve(configuration).await?);
     }
+    if calls::is_secret_reader() {
+        return calls::print_secret(configuration).await;
+    }
     if matches!(command, Command::Check) {
         // The check has to see what the server's user sees.
         DataDir::new(&configuration.config.data_dir).become_owner()?;
@@ -334,12 +346,14 @@ async fn run_on_backend(command: Command, configuration: &Configuration, output:
         Command::Backup(options) => backup::run(&options, &mut backend, output).await,
         Command::Published(command) => published::run(command, &mut backend, output).await,
         Command::Room(command) => room::run(command, &mut backend, output).await,
+        Command::Calls(command) => calls::run(command, &mut backend, output).await,
         Command::Openfire(command) => openfire::run(command, &mut backend, output).await,
         Command::S2s(command) => s2s::run(command, &mut backend, output).await,
         Command::Component(command) => component::run(command, &mut backend, output).await,
         Command::Registration(command) => registration::run(command, &mut backend, output).await,
         Command::Blocklist(command) => blocklist::run(command, &mut backend, output).await,
         Command::Report(command) => report::run(command, &mut backend, output).await,
+        Command::Trace(options) => trace::run(options, &mut backend, output).await,
         Command::Sender(command) => sender::run(command, &mut backend, output).await,
         Command::Stranger(command) => stranger::run(command, &mut backend, output).await,
         Command::Certificate(command) => certificate::run(command, &mut backend, output).await,

@@ -332,6 +332,7 @@ impl Startup<'_> {
             authenticator.forget_hosts();
             router.replace_hosts(hosts);
             router.set_trust(settings.router.trust.clone());
+            router.set_trace(settings.router.trace);
             router
                 .blocklist()
                 .set_configured(settings.blocked_domains.iter().map(ToString::to_string));
@@ -401,6 +402,7 @@ impl Startup<'_> {
         let readiness = || Arc::clone(&self.readiness);
 
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_sharing());
+        background.spawn_until_stopped(Arc::clone(&xmpp.router).adopt_sessions());
         self.maintain_blocklist(services);
         background.spawn(|stop| {
             let node_name = configuration.config.node_name.clone();
@@ -411,6 +413,10 @@ impl Startup<'_> {
             let node_name = configuration.config.node_name.clone();
             let features = Arc::clone(&xmpp.feature_settings);
             maintenance::delete_expired(storage(), features, services.clustering.clone(), node_name, stop)
+        });
+        background.spawn(|stop| {
+            let node_name = configuration.config.node_name.clone();
+            maintenance::keep_traces(Arc::clone(&xmpp.router), services.clustering.clone(), node_name, stop)
         });
         background.spawn(|stop| {
             let node_name = configuration.config.node_name.clone();

@@ -10,9 +10,10 @@ use super::{LOCKED_MAX, Room};
 use crate::{
     act::{Act, Output},
     administration::is_service,
-    arrival::is_arrival,
+    arrival::{is_arrival, is_departure, is_recorded},
     behaviours::needs_older,
     creation::{self, Created},
+    lasting::is_remote,
     list_quota,
     logged::Origin,
     lookups,
@@ -20,6 +21,7 @@ use crate::{
     rates::{Traffic, Way},
     request::{IqRequest, PresenceRequest, Request},
     standing::Standing,
+    unloaded::is_join,
     wire,
 };
 
@@ -32,6 +34,13 @@ impl Room {
         let Some(sender) = sender.filter(|_| !is_repeated && !self.messages.contains(&origin)) else {
             return self.send_done(node, origin.number);
         };
+        if is_departure(&stanza) {
+            self.take_device(&sender, node);
+            return self.send_done(node, origin.number);
+        }
+        if is_arrival(&stanza) || is_join(&stanza) {
+            self.lasting.end_waiting(&sender);
+        }
         // After a session has moved, its node may know that earlier than this one.
         let is_on_node = is_arrival(&stanza) || self.cx.node_of(&sender) == Some(node);
         let known = self.state.occupants.node_of(&sender);
@@ -39,12 +48,16 @@ impl Room {
             self.move_device(&sender, node);
         }
         if is_arrival(&stanza) {
+            if known.is_some() && is_recorded(&stanza) && !is_remote(&self.cx, &sender) {
+                self.lasting.add_session(&sender);
+            }
             return self.send_done(node, origin.number);
         }
         // Without an answer after a panic, the relay of the node would send the stanza to the next owner.
         if let Err(error) = catch_panic(self.try_handle(node, origin, &sender, &stanza)).await {
             // The sender may try again at once, and must not find a room that was not created.
             self.delete_if_abandoned().await;
+            self.cx.trace_refusal(&stanza, &error);
             let answer = stanza.bounce(&error);
             let notices = answer.map(|answer| Notice::to_these(answer, vec![sender]));
             self.answer(notices.into_iter().collect(), (node, origin.number));
@@ -71,6 +84,7 @@ impl Room {
             sender,
             standing: Standing::of(&cx, &self.state, sender),
             way: way.unwrap_or(Way::Room),
+            is_iq: matches!(stanza.kind, Kind::Iq(_)),
             bytes: stanza.size(),
         };
         if !is_from_service {
@@ -160,7 +174,14 @@ impl Room {
             true => None,
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
         };
-        self.commit(after, act, output, Some((node, origin.number))).await
+        let (is_public, is_stored) = (output.public.is_some(), output.message.is_some());
+        self.commit(after, act, output, Some((node, origin.number))).await?;
+        if is_public {
+            cx.trace_distribution(stanza, self.state.occupants.len(), is_stored);
+        } else if facts.is_blocked {
+            cx.trace(stanza, router::Step::BlockedByRecipient);
+        }
+        Ok(())
     }
 
     /// Continues with a new room. The groups that administer all rooms are not in its state yet.

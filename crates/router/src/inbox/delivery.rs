@@ -16,6 +16,8 @@ pub struct Delivery {
     /// Whether it is a stored message of a stranger for a busy inbox. It then waits in the log early, and the session does
     /// without it if its row is gone by then.
     pub is_of_stranger: bool,
+    /// The trace of the stanza, once it is known.
+    pub(crate) trace: Option<crate::Trace>,
 }
 
 impl Delivery {
@@ -33,6 +35,7 @@ impl Delivery {
             log_id: None,
             sent_id,
             is_of_stranger: false,
+            trace: None,
         }
     }
 

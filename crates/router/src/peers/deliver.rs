@@ -6,7 +6,7 @@ use protocol::{Condition, Jid, Stanza, StanzaError, xep::carbons::Carbon};
 use storage::LogId;
 
 use super::frame::{self, Frame, HOPS_MAX, RowOutcome, Target};
-use crate::{Delivery, FilterResult, Router, Session, carbons::waiting_row};
+use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::waiting_row};
 
 /// Row of a stanza, and the row that must be delivered before it.
 #[derive(Clone, Copy)]
@@ -47,6 +47,9 @@ impl Router {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             account = account.or_else(|| Some(jid.clone()));
             let Some(session) = self.session_of(target.generation, &jid) else {
+                if position.row.is_some() {
+                    self.wake_ended(&jid, stanza);
+                }
                 continue;
             };
             let decision = position.row.is_none().then(|| self.admit_or_leave(&session, stanza));
@@ -54,14 +57,17 @@ impl Router {
                 refusal = refusal.or((!is_copy).then_some(decision));
                 continue;
             }
-            let stanza = if is_copy {
+            let own = if is_copy {
                 let copy = copy.get_or_insert_with(|| Carbon::Received.of(stanza, &session.account.jid));
                 copy.clone().to(jid)
             } else {
                 stanza.clone()
             };
-            if self.deliver_to(node, &session, position, stanza) {
+            let trace = is_copy.then(|| self.trace_of(stanza));
+            if self.deliver_to(node, &session, position, own, trace) {
                 taken_by = Some(session);
+            } else if position.row.is_some() {
+                self.wake_ended(&session.jid, stanza);
             }
         }
         match (taken_by, position.row, account) {
@@ -80,14 +86,23 @@ impl Router {
     }
 
     /// Queues a stanza for one session. Returns false if the session has ended.
-    fn deliver_to(self: &Arc<Self>, node: u64, session: &Arc<Session>, position: LogPosition, stanza: Stanza) -> bool {
+    fn deliver_to(
+        self: &Arc<Self>,
+        node: u64,
+        session: &Arc<Session>,
+        position: LogPosition,
+        stanza: Stanza,
+        trace: Option<Trace>,
+    ) -> bool {
         let in_flight = session.account.in_flight();
         if let Some(row) = position.row {
             self.storage().log().observe(row);
             in_flight.arrive(row, session.generation, node);
         }
-        let delivery = self.mark_stranger(session, delivery(stanza, position.row));
-        let is_taken = self.push_behind(node, session, position.behind, delivery).is_ok();
+        let delivery = self.with_trace(session, delivery(stanza, position.row), trace);
+        let delivery = self.mark_stranger(session, delivery);
+        let put = |delivery| self.push_behind(node, session, position.behind, delivery);
+        let is_taken = self.queue_watched(session, delivery, put).is_ok();
         if let Some(row) = position.row.filter(|_| !is_taken) {
             in_flight.give_back(row, session.generation);
         }
@@ -96,7 +111,7 @@ impl Router {
 
     /// Delivers copies of a message that another client has sent, or that waits for another client. They are in no log,
     /// and nobody else needs them.
-    pub(super) fn deliver_copies(&self, node: u64, to: &[Target<'_>], copy: &[u8]) {
+    pub(super) fn deliver_copies(self: &Arc<Self>, node: u64, to: &[Target<'_>], copy: &[u8]) {
         let Some(copy) = frame::stanza(node, copy) else { return };
         let row = waiting_row(&copy);
         for target in to {
@@ -105,7 +120,8 @@ impl Router {
                 && self.admit(&session, &copy).is_continue()
             {
                 session.note_archive_read(row);
-                let _ = session.inbox.push_remote(Delivery::new(copy.clone().to(jid)));
+                let delivery = Delivery::new(copy.clone().to(jid));
+                let _ = self.queue_watched(&session, delivery, |delivery| session.inbox.push_remote(delivery));
             }
         }
     }
@@ -125,7 +141,8 @@ impl Router {
         if let FilterResult::Refuse(error) = self.admit(&session, &request) {
             return self.spawn_bounce(&request, &error);
         }
-        if let Err(refused) = session.inbox.push_remote(Delivery::new(request)) {
+        let put = |delivery| session.inbox.push_remote(delivery);
+        if let Err(refused) = self.queue_watched(&session, Delivery::new(request), put) {
             self.reroute(*refused.into_delivery().stanza, hops.saturating_add(1))
                 .await;
         }
@@ -133,6 +150,7 @@ impl Router {
 
     /// Answers a stanza with an error. The next frame does not wait for that.
     fn spawn_bounce(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
+        self.trace_refusal(stanza, error);
         if let Some(answer) = stanza.bounce(error) {
             let router = self.clone();
             self.cluster_state()

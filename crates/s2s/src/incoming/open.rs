@@ -177,7 +177,7 @@ impl IncomingStream {
             Frame::Malformed(Malformed { stanza, error }) => {
                 self.check_addresses(&stanza)?;
                 self.count_stanza(&stanza);
-                self.server.router.return_to_sender(&stanza, &error).await;
+                self.server.router.refuse_malformed(&stanza, &error).await;
                 Ok(())
             }
             Frame::Element(element) => self.element(&element).await,
@@ -347,6 +347,7 @@ impl IncomingStream {
         }
         monitoring::S2S_STREAMS_ACCEPTED.with(proof.as_str()).increment();
         tracing::info!(target: "s2s", remote, local, proof = proof.as_str(), "another server has proved its domain");
+        self.server.links.retry(&remote);
         self.peer.add_domain(ProvedDomain { remote, local, proof });
         let limits = self.server.settings.load().limits();
         self.stream.connection().set_limits(limits);
@@ -357,10 +358,12 @@ impl IncomingStream {
     async fn answer_verify(&mut self, domains: &Domains, id: String, key: &str) {
         let outcome = if !self.server.router.services().is_local(&domains.to) {
             Outcome::Error(Condition::ItemNotFound.into())
-        } else if self.server.is_own_key(key, domains, &id).await {
-            Outcome::Valid
         } else {
-            Outcome::Invalid
+            match self.server.check_key(key, domains, &id).await {
+                Some(true) => Outcome::Valid,
+                Some(false) => Outcome::Invalid,
+                None => Outcome::Error(Condition::InternalServerError.into()),
+            }
         };
         let domains = domains.clone().reversed();
         let answer = Dialback::VerifyAnswer { domains, id, outcome };

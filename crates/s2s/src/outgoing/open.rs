@@ -11,6 +11,7 @@ use protocol::{
     Element, Stanza, StreamCondition, StreamError, ns,
     stream::{Frame, is_too_complex},
 };
+use router::{Router, Step};
 use stream::{Connection, ConnectionError, Outbox};
 use tokio::time::{Instant, interval};
 use tokio_util::sync::CancellationToken;
@@ -44,6 +45,10 @@ pub(super) struct OutgoingStream {
     /// Sent stanzas, if the other server acknowledges them.
     outbox: Option<Outbox<Sent>>,
     finished: Finished,
+    /// Records the steps of messages, while the stream is served.
+    router: Option<Arc<Router>>,
+    /// Whether some of them would be repeated after a break. They are acknowledged at once, so that few arrive twice.
+    needs_ack: bool,
     /// Time at which the other server last acknowledged a stanza, or had nothing to acknowledge. Without
     /// acknowledgements: at which it last read something, or had nothing to read.
     progress_at: Instant,
@@ -98,6 +103,8 @@ impl OutgoingStream {
             announced_bytes,
             outbox: has_acks.then(Outbox::default),
             finished: Finished::default(),
+            router: None,
+            needs_ack: false,
             progress_at: now,
             used_at: now,
         }
@@ -117,6 +124,7 @@ impl OutgoingStream {
         // Servers that announce nothing usually have the same limit as this one.
         let bytes_max = self.announced_bytes.unwrap_or(server.settings.load().stanza_bytes);
         let mut checks = interval(CHECK_INTERVAL);
+        self.router = Some(server.router.clone());
         let mut phase = Phase::Open;
         let end = loop {
             if phase == Phase::Ending && self.is_acknowledged() {
@@ -177,7 +185,18 @@ impl OutgoingStream {
             None => std::mem::take(&mut self.finished).stanzas,
         };
         let too_large = find_too_large(&stanzas, self.outbox.is_some()).filter(|_| may_be_size);
-        Unconfirmed::new(stanzas, too_large, unsent_bytes)
+        let mut unconfirmed = Unconfirmed::new(stanzas, too_large, unsent_bytes);
+        // After any other error, the server has read the stanzas up to the one that it did not like.
+        let is_break = matches!(
+            end,
+            End::Lost
+                | End::Closed
+                | End::Refused(StreamCondition::SystemShutdown | StreamCondition::ConnectionTimeout)
+        );
+        if is_break && self.outbox.is_some() {
+            unconfirmed.repeat_doubtful();
+        }
+        unconfirmed
     }
 
     /// Begins to end the stream: only acknowledgements are awaited.
@@ -203,6 +222,10 @@ impl OutgoingStream {
                     return Poll::Ready(Ok(Event::TooLarge(waiting)));
                 }
                 self.write(waiting);
+            }
+            self.needs_ack &= !self.is_acknowledged();
+            if self.needs_ack {
+                self.request_ack();
             }
             if phase == Phase::Draining && link.queue.is_empty() {
                 return Poll::Ready(Ok(Event::Drained));
@@ -232,6 +255,14 @@ impl OutgoingStream {
         }
         let unsent_bytes = self.connection.unsent_bytes();
         self.connection.write_stanza(&waiting.stanza);
+        if let Some(router) = &self.router {
+            let step = match self.outbox {
+                Some(_) => Step::SentToServer,
+                None => Step::WrittenToServer,
+            };
+            router.trace_outgoing(&waiting.stanza, step);
+        }
+        self.needs_ack |= waiting.can_repeat();
         self.used_at = Instant::now();
         let sent = Sent {
             waiting,
@@ -273,6 +304,9 @@ impl OutgoingStream {
             return false;
         };
         for sent in acknowledged {
+            if let Some(router) = &self.router {
+                router.trace_outgoing(&sent.waiting.stanza, Step::AcknowledgedByServer);
+            }
             self.finished.push(sent);
             // An acknowledgement of nothing is no progress: the stanzas would stay in memory.
             self.progress_at = Instant::now();

@@ -205,3 +205,21 @@ async fn a_closed_connection_is_opened_again_for_the_next_message() {
     assert_eq!(closed, 2);
     talk(&mut juliet, &mut romeo).await;
 }
+
+#[tokio::test]
+async fn both_servers_trace_a_message_and_the_error_for_it() {
+    let (servers, mut juliet, _romeo) = two_people(&without_certificates(), false).await;
+    let message = "<message to='example.net' type='chat' id='a'><body>Who is there?</body></message>";
+    juliet.sends(message).await;
+    juliet.waits().await;
+    let ways = async |server: &TestServer| testkit::traces::ways(&server.harness.router, JULIET, "example.net").await;
+    assert_eq!(ways(&servers[1]).await, ["from-server refused[service-unavailable]"]);
+    // The stream waits for its acknowledgements before it ends.
+    servers[0].server.stop(std::time::Duration::from_secs(20)).await;
+    let way = ways(&servers[0]).await.concat();
+    assert!(way.contains("queued-for-server sent-to-server"), "{way}");
+    assert!(
+        way.contains("acknowledged-by-server") && way.contains("error-returned[service-unavailable]"),
+        "{way}"
+    );
+}

@@ -54,6 +54,11 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(5, "account origins", "0005_account_origins.sql", needs HEARTH_0_1_0),
     migration!(6, "held messages", "0006_held_messages.sql", needs HEARTH_0_1_0),
     migration!(7, "correspondents", "0007_correspondents.sql", needs HEARTH_0_1_0),
+    migration!(8, "room occupants", "0008_room_occupants.sql", needs HEARTH_0_1_0),
+    migration!(9, "room members", "0009_room_members.sql", needs HEARTH_0_1_0),
+    migration!(10, "sleeping sessions", "0010_sleeping_sessions.sql", needs HEARTH_0_1_0),
+    migration!(11, "push devices", "0011_push_devices.sql", needs HEARTH_0_1_0),
+    migration!(12, "message traces", "0012_message_traces.sql", needs HEARTH_0_1_0),
 ];
 
 impl Migration {

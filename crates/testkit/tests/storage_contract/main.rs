@@ -51,12 +51,15 @@ mod push_services;
 mod registrations;
 mod reported_warnings;
 mod reports;
+mod room_members;
 mod rooms;
 mod roster;
 mod schema;
 mod second_factors;
+mod sleeping;
 mod statistics;
 mod tokens;
+mod traces;
 mod undone;
 mod xml;
 

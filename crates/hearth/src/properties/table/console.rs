@@ -76,6 +76,24 @@ pub(super) static ROWS: &[Property] = &[
         StaticText("Days that actions of administrators stay in the audit log."),
     ),
     live(
+        "trace.keep_days",
+        number(0..=90),
+        |s| &mut s.router.trace.keep_days,
+        StaticText(
+            "Days for which the way of each message is kept, without its text. 0 records nothing, and deletes what was \
+             recorded.",
+        ),
+    ),
+    live(
+        "trace.max_bytes",
+        number(1 << 24..=1 << 40),
+        |s| &mut s.router.trace.max_bytes,
+        StaticText(
+            "Space in the database for the traces of messages, in bytes. A message takes about 300. Above it, the oldest \
+             are deleted. Strangers and chat rooms have a quarter of it each.",
+        ),
+    ),
+    live(
         "properties.history_keep_days",
         number(1..=36_500),
         |s| &mut s.keep.history_days,

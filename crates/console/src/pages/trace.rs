@@ -1,0 +1,103 @@
+//! `/trace`: "Where is my message?" The way of each message between two addresses, without its text.
+
+use askama::Template;
+use axum::response::Response;
+use jiff::{civil::DateTime, tz::TimeZone};
+use ops::{Needs, OpsError, Severity, TraceOutcome, TraceReport, TraceSearch};
+use text::text;
+
+use crate::{
+    error_page::rendered_with,
+    fields::Fields,
+    format,
+    frame::Frame,
+    language::{filters, t, translate_message},
+    page_request::PageRequest,
+    routes::Route,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/trace", Needs::Owner, page),
+        Route::post("/trace/search", Needs::Owner, search),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "trace.html")]
+struct Page {
+    frame: Frame,
+    /// Contents of the form.
+    from: String,
+    to: String,
+    day: String,
+    time: String,
+    now: i64,
+    report: Option<TraceReport>,
+    error: Option<String>,
+}
+
+/// Path of the page, with an address in the form.
+pub(crate) fn path(to: &str) -> String {
+    crate::fields::address("/trace", &[("to", to)])
+}
+
+async fn page(request: PageRequest) -> Response {
+    show(&request, &request.query, None).await
+}
+
+/// Shows the messages. The audit log records who searched.
+async fn search(request: PageRequest) -> Response {
+    let found = match read_search(&request.form) {
+        Ok(search) => request.services().traces.search(request.actor(), &search).await,
+        Err(error) => Err(error),
+    };
+    show(&request, &request.form, Some(found)).await
+}
+
+fn read_search(form: &Fields) -> Result<TraceSearch, OpsError> {
+    let (day, time) = (form.get("day"), form.get("time"));
+    // The form begins with the present day.
+    let at = if time.is_empty() && (day.is_empty() || day == format::day(&format::now())) {
+        None
+    } else {
+        let at = format!("{day}T{time}").parse::<DateTime>();
+        let at = at.and_then(|at| at.to_zoned(TimeZone::UTC));
+        let at = at.map_err(|_| OpsError::Field(text!("enter a day and a time, such as 2026-11-28 and 14:30")))?;
+        Some(at.timestamp().as_microsecond())
+    };
+    Ok(TraceSearch {
+        from: form.get("from"),
+        to: form.get("to"),
+        at,
+    })
+}
+
+async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<TraceReport, OpsError>>) -> Response {
+    let (report, wrong) = found
+        .transpose()
+        .map_or_else(|error| (None, Some(error)), |it| (it, None));
+    let now = format::now();
+    let page = Page {
+        frame: request.frame(t("Where is my message?")).await,
+        from: fields.get("from"),
+        to: fields.get("to"),
+        day: Some(fields.get("day"))
+            .filter(|day| !day.is_empty())
+            .unwrap_or_else(|| format::day(&now)),
+        time: fields.get("time"),
+        now,
+        report,
+        error: wrong.as_ref().map(translate_message),
+    };
+    rendered_with(&page, wrong.as_ref())
+}
+
+/// Class of the dot before an outcome.
+fn dot(outcome: &TraceOutcome) -> &'static str {
+    match outcome.severity() {
+        Severity::Good => "good",
+        Severity::Warn => "warn",
+        Severity::Bad => "bad",
+    }
+}

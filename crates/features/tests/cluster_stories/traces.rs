@@ -1,0 +1,32 @@
+//! Any node finds the steps of a message on all nodes.
+
+use router::GapCause;
+use testkit::{
+    test_cluster::ClusterHarness,
+    traces::{find_since, ways},
+};
+
+#[tokio::test]
+async fn a_search_has_the_latest_steps_of_all_nodes_or_says_that_one_is_silent() {
+    let cluster = ClusterHarness::open(3).await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    let juliet = cluster.harness(2).online("juliet@localhost/phone").await;
+    cluster.settle().await;
+    cluster.harness(2).router.on_disconnected(&juliet.session);
+    let message = "<message type='chat' to='juliet@localhost' id='1'><body>hi</body></message>";
+    romeo.sends(message).await;
+    cluster.settle().await;
+
+    let (router, parties) = (&cluster.harness(3).router, ["romeo@localhost", "juliet@localhost"]);
+    assert_eq!(
+        ways(router, parties[0], parties[1]).await,
+        ["from-client(orchard) archived-for-sender archived waiting(phone) no-push-service(phone)"]
+    );
+    let is_silent = async || {
+        let gaps = find_since(router, parties, 0).await.gaps;
+        gaps.iter().any(|gap| gap.cause == GapCause::SilentNode)
+    };
+    assert!(!is_silent().await);
+    cluster.cut(3, 2);
+    assert!(is_silent().await);
+}

@@ -1,0 +1,369 @@
+//! Traces: the way of each message through the server, without its text. They answer "Where is my message?".
+//!
+//! | topic | file |
+//! |---|---|
+//! | the messages that are traced, and the calls that record a step | here |
+//! | kinds of steps, and their encoding | `step` |
+//! | steps in memory, and the shares of senders | `buffers` |
+//! | writing blocks of steps, and deleting them | `writer` |
+//! | finding the messages of a conversation; gaps in the record | `search`, `gaps` |
+//!
+//! A step names its message by hashes of sender, recipient and `id`. Each node can compute them from the stanza. So
+//! stanzas carry nothing between nodes, and a message that is read from the log days later has the same name.
+
+mod buffers;
+mod gaps;
+mod search;
+mod step;
+mod writer;
+
+use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::carbons};
+use storage::{LogId, trace_hash};
+
+use crate::{Account, Context, Delivery, Flow, Router, Session, message_rules::is_invitation};
+use buffers::Part;
+pub(crate) use buffers::{Buffers, SHARES, UNWRITTEN};
+pub use gaps::{GapCause, TraceGap};
+pub(crate) use search::NodeRequests;
+pub use search::{FoundMessage, FoundStep, FoundTraces, TraceQuery};
+pub use step::Step;
+use step::{MessageName, Texts};
+pub(crate) use writer::Writer;
+
+/// Settings of traces.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TraceSettings {
+    /// Days for which steps are kept; 0: none are recorded.
+    pub keep_days: u32,
+    /// Space for the steps of all nodes in the database, in bytes.
+    pub max_bytes: u64,
+}
+
+impl Default for TraceSettings {
+    fn default() -> Self {
+        Self {
+            keep_days: 3,
+            max_bytes: 512 << 20,
+        }
+    }
+}
+
+/// Handle for recording steps of one message, also when its stanza is gone. The default one records nothing.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Trace(Option<Key>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Key {
+    name: MessageName,
+    part: Part,
+    /// Number of the share that pays for the steps.
+    share: u16,
+    /// Whether the handle is for a copy that the sender's own account gets.
+    is_for_sender: bool,
+}
+
+impl Trace {
+    /// Whether the message is traced.
+    #[must_use]
+    pub fn is_recorded(&self) -> bool {
+        self.0.is_some()
+    }
+}
+
+impl Router {
+    /// Records a step of a message. Does nothing for other stanzas, and for messages that no person reads.
+    pub fn trace(&self, stanza: &Stanza, step: Step) {
+        self.trace_step(self.trace_of(stanza), step, "");
+    }
+
+    /// Records that a message is refused with an error of this server.
+    pub fn trace_refusal(&self, stanza: &Stanza, error: &StanzaError) {
+        let (trace, condition) = (self.trace_of(stanza), error.condition.as_str());
+        match error.text.as_ref().filter(|_| trace.is_recorded()) {
+            Some(text) => self.trace_step(trace, Step::Refused, &format!("{condition}: {text}")),
+            None => self.trace_step(trace, Step::Refused, condition),
+        }
+    }
+
+    /// Records that a message is refused because it is malformed or too large. Its content may be missing.
+    pub fn trace_malformed(&self, stanza: &Stanza, error: &StanzaError) {
+        if matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Error) {
+            let trace = self.name_trace(stanza, None);
+            self.trace_step(trace, Step::Malformed, stanza.id.as_deref().unwrap_or_default());
+            // The text may quote the stanza.
+            self.trace_step(trace, Step::Refused, error.condition.as_str());
+        }
+    }
+
+    /// Records a step that each message to another server or a component takes. The copies that a room sends to its
+    /// occupants are left out.
+    pub fn trace_outgoing(&self, stanza: &Stanza, step: Step) {
+        if !self.is_for_all_occupants(stanza) {
+            self.trace(stanza, step);
+        }
+    }
+
+    /// The handle for steps of a message.
+    pub(crate) fn trace_of(&self, stanza: &Stanza) -> Trace {
+        match is_for_people(stanza) {
+            true => self.name_trace(stanza, None),
+            false => Trace::default(),
+        }
+    }
+
+    /// Records a step. `detail` must never be text of a message; [`Step`] says what it is.
+    fn trace_step(&self, trace: Trace, step: Step, detail: &str) {
+        if let Some(key) = trace.0 {
+            self.record(key, step, Texts::of(None, detail));
+        }
+    }
+
+    /// Records a step at one device of an account: a resource, or nothing if that is not known.
+    pub fn trace_device(&self, trace: Trace, step: Step, resource: &str, detail: &str) {
+        let texts = Texts {
+            resource,
+            ..Texts::of(None, detail)
+        };
+        self.record_for_device(trace, step, texts);
+    }
+
+    /// Records a step of a message at a session, with the name of its software.
+    pub(crate) fn trace_session(&self, session: &Session, stanza: &Stanza, step: Step) {
+        self.record_for_device(self.trace_at(session, stanza), step, Texts::of(Some(session), ""));
+    }
+
+    /// Records that a stanza is written to the connection of a session.
+    pub fn trace_sent(&self, session: &Session, delivery: &mut Delivery) {
+        let trace = self.trace_of_delivery(session, delivery);
+        delivery.trace = Some(trace);
+        if trace.is_recorded() {
+            let step = match carbons::is_carbon(&delivery.stanza) {
+                true => Step::SentAsCarbon,
+                false => Step::Sent,
+            };
+            self.record_for_device(trace, step, Texts::of(Some(session), ""));
+        }
+    }
+
+    /// Records another step of a stanza for a session.
+    pub fn trace_delivery(&self, session: &Session, delivery: &Delivery, step: Step) {
+        self.trace_device(self.trace_of_delivery(session, delivery), step, session.resource(), "");
+    }
+
+    /// Records that a room has sent a message to its occupants. `message` is the one that the room got.
+    fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
+        let Some(key) = self.trace_of(message).0 else { return };
+        let mut of_room = key;
+        of_room.name.from = key.name.to;
+        if is_stored {
+            self.record(key, Step::StoredInRoom, Texts::default());
+        }
+        for key in [key, of_room] {
+            self.record(key, Step::Distributed, Texts::of(None, &occupants.to_string()));
+        }
+    }
+
+    /// Records the first step of a stanza that is routed.
+    pub(crate) fn begin_trace(&self, flow: &mut Flow<'_>) {
+        let stanza = &flow.stanza;
+        if self.is_for_all_occupants(stanza) {
+            return;
+        }
+        let sender = flow.sender.map(AsRef::as_ref);
+        let trace = match is_for_people(stanza) {
+            true => self.name_trace(stanza, sender.map(|sender| sender.account.as_ref())),
+            false => Trace::default(),
+        };
+        flow.trace = Some(trace);
+        let (Some(key), Some(from)) = (trace.0, &stanza.from) else {
+            return;
+        };
+        let step = match sender {
+            Some(_) => Step::FromClient,
+            None if self.services().is_local(from.domain()) => Step::FromService,
+            None => Step::FromServer,
+        };
+        let mut texts = Texts::of(sender, stanza.id.as_deref().unwrap_or_default());
+        if sender.is_none() {
+            texts.resource = stanza.to.as_ref().and_then(Jid::resource).unwrap_or_default();
+        }
+        self.record(key, step, texts);
+    }
+
+    /// Decides again whether the sender is known, now that the recipient's contacts are in memory.
+    pub(crate) fn review_trace(&self, flow: &mut Flow<'_>) {
+        if matches!(flow.trace, Some(Trace(Some(key))) if key.part == Part::Strangers) {
+            flow.trace = Some(self.name_trace(&flow.stanza, None));
+        }
+    }
+
+    /// Records an error of a client, a component or another server as a step of the message that it answers. Its text is
+    /// left out: it may quote the message.
+    pub(crate) fn trace_returned_error(&self, stanza: &Stanza) {
+        if stanza.kind == Kind::Message(MessageType::Error)
+            && let Some(mut key) = self.name_trace(stanza, None).0
+            && let Some(error) = StanzaError::of(stanza)
+        {
+            (key.name.from, key.name.to) = (key.name.to, key.name.from);
+            self.record(key, Step::ErrorReturned, Texts::of(None, error.condition.as_str()));
+        }
+    }
+
+    /// Records a step of a stanza that is being routed.
+    pub(crate) fn trace_flow(&self, flow: &Flow<'_>, step: Step) {
+        self.trace_step(flow.trace.unwrap_or_else(|| self.trace_of(&flow.stanza)), step, "");
+    }
+
+    /// Gives a stanza for a session the trace of its message, if that is known. Records it if the stanza has to wait.
+    pub(crate) fn with_trace(&self, session: &Session, mut delivery: Delivery, trace: Option<Trace>) -> Delivery {
+        delivery.trace = trace;
+        if !session.stats.is_connected() {
+            let trace = self.trace_of_delivery(session, &delivery);
+            self.record_for_device(trace, Step::Waiting, Texts::of(Some(session), ""));
+        }
+        delivery
+    }
+
+    fn trace_of_delivery(&self, session: &Session, delivery: &Delivery) -> Trace {
+        match delivery.trace {
+            Some(trace) => trace,
+            None if delivery.log_id.is_none() && self.is_for_all_occupants(&delivery.stanza) => Trace::default(),
+            None => self.trace_at(session, &delivery.stanza),
+        }
+    }
+
+    /// The trace of a stanza for a session. That of a carbon is the trace of the message in it.
+    fn trace_at(&self, session: &Session, stanza: &Stanza) -> Trace {
+        let may_be_carbon = matches!(stanza.kind, Kind::Message(_))
+            && stanza.from.as_ref() == Some(&session.account.jid)
+            && self.trace_buffers.is_on();
+        match may_be_carbon.then(|| carbons::copied(stanza)).flatten() {
+            Some((_, message)) => self.trace_for(&session.account, &message),
+            None => self.trace_for(&session.account, stanza),
+        }
+    }
+
+    /// The trace of a message that an account has received or sent.
+    pub(crate) fn trace_for(&self, account: &Account, message: &Stanza) -> Trace {
+        let is_for_sender = (message.to.as_ref()).is_some_and(|to| to.bare_str() != account.jid.as_str());
+        Trace(self.trace_of(message).0.map(|key| Key { is_for_sender, ..key }))
+    }
+
+    /// Whether a local room sends this message to each occupant. A step for each of them would cost too much.
+    fn is_for_all_occupants(&self, stanza: &Stanza) -> bool {
+        stanza.kind == Kind::Message(MessageType::Groupchat)
+            && stanza.from.as_ref().is_some_and(|from| self.is_relay(from))
+    }
+
+    /// The trace of any message. `sender` is its account, if that is at hand.
+    fn name_trace(&self, stanza: &Stanza, sender: Option<&Account>) -> Trace {
+        let Some(from) = stanza.from.as_ref().filter(|_| self.trace_buffers.is_on()) else {
+            return Trace::default();
+        };
+        let to = stanza.to.as_ref().unwrap_or(from);
+        let name = MessageName::new(from, to, stanza.id.as_deref());
+        let is_known = sender.map_or_else(|| self.is_known(from, to), |sender| self.is_established(sender));
+        let (part, payer) = match is_known {
+            true if sender.is_none() && self.is_from_room(stanza.kind, from, to) => {
+                // A remote domain can invent occupants.
+                let is_local = self.hosts().contains(to.domain());
+                let payer = if is_local {
+                    name.conversation()
+                } else {
+                    trace_hash(self.origin(to))
+                };
+                (Part::Rooms, payer)
+            }
+            true => (Part::Known, name.from),
+            false => (Part::Strangers, trace_hash(self.origin(from))),
+        };
+        let share = self.trace_buffers.share_of(part, payer);
+        Trace(Some(Key {
+            name,
+            part,
+            share,
+            is_for_sender: false,
+        }))
+    }
+
+    /// Whether a room, here or elsewhere, sends a message for all to one occupant.
+    fn is_from_room(&self, kind: Kind, from: &Jid, to: &Jid) -> bool {
+        kind == Kind::Message(MessageType::Groupchat) && !self.hosts().contains(from.domain()) && !self.is_relay(to)
+    }
+
+    /// Whether a sender is an established account, a service of this server, or a contact of an established recipient.
+    fn is_known(&self, from: &Jid, to: &Jid) -> bool {
+        let online = |jid: &Jid| Some(self.directory().sessions(jid.bare_str()).first()?.account.clone());
+        if self.services().is_local(from.domain()) {
+            return online(from).is_none_or(|sender| self.is_established(&sender));
+        }
+        let recipient = online(to).or_else(|| self.accounts().cached(to.bare_str()));
+        recipient.is_some_and(|recipient| recipient.knows(from.bare_str()) && self.is_established(&recipient))
+    }
+
+    /// Whether an account is neither young nor a guest. Anybody can have many of those.
+    fn is_established(&self, account: &Account) -> bool {
+        !account.is_anonymous && self.young_limits(account).is_none()
+    }
+
+    /// Records a step that the recipient can repeat at will. The conversation pays for it, so that nobody can use up the
+    /// share of a contact.
+    fn record_for_device(&self, trace: Trace, step: Step, texts: Texts<'_>) {
+        let buffers = &self.trace_buffers;
+        let Some(mut key) = trace.0.filter(|key| buffers.has_room(key.share)) else {
+            return;
+        };
+        if key.part == Part::Known {
+            key.share = buffers.share_of(key.part, key.name.conversation());
+        }
+        let is_of_sender = key.is_for_sender;
+        self.record(key, step, Texts { is_of_sender, ..texts });
+    }
+
+    fn record(&self, key: Key, step: Step, texts: Texts<'_>) {
+        self.trace_buffers.add(key, self.storage().now_micros(), step, texts);
+    }
+}
+
+/// Whether a stanza is a message that a person reads. Chat states, receipts and notifications are not.
+fn is_for_people(stanza: &Stanza) -> bool {
+    let is_content = |child: &Child| {
+        child.is("body", ns::CLIENT)
+            || match child.name() {
+                "encrypted" | "openpgp" | "propose" | "reactions" | "retract" => true,
+                "x" => child.is_in(ns::CONFERENCE) || is_invitation(child),
+                _ => false,
+            }
+    };
+    matches!(stanza.kind, Kind::Message(kind) if kind != MessageType::Error) && stanza.children.iter().any(is_content)
+}
+
+/// Traces of messages.
+impl Context {
+    /// Records a step of a message: [`Router::trace`].
+    pub fn trace(&self, stanza: &Stanza, step: Step) {
+        self.router.trace(stanza, step);
+    }
+
+    /// Records that a message is refused: [`Router::trace_refusal`].
+    pub fn trace_refusal(&self, stanza: &Stanza, error: &StanzaError) {
+        self.router.trace_refusal(stanza, error);
+    }
+
+    /// Records that a session fetches the message of a row from the archive, unless its other steps are too old.
+    pub fn trace_fetched(&self, session: &Session, message: &Stanza, row: LogId) {
+        if row.timestamp() >= self.router.trace_horizon() {
+            self.router.trace_session(session, message, Step::Fetched);
+        }
+    }
+
+    /// Records a step at one device: [`Router::trace_device`].
+    pub fn trace_device(&self, trace: Trace, step: Step, resource: &str, detail: &str) {
+        self.router.trace_device(trace, step, resource, detail);
+    }
+
+    /// Records that a room has sent a message to this many occupants. `message` is the one that the room got.
+    pub fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
+        self.router.trace_distribution(message, occupants, is_stored);
+    }
+}

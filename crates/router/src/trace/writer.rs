@@ -1,0 +1,192 @@
+//! Writes the steps of this node to the database, and deletes old steps and those of deleted accounts.
+
+use std::{collections::HashMap, time::Duration};
+
+use storage::{LogId, StorageError, TraceBlock, TraceNote, TraceNoteKind};
+use tokio::time::timeout;
+
+use super::{
+    TraceSettings,
+    buffers::{HOUR_MICROS, MINUTE_MICROS, MIXED_BUCKET, Part},
+    step::{self, Encoded},
+};
+use crate::Router;
+
+/// Maximum time between two writes. A crash loses the steps since the last one.
+const WRITE_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after which a node without steps notes that it still runs, in microseconds.
+pub(super) const IDLE_MICROS: i64 = MINUTE_MICROS;
+/// Time in which all nodes have written the last steps of a deleted account, in microseconds.
+const SETTLED_MICROS: i64 = 5 * MINUTE_MICROS;
+
+/// State of the writes of one node.
+#[derive(Default)]
+pub(crate) struct Writer {
+    /// The last note about the present run; `None` while nothing is recorded.
+    run: Option<TraceNote>,
+    /// Steps and notes whose write has not succeeded yet. Newer ones wait in the buffers.
+    blocks: Vec<TraceBlock>,
+    notes: Vec<TraceNote>,
+}
+
+/// Time of the deletion of accounts, by the hashes of their JIDs.
+pub(super) struct Erased(HashMap<i64, i64>);
+
+impl Router {
+    /// Replaces the settings of traces. They hold from the next stanza on.
+    pub fn set_trace(&self, settings: TraceSettings) {
+        self.trace_buffers.set_settings(settings, self.storage().now_micros());
+    }
+
+    /// Writes steps to the database at intervals. Never returns: call [`Self::end_traces`] after dropping it.
+    pub async fn write_traces(&self) {
+        let mut has_failed = false;
+        loop {
+            let written = self.write_steps(false).await;
+            if let (Err(error), false) = (&written, has_failed) {
+                tracing::warn!(target: "router", %error, "could not write traces of messages; retrying every 5 s");
+            }
+            has_failed = written.is_err();
+            let _ = timeout(WRITE_INTERVAL, self.trace_buffers.half_full.notified()).await;
+        }
+    }
+
+    /// Writes the last steps, and notes that none are missing.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn end_traces(&self) -> Result<(), StorageError> {
+        self.write_steps(true).await.map(|_| ())
+    }
+
+    /// Deletes steps that are too old, that exceed the space for traces, or whose account was deleted. One node has to
+    /// call it every few minutes.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    pub async fn trim_traces(&self) -> Result<(), StorageError> {
+        use TraceNoteKind::{Evicted, Overflow, Run, RunEnded, ShareUsed};
+        let (traces, settings) = (self.storage().traces(), self.trace_buffers.settings());
+        let now = self.storage().now_micros();
+        let before = self.trace_horizon();
+        for part in Part::ALL {
+            traces.trim(part as i64, before, part.bytes_max(settings)).await?;
+        }
+        for kind in [Run, RunEnded, Overflow, ShareUsed, Evicted] {
+            traces.delete_notes(kind, before).await?;
+        }
+        // This reads all blocks, so it is done once an hour at most.
+        let erased = self.erased().await?;
+        if erased.0.values().any(|at| *at < now - HOUR_MICROS) {
+            self.remove_steps(&erased).await?;
+            traces.delete_notes(TraceNoteKind::Erased, now - SETTLED_MICROS).await?;
+        }
+        Ok(())
+    }
+
+    /// Time of the oldest steps that are kept, in microseconds since 1970.
+    pub(super) fn trace_horizon(&self) -> i64 {
+        match self.trace_buffers.settings().keep_days {
+            0 => i64::MAX,
+            days => self.storage().now_micros() - i64::from(days) * 24 * HOUR_MICROS,
+        }
+    }
+
+    /// Writes all steps so far. Returns the number of the present run, if steps are recorded.
+    pub(super) async fn write_steps(&self, is_last: bool) -> Result<Option<i64>, StorageError> {
+        let (buffers, storage) = (&self.trace_buffers, self.storage());
+        buffers.note_time(storage.now_micros());
+        let mut writer = self.trace_writer.lock().await;
+        self.write_taken(&mut writer).await?;
+        let (taken, is_on, now) = (buffers.take(), buffers.is_on(), storage.now_micros());
+        if is_on {
+            let block = |(part, bucket, steps): (Part, _, _)| TraceBlock {
+                id: storage.log().next_id(),
+                part: part as i64,
+                bucket,
+                steps,
+            };
+            writer.blocks = taken.blocks.into_iter().map(block).collect();
+            writer.notes = taken.notes;
+        }
+        // The recording may have been off for a moment since the last write.
+        if let Some(run) = writer.run.filter(|run| run.first_at != buffers.on_since()) {
+            writer.end_run(run.last_at);
+        }
+        if is_on {
+            writer.continue_run(buffers.on_since(), now);
+        }
+        if is_last || !is_on {
+            writer.end_run(now);
+        }
+        self.write_taken(&mut writer).await?;
+        Ok(writer.run.map(|run| run.subject))
+    }
+
+    async fn write_taken(&self, writer: &mut Writer) -> Result<(), StorageError> {
+        if !writer.blocks.is_empty() || !writer.notes.is_empty() {
+            self.storage().traces().add(&writer.blocks, &writer.notes).await?;
+            (writer.blocks, writer.notes) = Default::default();
+        }
+        Ok(())
+    }
+
+    /// The deleted accounts whose steps are still in the database.
+    pub(super) async fn erased(&self) -> Result<Erased, StorageError> {
+        let notes = self.storage().traces().notes(TraceNoteKind::Erased, 0).await?;
+        Ok(Erased(notes.iter().map(|note| (note.subject, note.last_at)).collect()))
+    }
+
+    async fn remove_steps(&self, erased: &Erased) -> Result<(), StorageError> {
+        let traces = self.storage().traces();
+        for bucket in 0..=MIXED_BUCKET {
+            let mut after = LogId::from_raw(0);
+            loop {
+                let blocks = traces.blocks(bucket, after).await?;
+                let Some(last) = blocks.last() else { break };
+                after = last.id;
+                for block in blocks {
+                    let kept = step::decode(&block.steps).filter(|step| !erased.contains(step));
+                    let steps = kept.map(|step| step.bytes).collect::<Vec<_>>().concat();
+                    if steps.len() < block.steps.len() {
+                        traces.replace(&TraceBlock { steps, ..block }).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Writer {
+    /// Notes that this node records, if there is something else to write or the last note is old.
+    fn continue_run(&mut self, since: i64, now: i64) {
+        let is_idle = self.blocks.is_empty() && self.notes.is_empty();
+        if is_idle && self.run.is_some_and(|run| now < run.last_at + IDLE_MICROS) {
+            return;
+        }
+        let run = self.run.get_or_insert_with(|| TraceNote {
+            kind: TraceNoteKind::Run,
+            subject: i64::from_le_bytes(secure_random::bytes()),
+            first_at: since,
+            last_at: now,
+        });
+        run.last_at = now;
+        self.notes.push(*run);
+    }
+
+    fn end_run(&mut self, last_at: i64) {
+        if let Some(run) = self.run.take() {
+            let kinds = [TraceNoteKind::Run, TraceNoteKind::RunEnded];
+            self.notes.extend(kinds.map(|kind| TraceNote { kind, last_at, ..run }));
+        }
+    }
+}
+
+impl Erased {
+    /// Whether a step belongs to a deleted account.
+    pub(super) fn contains(&self, step: &Encoded<'_>) -> bool {
+        let is_erased = |party| self.0.get(&party).is_some_and(|at| step.at <= *at);
+        is_erased(step.name.from) || is_erased(step.name.to)
+    }
+}

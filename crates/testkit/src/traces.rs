@@ -1,0 +1,31 @@
+//! Traces of messages as short texts.
+
+use std::sync::Arc;
+
+use router::{FoundStep, FoundTraces, Router, TraceQuery};
+
+use crate::test_router::jid;
+
+/// Everything that is recorded about two addresses since a time, in microseconds since 1970.
+pub async fn find_since(router: &Arc<Router>, parties: [&str; 2], since: i64) -> FoundTraces {
+    let query = TraceQuery {
+        parties: parties.map(jid),
+        since,
+        until: i64::MAX,
+        near: since,
+    };
+    router.find_traces(&query).await.expect("the database answers")
+}
+
+/// One line for each message between two addresses, such as `from-client(orchard) archived refused[not-allowed]`. It has
+/// the steps, each with its resource and with its detail up to a colon.
+pub async fn ways(router: &Arc<Router>, one: &str, other: &str) -> Vec<String> {
+    let step = |step: &FoundStep| {
+        let detail = step.detail.split(':').next().unwrap_or_default();
+        let text = format!("{}({})[{detail}]", step.step.as_str(), step.resource);
+        text.replace("()", "").replace("[]", "")
+    };
+    let messages = find_since(router, [one, other], 0).await.messages;
+    let steps = messages.iter().map(|it| it.steps.iter().map(step).collect::<Vec<_>>());
+    steps.map(|steps| steps.join(" ")).collect()
+}

@@ -1,0 +1,77 @@
+//! Traces of messages.
+
+use storage::{Credentials, LogId, TraceBlock, TraceNote, TraceNoteKind, trace_hash};
+
+use crate::{Fixture, fixture::START};
+
+on_every_database!(
+    blocks_leave_by_age_and_by_the_quota_of_their_part,
+    a_note_keeps_its_start_and_gets_the_new_end,
+    deleted_accounts_and_hosts_are_noted_for_erasure,
+);
+
+async fn times(g: &Fixture, bucket: i64) -> Vec<i64> {
+    let blocks = g.storage.traces().blocks(bucket, LogId::from_raw(0)).await.unwrap();
+    blocks.iter().map(|block| block.id.timestamp() - START).collect()
+}
+
+async fn blocks_leave_by_age_and_by_the_quota_of_their_part(g: Fixture) {
+    let traces = g.storage.traces();
+    let block = |at: i64| TraceBlock {
+        id: LogId::first_at(START + at),
+        part: at % 2,
+        bucket: 7,
+        steps: vec![0xff; 100_000],
+    };
+    let blocks: Vec<_> = (0..8).map(block).collect();
+    for _ in 0..2 {
+        traces.add(&blocks, &[]).await.unwrap();
+    }
+    assert_eq!(traces.blocks(7, blocks[5].id).await.unwrap(), blocks[6..]);
+    assert!(times(&g, 6).await.is_empty());
+
+    traces.trim(0, START + 3, i64::MAX).await.unwrap();
+    assert_eq!(times(&g, 7).await, [1, 3, 4, 5, 6, 7]);
+    assert_eq!(traces.notes(TraceNoteKind::Evicted, 0).await.unwrap(), []);
+
+    let steps = vec![1];
+    traces.replace(&TraceBlock { steps, ..block(7) }).await.unwrap();
+    traces.trim(1, START, 150_000).await.unwrap();
+    assert_eq!(times(&g, 7).await, [4, 5, 6, 7]);
+    let evicted = traces.notes(TraceNoteKind::Evicted, 0).await.unwrap();
+    assert_eq!((evicted[0].subject, evicted[0].last_at), (1, START + 3));
+}
+
+async fn a_note_keeps_its_start_and_gets_the_new_end(g: Fixture) {
+    let (traces, kind) = (g.storage.traces(), TraceNoteKind::Run);
+    let note = |subject, first_at, last_at| TraceNote {
+        kind,
+        subject,
+        first_at,
+        last_at,
+    };
+    let notes = [note(-1, 10, 20), note(2, 5, 15), note(-1, 25, 30)];
+    traces.add(&[], &notes).await.unwrap();
+    assert_eq!(
+        traces.notes(kind, 15).await.unwrap(),
+        [note(2, 5, 15), note(-1, 10, 30)]
+    );
+    traces.delete_notes(kind, 30).await.unwrap();
+    assert_eq!(traces.notes(kind, 0).await.unwrap(), [note(-1, 10, 30)]);
+}
+
+async fn deleted_accounts_and_hosts_are_noted_for_erasure(g: Fixture) {
+    let (accounts, hosts) = (g.storage.accounts(), g.storage.hosts());
+    accounts.delete(g.account("juliet").await).await.unwrap();
+    let montague = hosts.add("montague.example").await.unwrap();
+    accounts
+        .create(montague, "romeo", &Credentials::default())
+        .await
+        .unwrap();
+    hosts.delete("montague.example").await.unwrap();
+
+    let notes = g.storage.traces().notes(TraceNoteKind::Erased, START).await.unwrap();
+    let mut expected = ["juliet@capulet.example", "romeo@montague.example"].map(trace_hash);
+    expected.sort_unstable();
+    assert_eq!(notes.iter().map(|note| note.subject).collect::<Vec<_>>(), expected);
+}

@@ -1,0 +1,125 @@
+//! "Where is my message?" in the console, the API and the command line.
+
+use anyhow::{Result, anyhow, ensure};
+use protocol::{Element, ns};
+use serde_json::{Value, json};
+use testkit::client::{Client, Connect};
+use tests::support::process::DOMAIN;
+use tokio::task::block_in_place;
+
+use crate::fixture::{Fixture, PASSWORD};
+
+async fn log_in(fixture: &Fixture, name: &str, resource: &str) -> Result<Client> {
+    let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
+    let stream = connect.log_in(&format!("{name}@{DOMAIN}").parse()?, PASSWORD).await;
+    let client = stream.map_err(|it| anyhow!("{it:?}"))?.bind(resource).await;
+    client.map_err(|it| anyhow!("{it:?}"))
+}
+
+/// Waits until the server has handled what the client has sent, also to Bob.
+async fn settle(client: &mut Client) {
+    let bob = format!("bob@{DOMAIN}");
+    client.ask("get", Some(&bob), "<ping xmlns='urn:xmpp:ping'/>").await;
+}
+
+/// Each message as its outcome, and its steps with their resources.
+fn ways(found: &Value) -> Vec<String> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let way = |message: &Value| {
+        let steps = message["steps"].as_array().into_iter().flatten();
+        let steps = steps.map(|step| format!(" {}({})", text(&step["step"]), text(&step["resource"])));
+        format!(
+            "{}:{}",
+            text(&message["outcome"]),
+            steps.collect::<String>().replace("()", "")
+        )
+    };
+    found["messages"].as_array().into_iter().flatten().map(way).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let [alice, bob] = ["alice", "bob"].map(|name| format!("{name}@{DOMAIN}"));
+    let chat = |id: &str| format!("<message type='chat' to='{bob}' id='{id}'><body>Top secret</body></message>");
+    let mut sender = log_in(&fixture, "alice", "desk").await?;
+    let mut copied = log_in(&fixture, "alice", "tablet").await?;
+    copied.ask("set", None, "<enable xmlns='urn:xmpp:carbons:2'/>").await;
+    sender.send(chat("&lt;b&gt;")).await;
+    settle(&mut sender).await;
+    copied.message().await;
+    settle(&mut copied).await;
+    let search = json!({ "from": alice, "to": bob });
+    let program = block_in_place(|| fixture.program("owner", &["owner"]));
+    let waiting = block_in_place(|| ways(&program.post("/traces/search", &search).json()));
+    ensure!(
+        waiting.len() == 1 && waiting[0].starts_with("waiting:"),
+        "a copy is no delivery: {waiting:?}"
+    );
+    for step in [
+        "archived stored-offline",
+        "no-push-service",
+        "sent-as-carbon(tablet)",
+        "written(tablet)",
+    ] {
+        ensure!(
+            step.split(' ').all(|step| waiting[0].contains(step)),
+            "{step}: {waiting:?}"
+        );
+    }
+
+    let mut phone = log_in(&fixture, "bob", "phone").await?;
+    phone.send("<enable xmlns='urn:xmpp:sm:3'/><presence/>").await;
+    phone.message().await;
+    // The stored message comes first.
+    phone
+        .send("<a xmlns='urn:xmpp:sm:3' h='1'/><r xmlns='urn:xmpp:sm:3'/>")
+        .await;
+    phone.receive(|it: &Element| it.is("a", ns::STREAM_MANAGEMENT)).await;
+    copied.ask("set", None, "<disable xmlns='urn:xmpp:carbons:2'/>").await;
+    sender.send(chat("unacknowledged")).await;
+    phone.message().await;
+
+    block_in_place(|| {
+        let fields = [("from", alice.as_str()), ("to", &bob)];
+        let mut owner = fixture.logged_in("owner");
+        owner.get(&format!("/accounts/{bob}")).says(200, "href=\"/trace?to=bob");
+        let page = owner.post("/trace", "/trace/search", &fields);
+        page.says(200, "A device of the recipient has it")
+            .says(200, "&#60;b&#62;");
+        ensure!(!page.body.contains("Top secret"));
+        let long_ago = [fields[0], fields[1], ("day", "2020-01-01"), ("time", "12:00")];
+        let page = owner.post("/trace", "/trace/search", &long_ago);
+        page.says(200, "No message between").says(200, "not kept that long");
+        owner
+            .post("/trace", "/trace/search", &[("from", "@")])
+            .says(422, "not an address");
+        fixture
+            .program("reader", &["read-only"])
+            .post("/traces/search", &search)
+            .is(403);
+        let audit = program.get("/audit?act=message.trace").json();
+        let last = &audit["acts"][1];
+        assert_eq!(
+            (&last["target"], &last["after"]),
+            (&json!(alice), &json!(format!("messages with {bob}")))
+        );
+
+        let server = fixture.server.stop()?.0.start()?;
+        let found: Value = serde_json::from_str(&server.home().hearth(&["trace", &bob, &alice, "--json"], "")?)?;
+        let found_ways = ways(&found);
+        ensure!(found_ways[0].starts_with("delivered:"), "{found_ways:?}");
+        ensure!(
+            found_ways[0].ends_with("sent(phone) acknowledged(phone)"),
+            "{found_ways:?}"
+        );
+        assert_eq!(
+            found_ways[1..],
+            ["waiting: from-client(desk) archived-for-sender archived sent(phone) not-acknowledged(phone)"]
+        );
+        ensure!(!found["gaps"].to_string().contains("crash"), "{found}");
+        let printed = server.home().hearth(&["trace", &alice, &bob], "")?;
+        ensure!(printed.contains("acknowledged by the device: \"phone\""), "{printed}");
+        Ok(())
+    })
+}
