@@ -7,12 +7,14 @@
 //! | claim of a domain, also from an earlier connection that is dead | `claim` |
 //! | stream of a component | `connection` |
 //! | stanzas for components, also from other nodes | `service` |
+//! | stanzas of chat rooms that wait for a component to connect again | `outage` |
 //!
 //! A component is connected to one node of a cluster. The other nodes send its stanzas there.
 
 mod claim;
 mod connection;
 mod negotiation;
+mod outage;
 mod service;
 mod settings;
 
@@ -31,6 +33,7 @@ use transport::{Accepted, Io, Listener};
 pub use settings::{ComponentSecret, LiveSettings, NoComponentSecret, Settings};
 
 use connection::Component;
+use outage::Outages;
 use service::ComponentService;
 
 /// Limits that this crate enforces.
@@ -49,6 +52,7 @@ pub struct Server {
     placement: Placement<String>,
     /// Components that are connected to this node, by domain.
     connected: Mutex<HashMap<String, Arc<Component>>>,
+    outages: Outages,
     /// Domains that the router knows.
     registered: Mutex<HashMap<String, Registration>>,
     tasks: TaskTracker,
@@ -75,6 +79,7 @@ impl Server {
             settings,
             placement: Placement::new(caches, id, "components", service::describe),
             connected: Mutex::default(),
+            outages: Outages::default(),
             registered: Mutex::default(),
             tasks: TaskTracker::new(),
             stopping: CancellationToken::new(),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | stanzas for other servers, from the router | `service` |
 //! | one queue and one task for each pair of domains; limits on their number | `links` |
+//! | stanzas of chat rooms that wait for a server that cannot be reached | `links/outage` |
 //! | shares of accounts and of remote domains in the links and their memory | `shares` |
 //! | addresses of a server, and connections to them | `dns`, `dialer` |
 //! | streams to other servers | `outgoing/` |

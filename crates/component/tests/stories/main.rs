@@ -15,7 +15,10 @@ use protocol::{
     xep::component::handshake,
 };
 use stream::{Connection, SocketConnection};
-use testkit::test_router::{Client, Harness};
+use testkit::{
+    test_rooms::{RoomHarness, join},
+    test_router::{Client, Harness},
+};
 use tokio::{net::TcpStream, time::timeout};
 use transport::{ConnectionLimiter, ConnectionLimits, Io, Listener, ListenerSettings};
 
@@ -36,7 +39,10 @@ struct Gateway(Box<dyn Connection>);
 
 impl TestServer {
     async fn start() -> Self {
-        let harness = Harness::open().await;
+        Self::on(Harness::open().await)
+    }
+
+    fn on(harness: Harness) -> Self {
         let settings = Settings {
             components: vec![format!("{GATEWAY}={SECRET}").parse().unwrap()],
             answer_limit: Duration::from_secs(1),
@@ -313,4 +319,29 @@ async fn a_remote_domain_does_not_fill_the_queue_of_a_slow_component() {
         .sends(&format!("<message to='romeo@{GATEWAY}'>{body}{body}</message>"))
         .await;
     juliet.receives_nothing();
+}
+
+#[tokio::test]
+async fn a_user_of_a_gateway_stays_in_a_room_while_it_connects_again() {
+    const ROOM: &str = "team@conference.localhost";
+    let rooms = RoomHarness::open().await;
+    let mut ann = rooms.owner("ann@localhost/a", &format!("{ROOM}/ann")).await;
+    let server = TestServer::on(rooms.harness);
+    let mut gateway = server.connect(GATEWAY, SECRET).await.unwrap();
+    let from = format!(" from='remy@{GATEWAY}/a' ");
+    gateway
+        .send(&join(&format!("{ROOM}/remy")).replacen(' ', &from, 1))
+        .await;
+    while !gateway.stanza().await.has("subject", ns::CLIENT) {}
+    gateway.send("</stream:stream>").await;
+    while !matches!(gateway.next().await, Frame::Close) {}
+
+    let message = |id| format!("<message type='groupchat' to='{ROOM}' id='{id}'><body>hi</body></message>");
+    ann.sends(&message("one")).await;
+    ann.sends(&message("two")).await;
+    let mut gateway = server.connect(GATEWAY, SECRET).await.unwrap();
+    ann.sends(&message("three")).await;
+    for id in ["one", "two", "three"] {
+        assert_eq!(gateway.stanza().await.id.as_deref(), Some(id));
+    }
 }

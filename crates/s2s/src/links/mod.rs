@@ -4,20 +4,18 @@
 //! The number of links is limited: in total, and for the party that has started them (`shares`). A link that is within
 //! these limits connects at once, so nobody waits for the silent servers of somebody else.
 
-use std::{
-    borrow::Borrow,
-    collections::{HashMap, VecDeque},
-    mem,
-    net::SocketAddr,
-    sync::Arc,
-    time::Duration,
-};
+mod outage;
+
+use std::{borrow::Borrow, collections::HashMap, mem, net::SocketAddr, sync::Arc, time::Duration};
 
 use limits::{Bound, Limit, Permit, Unit};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError};
 use stream::{QueueLimits, StanzaQueue};
-use tokio::{sync::OwnedMutexGuard, time::Instant};
+use tokio::{
+    sync::{Notify, OwnedMutexGuard},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -25,6 +23,7 @@ use crate::{
     failure::Failure,
     shares::{LINKS, LINKS_MAX, LinkPermit, Party, QUEUE_DIVISOR, Shares},
 };
+use outage::Outage;
 
 /// Number of running links from which each new one closes the stream that was not used for the longest time. So streams
 /// to thousands of invented domains do not keep others from being reached.
@@ -63,7 +62,41 @@ impl Pair {
 /// A stanza for another server. It counts for its party until it is dropped.
 pub(crate) struct Waiting {
     pub(crate) stanza: Stanza,
-    _memory: Option<Permit<String>>,
+    since: Instant,
+    /// See [`router::Router::retry_time`].
+    retry_time: Duration,
+    /// Whether it was written to a stream that broke.
+    is_repeated: bool,
+    memory: Option<Permit<String>>,
+}
+
+impl Waiting {
+    pub(crate) fn new(stanza: Stanza, retry_time: Duration) -> Self {
+        Self {
+            stanza,
+            since: Instant::now(),
+            retry_time,
+            is_repeated: false,
+            memory: None,
+        }
+    }
+
+    /// Whether the stanza is sent again if its stream breaks before it is acknowledged. That happens once, because the
+    /// stanza itself may break streams. Clients know a repeated message of a room by its ID (XEP-0359).
+    pub(crate) fn can_repeat(&self) -> bool {
+        !self.retry_time.is_zero() && !self.is_repeated
+    }
+
+    pub(crate) fn repeated(mut self) -> Self {
+        self.is_repeated = true;
+        self
+    }
+}
+
+impl From<Stanza> for Waiting {
+    fn from(stanza: Stanza) -> Self {
+        Self::new(stanza, Duration::ZERO)
+    }
 }
 
 impl Borrow<Stanza> for Waiting {
@@ -94,6 +127,7 @@ pub(crate) struct Link {
     state: Mutex<State>,
     /// Held while a long answer is added to the queue.
     answering: Arc<tokio::sync::Mutex<()>>,
+    pause_ended: Notify,
 }
 
 #[derive(Default)]
@@ -106,6 +140,7 @@ struct State {
     /// Time of the last stanza, or at which the stream was opened. `None` if it was told to close since.
     used_at: Option<Instant>,
     failure: Option<(Failure, Instant)>,
+    outage: Option<Outage>,
     /// Ends the stream when an operator closes it, or when there are too many.
     closing: CancellationToken,
 }
@@ -143,23 +178,28 @@ impl Links {
     pub(crate) fn push(
         &self,
         pair: Pair,
-        stanza: Stanza,
+        stanza: impl Into<Waiting>,
         party: Option<Party<'_>>,
         settings: &Settings,
     ) -> Result<Option<Arc<Link>>, Refusal> {
+        let waiting: Waiting = stanza.into();
+        let is_urgent = waiting.retry_time.is_zero();
         let mut links = self.links.lock();
         let link = links.get(&pair).cloned();
         let is_new = link.is_none();
         let link = link.unwrap_or_else(|| Arc::new(Link::new(pair)));
         let mut state = link.state.lock();
-        if let Some(error) = state.recent_failure(settings) {
+        if let Some(error) = state.recent_failure(settings).filter(|_| is_urgent) {
             return Err(Refusal { error, limit: None });
         }
         let permit = self.take_link(party.filter(|_| !state.is_running), settings)?;
         if is_new {
             forget_unused(&mut links)?;
         }
-        self.enqueue(&link, stanza, party, settings)?;
+        self.enqueue(&link, waiting, party, settings)?;
+        if is_urgent {
+            link.end_pause(&state);
+        }
         state.used_at = Some(Instant::now());
         if mem::replace(&mut state.is_running, true) {
             let is_other = |permit: &LinkPermit| party.is_some_and(|it| !it.is_remote && it != permit.party());
@@ -186,16 +226,14 @@ impl Links {
     fn enqueue(
         &self,
         link: &Link,
-        stanza: Stanza,
+        mut waiting: Waiting,
         party: Option<Party<'_>>,
         settings: &Settings,
     ) -> Result<(), Refusal> {
         let text = "too many of your stanzas wait for other servers; try again later";
-        let memory = party.map(|party| self.shares.take_bytes(party, stanza.size() + QUEUED_BYTES, settings));
-        let waiting = Waiting {
-            _memory: memory.transpose().map_err(|limit| Refusal::full(limit, text))?,
-            stanza,
-        };
+        let bytes = waiting.stanza.size() + QUEUED_BYTES;
+        let memory = party.map(|party| self.shares.take_bytes(party, bytes, settings));
+        waiting.memory = memory.transpose().map_err(|limit| Refusal::full(limit, text))?;
         let mut limits = settings.queue;
         if party.is_some_and(|party| party.is_remote) {
             limits.stanzas /= QUEUE_DIVISOR;
@@ -214,6 +252,7 @@ impl Links {
         state.stream = Some(stream);
         state.used_at = Some(Instant::now());
         state.failure = None;
+        state.outage = None;
     }
 
     /// Closes one stream if a new link is near a limit. So a party is refused only while it starts links faster than they
@@ -259,7 +298,7 @@ fn forget_unused(links: &mut HashMap<Pair, Arc<Link>>) -> Result<(), Refusal> {
 }
 
 /// If more than `running_max` links are running, closes the open stream of the chosen parties that was not used for the
-/// longest time. The next stanza for its domain opens a new one.
+/// longest time. The next stanza for its domain opens a new one. A link in an outage counts as open.
 fn close_least_used(
     links: &HashMap<Pair, Arc<Link>>,
     running_max: usize,
@@ -269,12 +308,15 @@ fn close_least_used(
     let open = links.values().filter_map(|link| {
         let state = link.state.lock();
         running += usize::from(state.is_running);
-        let used_at = state.stream.and(state.used_at)?;
+        let used_at = (state.used_at).filter(|_| state.stream.is_some() || state.outage.is_some())?;
         is_chosen(state.permit.as_ref().map(LinkPermit::party)).then_some((used_at, link))
     });
     if let Some((_, link)) = open.min_by_key(|(used_at, _)| *used_at)
         && running > running_max
     {
+        if let Some(outage) = &mut link.state.lock().outage {
+            outage.is_evicted = true;
+        }
         link.close();
     }
 }
@@ -283,7 +325,12 @@ impl State {
     /// Error of the last attempt to connect, while it is too early for the next one.
     fn recent_failure(&self, settings: &Settings) -> Option<StanzaError> {
         let (failure, at) = self.failure.as_ref()?;
-        (!self.is_running && at.elapsed() < Duration::from_secs(settings.retry_secs)).then(|| failure.error())
+        let is_resting = !self.is_running || self.is_paused();
+        (is_resting && at.elapsed() < Duration::from_secs(settings.retry_secs)).then(|| failure.error())
+    }
+
+    fn is_paused(&self) -> bool {
+        self.outage.as_ref().is_some_and(|outage| outage.is_paused)
     }
 }
 
@@ -294,6 +341,7 @@ impl Link {
             queue: StanzaQueue::default(),
             state: Mutex::default(),
             answering: Arc::default(),
+            pause_ended: Notify::new(),
         }
     }
 
@@ -321,14 +369,10 @@ impl Link {
         !state.is_running
     }
 
-    /// Records that the server cannot be reached, and returns the stanzas that wait for it. The task of the link ends.
-    pub(crate) fn fail(&self, failure: Failure) -> VecDeque<Waiting> {
-        let mut state = self.state.lock();
-        state.stream = None;
-        state.is_running = false;
-        state.permit = None;
-        state.failure = failure.is_remote().then(|| (failure, Instant::now()));
-        self.queue.take_all()
+    /// Waits until no stanza waits. Returns whether a stream has taken them.
+    pub(crate) async fn wait_until_sent(&self) -> bool {
+        self.queue.until_half_empty(QueueLimits { stanzas: 0, bytes: 0 }).await;
+        self.state.lock().failure.is_none()
     }
 
     /// Cancelled by [`Link::close`].
@@ -342,6 +386,7 @@ impl Link {
         state.failure = None;
         state.used_at = None;
         mem::take(&mut state.closing).cancel();
+        self.end_pause(&state);
         state.is_running
     }
 
@@ -349,7 +394,7 @@ impl Link {
     pub(crate) fn report(&self) -> LinkReport {
         let state = self.state.lock();
         LinkReport {
-            is_running: state.is_running,
+            is_running: state.is_running && !state.is_paused(),
             stream: state.stream,
             failure: state.failure.as_ref().map(|(failure, _)| failure.to_string()),
         }

@@ -60,13 +60,13 @@ async fn after_a_failure_stanzas_return_at_once_for_a_while() {
     let (links, settings) = (Links::default(), Settings::default());
     let push = || links.push(pair("a.example"), message(), None, &settings);
     let link = push().unwrap().unwrap();
-    assert_eq!(link.fail(Failure::not_found("no records")).len(), 1);
+    assert_eq!(link.fail(Failure::not_found("no records"), true).0.len(), 1);
     assert_eq!(push().err().unwrap().error.condition, Condition::RemoteServerNotFound);
     assert_eq!(link.report().failure.as_deref(), Some("no records"));
     tokio::time::advance(Duration::from_secs(settings.retry_secs)).await;
     assert!(push().unwrap().is_some());
 
-    link.fail(Failure::unreachable("silent"));
+    link.fail(Failure::unreachable("silent"), true);
     assert_eq!(push().err().unwrap().error.condition, Condition::RemoteServerTimeout);
     link.close();
     assert!(push().unwrap().is_some(), "an operator wants another attempt");
@@ -99,7 +99,7 @@ async fn the_number_of_links_is_limited_and_unused_ones_make_room() {
     );
     assert!(push(0).unwrap().is_none(), "a known pair needs no room");
     let first = links.all().into_iter().next().unwrap();
-    first.fail(Failure::unreachable("silent"));
+    first.fail(Failure::unreachable("silent"), true);
     assert!(push(LINKS_MAX).unwrap().is_some());
 }
 
@@ -194,4 +194,57 @@ async fn a_room_with_500_people_of_one_domain_fits_and_leaves_room_in_the_queue_
         assert!(push("romeo@localhost").is_ok(), "{bytes} bytes");
         links.get(&pair("partner.example")).unwrap().queue.take_all();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_an_outage_each_stanza_waits_for_its_own_time_and_attempts_become_rare() {
+    let (links, settings) = (Links::default(), Settings::default());
+    let push = |id, secs| {
+        let waiting = Waiting::new(message().id(id), Duration::from_secs(secs));
+        links.push(pair("a.example"), waiting, None, &settings)
+    };
+    let link = push("request", 0).unwrap().unwrap();
+    push("message", 300).unwrap();
+    push("removal", 86_400).unwrap();
+    let (began, mut returned, mut attempts) = (Instant::now(), Vec::new(), 0);
+    loop {
+        let (stanzas, pause) = link.fail(Failure::unreachable("silent"), true);
+        returned.extend(
+            stanzas
+                .iter()
+                .map(|it| (it.id.clone().unwrap(), began.elapsed().as_secs())),
+        );
+        let Some(pause) = pause else { break };
+        assert!(push("request", 0).is_err(), "only rooms wait");
+        assert!(link.pause(pause).await);
+        attempts += 1;
+    }
+    let expected = [("request", 0..1), ("message", 300..331), ("removal", 86_400..87_001)];
+    assert_eq!(returned.len(), expected.len());
+    for ((id, secs), (expected, range)) in returned.iter().zip(expected) {
+        assert!(id.as_str() == expected && range.contains(secs), "{returned:?}");
+    }
+    assert!(attempts < 250, "{attempts}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_domain_cannot_keep_its_links_by_being_out_of_reach() {
+    let (links, settings) = (Links::default(), Settings::default());
+    let party = Party {
+        origin: "spam.example",
+        is_remote: true,
+    };
+    let mut waiting = Vec::new();
+    for number in 0..DOMAIN_LINKS_MAX {
+        let removal = Waiting::new(message(), Duration::from_secs(86_400));
+        let pushed = links.push(pair(&format!("{number}.spam.example")), removal, Some(party), &settings);
+        let link = pushed.unwrap().unwrap();
+        assert!(link.fail(Failure::unreachable("silent"), true).1.is_some());
+        waiting.push(link);
+        tokio::time::advance(Duration::from_secs(1)).await;
+    }
+    assert!(!waiting[0].pause(Duration::from_secs(1)).await);
+    let (returned, pause) = waiting[0].fail(Failure::unreachable("silent"), true);
+    assert_eq!((returned.len(), pause), (1, None));
+    assert!(waiting[DOMAIN_LINKS_MAX - 1].pause(Duration::from_secs(1)).await);
 }

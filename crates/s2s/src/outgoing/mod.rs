@@ -45,15 +45,16 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
             Ok(connected) => connected,
             Err(failure) => {
                 monitoring::S2S_CONNECTIONS_FAILED.increment();
-                tracing::info!(
-                    target: "s2s", local = link.pair.local, remote = link.pair.remote, %failure,
-                    "could not connect to another server"
-                );
-                let error = failure.error();
-                for waiting in link.fail(failure) {
-                    server.router.return_to_sender(&waiting.stanza, &error).await;
+                if !link.has_outage() {
+                    tracing::info!(
+                        target: "s2s", local = link.pair.local, remote = link.pair.remote, %failure,
+                        "could not connect to another server"
+                    );
                 }
-                return;
+                match wait_for_retry(&server, &link, &failure).await {
+                    true => continue,
+                    false => return,
+                }
             }
         };
         monitoring::S2S_CONNECTIONS_OPENED.increment();
@@ -79,6 +80,19 @@ pub(crate) async fn run(server: Arc<Server>, link: Arc<Link>) {
         }
         if link.rest() {
             return;
+        }
+    }
+}
+
+/// Returns the stanzas that wait no longer after a failed attempt. If others are left, waits for the next attempt and
+/// returns true.
+async fn wait_for_retry(server: &Server, link: &Link, failure: &Failure) -> bool {
+    loop {
+        let (returned, pause) = link.fail(failure.clone(), !server.stopping.is_cancelled());
+        server.router.return_all(returned, &failure.error()).await;
+        let Some(pause) = pause else { return false };
+        if server.stopping.run_until_cancelled(link.pause(pause)).await == Some(true) {
+            return true;
         }
     }
 }

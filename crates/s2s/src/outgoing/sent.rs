@@ -1,7 +1,8 @@
 //! Stanzas that were written to a stream, and what becomes of them when it breaks.
 //!
 //! A stanza is sent again only if the other server surely has not got it. Streams are read in order. So that is true of
-//! everything after a stanza that was too large, and of everything that has not left this process.
+//! everything after a stanza that was too large, and of everything that has not left this process. The exception
+//! are stanzas of chat rooms, whose recipients would not learn that they have missed something.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -92,6 +93,12 @@ impl Unconfirmed {
             in_doubt,
             not_sent,
         }
+    }
+
+    /// Counts the stanzas in doubt as not sent, as far as they [can be repeated](Waiting::can_repeat).
+    pub(super) fn repeat_doubtful(&mut self) {
+        let repeated = self.in_doubt.extract_if(.., |waiting| waiting.can_repeat());
+        self.not_sent.splice(..0, repeated.map(Waiting::repeated));
     }
 }
 

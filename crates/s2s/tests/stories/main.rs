@@ -6,6 +6,7 @@ mod exchange;
 mod failures;
 mod guests;
 mod hostile;
+mod outages;
 mod secret;
 mod sizes;
 mod strangers;

@@ -1,0 +1,136 @@
+//! Stanzas of chat rooms wait for a server that cannot be reached, so that its users stay in the rooms.
+
+use protocol::{Condition, Stanza, StanzaError, ns, stream::Frame};
+use s2s::Settings;
+use stream::QueueLimits;
+use testkit::{
+    test_rooms::{RoomHarness, join},
+    test_router::Client,
+};
+use tokio::net::TcpListener;
+
+use crate::{
+    peer::{ACKS, Peer, listener},
+    test_server::{TestServer, one_server_on, plain},
+};
+
+const ROOM: &str = "team@conference.localhost";
+const REMY: &str = "remy@far.example/a";
+
+/// A room with Ann and Remy. His server has got everything, and has closed its stream.
+async fn room(settings: &Settings) -> (TestServer, Client, TcpListener) {
+    let rooms = RoomHarness::open().await;
+    let mut ann = rooms.owner("ann@localhost/a", &format!("{ROOM}/ann")).await;
+    let server = one_server_on(rooms.harness, settings).await;
+    let (listener, address) = listener().await;
+    server.add_route("far.example", address);
+    let enters = join(&format!("{ROOM}/remy")).replacen(' ', &format!(" from='{REMY}' "), 1);
+    server.harness.arrives(&enters).await;
+    server.harness.router.settled().await;
+    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    let mut count = 1;
+    while !next_stanza(&mut peer).await.has("subject", ns::CLIENT) {
+        count += 1;
+    }
+    close(peer, count).await;
+    ann.skips();
+    (server, ann, listener)
+}
+
+async fn close(mut peer: Peer, acknowledged: usize) {
+    let end = format!("<a xmlns='urn:xmpp:sm:3' h='{acknowledged}'/></stream:stream>");
+    peer.send(&end).await;
+    while !matches!(peer.next().await, Ok(Frame::Close) | Err(_)) {}
+}
+
+async fn writes(ann: &mut Client, id: &str) {
+    let message = format!("<message type='groupchat' to='{ROOM}' id='{id}'><body>hi</body></message>");
+    ann.sends(&message).await;
+    assert_eq!(ann.next_stanza().unwrap().id.as_deref(), Some(id));
+}
+
+async fn next_stanza(peer: &mut Peer) -> Stanza {
+    loop {
+        if let Frame::Stanza(stanza) = peer.next().await.unwrap() {
+            return stanza;
+        }
+    }
+}
+
+async fn receives(peer: &mut Peer, ids: &[&str]) {
+    for id in ids {
+        assert_eq!(next_stanza(peer).await.id.as_deref(), Some(*id));
+    }
+}
+
+async fn fail_attempt(listener: &TcpListener) {
+    drop(Peer::accept(listener).await);
+}
+
+#[tokio::test]
+async fn an_occupant_stays_and_gets_the_messages_in_order_when_his_server_is_back() {
+    let (_server, mut ann, listener) = room(&plain()).await;
+    writes(&mut ann, "one").await;
+    fail_attempt(&listener).await;
+    writes(&mut ann, "two").await;
+    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    writes(&mut ann, "three").await;
+    receives(&mut peer, &["one", "two", "three"]).await;
+    ann.receives_nothing();
+}
+
+#[tokio::test]
+async fn a_message_of_a_room_that_a_broken_stream_has_not_confirmed_is_sent_again_once() {
+    let (_server, mut ann, listener) = room(&plain()).await;
+    writes(&mut ann, "confirmed").await;
+    writes(&mut ann, "doubtful").await;
+    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    receives(&mut peer, &["confirmed", "doubtful"]).await;
+    close(peer, 1).await;
+    let mut peer = Peer::accept_stream(&listener, ACKS).await;
+    receives(&mut peer, &["doubtful"]).await;
+    close(peer, 0).await;
+    writes(&mut ann, "next").await;
+    receives(&mut Peer::accept_stream(&listener, ACKS).await, &["next"]).await;
+}
+
+#[tokio::test]
+async fn an_occupant_who_has_missed_too_much_is_removed_and_told_when_his_server_is_back() {
+    let settings = Settings {
+        queue: QueueLimits {
+            stanzas: 8,
+            ..plain().queue
+        },
+        ..plain()
+    };
+    let (_server, mut ann, listener) = room(&settings).await;
+    writes(&mut ann, "first").await;
+    fail_attempt(&listener).await;
+    // The second attempt shows that the first one has ended.
+    let attempt = Peer::accept(&listener).await;
+    for id in ["a", "b", "c", "too many"] {
+        writes(&mut ann, id).await;
+    }
+    ann.waits().await;
+    assert!(ann.next_stanza().unwrap().to_xml().contains("code='333'"));
+    drop(attempt);
+    let told = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await)
+        .await
+        .to_xml();
+    for part in ["type='unavailable'", REMY, "code='110'", "code='333'"] {
+        assert!(told.contains(part), "{told}");
+    }
+}
+
+#[tokio::test]
+async fn a_request_to_an_occupant_does_not_wait_and_does_not_remove_him() {
+    let (_server, mut ann, listener) = room(&plain()).await;
+    let ping = format!("<iq type='get' id='p' to='{ROOM}/remy'><ping xmlns='urn:xmpp:ping'/></iq>");
+    ann.sends(&ping).await;
+    fail_attempt(&listener).await;
+    ann.waits().await;
+    let error = StanzaError::of(&ann.next_stanza().unwrap()).unwrap();
+    assert_eq!(error.condition, Condition::RemoteServerTimeout);
+    writes(&mut ann, "later").await;
+    receives(&mut Peer::accept_stream(&listener, ACKS).await, &["later"]).await;
+}
