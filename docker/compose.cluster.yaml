@@ -1,4 +1,4 @@
-# Three Hearth servers, PostgreSQL and HAProxy on one machine.
+# Three Hearth servers, PostgreSQL, HAProxy and coturn on one machine.
 #
 # Write the file .env beside this one, and run `docker compose --file compose.cluster.yaml up --detach`:
 #
@@ -14,7 +14,7 @@ name: hearth-cluster
 x-hearth: &hearth
   image: ${IMAGE:-localhost/hearth:0.1.0}
   env_file: .env
-  environment:
+  environment: &environment
     HEARTH_DOMAIN: ${HEARTH_DOMAIN:?write your domain into .env}
     HEARTH_SECRET_KEY: ${HEARTH_SECRET_KEY:?write the output of openssl rand -hex 32 into .env}
     # Without encryption, because the connection never leaves this machine.
@@ -28,31 +28,41 @@ x-hearth: &hearth
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
   restart: unless-stopped
-  # A server that stops first hands its clients over to the others. That takes 41 s at most.
+  # A server that stops first hands its clients over to the others. That takes 43 s at most.
   stop_grace_period: 45s
 
 services:
-  # Each server has a console for the whole cluster, which only this machine can reach.
+  # Each server has a console for the whole cluster, which only this machine can reach. Each also has a proxy for
+  # files between older clients. Both clients must reach the same server, so these ports do not pass HAProxy.
   hearth1:
     <<: *hearth
     build:
       context: ..
       dockerfile: docker/Dockerfile
     hostname: hearth1
-    ports: ["127.0.0.1:9091:9091"]
-    volumes: ["hearth1:/var/lib/hearth"]
+    environment:
+      <<: *environment
+      HEARTH_PROXY65__LISTEN: 0.0.0.0:7777,[::]:7777
+    ports: ["127.0.0.1:9091:9091", "7777:7777"]
+    volumes: ["hearth1:/var/lib/hearth", "coturn:/etc/coturn"]
 
   hearth2:
     <<: *hearth
     hostname: hearth2
-    ports: ["127.0.0.1:9092:9091"]
-    volumes: ["hearth2:/var/lib/hearth"]
+    environment:
+      <<: *environment
+      HEARTH_PROXY65__LISTEN: 0.0.0.0:7778,[::]:7778
+    ports: ["127.0.0.1:9092:9091", "7778:7778"]
+    volumes: ["hearth2:/var/lib/hearth", "coturn:/etc/coturn"]
 
   hearth3:
     <<: *hearth
     hostname: hearth3
-    ports: ["127.0.0.1:9093:9091"]
-    volumes: ["hearth3:/var/lib/hearth"]
+    environment:
+      <<: *environment
+      HEARTH_PROXY65__LISTEN: 0.0.0.0:7779,[::]:7779
+    ports: ["127.0.0.1:9093:9091", "7779:7779"]
+    volumes: ["hearth3:/var/lib/hearth", "coturn:/etc/coturn"]
 
   postgres:
     image: docker.io/library/postgres:17
@@ -87,6 +97,35 @@ services:
     # With the signal of its image, HAProxy would wait for all clients to leave.
     stop_signal: SIGTERM
 
+  # The relay for calls. It waits for `docker compose exec hearth1 hearth calls setup`.
+  coturn:
+    image: docker.io/coturn/coturn:4.17.0
+    # It needs the real addresses of its clients, and hundreds of UDP ports.
+    network_mode: host
+    # The user of Hearth's image, whose container prepares the volume.
+    user: "65532:65532"
+    depends_on: [hearth1]
+    volumes: ["coturn:/etc/coturn"]
+    tmpfs: ["/var/lib/coturn:mode=1777"]
+    # Tells Hearth the addresses of the machine. When the configuration changes, it ends and is restarted.
+    entrypoint:
+      - bash
+      - -c
+      - |
+        trap exit TERM
+        cd /etc/coturn
+        hostname --all-ip-addresses > addresses
+        until [ -r turnserver.conf ]; do sleep 1; done
+        used=$$(cat turnserver.conf)
+        turnserver -c /etc/coturn/turnserver.conf --use-auth-secret --pidfile= &
+        while kill -0 $$! && [ "$$(cat turnserver.conf)" = "$$used" ]; do sleep 1; done
+    read_only: true
+    cap_drop: [ALL]
+    # The program in the image has this capability, and does not start without it.
+    cap_add: [NET_BIND_SERVICE]
+    security_opt: [no-new-privileges]
+    restart: unless-stopped
+
 networks:
   default:
     ipam:
@@ -100,3 +139,4 @@ volumes:
   hearth2:
   hearth3:
   postgres:
+  coturn:

@@ -1,9 +1,12 @@
 //! Hearth and other servers: another Hearth with its own domain, and Prosody. People on both sides talk, see each
-//! other's presence, and meet in a chat room. Also an LDAP directory with accounts.
+//! other's presence, and meet in a chat room. Also an LDAP directory with accounts, and coturn for calls.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod calls;
 mod directory;
 mod hearth;
+mod occupants;
 mod people;
 mod prosody;
 mod slapd;
+mod sleeping;

@@ -22,7 +22,7 @@ use transport::CertificateFolder;
 use crate::people::{PASSWORD, POLL_INTERVAL, meet, online, start_server, visit_room};
 
 /// Domain of Prosody.
-const VERONA: &str = "verona.test";
+pub(crate) const VERONA: &str = "verona.test";
 /// Timeout for the start.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Lines of its log in errors.
@@ -43,15 +43,28 @@ service.new = function (_, name, conn_type, extra)
 end
 "#;
 
-struct Prosody {
+/// A push service (XEP-0357) that sends Romeo the text of each notification.
+const PUSH: &str = r#"
+local st = require "util.stanza";
+module:hook("iq-set/host/http://jabber.org/protocol/pubsub:pubsub", function (event)
+    local form = event.stanza.tags[1]:find("publish/item/{urn:xmpp:push:0}notification/{jabber:x:data}x");
+    local text = form:get_child_with_attr("field", nil, "var", "last-message-body");
+    local attributes = { from = module.host, to = "romeo@verona.test", type = "headline" };
+    module:send(st.message(attributes, text and text:get_child_text("value") or "no text"));
+    event.origin.send(st.reply(event.stanza));
+    return true;
+end);
+"#;
+
+pub(crate) struct Prosody {
     directory: TempDir,
-    clients: SocketAddr,
+    pub(crate) clients: SocketAddr,
     _process: Guarded,
 }
 
 impl Prosody {
     /// Starts it with an account for Romeo. `port` is that of the other server, `own_port` is for its connections.
-    async fn start(port: u16, own_port: u16) -> Result<Self> {
+    pub(crate) async fn start(port: u16, own_port: u16) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("prosody.").tempdir()?;
         let path = directory.path();
         let clients: SocketAddr = ([127, 0, 0, 1], ports::free()?).into();
@@ -62,6 +75,7 @@ impl Prosody {
             format!("return {{ [\"password\"] = \"{PASSWORD}\"; }};\n"),
         )?;
         fs::write(path.join("mod_hearth_routes.lua"), ROUTES)?;
+        fs::write(path.join("mod_hearth_push.lua"), PUSH)?;
         let file = path.join("prosody.cfg.lua");
         fs::write(&file, configuration(path, port, own_port, clients.port())?)?;
         let mut command = Command::new("prosody");
@@ -110,6 +124,16 @@ authentication = "internal_plain"
 storage = "internal"
 log = {{ debug = "*console" }}
 VirtualHost "{VERONA}"
+    ssl = {{ certificate = "{chain}"; key = "{key}" }}
+Component "rooms.{VERONA}" "muc"
+    ssl = {{ certificate = "{chain}"; key = "{key}" }}
+    muc_room_locking = false
+    muc_room_default_history_length = 2
+Component "archived.{VERONA}" "muc"
+    ssl = {{ certificate = "{chain}"; key = "{key}" }}
+    muc_room_locking = false
+    modules_enabled = {{ "muc_mam" }}
+Component "push.{VERONA}" "hearth_push"
     ssl = {{ certificate = "{chain}"; key = "{key}" }}
 "#
     ))

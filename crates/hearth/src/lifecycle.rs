@@ -19,7 +19,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(2);
 /// Timeout for closing all client streams, from the first signal.
 const STREAMS_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for handing the chat rooms over to other servers, after the streams are closed.
-const ROOMS_TIMEOUT: Duration = Duration::from_secs(2);
+const ROOMS_TIMEOUT: Duration = Duration::from_secs(4);
 /// Timeout for sending what waits for other servers and components, after the rooms are handed over.
 const REMOTE_SERVERS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for leaving the cluster, after the connections with other servers are closed.
@@ -113,7 +113,7 @@ impl Server {
             () = signals.stop() => tracing::warn!("second stop signal: closing the remaining streams at once"),
         }
         self.rooms.stop(&self.router.context());
-        if timeout(ROOMS_TIMEOUT, self.router.settled()).await.is_err() {
+        if timeout(ROOMS_TIMEOUT, self.rooms.stopped(&self.router)).await.is_err() {
             tracing::warn!("some chat rooms were not handed over in time; other servers take them over");
         }
         tokio::join!(

@@ -29,6 +29,7 @@ impl Feature for RoomAccounts {
     fn xeps(&self) -> &'static [Xep] {
         &[
             Xep(45, "1.35.5"),
+            Xep(307, "0.1"),
             Xep(317, "0.2"),
             Xep(410, "1.1.0"),
             Xep(421, "1.0.1"),
@@ -50,6 +51,10 @@ impl Feature for RoomAccounts {
 
     async fn sharing_changed(&self, cx: &Context, _change: &SharingChange) {
         self.0.groups_changed(cx).await;
+    }
+
+    async fn session_recorded(&self, cx: &Context, session: &Arc<Session>) {
+        self.0.announce_record(cx, session).await;
     }
 
     async fn session_moved(&self, cx: &Context, session: &Arc<Session>) {

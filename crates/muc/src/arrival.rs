@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use protocol::{Jid, Kind, PresenceType, Stanza};
+use protocol::{Element, Jid, Kind, PresenceType, Stanza};
 use router::{Context, Session};
 
 use crate::Rooms;
@@ -24,8 +24,20 @@ const STANZAS_MAX: usize = 1000;
 const BYTES_MAX: usize = 1 << 20;
 /// Clients of which it is noted that their former nodes have delivered everything.
 const COMPLETE_MAX: usize = 1000;
+/// Namespace of the payloads that say more about the sender. Nodes of earlier versions ignore them.
+const NS: &str = "urn:hearth:room";
+const RECORDED: &str = "recorded";
+const DEPARTING: &str = "departing";
 
 impl Rooms {
+    /// Tells all rooms that a session is in that it has a record, and so [outlasts its node](crate::lasting).
+    pub(crate) async fn announce_record(&self, cx: &Context, session: &Session) {
+        let payload = Element::new(RECORDED, NS);
+        for room in self.rooms_of(session) {
+            cx.send(arrival(&session.jid, room).child(&payload)).await;
+        }
+    }
+
     /// Tells all rooms that a session is in that it is on this node now.
     pub(crate) async fn announce_arrival(&self, cx: &Context, session: &Session) {
         for room in self.rooms_of(session) {
@@ -42,6 +54,21 @@ fn arrival(device: &Jid, room: Jid) -> Stanza {
 /// Whether a stanza only says on which node its sender is.
 pub(crate) fn is_arrival(stanza: &Stanza) -> bool {
     stanza.kind == Kind::Presence(PresenceType::Probe)
+}
+
+/// Whether an [arrival](is_arrival) says that its session has a record.
+pub(crate) fn is_recorded(stanza: &Stanza) -> bool {
+    stanza.has(RECORDED, NS)
+}
+
+/// The stanza with which a node that stops asks the owner of a room to serve a remote occupant.
+pub(crate) fn departure(device: &Jid, room: &Jid) -> Stanza {
+    arrival(device, room.clone()).child(&Element::new(DEPARTING, NS))
+}
+
+/// Whether a stanza is a [`departure`].
+pub(crate) fn is_departure(stanza: &Stanza) -> bool {
+    is_arrival(stanza) && stanza.has(DEPARTING, NS)
 }
 
 /// Clients that have just arrived on a node, as the relay of one room sees them.

@@ -23,7 +23,7 @@ pub(crate) fn judge(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Ve
         return Verdict::Stays;
     };
     match error.condition {
-        // The whole server is out of reach, whoever writes.
+        // The whole server is out of reach, whoever writes. The stanza has waited for it for minutes.
         Condition::RemoteServerNotFound | Condition::RemoteServerTimeout => Verdict::Gone,
         // Most servers use `service-unavailable` (RFC 6121 §8.5.3.2), which is not in the list of the XEP.
         Condition::Gone

@@ -22,10 +22,12 @@
 //! | settings of the service; configuration of a room | `settings`; `config` |
 //! | people, their affiliations and titles | `occupants`, `shared_map`, `nickname`; `affiliations`; `hats` |
 //! | stanzas that the room writes | `notice` |
+//! | messages for members who are absent | `absent` |
 //! | messages in the log | `logged` |
 //! | limits of the traffic, by the sender's position | `rates`, `queues`, `standing` |
 //! | time for clients to read, and those that need too much | `reading_time`, `slow_readers` |
 //! | occupants of other servers who have gone | `ghosts` |
+//! | occupants who stay when their node ends | `lasting`, `occupant_store` |
 //! | memory for the last messages of all rooms; for their lists | `message_memory`; `list_quota` |
 //! | the task of a room, and taking rooms over | `room` |
 //! | what a node knows, and putting a room together from it | `record`, `merge` |
@@ -36,6 +38,7 @@
 //!
 //! This crate knows no SQL, and nothing of streams.
 
+mod absent;
 mod account_removal;
 mod act;
 mod administration;
@@ -49,6 +52,7 @@ mod directory;
 mod fan_out;
 mod ghosts;
 mod hats;
+mod lasting;
 mod list_quota;
 mod logged;
 mod lookups;
@@ -57,6 +61,7 @@ mod message_memory;
 mod nickname;
 mod notice;
 mod occupant_counts;
+mod occupant_store;
 mod occupants;
 mod ownership;
 mod persist;
@@ -110,4 +115,6 @@ pub const LIMITS: &[&limits::Limit] = &[
     &service::LOADING,
     &message_memory::HISTORY,
     &visits::UNWRITTEN,
+    &absent::WAITING,
+    &occupant_store::UNSTORED,
 ];

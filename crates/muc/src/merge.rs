@@ -22,9 +22,14 @@ use crate::{
 /// out.
 pub(crate) fn add_people(state: &mut RoomState, node: u64, record: &Record, key: &[u8]) {
     for device in record.devices.values() {
-        if let Some(occupant) = adopted(state, node, device, key) {
-            Arc::make_mut(&mut state.occupants).put(occupant);
-        }
+        add_device(state, node, device, key);
+    }
+}
+
+/// Adds one device, as [`add_people`] does.
+pub(crate) fn add_device(state: &mut RoomState, node: u64, device: &DeviceRecord, key: &[u8]) {
+    if let Some(occupant) = adopted(state, node, device, key) {
+        Arc::make_mut(&mut state.occupants).put(occupant);
     }
 }
 
@@ -97,8 +102,9 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record) -> Vec<
     let here = state.occupants.devices().filter(|(_, device)| device.node == node);
     let here: BTreeSet<Jid> = here.map(|(_, device)| device.jid.clone()).collect();
     let mut notices = Vec::new();
-    // Devices that may not stay.
-    for device in record.devices.values().filter(|device| !here.contains(&device.jid)) {
+    // Devices that may not stay. Those that another node serves by now do stay.
+    let is_out = |device: &&DeviceRecord| state.occupants.of(&device.jid).is_none();
+    for device in record.devices.values().filter(is_out) {
         let codes = [status::SELF, status::TECHNICAL_PROBLEM];
         notices.extend(unavailable(state, &device.nick, &codes, vec![device.jid.clone()]));
     }

@@ -12,7 +12,7 @@ use crate::{
     queues::{Queue, Reserved},
     relay::Relay,
     service::Shared,
-    wire::Content,
+    wire::{Content, Delivery},
 };
 
 /// An event that waits for a task. The work counts as unfinished until the task has handled it.
@@ -29,6 +29,8 @@ pub(crate) enum RelayEvent {
     Packet { node: Option<u64>, content: Content },
     /// Other nodes have died, or this one has another number.
     NodesChanged,
+    /// Stanzas of the room on this node that a node which is gone has not got.
+    Undelivered { node: u64, deliveries: Vec<Delivery> },
     /// The room may have no owner after a crash. Finds one.
     Check,
     /// The former node of a client that has moved here has had enough time to deliver everything.
@@ -50,6 +52,17 @@ pub(crate) struct ClientStanza {
     pub(crate) ack_guard: Option<AckGuard>,
     /// Dropped with the stanza.
     pub(crate) reserved: Reserved,
+}
+
+impl ClientStanza {
+    /// A stanza that a relay sends in the name of a client.
+    pub(crate) fn of_server(stanza: Stanza) -> Self {
+        Self {
+            stanza,
+            ack_guard: None,
+            reserved: Reserved::default(),
+        }
+    }
 }
 
 /// All relays.

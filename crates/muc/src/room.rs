@@ -12,12 +12,14 @@
 //! | groups whose members have an affiliation | `groups` |
 //! | people on the block list of the server | `blocked` |
 //! | taking over from another node, and lost nodes | `takeover` |
+//! | remote and sleeping occupants, who stay when nodes end | `staying` |
 
 mod blocked;
 mod changes;
 mod groups;
 mod memory;
 mod requests;
+mod staying;
 mod takeover;
 
 use std::{
@@ -35,9 +37,11 @@ use tokio::{
 };
 
 use crate::{
+    absent::AbsentMembers,
     act::Output,
     affiliations::Affiliations,
     config::Config,
+    lasting::{Lasting, StoredDevice},
     logged::Origin,
     message_memory::RoomMemory,
     occupant_counts::OccupantCount,
@@ -48,8 +52,9 @@ use crate::{
     service::Shared,
     state::RoomState,
     visits::Visits,
-    wire::Content,
+    wire::{Content, Delivery},
 };
+use staying::Missed;
 use takeover::Takeover;
 
 pub(crate) use requests::no_such_room;
@@ -67,6 +72,8 @@ pub(crate) enum RoomEvent {
     Packet { node: u64, content: Content },
     /// Other nodes have died, or this one has another number.
     NodesChanged,
+    /// Stanzas that a node which is gone has not got.
+    Undelivered { node: u64, deliveries: Vec<Delivery> },
     /// An account or a domain was deleted.
     Forget(Jid),
     /// Groups have changed. It has their affiliations with many rooms, if the database has answered.
@@ -108,6 +115,11 @@ pub(crate) struct Room {
     memory: RoomMemory,
     /// Record of the people, for administrators.
     visits: Visits,
+    lasting: Lasting,
+    /// Devices that the former owner has stored, until the takeover ends.
+    stored_devices: Vec<StoredDevice>,
+    missed: Missed,
+    absent: AbsentMembers,
     /// Whether the affiliations by groups have to be read again.
     must_read_groups: bool,
     next_tick: Instant,
@@ -154,6 +166,10 @@ impl Room {
             occupant_count: shared.counts.entry(address),
             memory: shared.messages.add_room(),
             visits: Visits::new(&shared.visits),
+            lasting: Lasting::default(),
+            stored_devices: Vec::new(),
+            missed: Missed::default(),
+            absent: AbsentMembers::default(),
             must_read_groups: false,
             next_tick: Instant::now() + TICK,
             empty_since: Instant::now(),
@@ -181,6 +197,11 @@ impl Room {
                     self.tick().await;
                     if self.is_over() {
                         break;
+                    }
+                }
+                is_stored = self.lasting.finish_write() => {
+                    if is_stored {
+                        self.store_occupants();
                     }
                 }
                 queued = self.events.recv() => {
@@ -224,6 +245,8 @@ impl Room {
         let _permit = self.shared.loading.take(self.state.address.to_string(), 1).await;
         let loaded = persist::load(self.cx.storage(), host, &self.state.address).await?;
         if let Some(room) = loaded.filter(|room| room.destroyed.is_none()) {
+            let rows = self.cx.storage().rooms().occupants(room.number).await?;
+            self.stored_devices = rows.into_iter().filter_map(StoredDevice::decode).collect();
             self.number = Some(room.number);
             self.messages = room.messages;
             self.state = room.state;
@@ -247,6 +270,7 @@ impl Room {
                 | Content::Delivered(_) => {}
             },
             RoomEvent::NodesChanged => self.on_nodes_changed().await,
+            RoomEvent::Undelivered { node, deliveries } => self.missed.add_undelivered(node, deliveries),
             RoomEvent::Forget(address) => self.state.forget(&address),
             RoomEvent::GroupsChanged(groups) => self.on_groups_changed(groups.as_deref()).await,
             RoomEvent::RemoveBlocked(answer) => {
@@ -261,7 +285,11 @@ impl Room {
                 // Without another node, all visits end now. After a pause, they are confirmed once more.
                 if self.cx.nodes().is_empty() {
                     self.visits.pause();
+                    if self.shared.is_stopping() && self.takeover.is_none() {
+                        self.dismiss_remote().await;
+                    }
                 }
+                self.flush_occupants().await;
                 self.is_stopped = true;
             }
         }
@@ -269,8 +297,11 @@ impl Room {
         self.note_people();
     }
 
-    /// Notes who is in the room, for administrators.
+    /// Notes who is in the room, for administrators and for the next owner.
     fn note_people(&mut self) {
+        if !self.is_stopped {
+            self.store_occupants();
+        }
         self.occupant_count.set(self.state.occupants.len());
         let is_recorded = self.shared.settings.load().visit_days > 0;
         match self.number.filter(|_| is_recorded && self.takeover.is_none()) {
@@ -281,6 +312,7 @@ impl Room {
 
     async fn tick(&mut self) {
         self.ask_again().await;
+        self.remove_overdue().await;
         self.refresh_groups().await;
         self.limit_messages();
         self.note_people();

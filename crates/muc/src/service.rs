@@ -15,13 +15,17 @@ use parking_lot::Mutex;
 use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
 use router::{Context, Flow, Registration, Router, Service, async_trait};
 use storage::{HostId, RoomList, Storage, StorageError};
-use tokio::{sync::mpsc::unbounded_channel, time::timeout};
+use tokio::{
+    sync::{mpsc::unbounded_channel, watch},
+    time::timeout,
+};
 
 use crate::{
-    directory,
+    absent, directory,
     lookups::RoomArchive,
     message_memory::MessageMemory,
     occupant_counts::CountTable,
+    occupant_store::OccupantStore,
     ownership::Ownership,
     persist::DAY_MICROS,
     queues::{self, Queue},
@@ -31,7 +35,7 @@ use crate::{
     standing::counts_by_domain,
     unloaded,
     visits::VisitLog,
-    wire::{Content, Message, Packet, Report, STANZA_MAX_BYTES},
+    wire::{Content, Message, Packet, Report, STANZA_MAX_BYTES, Update},
 };
 
 /// Name of the service among all that talk to other nodes.
@@ -91,7 +95,13 @@ pub(crate) struct Shared {
     pub(crate) list_growth: tokio::sync::Mutex<()>,
     /// People who enter and leave them.
     pub(crate) visits: VisitLog,
+    /// Those who stay when this node ends.
+    pub(crate) occupants: OccupantStore,
+    /// Messages that wait for absent members, by room.
+    pub(crate) absent: Budget<String>,
     is_stopping: AtomicBool,
+    /// Has a receiver for each relay that waits for another node to take its remote occupants.
+    pub(crate) handing_over: watch::Sender<()>,
 }
 
 impl Rooms {
@@ -125,7 +135,10 @@ impl Rooms {
             messages: MessageMemory::default(),
             list_growth: tokio::sync::Mutex::default(),
             visits: VisitLog::default(),
+            occupants: OccupantStore::default(),
+            absent: absent::budget(),
             is_stopping: AtomicBool::new(false),
+            handing_over: watch::Sender::new(()),
         });
         Ok(Self(Arc::new(Inner {
             shared,
@@ -170,7 +183,8 @@ impl Rooms {
     }
 
     /// Deletes what is left over: the remains of destroyed rooms, old visits, and temporary rooms whose last people
-    /// vanished with their node. One node has to call it from time to time.
+    /// vanished with their node. Starts the rooms whose lasting occupants have no node. One node has to call it from time
+    /// to time.
     ///
     /// # Errors
     /// If the database does not answer.
@@ -190,21 +204,19 @@ impl Rooms {
         };
         for (domain, host) in domains {
             if let Some(host) = cx.hosts().id(&host) {
-                self.check_temporary_rooms(cx, &domain, host).await?;
+                for list in [RoomList::Occupied, RoomList::Temporary] {
+                    self.check_rooms(cx, &domain, host, list).await?;
+                }
             }
         }
         Ok(())
     }
 
-    async fn check_temporary_rooms(&self, cx: &Context, domain: &str, host: HostId) -> Result<(), StorageError> {
+    async fn check_rooms(&self, cx: &Context, domain: &str, host: HostId, list: RoomList) -> Result<(), StorageError> {
         let shared = &self.0.shared;
         let mut last = String::new();
         loop {
-            let rooms = cx
-                .storage()
-                .rooms()
-                .list(host, RoomList::Temporary, &last, PAGE_SIZE)
-                .await?;
+            let rooms = cx.storage().rooms().list(host, list, &last, PAGE_SIZE).await?;
             let Some(end) = rooms.last() else { return Ok(()) };
             last.clone_from(&end.name);
             for room in rooms {
@@ -218,10 +230,17 @@ impl Rooms {
         }
     }
 
-    /// Hands the rooms of this node over to other nodes. [`Router::settled`] waits until that is done.
+    /// Hands the rooms of this node over to other nodes. Without another node, remote occupants are told that the service
+    /// stops. [`Rooms::stopped`] waits until that is done.
     pub fn stop(&self, cx: &Context) {
         self.0.shared.is_stopping.store(true, Ordering::Release);
         self.0.shared.relays.notify_all(cx, || RelayEvent::Stop);
+    }
+
+    /// Waits for the end of [`Rooms::stop`]. Then this node sends no more stanzas of rooms to other servers.
+    pub async fn stopped(&self, router: &Router) {
+        router.settled().await;
+        self.0.shared.handing_over.closed().await;
     }
 
     /// Number of people in the rooms that this node runs.
@@ -346,6 +365,9 @@ impl Service for Rooms {
         if to.local().is_none() {
             return directory::receive(cx, shared, flow).await;
         }
+        if absent::is_bounce(&flow.stanza) {
+            return Ok(());
+        }
         let room = to.to_bare();
         let queue = shared.relays.queue_of(&room);
         let is_running = queue.is_some() || shared.ownership.owner(room.as_str()).is_some();
@@ -370,14 +392,13 @@ impl Service for Rooms {
         Ok(())
     }
 
+    fn has_rooms_of(&self, domain: &str, host: &str) -> bool {
+        let domains = self.0.domains.lock();
+        domains.get(domain).is_some_and(|(owner, _)| owner == host)
+    }
+
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
-        let is_of_host = self
-            .0
-            .domains
-            .lock()
-            .get(domain)
-            .is_some_and(|(owner, _)| owner == host);
-        let item = is_of_host.then(|| domain.parse().ok()).flatten();
+        let item = self.has_rooms_of(domain, host).then(|| domain.parse().ok()).flatten();
         item.map(|jid| Item {
             jid,
             node: None,
@@ -404,6 +425,17 @@ impl Service for Rooms {
 
     async fn node_request(&self, _cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
         self.0.shared.counts.answer(&request)
+    }
+
+    async fn messages_undelivered(&self, cx: &Context, node: u64, messages: Vec<Bytes>) {
+        for message in messages {
+            if let Some(Message::Room(Packet { room, content })) = Message::decode(node, &message)
+                && let Content::Update(Update { deliveries, .. }) = content
+            {
+                let event = RelayEvent::Undelivered { node, deliveries };
+                self.0.shared.relays.notify(cx, &room, event);
+            }
+        }
     }
 
     async fn nodes_changed(&self, cx: &Context) {

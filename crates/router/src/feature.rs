@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use protocol::{Condition, Element, Jid, PresenceType, Stanza, StanzaError, xep::Xep, xep::disco::Item};
-use storage::{LogDirection, LogId};
+use storage::{LogDirection, LogId, PushService};
 
 use crate::{
-    Account, Context, Features, FilterResult, Flow, Phase, ReplayEnd, Request, Session, SessionEntry, SharingChange,
-    Side, UndeliveredMessage,
+    Account, Alert, Context, Features, FilterResult, Flow, Phase, ReplayEnd, Request, Session, SessionEntry,
+    SharingChange, Side, UndeliveredMessage,
 };
 
 /// An extension of the protocol.
@@ -68,8 +68,11 @@ pub trait Feature: Send + Sync + 'static {
     }
 
     /// Entries in the disco#items of an account that the sender may know of.
-    async fn account_items(&self, _request: &Request) -> Vec<Item> {
-        Vec::new()
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    async fn account_items(&self, _request: &Request) -> Result<Vec<Item>, StanzaError> {
+        Ok(Vec::new())
     }
 
     /// Extension form for the disco#info of a host (XEP-0128).
@@ -179,9 +182,8 @@ pub trait Feature: Send + Sync + 'static {
         ReplayEnd::Complete
     }
 
-    /// A message or an IQ waits, because no client of the account shows it now. `session` has lost its connection, and
-    /// gets the stanza if its client resumes the stream. Without a session, the stanza is stored for the next client.
-    fn stanza_waits(&self, _cx: &Context, _account: &Account, _session: Option<&Session>, _stanza: &Stanza) {}
+    /// These devices of an account have not got, or not acknowledged in time, what their user must see.
+    fn wake_devices(&self, _cx: &Context, _account: &Arc<Account>, _devices: &[Arc<PushService>], _alert: &Alert) {}
 
     /// A session has its resource. Its first stanza has not been handled yet.
     async fn session_bound(&self, _cx: &Context, _session: &Arc<Session>) {}
@@ -206,6 +208,9 @@ pub trait Feature: Send + Sync + 'static {
 
     /// A session has moved to this node, because its client has resumed the stream here. All nodes will learn of it soon.
     async fn session_moved(&self, _cx: &Context, _session: &Arc<Session>) {}
+
+    /// The record of a session was written. With it, the session outlasts its node: another one adopts it.
+    async fn session_recorded(&self, _cx: &Context, _session: &Arc<Session>) {}
 
     /// Sessions of other nodes were lost with their node. Each remaining node is told of each session once.
     async fn sessions_lost(&self, _cx: &Context, _lost: &[Arc<SessionEntry>]) {}

@@ -104,6 +104,17 @@ pub fn accept_defaults(room: &str) -> String {
     )
 }
 
+/// Registration with a room that asks for its messages while absent, or not.
+#[must_use]
+pub fn ask_for_messages(room: &str, nick: &str, is_wanted: bool) -> String {
+    format!(
+        "<iq type='set' id='r' to='{room}'><query xmlns='jabber:iq:register'><x xmlns='jabber:x:data' type='submit'>\
+         <field var='FORM_TYPE'><value>http://jabber.org/protocol/muc#register</value></field>\
+         <field var='muc#register_roomnick'><value>{nick}</value></field>\
+         <field var='{{http://tigase.org/protocol/muc}}offline'><value>{is_wanted}</value></field></x></query></iq>"
+    )
+}
+
 impl ClusterHarness {
     /// Starts chat rooms on all nodes, in their order.
     pub async fn serve_rooms(&self, settings: Settings) -> Vec<Rooms> {
@@ -170,6 +181,12 @@ impl Feature for RoomFeature {
     async fn sharing_changed(&self, cx: &Context, change: &SharingChange) {
         if let Some(rooms) = self.0.get() {
             rooms.sharing_changed(cx, change).await;
+        }
+    }
+
+    async fn session_recorded(&self, cx: &Context, session: &Arc<Session>) {
+        if let Some(rooms) = self.0.get() {
+            rooms.session_recorded(cx, session).await;
         }
     }
 

@@ -48,6 +48,7 @@ impl Room {
             self.number = None;
             self.clear(number);
         }
+        (self.absent).send(&self.cx, &self.shared.absent, &self.state, &output.notices);
         self.publish(&before, act, output.notices, output.public, request);
         Ok(())
     }
@@ -107,6 +108,10 @@ impl Room {
 
     /// Sends updates to a node. If it is too far behind, it has to report before it gets more.
     pub(super) fn send_updates(&mut self, node: u64, updates: Vec<Update>) {
+        if node != self.cx.node() && !self.cx.nodes().contains(&node) {
+            let deliveries = updates.iter().flat_map(|update| &update.deliveries);
+            self.missed.add_unsent(node, deliveries.cloned());
+        }
         let was_behind = self.behind.contains(&node);
         let mut updates = updates.into_iter();
         if was_behind || !updates.all(|update| self.send(node, Content::Update(update))) {
@@ -147,7 +152,8 @@ impl Room {
     pub(super) async fn check_ghost(&mut self, client: &Jid, error: &Stanza, request: (u64, i64)) {
         let verdict = match self.cx.hosts().contains(client.domain()) {
             _ if self.state.occupants.of(client).is_none() => Verdict::Stays,
-            true if self.shared.is_gone(&self.cx, client) || slow_readers::is_removal(error) => Verdict::Gone,
+            true if slow_readers::is_removal(error) => Verdict::Gone,
+            true if self.shared.is_gone(&self.cx, client) && !self.lasting.begin_waiting(client) => Verdict::Gone,
             true => Verdict::Stays,
             false => ghosts::judge(&self.shared.key, &self.state.address, client, error),
         };

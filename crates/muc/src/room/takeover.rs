@@ -2,7 +2,7 @@
 //!
 //! A new owner asks all nodes what they know of the room, and puts it together. Stanzas wait meanwhile. Then each node
 //! gets the difference between that and what its people have seen. So nobody on a living node is thrown out, and people
-//! of the dead node leave once.
+//! of the dead node leave once, unless they are [lasting](crate::lasting).
 //!
 //! The same differences go to a node that was too far behind to get everything, and to one that was cut off, was
 //! declared dead, and has come back.
@@ -18,6 +18,7 @@ use storage::LogId;
 use super::Room;
 use crate::{
     fan_out::{FanOut, full_updates},
+    lasting::is_remote,
     merge::{add_people, differences, new_occupants},
     notice::{Notice, Recipients},
     record::{Record, note},
@@ -81,7 +82,7 @@ impl Room {
         let (me, nodes) = (self.cx.node(), self.cx.nodes());
         let is_alive = |node: &u64| *node == me || nodes.contains(node);
         let is_ready = |takeover: &mut Takeover| !takeover.pending.iter().any(is_alive);
-        let Some(takeover) = self.takeover.take_if(is_ready) else {
+        let Some(mut takeover) = self.takeover.take_if(is_ready) else {
             return;
         };
         self.restore_messages().await;
@@ -97,6 +98,7 @@ impl Room {
                 }
             }
         }
+        self.restore_occupants(&mut takeover.records);
         for (node, record) in &takeover.records {
             self.synchronize(*node, record);
         }
@@ -126,6 +128,9 @@ impl Room {
         if !self.done.contains_key(&node) && !self.behind.contains(&node) {
             let before = self.state.clone();
             add_people(&mut self.state, node, &record, &self.shared.key);
+            for session in record.devices.keys().filter(|jid| self.lasting.end_waiting(jid)) {
+                Arc::make_mut(&mut self.state.occupants).set_node(session, node);
+            }
             let notices = new_occupants(&before, &self.state);
             self.publish(&before, self.cx.storage().log().next_id(), notices, None, None);
         }
@@ -182,18 +187,37 @@ impl Room {
         let devices = self.state.occupants.devices();
         let homeless = devices.filter(|(_, device)| device.node != me && !nodes.contains(&device.node));
         let homeless: Vec<Jid> = homeless.map(|(_, device)| device.jid.clone()).collect();
-        let (lost, found): (Vec<_>, Vec<_>) = homeless.into_iter().partition(|jid| self.shared.is_gone(&self.cx, jid));
-        for device in found {
-            self.move_device(&device, self.cx.node_of(&device).unwrap_or(me));
+        let missed = self.take_missed();
+        let mut lost = Vec::new();
+        for device in homeless {
+            if self.shared.is_gone(&self.cx, &device) && !self.lasting.begin_waiting(&device) {
+                lost.push(device);
+            } else {
+                self.move_device(&device, self.cx.node_of(&device).unwrap_or(me));
+            }
+        }
+        if !missed.is_empty() {
+            self.publish(
+                &self.state.clone(),
+                self.cx.storage().log().next_id(),
+                missed,
+                None,
+                None,
+            );
         }
         self.remove_devices(&lost).await;
     }
 
-    /// This node stops: sessions that have moved to other nodes get their stanzas there.
+    /// This node stops: sessions that have moved to other nodes get their stanzas there. Another node serves the remote
+    /// occupants.
     pub(super) fn hand_over(&mut self) {
         let me = self.cx.node();
         let devices = self.state.occupants.devices().filter(|(_, device)| device.node == me);
-        let new_node = |device: &Jid| self.cx.node_of(device).filter(|node| *node != me);
+        let other = self.cx.nodes().first().copied().filter(|_| self.shared.is_stopping());
+        let new_node = |device: &Jid| match is_remote(&self.cx, device) {
+            true => other,
+            false => self.cx.node_of(device).filter(|node| *node != me),
+        };
         let moved = devices.filter_map(|(_, device)| Some((device.jid.clone(), new_node(&device.jid)?)));
         for (device, node) in moved.collect::<Vec<_>>() {
             self.move_device(&device, node);

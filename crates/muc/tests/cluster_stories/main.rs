@@ -3,7 +3,10 @@
 
 mod counts;
 mod floods;
+mod lasting;
 mod loss;
+mod members;
 mod moves;
 mod order;
+mod private_messages;
 mod support;

@@ -11,7 +11,7 @@ use futures_util::stream::{self, StreamExt};
 use protocol::Jid;
 use storage::{LogId, StorageError};
 
-use super::{Peers, PublishError, SessionEntry, frame::RowOutcome, requests::taken_over};
+use super::{Peers, PublishError, SessionEntry, frame::RowOutcome, requests::taken_over, undelivered::is_of_service};
 use crate::{Account, ConflictPolicy, Router, Session, in_flight::Origins};
 
 /// Attempts to publish a session while others with the same full JID must be replaced.
@@ -67,6 +67,9 @@ impl Router {
     pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>) {
         self.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
+        // Services get their messages back before they learn of the loss, so that they can keep their order.
+        let (of_services, undelivered) = undelivered.into_iter().partition(|frame| is_of_service(node, frame));
+        self.reroute_undelivered(node, of_services).await;
         self.on_sessions_lost(lost, |other| other == node).await;
         self.reroute_undelivered(node, undelivered).await;
     }
@@ -85,6 +88,7 @@ impl Router {
         lost: Vec<Arc<SessionEntry>>,
         is_gone: impl Fn(u64) -> bool + Copy,
     ) {
+        self.wake_lost(&lost);
         self.on_transfer_targets_gone(&lost, is_gone);
         self.on_transfer_sources_gone(is_gone);
         if !lost.is_empty() {
@@ -97,6 +101,7 @@ impl Router {
         waiting.extend(lost.iter().map(|entry| entry.jid.to_bare()));
         self.spawn_replays(waiting);
         self.notify_services().await;
+        self.sleep.on_nodes_changed();
     }
 
     /// Releases the rows that were in flight only on nodes that are gone.
@@ -149,6 +154,7 @@ impl Router {
             .for_each_concurrent(CONCURRENT_PUBLISHES, |session| async move {
                 match self.publish_again(&session, joined).await {
                     PublishResult::Published => {
+                        self.update_record(&session);
                         let cx = self.context();
                         for feature in self.features().iter() {
                             feature.session_joined(&cx, &session).await;
@@ -164,6 +170,7 @@ impl Router {
         }
         self.notify_services().await;
         self.spawn_replays(waiting);
+        self.sleep.on_nodes_changed();
         // In a task of its own, because the database may be slow.
         let router = self.clone();
         self.cluster_state()
@@ -210,6 +217,9 @@ impl Router {
                     return PublishResult::Published;
                 }
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return PublishResult::Published,
+                Err(PublishError::Taken(other)) if self.yield_to_adopted(session, &other) => {
+                    return PublishResult::TakenOver;
+                }
                 Err(PublishError::Taken(other)) if is_newer(&entry, &other) => {
                     attempts += 1;
                     if self.displace_remote(&other, ConflictPolicy::Kick).await.is_err() {

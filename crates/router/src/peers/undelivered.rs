@@ -85,6 +85,11 @@ impl Router {
     }
 }
 
+/// Whether a frame has a message of a service.
+pub(super) fn is_of_service(node: u64, bytes: &Bytes) -> bool {
+    matches!(frame::decode(node, bytes), Some(Frame::ServiceMessage { .. }))
+}
+
 fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
     let (to, row, generation, hops, stanza) = match frame::decode(node, bytes)? {
         Frame::Deliver {

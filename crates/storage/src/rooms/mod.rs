@@ -5,18 +5,24 @@
 //! | rooms | here |
 //! | affiliations and reserved nicknames | `affiliations` |
 //! | groups whose members have an affiliation, and those that administer all rooms | `groups`, `administrators` |
+//! | bookmarks for the members of these groups | `bookmarks` |
+//! | registrations of accounts with rooms elsewhere | `registrations` |
 //! | titles of people (XEP-0317) | `hats` |
 //! | size of the lists in all rooms of one creator | `list_usage` |
 //! | destroyed rooms, and rooms of a deleted host | `removal` |
 //! | lists for administrators | `search` |
+//! | occupants that outlast the node that runs the room | `occupants` |
 //! | who was in a room, and when | `visits` |
 //! | messages of rooms | `log/archive` |
 
 mod administrators;
 mod affiliations;
+mod bookmarks;
 mod groups;
 mod hats;
 mod list_usage;
+mod occupants;
+mod registrations;
 mod removal;
 mod search;
 mod visits;
@@ -26,15 +32,17 @@ use std::sync::Arc;
 use text::StaticText;
 
 pub use affiliations::RoomAffiliation;
+pub use bookmarks::{GroupBookmark, GroupRoom};
 pub use groups::{GroupAffiliations, RoomGroup};
 pub use hats::RoomHat;
 pub use list_usage::RoomListUsage;
+pub use occupants::{OccupantsChange, RoomOccupant};
 use removal::ADDRESS_IS_FREE;
 pub(crate) use removal::{forget_account, forget_domain};
 pub use search::{FoundRoom, RoomFilter, RoomOrder};
 pub use visits::{RoomVisit, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange};
 
-use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, args, key};
+use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
 use crate::{Clock, HostId, Log, StorageError};
 
 /// The id of a room. Ids are never reused: a new room with the address of a destroyed one inherits nothing.
@@ -105,6 +113,8 @@ pub enum RoomList {
     Public,
     /// Rooms that end when their last occupant has left, and those that are not open yet.
     Temporary,
+    /// Rooms with [stored occupants](Rooms::occupants).
+    Occupied,
     /// Rooms without an owner, because the account of the last one was deleted. An administrator can take them over.
     WithoutOwner,
 }
@@ -291,6 +301,16 @@ impl Rooms {
     }
 }
 
+/// Locks a room until the commit: whoever deletes it waits for that. Returns false if it is destroyed.
+async fn lock_existing(tx: &mut Transaction, room: RoomNumber) -> Result<bool, StorageError> {
+    const ROOM: Sql = Sql::of_each(
+        "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL",
+        "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL FOR KEY SHARE",
+        "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL LOCK IN SHARE MODE",
+    );
+    Ok(tx.row(ROOM, args![room.get()]).await?.is_some())
+}
+
 macro_rules! page {
     ($condition:literal) => {
         concat!(
@@ -309,6 +329,7 @@ impl RoomList {
             Self::All => page!(""),
             Self::Public => page!("AND r.is_public = 1 AND r.is_locked = 0 "),
             Self::Temporary => page!("AND (r.is_persistent = 0 OR r.is_locked = 1) "),
+            Self::Occupied => page!("AND EXISTS (SELECT 1 FROM room_occupants o WHERE o.room_id = r.id) "),
             Self::WithoutOwner => page!(
                 "AND NOT EXISTS (SELECT 1 FROM room_affiliations a WHERE a.room_id = r.id AND a.affiliation = 'owner') "
             ),

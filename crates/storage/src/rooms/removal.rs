@@ -27,6 +27,7 @@ impl Rooms {
             "UPDATE rooms SET destroyed_at = ?, alternate = ?, subject = NULL, avatar = NULL WHERE id = ?";
         const OTHERS: &str = "DELETE FROM room_affiliations WHERE room_id = ? AND affiliation <> 'owner'";
         const GROUPS: &str = "DELETE FROM room_groups WHERE room_id = ?";
+        const OCCUPANTS: &str = "DELETE FROM room_occupants WHERE room_id = ?";
         let destroyed_at = match keeps_address {
             true => self.clock.now_micros(),
             false => ADDRESS_IS_FREE,
@@ -36,8 +37,14 @@ impl Rooms {
         if keeps_address {
             tx.execute(OTHERS, args![room.get()]).await?;
         }
-        tx.execute(GROUPS, args![room.get()]).await?;
-        tx.commit().await
+        let had_groups = tx.execute(GROUPS, args![room.get()]).await? > 0;
+        tx.execute(OCCUPANTS, args![room.get()]).await?;
+        tx.commit().await?;
+        // Without the announcement, members lose their bookmarks at their next login.
+        if had_groups && let Err(error) = self.announce_groups().await {
+            tracing::warn!(target: "muc", %error, "could not announce the end of a room to its groups");
+        }
+        Ok(())
     }
 
     /// Deletes the messages of a destroyed room, and the rest of it if its address is free. Takes long if there are
@@ -152,6 +159,7 @@ pub(crate) async fn forget_account(tx: &mut Transaction, jid: &str) -> Result<()
         "UPDATE rooms SET creator = '' WHERE creator = ?",
         "DELETE FROM room_affiliations WHERE jid = ?",
         "DELETE FROM room_hats WHERE jid = ?",
+        "DELETE FROM room_occupants WHERE bare_jid = ?",
     ] {
         tx.execute(sql, args![jid]).await?;
     }
@@ -175,7 +183,12 @@ pub(crate) async fn forget_domain(tx: &mut Transaction, domain: &str) -> Result<
         "DELETE FROM room_hats WHERE substr(jid, strpos(jid, '@') + 1) = ?",
         "DELETE FROM room_hats WHERE SUBSTR(jid, INSTR(jid, '@') + 1) = ?",
     );
-    for sql in [CREATORS, AFFILIATIONS, HATS] {
+    const OCCUPANTS: Sql = Sql::of_each(
+        "DELETE FROM room_occupants WHERE substr(bare_jid, instr(bare_jid, '@') + 1) = ?",
+        "DELETE FROM room_occupants WHERE substr(bare_jid, strpos(bare_jid, '@') + 1) = ?",
+        "DELETE FROM room_occupants WHERE SUBSTR(bare_jid, INSTR(bare_jid, '@') + 1) = ?",
+    );
+    for sql in [CREATORS, AFFILIATIONS, HATS, OCCUPANTS] {
         tx.execute(sql, args![domain]).await?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use super::{RoomNumber, Rooms};
+use super::{RoomNumber, Rooms, lock_existing};
 use crate::StorageError;
 use crate::db::{Row, Sql, Transaction, args};
 
@@ -73,15 +73,9 @@ impl Rooms {
     /// Stores changes of the people in rooms, in one transaction. Those of destroyed rooms are left out.
     #[crate::boxed]
     pub async fn record_visits(&self, changes: &[VisitorsChange]) -> Result<(), StorageError> {
-        // The lock lasts until the commit. Whoever deletes a destroyed room waits for it.
-        const ROOM: Sql = Sql::of_each(
-            "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL",
-            "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL FOR KEY SHARE",
-            "SELECT id FROM rooms WHERE id = ? AND destroyed_at IS NULL LOCK IN SHARE MODE",
-        );
         let mut tx = self.db.begin().await?;
         for VisitorsChange { room, at, people } in changes {
-            if tx.row(ROOM, args![room.get()]).await?.is_none() {
+            if !lock_existing(&mut tx, *room).await? {
                 continue;
             }
             match people {

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::{
     AccountId, ArchiveFilter, Credentials, FoundRoom, GroupAffiliations, GroupConfig, HostId, LogDirection, LogOwner,
-    LogRow, PageEnd, RoomAffiliation, RoomConfig, RoomFilter, RoomHat, RoomList, RoomNumber, RoomOrder, RoomVisitor,
-    RoomVisitors, VisitFilter, VisitorsChange,
+    LogRow, OccupantsChange, PageEnd, RoomAffiliation, RoomConfig, RoomFilter, RoomHat, RoomList, RoomNumber,
+    RoomOccupant, RoomOrder, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange,
 };
 
 use crate::Fixture;
@@ -27,6 +27,7 @@ on_every_database!(
     a_group_administers_all_rooms_of_its_host,
     the_address_of_a_destroyed_room_is_released,
     hats_of_users_are_replaced,
+    occupants_are_stored_until_they_or_their_room_are_gone,
     visits_begin_and_end_with_the_people_in_a_room,
     a_visit_whose_end_was_not_stored_ends_before_the_next,
     a_room_is_deleted_while_its_visits_are_recorded,
@@ -130,6 +131,7 @@ async fn affiliations_are_changed_together(g: Fixture) {
         nick: Some("Nurse 🕯".to_owned()),
         reason: Some("she asked".to_owned()),
         is_granted: Some(false),
+        gets_messages: true,
         ..RoomAffiliation::new("nurse@capulet.example", "member")
     };
     let outcast = RoomAffiliation::new("tybalt@capulet.example", "outcast");
@@ -711,4 +713,51 @@ async fn a_room_is_deleted_while_its_visits_are_recorded(g: Fixture) {
         let visits = rooms.visits(hall, &VisitFilter::default(), 1).await.unwrap();
         assert!(visits.is_empty(), "{visits:?}");
     }
+}
+
+async fn occupants_are_stored_until_they_or_their_room_are_gone(g: Fixture) {
+    let juliet = g.account("juliet").await;
+    g.storage.hosts().add("montague.example").await.unwrap();
+    let rooms = g.storage.rooms();
+    let (hall, _garden) = (room(&g, "hall").await, room(&g, "garden").await);
+    let occupant = |jid: &str, nick: &str| RoomOccupant {
+        jid: jid.to_owned(),
+        nick: nick.to_owned(),
+        role: "participant".to_owned(),
+        affiliation: "none".to_owned(),
+        version: i64::MAX,
+        presence: b"<presence/>".to_vec(),
+    };
+    let change = async |put: &[RoomOccupant], removed: &[&str]| {
+        let (put, removed) = (put.to_vec(), removed.iter().map(ToString::to_string).collect());
+        let changes = [OccupantsChange {
+            room: hall,
+            put,
+            removed,
+        }];
+        rooms.change_occupants(&changes).await.unwrap();
+    };
+    let all = [
+        occupant("juliet@capulet.example/a/b", "Jülia"),
+        occupant("remy@far.example/A", "remy"),
+        occupant("remy@far.example/a", "remy"),
+        occupant("romeo@montague.example/a", "romeo"),
+    ];
+    change(&all, &[]).await;
+    change(&[occupant(&"x".repeat(3_000), "long")], &[]).await;
+    assert_eq!(rooms.occupants(hall).await.unwrap(), all);
+    assert!(rooms.has_occupants(g.host, "hall").await.unwrap());
+    assert!(!rooms.has_occupants(g.host, "garden").await.unwrap());
+    let occupied = rooms.list(g.host, RoomList::Occupied, "", 9).await.unwrap();
+    assert_eq!(occupied.iter().map(|room| room.number).collect::<Vec<_>>(), [hall]);
+
+    let renamed = [occupant("remy@far.example/a", "rémy")];
+    change(&renamed, &["remy@far.example/A"]).await;
+    assert!(g.storage.accounts().delete(juliet).await.unwrap());
+    g.storage.hosts().delete("montague.example").await.unwrap();
+    assert_eq!(rooms.occupants(hall).await.unwrap(), renamed);
+
+    rooms.destroy(hall, true, None).await.unwrap();
+    change(&all, &[]).await;
+    assert_eq!(rooms.occupants(hall).await.unwrap(), []);
 }

@@ -27,7 +27,7 @@ spec:
       automountServiceAccountToken: false
       # Otherwise a Service named hearth would set variables that look like settings.
       enableServiceLinks: false
-      # The pause of preStop, and at most 41 s for the server.
+      # The pause of preStop, and at most 43 s for the server.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true

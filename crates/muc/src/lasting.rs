@@ -1,0 +1,262 @@
+//! Lasting occupants: those who stay in a room when their node ends. These are the occupants at other servers and
+//! components, and the sessions of this server that have a record in the database, because they may sleep.
+//!
+//! The owner of a room keeps them in the database, and the next owner restores them. A room with remote occupants also
+//! stores the nicknames of all others. So it can tell them who has vanished in a crash.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::pending,
+    sync::Arc,
+    time::Duration,
+};
+
+use protocol::{Children, Jid, PresenceType, Stanza, xep::muc::Affiliation};
+use router::Context;
+use storage::{OccupantsChange, RoomNumber, RoomOccupant};
+use tokio::{sync::oneshot, time::Instant};
+
+use crate::{
+    occupant_store::OccupantStore,
+    occupants::{Occupant, Occupants},
+    state::RoomState,
+    wire::DeviceRecord,
+};
+
+/// Time for which a session that was lost with its node stays in the room. Another node adopts it within seconds.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval for storing the presence of remote occupants whose nickname and role are as they were.
+const PRESENCE_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The lasting occupants of one room, and the state of their rows.
+#[derive(Default)]
+pub(crate) struct Lasting {
+    /// Sessions of this server among them.
+    sessions: BTreeSet<Jid>,
+    /// Those that no node has now, with the time at which they leave.
+    awaited: BTreeMap<Jid, Instant>,
+    /// The room that the rows belong to.
+    number: Option<RoomNumber>,
+    /// Devices that may have a row. `None` if its content is not known.
+    rows: BTreeMap<Jid, Option<Row>>,
+    /// Whether all devices have rows, because the room has remote occupants or has just had some.
+    has_all_rows: bool,
+    /// The write under way. There is one at a time.
+    writing: Option<Writing>,
+    /// The occupants as they were last compared with the rows.
+    compared: Option<Arc<Occupants>>,
+    /// Time from which the presence of remote occupants is compared, too. `None`: at once.
+    presence_due: Option<Instant>,
+}
+
+/// Content of a row.
+struct Row {
+    occupant: Arc<Occupant>,
+    affiliation: Affiliation,
+    is_lasting: bool,
+}
+
+struct Writing {
+    done: oneshot::Receiver<()>,
+    /// `None` for a row that is deleted.
+    rows: Vec<(Jid, Option<Row>)>,
+}
+
+/// A device as the former owner of the room has stored it.
+pub(crate) struct StoredDevice {
+    pub(crate) device: DeviceRecord,
+    pub(crate) is_lasting: bool,
+}
+
+/// Whether an occupant is at another server or at a component.
+pub(crate) fn is_remote(cx: &Context, device: &Jid) -> bool {
+    !cx.hosts().contains(device.domain())
+}
+
+impl Lasting {
+    /// Continues with the rows of a former owner.
+    pub(crate) fn resume(cx: &Context, number: Option<RoomNumber>, stored: &[StoredDevice]) -> Self {
+        let lasting = stored.iter().filter(|stored| stored.is_lasting);
+        let sessions = lasting.map(|stored| stored.device.jid.clone());
+        Self {
+            sessions: sessions.filter(|jid| !is_remote(cx, jid)).collect(),
+            number,
+            rows: stored.iter().map(|stored| (stored.device.jid.clone(), None)).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Notes that a session in the room has a record.
+    pub(crate) fn add_session(&mut self, session: &Jid) {
+        if self.sessions.insert(session.clone()) {
+            self.compared = None;
+        }
+    }
+
+    /// Begins to wait for the adoption of a lost session. Returns false if it has no record, and so will not come.
+    pub(crate) fn begin_waiting(&mut self, session: &Jid) -> bool {
+        let is_lasting = self.sessions.contains(session);
+        if is_lasting {
+            let until = Instant::now() + ADOPTION_TIMEOUT;
+            self.awaited.entry(session.clone()).or_insert(until);
+        }
+        is_lasting
+    }
+
+    /// Notes that a node has a session. Returns whether the room has waited for that.
+    pub(crate) fn end_waiting(&mut self, session: &Jid) -> bool {
+        self.awaited.remove(session).is_some()
+    }
+
+    /// Takes the sessions that no node has adopted in time.
+    pub(crate) fn take_overdue(&mut self) -> Vec<Jid> {
+        let now = Instant::now();
+        let overdue = self.awaited.extract_if(.., |_, until| *until <= now);
+        overdue.map(|(session, _)| session).collect()
+    }
+
+    /// Lets the next comparison include the presence of remote occupants.
+    pub(crate) fn include_presence(&mut self) {
+        self.presence_due = None;
+    }
+
+    /// Begins to write what has changed, unless a write is under way.
+    pub(crate) fn store(&mut self, cx: &Context, store: &OccupantStore, room: RoomNumber, state: &RoomState) {
+        if self.number.replace(room) != Some(room) {
+            (self.rows, self.writing) = (BTreeMap::new(), None);
+        }
+        let is_due = self.presence_due.is_none_or(|due| due <= Instant::now());
+        let is_compared = (self.compared.as_ref()).is_some_and(|compared| Arc::ptr_eq(compared, &state.occupants));
+        if self.writing.is_some() || is_compared && !is_due {
+            return;
+        }
+        if is_due {
+            self.presence_due = Some(Instant::now() + PRESENCE_INTERVAL);
+        }
+        self.compared = Some(Arc::clone(&state.occupants));
+        self.sessions.retain(|session| state.occupants.of(session).is_some());
+        self.awaited.retain(|session, _| self.sessions.contains(session));
+        // Otherwise one stranger who comes and goes would have all rows written and deleted each time.
+        let has_remote = state.occupants.iter().any(|occupant| is_remote(cx, &occupant.user));
+        self.has_all_rows = has_remote || self.has_all_rows && !is_due;
+        let rows = self.changed_rows(cx, state, is_due);
+        if rows.is_empty() {
+            return;
+        }
+        let (mut put, mut removed) = (Vec::new(), Vec::new());
+        for (jid, row) in &rows {
+            self.rows.insert(jid.clone(), None);
+            match row {
+                Some(row) => put.push(row.encode(jid)),
+                None => removed.push(jid.to_string()),
+            }
+        }
+        let done = store.write(cx.storage(), OccupantsChange { room, put, removed });
+        self.writing = Some(Writing { done, rows });
+    }
+
+    pub(crate) fn is_writing(&self) -> bool {
+        self.writing.is_some()
+    }
+
+    /// Waits for the end of the write under way, and for ever if there is none. Returns false if it has failed: the next
+    /// [`Lasting::store`] repeats it. May be cancelled.
+    pub(crate) async fn finish_write(&mut self) -> bool {
+        let Some(writing) = &mut self.writing else {
+            return pending().await;
+        };
+        let is_stored = (&mut writing.done).await.is_ok();
+        let rows = self.writing.take().filter(|_| is_stored).map(|writing| writing.rows);
+        for (jid, row) in rows.into_iter().flatten() {
+            match row {
+                Some(row) => _ = self.rows.insert(jid, Some(row)),
+                None => _ = self.rows.remove(&jid),
+            }
+        }
+        if !is_stored {
+            self.compared = None;
+        }
+        is_stored
+    }
+
+    /// Rows that are not as they should be. `None` for those that have to be deleted.
+    fn changed_rows(&self, cx: &Context, state: &RoomState, with_presence: bool) -> Vec<(Jid, Option<Row>)> {
+        let has_row = |jid: &Jid| self.has_all_rows || self.sessions.contains(jid);
+        let left = self.rows.keys();
+        let left = left.filter(|jid| !has_row(jid) || state.occupants.of(jid).is_none());
+        let mut changed: Vec<_> = left.map(|jid| (jid.clone(), None)).collect();
+        for occupant in state.occupants.iter() {
+            for jid in occupant.devices.iter().map(|it| &it.jid).filter(|jid| has_row(jid)) {
+                let is_session = self.sessions.contains(jid);
+                let is_lasting = is_session || is_remote(cx, jid);
+                let stored = self.rows.get(jid).and_then(Option::as_ref);
+                let stored = stored.filter(|stored| stored.is_lasting == is_lasting);
+                if stored.is_some_and(|stored| Arc::ptr_eq(&stored.occupant, occupant)) {
+                    continue;
+                }
+                let row = Row {
+                    occupant: Arc::clone(occupant),
+                    affiliation: state.affiliations.of(jid),
+                    is_lasting,
+                };
+                // An adopted session enters again with its presence, which must be no news to the others.
+                let is_same = |stored: &Row| {
+                    stored.has_position_of(&row)
+                        && (!is_session && !with_presence || stored.presence(jid) == row.presence(jid))
+                };
+                if !stored.is_some_and(is_same) {
+                    changed.push((jid.clone(), Some(row)));
+                }
+            }
+        }
+        changed
+    }
+}
+
+impl Row {
+    fn has_position_of(&self, other: &Self) -> bool {
+        let (one, two) = (&self.occupant, &other.occupant);
+        one.nick == two.nick && one.role == two.role && self.affiliation == other.affiliation
+    }
+
+    /// Payloads of a device's presence; `None` unless it is lasting.
+    fn presence(&self, jid: &Jid) -> Option<&Children> {
+        let device = self.occupant.devices.iter().find(|device| device.jid == *jid);
+        device.filter(|_| self.is_lasting).map(|device| &device.presence)
+    }
+
+    fn encode(&self, jid: &Jid) -> RoomOccupant {
+        let presence = self.presence(jid).map(|children| Stanza {
+            children: children.clone(),
+            ..Stanza::presence(PresenceType::Available)
+        });
+        RoomOccupant {
+            jid: jid.to_string(),
+            nick: self.occupant.nick.as_str().to_owned(),
+            role: self.occupant.role.as_str().to_owned(),
+            affiliation: self.affiliation.as_str().to_owned(),
+            version: self.occupant.version,
+            presence: presence.map(|stanza| stanza.to_xml().into_bytes()).unwrap_or_default(),
+        }
+    }
+}
+
+impl StoredDevice {
+    /// Reads a row; `None` if it is damaged. Only lasting devices have a presence.
+    pub(crate) fn decode(row: RoomOccupant) -> Option<Self> {
+        let is_lasting = !row.presence.is_empty();
+        let presence = match is_lasting {
+            true => Stanza::parse(&row.presence).ok()?,
+            false => Stanza::presence(PresenceType::Available),
+        };
+        let device = DeviceRecord {
+            jid: row.jid.parse().ok()?,
+            nick: row.nick,
+            role: row.role,
+            affiliation: row.affiliation,
+            version: row.version,
+            presence,
+        };
+        Some(Self { device, is_lasting })
+    }
+}

@@ -1,0 +1,97 @@
+//! Occupants that stay in a room when the node that runs it ends.
+
+use super::{RoomNumber, Rooms, lock_existing};
+use crate::db::{MAX_JID_BYTES, args};
+use crate::{HostId, StorageError};
+
+/// A device in a room, and its occupant.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RoomOccupant {
+    /// Full JID of the device.
+    pub jid: String,
+    /// Nickname.
+    pub nick: String,
+    /// Role, as in XEP-0045 §5.1.
+    pub role: String,
+    /// Affiliation that the occupant had with this role.
+    pub affiliation: String,
+    /// Grows with each change of the occupant.
+    pub version: i64,
+    /// Presence of the device, as XML.
+    pub presence: Vec<u8>,
+}
+
+/// A change of the stored occupants of a room.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OccupantsChange {
+    /// The room.
+    pub room: RoomNumber,
+    /// Devices that are new or have changed.
+    pub put: Vec<RoomOccupant>,
+    /// Full JIDs of the devices that have left.
+    pub removed: Vec<String>,
+}
+
+impl Rooms {
+    /// Reads the stored occupants of a room, sorted by JID. Their number is limited by whoever writes them.
+    #[crate::boxed]
+    pub async fn occupants(&self, room: RoomNumber) -> Result<Vec<RoomOccupant>, StorageError> {
+        const ALL: &str = "SELECT jid, nick, role, affiliation, version, presence FROM room_occupants \
+                           WHERE room_id = ? ORDER BY jid";
+        let rows = self.db.rows(ALL, args![room.get()]).await?;
+        rows.iter()
+            .map(|row| {
+                Ok(RoomOccupant {
+                    jid: row.text(0)?,
+                    nick: row.text(1)?,
+                    role: row.text(2)?,
+                    affiliation: row.text(3)?,
+                    version: row.int(4)?,
+                    presence: row.bytes(5)?,
+                })
+            })
+            .collect()
+    }
+
+    /// Whether there is a room with this localpart that has stored occupants.
+    #[crate::boxed]
+    pub async fn has_occupants(&self, host: HostId, name: &str) -> Result<bool, StorageError> {
+        const ANY: &str = "SELECT r.id FROM rooms r WHERE r.host_id = ? AND r.name = ? \
+                           AND EXISTS (SELECT 1 FROM room_occupants o WHERE o.room_id = r.id)";
+        Ok(self.db.row(ANY, args![host.get(), name]).await?.is_some())
+    }
+
+    /// Stores changes of the occupants of rooms, in one transaction. Those of destroyed rooms are left out, and so are
+    /// JIDs of more than 2,600 bytes.
+    #[crate::boxed]
+    pub async fn change_occupants(&self, changes: &[OccupantsChange]) -> Result<(), StorageError> {
+        const REMOVE: &str = "DELETE FROM room_occupants WHERE room_id = ? AND jid = ?";
+        const ADD: &str = "INSERT INTO room_occupants \
+                           (room_id, jid, bare_jid, nick, role, affiliation, version, presence) \
+                           VALUES (?, ?, ?, ?, ?, ?, ?, ?)";
+        let mut tx = self.db.begin().await?;
+        for OccupantsChange { room, put, removed } in changes {
+            if !lock_existing(&mut tx, *room).await? {
+                continue;
+            }
+            for jid in removed.iter().chain(put.iter().map(|occupant| &occupant.jid)) {
+                tx.execute(REMOVE, args![room.get(), jid.as_str()]).await?;
+            }
+            for occupant in put.iter().filter(|occupant| occupant.jid.len() <= MAX_JID_BYTES) {
+                let jid = occupant.jid.as_str();
+                let values = args![
+                    room.get(),
+                    jid,
+                    jid.split_once('/').map_or(jid, |(bare, _)| bare),
+                    occupant.nick.as_str(),
+                    occupant.role.as_str(),
+                    occupant.affiliation.as_str(),
+                    occupant.version,
+                    occupant.presence.as_slice(),
+                ];
+                tx.execute(ADD, values).await?;
+            }
+        }
+        tx.commit().await
+    }
+}

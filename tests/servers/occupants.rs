@@ -1,0 +1,259 @@
+//! Romeo, at Prosody, is in a room here. He stays over breaks, crashes and drains, or is told that he is out.
+
+use std::{
+    net::Ipv4Addr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use protocol::{Element, ns};
+use serde_json::Value;
+use testkit::{
+    client::{Client, Connect},
+    databases::{self, Kind},
+    test_rooms::join,
+};
+use tests::support::{
+    ports,
+    process::{DOMAIN, Home, Server},
+};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    sync::{Notify, watch},
+    task::block_in_place,
+    time::sleep,
+};
+
+use crate::{
+    people::{PASSWORD, POLL_INTERVAL, online},
+    prosody::{Prosody, VERONA},
+};
+
+/// Timeout for three servers to form a cluster.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(90);
+/// Key for secrets. Dialback needs it, and a node may die before the others have asked it for its own.
+const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
+
+/// Passes connections on to a port that the test chooses.
+pub(crate) struct Proxy {
+    pub(crate) port: u16,
+    target: watch::Sender<Option<u16>>,
+    refused: Arc<Notify>,
+}
+
+impl Proxy {
+    pub(crate) async fn to(target: u16) -> Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        let proxy = Self {
+            port: listener.local_addr()?.port(),
+            target: watch::Sender::new(Some(target)),
+            refused: Arc::default(),
+        };
+        let (target, refused) = (proxy.target.clone(), Arc::clone(&proxy.refused));
+        tokio::spawn(async move {
+            while let Ok((socket, _)) = listener.accept().await {
+                let port = *target.borrow();
+                match port {
+                    Some(port) => drop(tokio::spawn(pass_on(socket, port, target.subscribe()))),
+                    None => refused.notify_one(),
+                }
+            }
+        });
+        Ok(proxy)
+    }
+
+    /// Chooses the port for new connections. `None` refuses them, and ends the open ones.
+    pub(crate) fn choose(&self, target: Option<u16>) {
+        self.target.send_replace(target);
+    }
+}
+
+async fn pass_on(mut socket: TcpStream, port: u16, mut target: watch::Receiver<Option<u16>>) -> Result<()> {
+    let mut other = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+    tokio::select! {
+        _ = copy_bidirectional(&mut socket, &mut other) => {}
+        _ = target.wait_for(Option::is_none) => {}
+    }
+    Ok(())
+}
+
+/// A server that finds Prosody and its rooms at this port.
+pub(crate) fn federating(home: Home, port: u16) -> Home {
+    let routes = ["", "rooms.", "archived.", "push."].map(|service| format!("{service}{VERONA}=127.0.0.1:{port}"));
+    home.with("HEARTH_PROPERTIES__S2S__ROUTES", &routes.join(","))
+        .with("HEARTH_PROPERTIES__S2S__CERTIFICATES_REQUIRED", "false")
+        .with("HEARTH_SECRET_KEY", SECRET_KEY)
+}
+
+pub(crate) fn s2s_port(server: &Server) -> u16 {
+    server.addresses().s2s.unwrap().port()
+}
+
+async fn juliet_at(server: &Server) -> Client {
+    online(
+        Connect::DirectTls(server.addresses().c2s_tls),
+        &format!("juliet@{DOMAIN}"),
+    )
+    .await
+}
+
+/// Creates a persistent room, which runs on this server.
+pub(crate) fn create_room(server: &Server, name: &str) -> Result<String> {
+    let (room, owner) = (format!("{name}@conference.{DOMAIN}"), format!("juliet@{DOMAIN}"));
+    block_in_place(|| server.home().hearth(&["room", "create", &room, "--owner", &owner], ""))?;
+    Ok(room)
+}
+
+fn is_from(element: &Element, room: &str) -> bool {
+    element.get("from").is_some_and(|from| from.starts_with(room))
+}
+
+fn occupant(client: &Client, room: &str) -> String {
+    format!("{room}/{}", client.jid.local().unwrap())
+}
+
+async fn enter(client: &mut Client, room: &str) {
+    let presence = join(&occupant(client, room)).replace("'/>", "'><history maxchars='0'/></x>");
+    client.send(presence).await;
+    let is_subject = |it: &Element| is_from(it, room) && it.find("subject", ns::CLIENT).is_some();
+    client.receive(is_subject).await;
+}
+
+async fn say(client: &mut Client, room: &str, text: &str) {
+    let message = format!("<message to='{room}' type='groupchat'><body>{text}</body></message>");
+    client.send(message).await;
+    hear(client, room, text).await;
+}
+
+/// Asserts that this is the next message of the room.
+async fn hear(client: &mut Client, room: &str, text: &str) {
+    let is_message = |it: &Element| is_from(it, room) && it.find("body", ns::CLIENT).is_some();
+    let message = client.receive(is_message).await;
+    assert_eq!(message.get("type"), Some("groupchat"), "{}", message.to_xml());
+    assert_eq!(message.find("body", ns::CLIENT).unwrap().own_text(), text);
+}
+
+/// Each says something, and hears the other. Afterwards the servers have acknowledged both messages.
+async fn talk(juliet: &mut Client, romeo: &mut Client, room: &str, when: &str) {
+    say(juliet, room, &format!("Juliet, {when}")).await;
+    hear(romeo, room, &format!("Juliet, {when}")).await;
+    say(romeo, room, &format!("Romeo, {when}")).await;
+    hear(juliet, room, &format!("Romeo, {when}")).await;
+    for client in [juliet, romeo] {
+        let own = occupant(client, room);
+        for _ in 0..2 {
+            let answer = client.ask("get", Some(&own), "<ping xmlns='urn:xmpp:ping'/>").await;
+            assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+        }
+    }
+}
+
+/// The next presence that says that an occupant has left, as XML.
+async fn departure(client: &mut Client, occupant: &str) -> String {
+    let is_departure = |it: &Element| it.get("type") == Some("unavailable") && it.get("from") == Some(occupant);
+    client.receive(is_departure).await.to_xml()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_occupant_at_prosody_stays_over_a_break_and_a_crash_and_is_told_of_a_stop() -> Result<()> {
+    let prosody_port = ports::free()?;
+    let outgoing = Proxy::to(prosody_port).await?;
+    let server = federating(Home::new()?, outgoing.port).start()?;
+    server.home().add_account("juliet", PASSWORD)?;
+    let incoming = Proxy::to(s2s_port(&server)).await?;
+    let prosody = Prosody::start(incoming.port, prosody_port).await?;
+    let mut romeo = online(Connect::Plain(prosody.clients), &format!("romeo@{VERONA}")).await;
+    let mut juliet = juliet_at(&server).await;
+    let room = create_room(&server, "garden")?;
+    enter(&mut romeo, &room).await;
+    enter(&mut juliet, &room).await;
+    talk(&mut juliet, &mut romeo, &room, "at first").await;
+
+    outgoing.choose(None);
+    say(&mut juliet, &room, "one").await;
+    outgoing.refused.notified().await;
+    say(&mut juliet, &room, "two").await;
+    outgoing.choose(Some(prosody_port));
+    hear(&mut romeo, &room, "one").await;
+    hear(&mut romeo, &room, "two").await;
+    talk(&mut juliet, &mut romeo, &room, "after the break").await;
+
+    let server = block_in_place(|| server.kill().start())?;
+    incoming.choose(Some(s2s_port(&server)));
+    let gone = departure(&mut romeo, &occupant(&juliet, &room)).await;
+    assert!(gone.contains("code='333'"), "{gone}");
+    let mut juliet = juliet_at(&server).await;
+    enter(&mut juliet, &room).await;
+    talk(&mut juliet, &mut romeo, &room, "after the crash").await;
+
+    drop(juliet);
+    block_in_place(|| server.stop())?;
+    let own = occupant(&romeo, &room);
+    let told = departure(&mut romeo, &own).await;
+    assert!(told.contains("code='110'") && told.contains("code='332'"), "{told}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn occupants_on_both_sides_stay_when_the_node_with_the_connections_is_killed_or_drained() -> Result<()> {
+    let (database, prosody_port) = (databases::fresh(Kind::Postgres).await?, ports::free()?);
+    let start = |number| block_in_place(|| federating(Home::in_cluster(number, database.url())?, prosody_port).start());
+    let (killed, drained, last) = (start(1)?, start(2)?, start(3)?);
+    last.home().add_account("juliet", PASSWORD)?;
+    block_in_place(|| last.home().hearth(&["cluster", "enable"], ""))?;
+    for server in [&killed, &drained, &last] {
+        wait_for_members(server, 3).await?;
+    }
+    let incoming = Proxy::to(s2s_port(&killed)).await?;
+    let prosody = Prosody::start(incoming.port, prosody_port).await?;
+    let mut romeo = online(Connect::Plain(prosody.clients), &format!("romeo@{VERONA}")).await;
+    let mut juliet = juliet_at(&last).await;
+
+    let garden = create_room(&killed, "garden")?;
+    enter(&mut romeo, &garden).await;
+    enter(&mut juliet, &garden).await;
+    talk(&mut juliet, &mut romeo, &garden, "at first").await;
+    incoming.choose(Some(s2s_port(&drained)));
+    killed.kill();
+    talk(&mut juliet, &mut romeo, &garden, "after the crash").await;
+
+    // The room runs on the node that stops, on another one, and at Prosody.
+    let rooms = [
+        create_room(&drained, "hall")?,
+        create_room(&last, "tomb")?,
+        format!("street@rooms.{VERONA}"),
+    ];
+    for room in &rooms {
+        enter(&mut romeo, room).await;
+        enter(&mut juliet, room).await;
+        talk(&mut juliet, &mut romeo, room, "before the drain").await;
+    }
+    incoming.choose(Some(s2s_port(&last)));
+    block_in_place(|| last.home().hearth(&["cluster", "drain", "n2"], ""))?;
+    block_in_place(|| drained.wait())?;
+    for room in &rooms {
+        talk(&mut juliet, &mut romeo, room, "after the drain").await;
+    }
+    for client in [&juliet, &romeo] {
+        let left = client.waiting().iter().find(|it| it.get("type") == Some("unavailable"));
+        assert!(left.is_none(), "{left:?}");
+    }
+    Ok(())
+}
+
+pub(crate) async fn wait_for_members(server: &Server, count: usize) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let nodes = block_in_place(|| server.home().hearth(&["cluster", "nodes", "--json"], ""))?;
+        let rows: Value = serde_json::from_str(&nodes)?;
+        let rows = rows.as_array().context("nodes are a list")?;
+        let is_member = |row: &&Value| row["state"] == "member" && !row["sessions"].is_null();
+        if rows.iter().filter(is_member).count() == count {
+            return Ok(());
+        }
+        ensure!(began.elapsed() < CLUSTER_TIMEOUT, "no cluster: {nodes}");
+        sleep(POLL_INTERVAL).await;
+    }
+}
