@@ -38,6 +38,9 @@ impl Feature for ExternalServices {
         &[
             (To::Host, "services", ns::EXTERNAL_SERVICES),
             (To::Host, "credentials", ns::EXTERNAL_SERVICES),
+            // COMPAT: older clients ask in the earlier namespace.
+            (To::Host, "services", ns::EXTERNAL_SERVICES_1),
+            (To::Host, "credentials", ns::EXTERNAL_SERVICES_1),
         ]
     }
 
@@ -75,7 +78,8 @@ fn credentials(settings: &ExternalServiceSettings, account: &str) -> Option<Cred
     let lifetime = i64::try_from(settings.credentials_lifetime.as_secs()).unwrap_or(i64::MAX);
     let expires = Timestamp::now().as_second().saturating_add(lifetime);
     let secret = settings.secret.as_deref()?;
-    Some(Credentials::new(secret, account, expires))
+    // COMPAT(coturn, 4.17): refuses user names with a backslash, which escaped JIDs have (XEP-0106).
+    Some(Credentials::new(secret, &account.replace('\\', "%5C"), expires))
 }
 
 /// §3.1 and §3.2: all services, or those of one type. Anybody can be a guest, so guests get no relays.
@@ -91,11 +95,11 @@ fn services(
         .iter()
         .filter(|server| !(is_guest && server.is_relay()));
     let found = servers.filter(|server| wanted.is_none_or(|wanted| wanted == server.kind.as_str()));
-    Element::new("services", ns::EXTERNAL_SERVICES)
+    Element::new("services", &request.ns)
         .maybe_attr("type", wanted)
         .children_from(found.map(|server| match credentials {
-            Some(credentials) if server.is_relay() => credentials.add_to(server.to_element()),
-            _ => server.to_element(),
+            Some(credentials) if server.is_relay() => credentials.add_to(server.to_element(&request.ns)),
+            _ => server.to_element(&request.ns),
         }))
 }
 
@@ -105,7 +109,7 @@ fn for_service(
     credentials: Option<&Credentials>,
     request: &Element,
 ) -> Result<Element, StanzaError> {
-    let service = request.find("service", ns::EXTERNAL_SERVICES);
+    let service = request.find("service", &request.ns);
     let wanted = service.and_then(|service| Some((service.get("type")?, service.get("host")?, service.get("port"))));
     let Some((kind, host, port)) = wanted else {
         return Err(StanzaError::with_text(
@@ -121,9 +125,11 @@ fn for_service(
         return Err(Condition::ItemNotFound.into());
     };
     let found = settings.servers.iter().filter(is_wanted);
-    let found: Vec<_> = found.map(|server| credentials.add_to(server.to_element())).collect();
+    let found: Vec<_> = found
+        .map(|server| credentials.add_to(server.to_element(&request.ns)))
+        .collect();
     if found.is_empty() {
         return Err(Condition::ItemNotFound.into());
     }
-    Ok(Element::new("credentials", ns::EXTERNAL_SERVICES).children_from(found))
+    Ok(Element::new("credentials", &request.ns).children_from(found))
 }

@@ -101,6 +101,27 @@ async fn users_learn_the_servers_for_calls_with_credentials() {
 }
 
 #[tokio::test]
+async fn older_clients_get_the_same_answers_in_their_namespace() {
+    const OLD: &str = "urn:xmpp:extdisco:1";
+    let harness = harness(Some("north")).await;
+    assert!(harness.router.features().host_features().contains(&OLD));
+    let mut romeo = harness.client(ROMEO).await;
+    for (request, count) in [
+        (format!("<services xmlns='{OLD}'/>"), 3),
+        (
+            format!("<credentials xmlns='{OLD}'><service type='turn' host='calls.example.org'/></credentials>"),
+            1,
+        ),
+    ] {
+        let answer = ask(&mut romeo, &request).await;
+        let (found, xml) = (services(&answer), answer.to_xml());
+        assert_eq!(found.len(), count, "{xml}");
+        assert!(found.contains(&row("turn", "3478", true)), "{xml}");
+        assert!(xml.contains(OLD) && !xml.contains("extdisco:2"), "{xml}");
+    }
+}
+
+#[tokio::test]
 async fn without_a_secret_there_are_no_credentials() {
     let harness = harness(None).await;
     let mut romeo = harness.client(ROMEO).await;

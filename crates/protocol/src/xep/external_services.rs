@@ -5,7 +5,7 @@ use std::{fmt, net::Ipv6Addr, str::FromStr};
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 use super::datetime;
-use crate::{Element, ns, sasl::scram::Hash};
+use crate::{Element, sasl::scram::Hash};
 
 /// A STUN or TURN server. Its text is a URI as in RFC 7064 and RFC 7065: `turn:turn.example.org:3478?transport=udp`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,10 +65,10 @@ impl ExternalService {
         matches!(self.kind, ServiceKind::Turn | ServiceKind::Turns)
     }
 
-    /// Converts the service to XML.
+    /// Converts the service to XML, in the namespace of the request.
     #[must_use]
-    pub fn to_element(&self) -> Element {
-        Element::new("service", ns::EXTERNAL_SERVICES)
+    pub fn to_element(&self, namespace: &str) -> Element {
+        Element::new("service", namespace)
             .attr("type", self.kind.as_str())
             .attr("host", &self.host)
             .attr("port", self.port.to_string())
@@ -206,6 +206,7 @@ fn is_host(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ns;
 
     #[test]
     fn uris_get_the_standard_port_and_transport() {
@@ -254,7 +255,9 @@ mod tests {
         assert_eq!(credentials.password, "EECLEmHEzJEMHf8pMa238JbOXF0=");
         let service: ExternalService = "turn:example.org".parse().expect("it is valid");
         assert_eq!(
-            credentials.add_to(service.to_element()).get("expires"),
+            credentials
+                .add_to(service.to_element(ns::EXTERNAL_SERVICES))
+                .get("expires"),
             Some("2015-06-10T00:25:18Z")
         );
     }
