@@ -7,6 +7,7 @@ pub mod support {
     pub mod child;
     pub mod markdown;
     pub mod monitoring;
+    pub mod namespaces;
     pub mod ports;
     pub mod process;
     pub mod random;

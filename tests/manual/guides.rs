@@ -32,8 +32,8 @@ macro_rules! guides {
 }
 
 guides! {
-    accounts api backup certificates clients cluster configuration domain federation first_start ldap monitoring
-    moving_in production proxies public_server rooms troubleshooting upgrade
+    accounts api backup calls certificates clients cluster configuration domain federation first_start ldap monitoring
+    moving_in phones production proxies public_server rooms troubleshooting upgrade
 }
 
 #[test]

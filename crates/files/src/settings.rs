@@ -73,7 +73,8 @@ impl Settings {
     }
 
     /// Whether files of this type may be uploaded.
-    pub(crate) fn allows(&self, media_type: &str) -> bool {
+    #[must_use]
+    pub fn allows(&self, media_type: &str) -> bool {
         let matches = |allowed: &String| match allowed.strip_suffix('*') {
             Some(start) => media_type.starts_with(start),
             None => media_type == allowed,

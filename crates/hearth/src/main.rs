@@ -14,6 +14,8 @@
 //! | connection between cluster and router | `cluster/` |
 //! | backups that the server makes by itself | `backup/` |
 //! | uploaded files and invitations | `links` |
+//! | configuration of the relay for calls | `coturn/` |
+//! | the file for providers.xmpp.net | `provider_file` |
 //! | chat rooms, for administrators | `rooms` |
 //! | services for the console | `console`; for the first set-up: `install` |
 //! | commands | `cli/` |
@@ -30,6 +32,7 @@ mod cluster;
 mod config;
 mod console;
 mod control;
+mod coturn;
 mod data_dir;
 mod directories;
 mod failed_servers;
@@ -45,6 +48,7 @@ mod maintenance;
 mod node_metrics;
 mod process;
 mod properties;
+mod provider_file;
 mod reload;
 mod remote_servers;
 mod rooms;

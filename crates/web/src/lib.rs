@@ -32,8 +32,10 @@ mod tests;
 use async_recursion::async_recursion as boxed;
 
 pub use bosh::{BOSH_REQUEST_BYTES, Bosh, BoshCondition, BoshNodes, BoshResponse, BoshSettings, BoxFuture};
-pub use challenge::{CHALLENGE_LIMITS, ChallengeAnswers, challenge_router};
-pub use clients::{ClientListener, ClientPages, DirectTlsPorts, serve_clients};
+pub use challenge::{CHALLENGE_LIMITS, ChallengeAnswer, ChallengeAnswers, challenge_router};
+pub use clients::{
+    ClientListener, ClientPages, DirectTlsPorts, ProviderFileError, ProviderFiles, provider_file_route, serve_clients,
+};
 pub use file_pages::file_routes;
 pub use health::Readiness;
 pub use serve::{HttpLimits, HttpListener, serve};

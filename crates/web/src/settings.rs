@@ -17,6 +17,8 @@ pub struct HttpSettings {
     pub public_url: String,
     /// Public addresses of this server, for clients without DNS (XEP-0487). Empty: none are announced.
     pub public_addresses: Vec<IpAddr>,
+    /// Entries of the provider file that only the operator knows, as a JSON object. Empty: none.
+    pub provider_details: String,
     /// BOSH sessions. Changes apply to new ones.
     pub bosh: BoshSettings,
 }

@@ -11,6 +11,7 @@ use super::{Finding, will_be_created};
 use crate::{
     certificates::OrderedCertificates,
     config::{Config, Configuration, mask_url},
+    properties::{self, Settings},
     secret_key::KeyFile,
     wiring,
 };
@@ -30,6 +31,8 @@ pub(super) struct Found {
     /// Clustering is enabled.
     pub(super) is_clustered: bool,
     pub(super) ordered: OrderedCertificates,
+    /// `None` if the database has no tables of this version, or cannot be read.
+    pub(super) settings: Option<Box<Settings>>,
     pub(super) findings: Vec<Finding>,
 }
 
@@ -41,6 +44,7 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
         domains: config.domains.clone(),
         is_clustered: is_clustering_pinned_on(configuration),
         ordered: OrderedCertificates::default(),
+        settings: None,
         findings: vec![finding],
     };
     if let Some(path) = config.database.missing_file() {
@@ -152,15 +156,18 @@ fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Fo
     let Contents {
         hosts,
         accounts,
-        is_clustered,
         ordered,
         secret_findings,
-        challenges_unanswered,
+        settings,
     } = contents;
     let mut findings = vec![Finding::ok(SUBJECT, text!("{shown} answers; accounts: {accounts}"))];
     findings.extend(hosts_differ(configuration, &hosts));
     findings.extend(secret_findings);
-    findings.extend(challenges_unanswered);
+    findings.extend(
+        settings
+            .as_deref()
+            .and_then(|settings| challenges_unanswered(configuration, settings)),
+    );
     let domains = if hosts.is_empty() {
         configuration.config.domains.clone()
     } else {
@@ -168,8 +175,9 @@ fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Fo
     };
     Found {
         domains,
-        is_clustered,
+        is_clustered: settings.as_ref().is_some_and(|settings| settings.cluster.is_enabled),
         ordered,
+        settings,
         findings,
     }
 }
@@ -192,12 +200,10 @@ enum Tables {
 struct Contents {
     hosts: Vec<String>,
     accounts: u64,
-    is_clustered: bool,
     ordered: OrderedCertificates,
     /// Findings about encrypted secrets.
     secret_findings: Vec<Finding>,
-    /// Finding if no server answers the challenges of certificate authorities.
-    challenges_unanswered: Option<Finding>,
+    settings: Option<Box<Settings>>,
 }
 
 async fn open(configuration: &Configuration) -> Result<Tables, StorageError> {
@@ -215,33 +221,31 @@ async fn open(configuration: &Configuration) -> Result<Tables, StorageError> {
     for host in &hosts {
         accounts += storage.accounts().count(host.id).await?;
     }
-    let is_clustered = is_enabled(configuration, &storage, CLUSTER_ENABLED).await;
+    let settings = settings(configuration, &storage).await;
     let ordered = OrderedCertificates::read(&storage).await?;
-    let challenges_unanswered = challenges_unanswered(configuration, &storage).await;
     let secret_findings = secret_findings(configuration, &storage).await;
     storage.close().await?;
     let hosts = hosts.into_iter().map(|host| host.domain).collect();
     Ok(Tables::Current(Contents {
         hosts,
         accounts,
-        is_clustered,
         ordered,
         secret_findings,
-        challenges_unanswered,
+        settings,
     }))
 }
 
-/// Returns whether a boolean property is on. `false` if the database fails now: other findings report that.
-async fn is_enabled(configuration: &Configuration, storage: &Storage, name: &str) -> bool {
+/// The current settings. `None` if the database fails now: other findings report that.
+async fn settings(configuration: &Configuration, storage: &Storage) -> Option<Box<Settings>> {
     let sealing = wiring::sealing(storage, &KeyFile::new(&configuration.config));
     let (properties, _) = wiring::properties(configuration, storage, &sealing);
-    let held = properties.effective_values().await.unwrap_or_default();
-    held.get(name).is_some_and(|held| held.value == Value::Bool(true))
+    let held = properties.effective_values().await.ok()?;
+    Some(Box::new(properties::settings(&held)))
 }
 
 /// Warns if certificates are ordered, but this server does not listen for the authority's challenges.
-async fn challenges_unanswered(configuration: &Configuration, storage: &Storage) -> Option<Finding> {
-    if !configuration.config.acme.listen.is_empty() || !is_enabled(configuration, storage, "acme.enabled").await {
+fn challenges_unanswered(configuration: &Configuration, settings: &Settings) -> Option<Finding> {
+    if !configuration.config.acme.listen.is_empty() || !settings.acme.is_enabled {
         return None;
     }
     Some(Finding::warning(

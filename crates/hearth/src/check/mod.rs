@@ -1,13 +1,17 @@
-//! `hearth check`: tests configuration, database, certificates, ports, DNS and limits, and says how to fix problems.
+//! `hearth check`: tests configuration, database, certificates, ports, DNS, calls, compliance and limits, and says how
+//! to fix problems.
 
+mod calls;
 mod certificates;
 mod cluster;
+mod compliance;
 mod database;
 mod directories;
 mod dns;
 mod limits;
 mod ports;
 mod reach;
+mod turn;
 
 use std::{
     fs, io,
@@ -17,6 +21,7 @@ use std::{
 
 use api::{Cluster, Server};
 pub(crate) use database::{opened, wait_for_database};
+pub(crate) use reach::{addresses_of, public_name};
 use serde::Serialize;
 use text::{StaticText, Text, text};
 
@@ -25,6 +30,7 @@ use crate::{
     cli::{AdminBackend, Failure, Output, get},
     config::{Configuration, Problems, warnings},
     data_dir::DataDir,
+    properties::Settings,
 };
 
 /// Result of one check.
@@ -42,6 +48,8 @@ pub(crate) struct Finding {
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Level {
     Ok,
+    /// Nothing is wrong, but something could be better.
+    Note,
     Warning,
     Error,
 }
@@ -77,6 +85,10 @@ pub(crate) async fn run(configuration: &Configuration, output: Output) -> Result
     if running.is_some() {
         findings.extend(reach::check(&configuration.config, &found.domains).await);
         findings.extend(directories::check(&configuration.config).await);
+    }
+    if let Some(settings) = &found.settings {
+        findings.extend(calls::check(&settings.features.external_services).await);
+        findings.extend(compliance::check(&configuration.config, settings, &found.domains).await);
     }
     findings.push(limits::check());
     print(&findings, output);
@@ -181,6 +193,11 @@ pub(crate) async fn database(configuration: &Configuration) -> Vec<Finding> {
     database::check(configuration, false).await.findings
 }
 
+/// The settings in the database, with their secrets; `None` if it cannot be read.
+pub(crate) async fn stored_settings(configuration: &Configuration) -> Option<Box<Settings>> {
+    database::check(configuration, false).await.settings
+}
+
 /// Reports an invalid configuration. Nothing else can be checked then.
 pub(crate) fn invalid_configuration(problems: &Problems, output: Output) -> Failure {
     let finding = |problem| {
@@ -198,6 +215,7 @@ fn print(findings: &[Finding], output: Output) {
     output.list(findings, |finding| {
         let level = match finding.level {
             Level::Ok => "ok     ",
+            Level::Note => "note   ",
             Level::Warning => "warning",
             Level::Error => "ERROR  ",
         };
@@ -300,6 +318,13 @@ impl Finding {
             subject,
             message,
             advice: None,
+        }
+    }
+
+    fn note(subject: StaticText, message: Text, advice: Text) -> Self {
+        Self {
+            level: Level::Note,
+            ..Self::warning(subject, message, advice)
         }
     }
 

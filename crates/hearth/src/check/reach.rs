@@ -1,6 +1,9 @@
 //! Checks whether a domain leads to this server, by connecting to its addresses from this machine.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use hickory_resolver::{
     ResolverBuilder, TokioResolver,
@@ -18,6 +21,8 @@ const SUBJECT: StaticText = StaticText("network");
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum number of addresses tried for each domain.
 const ADDRESSES_MAX: usize = 4;
+/// Name of the SRV record for clients.
+const CLIENTS: &str = "_xmpp-client._tcp";
 
 pub(super) async fn check(config: &Config, domains: &[String]) -> Vec<Finding> {
     let Some(port) = config.c2s.listen.first().map(SocketAddr::port) else {
@@ -42,7 +47,7 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
     let Ok(resolver) = TokioResolver::builder_tokio().and_then(ResolverBuilder::build) else {
         return Vec::new();
     };
-    let announced = announced_server(&resolver, domain).await;
+    let announced = srv_target(CLIENTS, domain).await;
     let (domain, port) = announced.unwrap_or_else(|| (domain.to_owned(), port));
     let found = timeout(TIMEOUT, resolver.lookup_ip(format!("{domain}."))).await;
     let Ok(Ok(found)) = found else {
@@ -71,9 +76,26 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
     findings
 }
 
+/// Name at which clients reach the first of these domains that is public.
+pub(crate) async fn public_name(domains: &[String]) -> Option<String> {
+    let domain = domains.iter().find(|domain| !is_private(domain))?;
+    let announced = srv_target(CLIENTS, domain).await;
+    Some(announced.map_or_else(|| domain.clone(), |(name, _)| name))
+}
+
+/// IPv4 and IPv6 addresses of a name, as the system resolves it; none if that fails.
+pub(crate) async fn addresses_of(name: &str) -> Vec<IpAddr> {
+    let found = tokio::net::lookup_host((name, 0)).await.into_iter().flatten();
+    let mut addresses: Vec<_> = found.map(|address| address.ip()).collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    addresses
+}
+
 /// Name and port that clients try first if the domain has SRV records. The domain itself may then be another machine.
-async fn announced_server(resolver: &TokioResolver, domain: &str) -> Option<(String, u16)> {
-    let lookup = resolver.lookup(format!("_xmpp-client._tcp.{domain}."), RecordType::SRV);
+pub(super) async fn srv_target(service: &str, domain: &str) -> Option<(String, u16)> {
+    let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build).ok()?;
+    let lookup = resolver.lookup(format!("{service}.{domain}."), RecordType::SRV);
     let lookup = timeout(TIMEOUT, lookup).await.ok()?.ok()?;
     let records = lookup.answers().iter().filter_map(|record| match &record.data {
         RData::SRV(srv) if !srv.target.is_root() => Some(srv),

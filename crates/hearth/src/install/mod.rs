@@ -126,7 +126,7 @@ pub(crate) async fn create_first_admin(setup: &Setup, admin: &FirstAdmin) -> any
 pub(crate) fn finding(found: check::Finding) -> ops::Finding {
     ops::Finding {
         severity: match found.level {
-            Level::Ok => "good",
+            Level::Ok | Level::Note => "good",
             Level::Warning => "warn",
             Level::Error => "bad",
         },

@@ -9,6 +9,7 @@ use transport::{Listener, TlsServer, TlsSettings, TrustAnchors};
 use web::{ClientListener, ClientPages, DirectTlsPorts};
 
 use super::services::Startup;
+use crate::provider_file::HostProviderFiles;
 
 impl Startup<'_> {
     /// Accepts web clients under the same conditions as others.
@@ -26,6 +27,12 @@ impl Startup<'_> {
             ..store.settings.tls.clone()
         };
         let tls = TlsServer::new(&xmpp.certificates, TrustAnchors::default(), &settings)?;
+        let provider_file = web::provider_file_route(Arc::new(HostProviderFiles {
+            router: Arc::clone(&xmpp.router),
+            features: Arc::clone(&xmpp.feature_settings),
+            files: self.links.files.clone(),
+            http: Arc::clone(&self.http_settings),
+        }));
         for (listeners, tls, channel) in [(plain, None, Channel::Plain), (encrypted, Some(tls), Channel::Tls)] {
             let tasks = &self.background.tasks;
             let (invitations, chat_page) = (services.invitations.clone(), services.chat_page.clone());
@@ -39,7 +46,9 @@ impl Startup<'_> {
                     clients: self.addresses.c2s_tls.first().map(SocketAddr::port),
                     servers: self.addresses.s2s_tls.first().map(SocketAddr::port),
                 },
-                others: web::file_routes(self.links.files.clone(), tasks).merge(pages_for_people),
+                others: web::file_routes(self.links.files.clone(), tasks)
+                    .merge(pages_for_people)
+                    .merge(provider_file.clone()),
                 for_browsers: ::console::start_pages(chat_page, channel),
             };
             for listener in listeners {

@@ -4,6 +4,7 @@
 mod account;
 mod admin;
 mod backup;
+mod calls;
 mod check;
 mod cluster;
 mod config;
@@ -18,6 +19,7 @@ mod lifecycle;
 mod metrics;
 mod openfire;
 mod property;
+mod provider_file;
 mod reload;
 mod room;
 mod root;

@@ -132,7 +132,7 @@ fn connect(link: &mut Value, priority: u32, sni: &str, addresses: &[IpAddr]) {
 }
 
 /// Host and port for which the client asked. `None` if that is not clear.
-fn requested_authority(uri: &Uri, headers: &HeaderMap) -> Option<Authority> {
+pub(super) fn requested_authority(uri: &Uri, headers: &HeaderMap) -> Option<Authority> {
     let mut lines = headers.get_all(HOST).iter();
     let line = lines.next();
     if lines.next().is_some() {

@@ -9,6 +9,7 @@
 //! | files that a connection sends without reading them | `sendfile` |
 //! | BOSH requests; their sessions are in `crate::bosh` | `bosh_requests`, `bosh_memory` |
 //! | `/.well-known/host-meta` | `host_meta` |
+//! | the file for providers.xmpp.net | `provider_file` |
 
 mod bosh_memory;
 mod bosh_requests;
@@ -16,6 +17,7 @@ mod host_meta;
 mod listener;
 mod metered_io;
 mod origins;
+mod provider_file;
 mod sendfile;
 mod websocket;
 mod websocket_transport;
@@ -43,6 +45,7 @@ use listener::HttpClient;
 pub(crate) use bosh_memory::{LARGE_REQUESTS, UNREAD};
 pub use host_meta::DirectTlsPorts;
 pub use listener::{ClientListener, serve_clients};
+pub use provider_file::{ProviderFileError, ProviderFiles, provider_file_route};
 pub(crate) use sendfile::FileQueue;
 
 /// Paths for WebSocket: those of Openfire and ejabberd, and that of Prosody.

@@ -1,13 +1,15 @@
 //! Debian packages for the tests: database servers, another XMPP server, an LDAP server, a load balancer, an HTTP proxy,
-//! a browser, network tools, a terminal multiplexer and two clients.
+//! a browser, network tools, a terminal multiplexer, clients, and Java.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::install;
 
-/// Programs, each with the package that contains it.
+/// Programs and paths, each with the package that contains it.
 const NEEDED: &[(&str, &str)] = &[
+    ("/usr/lib/python3/dist-packages/aioxmpp", "python3-aioxmpp"),
+    ("/usr/lib/python3/dist-packages/slixmpp", "python3-slixmpp"),
     ("certutil", "libnss3-tools"),
     ("chromedriver", "chromium-driver"),
     ("chromium", "chromium"),
@@ -16,7 +18,10 @@ const NEEDED: &[(&str, &str)] = &[
     ("go-sendxmpp", "go-sendxmpp"),
     ("haproxy", "haproxy"),
     ("ip", "iproute2"),
+    ("iptables", "iptables"),
+    ("javac", "default-jdk-headless"),
     ("mariadbd", "mariadb-server"),
+    ("mvn", "maven"),
     ("nginx", "nginx"),
     ("openssl", "openssl"),
     ("pebble", "pebble"),
@@ -26,6 +31,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("setpriv", "util-linux"),
     ("slapd", "slapd"),
     ("tmux", "tmux"),
+    ("turnserver", "coturn"),
 ];
 
 /// Installs missing packages. If that is not possible, it prints their names, and the tests that need them fail.

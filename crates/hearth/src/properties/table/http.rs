@@ -56,6 +56,15 @@ pub(super) static ROWS: &[Property] = &[
         ),
     ),
     live(
+        "provider.details",
+        Kind::Text(PROVIDER_DETAILS),
+        |s| &mut s.http.provider_details,
+        StaticText(
+            "Facts about this service for providers.xmpp.net, such as its website and legal notice: the JSON from the \
+             generator of that site. The server adds its real limits for files and archives.",
+        ),
+    ),
+    live(
         "bosh.max_wait_secs",
         number(1..=600),
         |s| &mut s.http.bosh.max_wait_secs,
@@ -83,6 +92,10 @@ pub(super) static ROWS: &[Property] = &[
     ),
 ];
 
+const PROVIDER_DETAILS: Check = Check {
+    allowed: StaticText("a JSON object of up to 8000 bytes in the format of provider files, or nothing"),
+    is_allowed: crate::provider_file::is_valid_details,
+};
 const ORIGINS: Check = Check {
     allowed: StaticText("origins of web pages, as \"https://chat.example.org\""),
     is_allowed: is_origin,

@@ -1,0 +1,115 @@
+//! The provider file of a host, which providers.xmpp.net reads: version 2 of its format.
+//!
+//! The limits for files and archives are the real ones. The rest is known only to the operator.
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use features::LiveSettings;
+use files::Files;
+use router::Router;
+use serde_json::{Map, Value, json};
+use web::{BoxFuture, HttpSettings, ProviderFileError, ProviderFiles};
+
+/// The format counts in decimal megabytes.
+const MEGABYTE: u64 = 1_000_000;
+/// Value for less than one megabyte, or less than one day.
+const NOTHING: i64 = -1;
+
+/// Makes the files from the current settings.
+pub(crate) struct HostProviderFiles {
+    pub(crate) router: Arc<Router>,
+    pub(crate) features: LiveSettings,
+    pub(crate) files: Files,
+    pub(crate) http: Arc<ArcSwap<HttpSettings>>,
+}
+
+impl ProviderFiles for HostProviderFiles {
+    fn of<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, Result<Value, ProviderFileError>> {
+        Box::pin(async move {
+            let host = self.router.hosts().id(domain).ok_or(ProviderFileError::NoHost)?;
+            let own_limits = self.router.storage().archives().host_limits(host).await;
+            let own_days = own_limits.map_err(|_| ProviderFileError::Unavailable)?.max_days;
+            let archive = self.features.load().archive.clone();
+            let archive_days = archive.is_enabled.then(|| own_days.unwrap_or(archive.limits.max_days));
+            let details = self.http.load().provider_details.replace("{host}", domain);
+            Ok(document(&details, &self.files.settings(), archive_days))
+        })
+    }
+}
+
+/// Whether the text is empty, or a JSON object whose known entries have the right types.
+pub(crate) fn is_valid_details(text: &str) -> bool {
+    let Ok(details) = serde_json::from_str::<Map<String, Value>>(text) else {
+        return text.is_empty();
+    };
+    let unknown = unknown_details();
+    let has_type = |value: &Value, example: &Value| std::mem::discriminant(value) == std::mem::discriminant(example);
+    let mut entries = details.iter();
+    text.len() <= 8000 && entries.all(|(key, value)| unknown.get(key).is_none_or(|example| has_type(value, example)))
+}
+
+/// `archive_days` is `None` without an archive, and 0 without a limit.
+fn document(details: &str, files: &files::Settings, archive_days: Option<u32>) -> Value {
+    let mut document = unknown_details();
+    for (key, value) in serde_json::from_str::<Map<String, Value>>(details).unwrap_or_default() {
+        document[key] = value;
+    }
+    // An account has no quota of its own: it can have what it uploads until its first files are deleted.
+    let bytes = files
+        .day_bytes
+        .saturating_mul(files.keep_days.into())
+        .min(files.total_bytes);
+    let megabytes = Some(bytes / MEGABYTE).filter(|megabytes| files.is_enabled && *megabytes > 0);
+    let file_days = files.is_enabled.then_some(files.keep_days);
+    for (key, value) in [
+        ("maximumHttpFileUploadTotalSize", megabytes),
+        ("maximumHttpFileUploadStorageTime", file_days.map(u64::from)),
+        (
+            "maximumMessageArchiveManagementStorageTime",
+            archive_days.map(u64::from),
+        ),
+    ] {
+        document[key] = value.map_or(NOTHING.into(), Value::from);
+    }
+    document
+}
+
+/// The operator's entries, with the values that promise nothing.
+fn unknown_details() -> Value {
+    json!({
+        "website": {},
+        "alternativeJids": [],
+        "busFactor": -1,
+        "organization": "",
+        "passwordReset": {},
+        "serverTesting": false,
+        "professionalHosting": false,
+        "freeOfCharge": false,
+        "legalNotice": {},
+        "serverLocations": [],
+        "since": "",
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn details_must_be_an_object_with_the_types_of_the_format() {
+        for (text, is_valid) in [
+            ("", true),
+            (
+                r#"{"busFactor": 2, "website": {"en": "https://example.org"}, "newer": 1}"#,
+                true,
+            ),
+            (r#"{"website": "https://example.org"}"#, false),
+            (r#"{"freeOfCharge": "yes"}"#, false),
+            ("[]", false),
+            ("{", false),
+        ] {
+            assert_eq!(is_valid_details(text), is_valid, "{text}");
+        }
+    }
+}
