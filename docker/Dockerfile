@@ -18,6 +18,8 @@ COPY --from=build /files/ /
 FROM scratch
 COPY --from=files /system/ /
 COPY --from=files --chown=65532:65532 /data/ /var/lib/hearth/
+# `hearth calls setup` writes here. A new volume at this place gets the owner of the directory.
+COPY --from=files --chown=65532:65532 /data/ /etc/coturn/
 
 # The server writes only to its data directory, so the root file system can be read-only.
 ENV PATH=/usr/bin \

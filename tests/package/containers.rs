@@ -13,7 +13,7 @@ use tests::support::child;
 use tests::support::markdown::repository;
 
 use crate::container_clients::{add_accounts, expect_delivery, go_online, list, move_to, wait_for_three_servers};
-use crate::podman::{DOMAIN, Guide, IMAGE, Machine, PUBLIC};
+use crate::podman::{DOMAIN, Guide, IMAGE, Machine, PUBLIC, eventually};
 use crate::support::{artefact, block_on, debian_root};
 
 /// The containers of the cluster's servers.
@@ -115,6 +115,11 @@ fn run_one_server(machine: &Machine, guide: &mut Guide) -> Result<()> {
     expect_public_ports(machine)?;
     machine.sh(&guide.next("acme status")?)?;
     log_in_to_console(machine)?;
+    expect_no_relay(machine)?;
+    machine.sh(&guide.next("calls setup")?)?;
+    expect_relay(machine, SERVER, "61")?;
+    machine.sh("docker compose exec hearth hearth calls setup --relay-ports 62000-62009")?;
+    expect_relay(machine, SERVER, "62")?;
 
     machine.sh(&guide.next("hearth backup")?)?;
     add_accounts(machine, SERVER)?;
@@ -141,7 +146,9 @@ fn start_cluster(machine: &Machine, guide: &mut Guide) -> Result<()> {
     log_in_to_console(machine)?;
     submit(machine, "/cluster", "/cluster/switch", "--data to=on")?;
     wait_for_three_servers(machine, SERVERS[0], "member")?;
+    expect_no_relay(machine)?;
     machine.sh(&guide.next("cluster nodes")?)?;
+    expect_relay(machine, SERVERS[2], "61")?;
     expect_public_ports(machine)
 }
 
@@ -244,6 +251,31 @@ fn expect_public_ports(machine: &Machine) -> Result<()> {
         let connection = std::net::TcpStream::connect((PUBLIC, port));
         ensure!(connection.is_err(), "others can reach the port {port}");
     }
+    Ok(())
+}
+
+/// Checks that coturn's container runs, and listens nowhere.
+fn expect_no_relay(machine: &Machine) -> Result<()> {
+    machine.sh("docker compose exec coturn test -s /etc/coturn/addresses")?;
+    let listening = machine.sh("ss --listening --tcp --udp -nH sport = :3478")?;
+    ensure!(listening.is_empty(), "{listening}");
+    Ok(())
+}
+
+/// Waits until the check of this server gets relays by UDP and TCP, whose ports begin with these digits. Checks that
+/// the server has a proxy for files, too.
+fn expect_relay(machine: &Machine, server: &str, digits: &str) -> Result<()> {
+    let printed = eventually(|| {
+        let printed = machine.sh(&format!("podman exec {server} hearth check || true"))?;
+        let relay = format!("has allocated the relay {PUBLIC}:{digits}");
+        ensure!(printed.matches(&relay).count() == 2, "{printed}");
+        Ok(printed)
+    })?;
+    ensure!(
+        !printed.contains("XEP-0215") && !printed.contains("XEP-0065"),
+        "{printed}"
+    );
+    std::net::TcpStream::connect((PUBLIC, 7777))?;
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use tests::support::{child, markdown};
 use crate::chromium::Chromium;
 use crate::first_chat;
 use crate::machine::Machine;
-use crate::support::{artefact, block_on};
+use crate::support::{artefact, block_on, downloaded_package};
 
 const DEB: &str = ".deb";
 const TARBALL: &str = ".tar.gz";
@@ -29,10 +29,14 @@ const UPGRADE: &str = "
 const LOCAL_DATABASE: &str = "postgres://hearth@localhost/hearth?host=/run/postgresql";
 const MAIN_PID: &str = "systemctl is-active hearth; systemctl show --property MainPID hearth";
 
+/// Succeeds if nothing listens at coturn's port.
+const NO_RELAY: &str = "! systemctl is-active coturn && ! grep ':0D96 ' /proc/net/udp";
+
 /// The chapter's blocks of commands.
 struct Guide {
     checksums: String,
     install: String,
+    calls: String,
     /// Commands for the daily work.
     operate: String,
     remove: String,
@@ -43,10 +47,11 @@ struct Guide {
 
 impl Guide {
     fn read() -> Result<Self> {
-        let blocks: Result<[String; 9], _> = markdown::blocks("install.md", "sh package")?.try_into();
+        let blocks: Result<[String; 10], _> = markdown::blocks("install.md", "sh package")?.try_into();
         let [
             checksums,
             install,
+            calls,
             operate @ ..,
             remove,
             purge,
@@ -56,6 +61,7 @@ impl Guide {
         Ok(Self {
             checksums,
             install,
+            calls,
             operate: operate.concat(),
             remove,
             purge,
@@ -211,8 +217,54 @@ fn the_service_is_confined_and_opens_only_the_ports_for_chat() -> Result<()> {
         let mut ports: Vec<&str> = public.filter_map(|address| address.rsplit(':').next()).collect();
         ports.sort_unstable();
         ports.dedup();
-        ensure!(ports == ["5222", "5223", "5269", "7443"], "{listening}");
+        ensure!(ports == ["5222", "5223", "5269", "7443", "7777"], "{listening}");
         Ok(())
+    })
+}
+
+#[test]
+fn coturn_runs_only_after_the_one_command_and_then_relays() -> Result<()> {
+    let coturn = downloaded_package("coturn")?;
+    Machine::test_with(&["coturn"], DEB, |machine| {
+        let guide = Guide::read()?;
+        let network = "ip link add eth0 up type veth peer router; ip link set router up
+                       ip address add 192.0.2.1/24 dev eth0";
+        child::run(Command::new("sh").args(["-ec", network]), "")?;
+        machine.run("echo 192.0.2.1 example.org >> /etc/hosts")?;
+        machine.download(&coturn)?;
+
+        // Debian's coturn was there first, and relays for everybody.
+        machine.run("systemctl restart coturn; systemctl is-active coturn")?;
+        machine.run(&guide.install)?;
+        machine.prints("dpkg-query --show --showformat '${Recommends}' hearth", "coturn")?;
+        machine.run(NO_RELAY)?;
+        machine.run(&guide.remove)?;
+        machine.prints("! systemctl is-enabled coturn", "disabled")?;
+
+        // apt installs both at once.
+        machine.run("dpkg --purge coturn; apt-get install ./hearth_*.deb ./coturn_*.deb")?;
+        machine.run(NO_RELAY)?;
+        machine.run("systemctl start coturn")?;
+        machine.run(NO_RELAY)?;
+
+        machine.run("sudo hearth host add example.org")?;
+        machine.prints(&guide.calls, "The service coturn uses it")?;
+        machine.prints("stat -c '%a %U:%G' /etc/turnserver.conf", "640 root:turnserver")?;
+        machine.until("(sudo hearth check || true) | grep 'transport=udp accepts the credentials'")?;
+        let checked = machine.run("sudo hearth check || true")?;
+        ensure!(
+            !checked.contains("XEP-0215") && !checked.contains("XEP-0065"),
+            "{checked}"
+        );
+
+        // Neither the command, nor an upgrade or the removal of Hearth ends the running calls.
+        let process = "systemctl is-active coturn; systemctl is-enabled coturn; systemctl show -P MainPID coturn";
+        let before = machine.run(process)?;
+        machine.prints(&format!("systemctl stop hearth\n{}", guide.calls), "is up to date")?;
+        ensure!(machine.run("find /var/lib/hearth ! -user hearth")?.is_empty());
+        machine.run(UPGRADE)?;
+        machine.run(&guide.remove)?;
+        machine.prints(process, &before).map(drop)
     })
 }
 

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
 use tests::support::child::{self, Guarded};
+use tests::support::namespaces::in_own_network;
 
-use crate::support::{artefact, debian_root, in_own_network};
+use crate::support::{artefact, debian_root};
 
 /// Packages that a minimal installation by Debian's installer has, too.
 const PACKAGES: &[&str] = &["ca-certificates", "dbus", "man-db", "sudo", "systemd-sysv"];
@@ -93,6 +94,12 @@ impl Machine {
         let printed = self.run(script)?;
         ensure!(printed.contains(words), "{script} did not print {words:?}:\n{printed}");
         Ok(printed)
+    }
+
+    /// Copies a file into the directory in which commands run.
+    pub(crate) fn download(&self, file: &Path) -> Result<()> {
+        let downloads = self.directory.path().join("root").join(DOWNLOADS);
+        child::run(Command::new("cp").arg(file).arg(downloads), "").map(drop)
     }
 
     /// Returns whether the machine has a file or a directory with this path.

@@ -13,8 +13,9 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tests::support::child::{self, Guarded};
 use tests::support::markdown;
+use tests::support::namespaces::in_own_machine;
 
-use crate::support::{artefact, debian_root, in_own_machine};
+use crate::support::{artefact, debian_root};
 
 /// Domain of the servers, as in the guides.
 pub(crate) const DOMAIN: &str = "example.org";
@@ -57,7 +58,7 @@ pub(crate) struct Machine {
 impl Machine {
     /// Runs a test on a new machine. If it fails, the error has the logs of all containers.
     pub(crate) fn run(test: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        let debian = debian_root(&["haproxy", "postgresql"])?;
+        let debian = debian_root(&["coturn", "haproxy", "libcap2-bin", "postgresql"])?;
         in_own_machine(|| {
             let mut machine = Self {
                 services: Vec::new(),
@@ -85,14 +86,16 @@ impl Machine {
             "mount -t tmpfs tmpfs /run
              mount -t tmpfs tmpfs /dev/shm
              mount --bind hosts /etc/hosts
-             ip address add {PUBLIC}/32 dev lo
+             ip link add eth0 up type veth peer router
+             ip link set router up
+             ip address add {PUBLIC}/32 dev eth0
              # A bridge may get another hardware address when a container comes or goes. The others must learn it.
              echo 1 > /proc/sys/net/ipv4/conf/all/arp_notify
              ln -s {image:?} .
              podman import {debian:?} localhost/debian
              cd {sources:?}
-             for service in postgres haproxy; do
-                 name=$(grep -o \"docker.io/library/$service:.*\" docker/compose.cluster.yaml)
+             for service in postgres haproxy coturn; do
+                 name=$(grep -o \"docker.io/[a-z]*/$service:.*\" docker/compose.cluster.yaml)
                  podman build --format docker --target $service --tag $name tests/package/stand_ins
              done"
         ))?;

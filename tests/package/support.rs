@@ -1,16 +1,14 @@
-//! Artefacts, clean Debian systems and private networks for the tests.
+//! Artefacts and clean Debian systems for the tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use tests::support::{child, tools};
 
 /// Debian 12, the oldest system that the packages support.
 const SUITE: &str = "bookworm";
-/// Environment variable that is set for a test in a network namespace of its own.
-const IN_OWN_NETWORK: &str = "TEST_IN_OWN_NETWORK";
 
 /// The file of the release whose name ends like this, from `HEARTH_PACKAGES` or `target/package`.
 pub(crate) fn artefact(ending: &str) -> Result<PathBuf> {
@@ -42,35 +40,21 @@ pub(crate) fn debian_root(packages: &[&str]) -> Result<PathBuf> {
     Ok(archive)
 }
 
-/// Runs the calling test again, in a new network namespace that has only loopback. `body` runs only there.
-///
-/// Code before the call runs twice, and reaches the machine's network the first time.
-pub(crate) fn in_own_network(body: impl FnOnce() -> Result<()>) -> Result<()> {
-    in_namespaces(&[], body)
-}
-
-/// Like [`in_own_network`], and all processes and mounts of the test end with it.
-pub(crate) fn in_own_machine(body: impl FnOnce() -> Result<()>) -> Result<()> {
-    let namespaces = ["--pid", "--kill-child", "--mount", "--mount-proc"];
-    // The shell stays process 1, and reaps orphans.
-    let init = ["sh", "-c", "\"$@\"; exit", "init"];
-    in_namespaces(&[namespaces, init].concat(), body)
-}
-
-fn in_namespaces(arguments: &[&str], body: impl FnOnce() -> Result<()>) -> Result<()> {
-    if std::env::var_os(IN_OWN_NETWORK).is_some() {
-        child::run(Command::new("ip").args(["link", "set", "lo", "up"]), "")?;
-        return body();
+/// The file of a Debian package. The first call downloads it.
+pub(crate) fn downloaded_package(name: &str) -> Result<PathBuf> {
+    let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{SUITE}_{name}.download"));
+    fs::create_dir_all(&directory)?;
+    if directory.read_dir()?.next().is_none() {
+        child::run(
+            Command::new("apt-get").args(["download", name]).current_dir(&directory),
+            "",
+        )?;
     }
-    let thread = std::thread::current();
-    let test = thread.name().context("the thread of a test has its name")?;
-    let mut again = Command::new("unshare");
-    again.arg("--net").args(arguments).arg(std::env::current_exe()?);
-    again.args(["--exact", test, "--nocapture"]).env(IN_OWN_NETWORK, "1");
-    let printed = child::run(&mut again, "")?;
-    ensure!(printed.contains(" 1 passed;"), "{test} did not run:\n{printed}");
-    print!("{printed}");
-    Ok(())
+    Ok(directory
+        .read_dir()?
+        .next()
+        .context("apt has downloaded nothing")??
+        .path())
 }
 
 /// Runs a future on a new runtime.
