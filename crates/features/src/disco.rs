@@ -137,7 +137,7 @@ async fn account_items(request: &Request) -> Answer {
     let mut items = Vec::new();
     if node.is_none() {
         for feature in request.cx.features().iter() {
-            items.extend(feature.account_items(request).await);
+            items.extend(feature.account_items(request).await?);
         }
     }
     Ok(Some(Items { node, items }.to_element()))

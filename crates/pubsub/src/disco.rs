@@ -150,6 +150,9 @@ async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
     let config = &node.config;
     let creator = node.stored.creator.parse::<Jid>().ok();
     let text = |var: &str, value: &str| Field::new(var, FieldKind::TextSingle).value(value);
+    let choice = |var: &str, value: &str| {
+        Field::new(var, FieldKind::ListSingle).values_from(Some(value).filter(|value| !value.is_empty()))
+    };
     let form = Form::of_type(FormKind::Result, form_types::META_DATA)
         .field(text("pubsub#type", &config.payload_type))
         .field(Field::new("pubsub#creator", FieldKind::JidSingle).values_from(creator.map(|jid| jid.to_string())))
@@ -159,10 +162,10 @@ async fn info(call: &Call<'_>, node: &Node) -> Result<Element, StanzaError> {
         ))
         .field(text("pubsub#title", &config.title))
         .field(text("pubsub#description", &config.description))
-        .field(text("pubsub#language", &config.language))
+        .field(choice("pubsub#language", &config.language))
         .field(Field::new("pubsub#contact", FieldKind::JidMulti).values_from(config.contacts.clone()))
-        .field(text("pubsub#access_model", config.access.as_str()))
-        .field(text("pubsub#publish_model", config.publish.as_str()))
+        .field(choice("pubsub#access_model", config.access.as_str()))
+        .field(choice("pubsub#publish_model", config.publish.as_str()))
         .field(text("pubsub#num_subscribers", &count.to_string()));
     let info = Info {
         node: Some(node.name().to_owned()),

@@ -130,7 +130,8 @@ impl Setting {
                     field.option(&number, &number)
                 })
                 .option(StaticText("No limit").0, NO_LIMIT)
-                .value(limit.map_or(NO_LIMIT.to_owned(), |limit| limit.to_string())),
+                .value(limit.map_or(NO_LIMIT.to_owned(), |limit| limit.to_string()))
+                .with_values_as_options(),
             Slot::Roles(roles) => ROLES
                 .iter()
                 .fold(field(FieldKind::ListMulti), |field, (role, label)| {

@@ -1,8 +1,14 @@
 //! XEP-0060 §5: what clients learn by service discovery.
 
+use protocol::{
+    stream::tree,
+    xep::data_forms::{FieldKind, Form},
+};
 use testkit::test_router::{Client, Harness};
 
-use crate::{JULIET, ROMEO, SERVICE, ask, change_settings, create, does, form, owner_set, publish, set, subscribe};
+use crate::{
+    JULIET, ROMEO, SERVICE, ask, change_settings, create, does, form, owner_get, owner_set, publish, set, subscribe,
+};
 
 async fn discover(client: &mut Client, kind: &str, to: &str, node: &str) -> String {
     let node = if node.is_empty() {
@@ -168,4 +174,60 @@ async fn the_nodes_of_an_account_are_for_its_contacts() {
         &set(hers, "<retract node='urn:x:mood'><item id='1'/></retract>"),
     )
     .await;
+}
+
+/// The type of a field in the registry (XEP-0060 §16.4, XEP-0248).
+fn registered_kind(var: &str) -> FieldKind {
+    match var.trim_start_matches("pubsub#") {
+        "FORM_TYPE" => FieldKind::Hidden,
+        "creator" => FieldKind::JidSingle,
+        "contact" => FieldKind::JidMulti,
+        "collection" | "children" => FieldKind::TextMulti,
+        "roster_groups_allowed" => FieldKind::ListMulti,
+        "access_model"
+        | "publish_model"
+        | "language"
+        | "node_type"
+        | "itemreply"
+        | "notification_type"
+        | "publish_node_full"
+        | "send_last_published_item"
+        | "children_association_policy" => FieldKind::ListSingle,
+        "subscribe" | "persist_items" => FieldKind::Boolean,
+        other if other.starts_with("notify_") || other.starts_with("deliver_") => FieldKind::Boolean,
+        _ => FieldKind::TextSingle,
+    }
+}
+
+#[tokio::test]
+async fn fields_have_their_registered_types_and_lists_offer_their_values() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    create(&mut juliet, "n", &[("language", "eo"), ("node_type", "collection")]).await;
+    let parse = |xml: String| tree::parse(xml.as_bytes(), "").unwrap();
+    let info = Form::find_in(&parse(discover(&mut juliet, "info", SERVICE, "n").await)).unwrap();
+    for field in &info.fields {
+        assert_eq!(field.kind, field.var.as_deref().map(registered_kind), "{field:?}");
+    }
+    for request in ["<configure node='n'/>", "<default/>"] {
+        let answer = parse(ask(&mut juliet, &owner_get(SERVICE, request)).await);
+        for field in Form::find_in(answer.elements().next().unwrap()).unwrap().fields {
+            assert_eq!(field.kind, field.var.as_deref().map(registered_kind), "{field:?}");
+            let is_offered = |value| field.options.iter().any(|(_, option)| option == value);
+            let is_valid = field.kind != Some(FieldKind::ListSingle) || field.values.iter().all(is_offered);
+            assert!(is_valid, "{field:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn nodes_are_not_called_missing_while_the_database_does_not_answer() {
+    let harness = Harness::open().await;
+    let mut juliet = harness.online(JULIET).await;
+    does(&mut juliet, &publish("juliet@localhost", "n", "1")).await;
+    harness.router.storage().close().await.unwrap();
+    for (kind, node) in [("items", ""), ("items", "n"), ("info", "n")] {
+        let answer = discover(&mut juliet, kind, "juliet@localhost", node).await;
+        assert_eq!(answer, "internal-server-error text", "{kind} of '{node}'");
+    }
 }

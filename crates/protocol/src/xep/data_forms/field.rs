@@ -120,6 +120,19 @@ impl Field {
         self
     }
 
+    /// Adds the values of a list to its options, unless they are among them. Clients show and accept only options
+    /// (XEP-0004 §3.3).
+    #[must_use]
+    pub fn with_values_as_options(mut self) -> Self {
+        let is_list = matches!(self.kind, Some(FieldKind::ListSingle | FieldKind::ListMulti));
+        for value in self.values.iter().filter(|_| is_list) {
+            if self.options.iter().all(|(_, option)| option != value) {
+                self.options.push((None, value.clone()));
+            }
+        }
+        self
+    }
+
     pub(super) fn to_element(&self) -> Element {
         let mut field = Element::new("field", ns::DATA_FORMS)
             .maybe_attr("var", self.var.as_ref())

@@ -18,6 +18,9 @@ const VALUES_MAX: usize = 100;
 pub const CHILDREN: &str = "pubsub#children";
 /// Field with the collection of a node. It is stored apart from the configuration.
 const COLLECTION: &str = "pubsub#collection";
+const LANGUAGE: &str = "pubsub#language";
+/// Languages that the form suggests, because the field is a list. Any other one is accepted, too.
+const SUGGESTED_LANGUAGES: [&str; 12] = ["ar", "de", "en", "es", "fr", "hi", "it", "ja", "pl", "pt", "ru", "zh"];
 
 /// Name of a field whose value is not valid, or which is unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +48,7 @@ trait Value {
     }
 }
 
-/// A field of the form.
+/// A field of the form. Its type is the registered one (XEP-0060 §16.4.4, XEP-0248): libraries check that.
 struct Row {
     var: &'static str,
     label: &'static str,
@@ -83,12 +86,9 @@ static ROWS: &[Row] = &[
     row("pubsub#type", "Type of the payloads", FieldKind::TextSingle, |config| {
         &mut config.payload_type
     }),
-    row(
-        "pubsub#language",
-        "Language of the items",
-        FieldKind::TextSingle,
-        |config| &mut config.language,
-    ),
+    row(LANGUAGE, "Language of the items", FieldKind::ListSingle, |config| {
+        &mut config.language
+    }),
     row(
         "pubsub#contact",
         "Addresses for questions",
@@ -98,7 +98,7 @@ static ROWS: &[Row] = &[
     row(
         COLLECTION,
         "Collection that contains the node",
-        FieldKind::TextSingle,
+        FieldKind::TextMulti,
         |config| &mut config.collection,
     ),
     row(
@@ -236,6 +236,7 @@ impl NodeConfig {
             };
             let changed = match ROWS.iter().find(|row| row.var == var) {
                 Some(_) if is_model(var) && !has_one_value(field, form.values(var)) => None,
+                Some(_) if var == COLLECTION && field.values.len() > 1 => None,
                 Some(row) => (row.value)(self).set(&field.values),
                 None => (unknown == Unknown::Ignored && !asks_for_protection(var, &field.values)).then_some(()),
             };
@@ -287,14 +288,18 @@ impl Row {
     fn field(&self, config: &mut NodeConfig, kind: FormKind) -> Field {
         let value = (self.value)(config);
         let mut field = Field::new(self.var, self.kind).values_from(value.get());
+        if self.kind == FieldKind::ListSingle {
+            field.values.retain(|value| !value.is_empty());
+        }
         if kind == FormKind::Form {
             field = field.label(self.label);
-            // A list needs options. For groups they are the chosen ones: the names of all others are not known here.
-            let options: Vec<String> = match (self.kind, value.options()) {
-                (FieldKind::ListMulti, []) => field.values.clone(),
-                (_, options) => options.iter().map(|&option| option.to_owned()).collect(),
+            let options = match self.var {
+                LANGUAGE => &SUGGESTED_LANGUAGES[..],
+                _ => value.options(),
             };
-            field.options = options.into_iter().map(|option| (None, option)).collect();
+            field.options = options.iter().map(|&option| (None, option.to_owned())).collect();
+            // The names of groups other than the chosen ones are not known here.
+            field = field.with_values_as_options();
         }
         field
     }
