@@ -56,6 +56,39 @@ async fn any_server_takes_the_requests_of_a_web_client() -> Result<()> {
     fleet.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_outlives_the_drain_of_a_server_that_passes_its_request_on() -> Result<()> {
+    let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &[]).await?;
+    let address = |number| {
+        fleet
+            .server(number)?
+            .addresses()
+            .http
+            .context("it does not listen for HTTP")
+    };
+    let (own, other) = (address(1)?, address(2)?);
+    let first = format!("<body xmlns='{}' rid='1' to='{DOMAIN}' wait='60'/>", ns::BOSH);
+    let opened = ask(own, first).await?;
+    let sid = opened.get("sid").context("a session has an id")?;
+    let next = |rid: u32, rest: &str| format!("<body xmlns='{}' rid='{rid}' sid='{sid}' {rest}/>", ns::BOSH);
+    let request = next(3, "");
+    let waiting = tokio::spawn(async move { web_client::bosh_request(other, &request).await });
+    // The session holds one request. So it has the later one when it answers this one.
+    ask(own, next(2, "")).await?;
+    fleet.drain(1, 2)?;
+    // The connection may also end without a response.
+    if let Ok(response) = waiting.await? {
+        ensure!(response.body.contains("type='error'"), "{response:?}");
+    }
+    let last = ask(own, next(4, "type='terminate'")).await?;
+    ensure!(
+        last.get("condition").is_none(),
+        "the session was lost: {}",
+        last.to_xml()
+    );
+    fleet.finish()
+}
+
 /// Sends a request until it has an answer. A server that cannot reach the session's server says that it must be
 /// repeated.
 async fn ask(address: SocketAddr, body: String) -> Result<Element> {

@@ -8,7 +8,7 @@ use testkit::{
     server::{HOST, PASSWORD, Server, Setup},
     web_client::{self, bosh_request},
 };
-use web::{Bosh, BoshNodes, BoshResponse, BoxFuture, HttpSettings};
+use web::{BOSH_REQUEST_BYTES, Bosh, BoshNodes, BoshResponse, BoxFuture, HttpSettings};
 
 use super::{listen, log_in};
 
@@ -219,6 +219,51 @@ async fn invalid_requests_are_refused_with_their_condition() {
         "{}",
         error.to_xml()
     );
+}
+
+#[tokio::test]
+async fn a_session_that_is_declared_ended_has_ended_and_its_messages_wait() {
+    let server = Server::start().await;
+    let (first, first_bosh) = listen(&server, HttpSettings::default());
+    let (second, second_bosh) = listen(&server, HttpSettings::default());
+    first_bosh.set_nodes(Arc::new(FirstNode));
+    second_bosh.set_nodes(Arc::new(SecondNode(first_bosh)));
+    let mut romeo = server.user("romeo").await;
+    let of_servers = format!(
+        "<message xmlns='jabber:server' to='{}'><body>hi</body></message>",
+        romeo.jid
+    );
+    for (address, payload, expected) in [
+        (first, "<message>", "bad-request"),
+        (second, "<message>", "bad-request"),
+        (first, of_servers.as_str(), "bad-request"),
+        (second, "", "policy-violation"),
+    ] {
+        let account = server.account("juliet").await;
+        let mut juliet = Session::log_in(first, &account).await;
+        romeo
+            .send(format!(
+                "<message to='{account}' type='chat'><body>kept</body></message>"
+            ))
+            .await;
+        romeo.all().await;
+        juliet.address = address;
+        let mut request = juliet.next("", payload);
+        if payload.is_empty() {
+            request += &" ".repeat(BOSH_REQUEST_BYTES + 1 - request.len());
+        }
+        assert_eq!(condition(&ask(address, &request).await), Some(expected), "{payload}");
+        juliet.rid -= 1;
+        assert_eq!(
+            condition(&juliet.send("", "").await),
+            Some("item-not-found"),
+            "{payload}"
+        );
+        let mut phone = server.client(&account, "phone").await;
+        phone.send("<presence/>").await;
+        phone.message().await;
+        assert_eq!(romeo.all().await, [], "{payload}");
+    }
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use cluster::{Cluster, NodeId, Task, TaskError, TaskTargets, Tasks};
+use cluster::{Cluster, ClusterStatus, MemberStatus, NodeId, Task, TaskTargets, Tasks};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -130,29 +130,38 @@ impl BoshForwarding {
     }
 
     async fn ask(&self, node: NodeId, body: Bytes) -> Option<BoshResponse> {
-        let cluster = self.cluster()?;
+        let Some(cluster) = self.cluster() else {
+            return Some(BoshResponse::try_again());
+        };
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (client, response) = oneshot::channel();
         self.waiting.lock().insert(id, client);
         let _waiting = Waiting { forwarding: self, id };
         let to = TaskTargets::These(vec![node]);
         let asked = cluster.ask(to, &Request { id, body }, Some(TIMEOUT)).await;
-        match asked.into_iter().next().map(|(_, asked)| asked) {
-            Some(Ok(())) => {}
-            Some(Err(TaskError::Timeout)) => return Some(BoshResponse::try_again()),
-            Some(Err(_)) | None => return None,
+        if matches!(asked.first(), Some((_, Ok(())))) {
+            let mut status = cluster.watch();
+            let lost = async move {
+                // An error means that this server stops.
+                let _ = status.wait_for(|status| !is_member(status, node)).await;
+            };
+            tokio::select! {
+                Ok(response) = response => return Some(response),
+                () = lost => {}
+            }
         }
-        let mut status = cluster.watch();
-        let gone = async move {
-            let is_gone = |status: &cluster::ClusterStatus| status.members.iter().all(|member| member.node != node);
-            // An error means that this server stops.
-            let _ = status.wait_for(is_gone).await;
-        };
-        tokio::select! {
-            response = response => response.ok(),
-            () = gone => None,
-        }
+        (!is_gone(&cluster.status(), node)).then(BoshResponse::try_again)
     }
+}
+
+/// Whether this node and another one are members of the cluster.
+fn is_member(status: &ClusterStatus, node: NodeId) -> bool {
+    status.member_status == MemberStatus::Member && status.members.iter().any(|member| member.node == node)
+}
+
+/// Whether a node is gone, and its sessions with it. A node that joins, leaves or is cut off cannot know that.
+fn is_gone(status: &ClusterStatus, node: NodeId) -> bool {
+    matches!(status.member_status, MemberStatus::Member | MemberStatus::Alone) && !is_member(status, node)
 }
 
 impl BoshNodes for BoshForwarding {

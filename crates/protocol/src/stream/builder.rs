@@ -170,6 +170,9 @@ impl Builder {
         if ns == Ns::Stream && !self.may_begin_stream_element() {
             return Err(fault::bad_format("a stream element must not be inside another element"));
         }
+        if ns == Ns::Server && self.is_in_bosh_body() {
+            return Err(fault::invalid_namespace("the stream has another content namespace"));
+        }
         if ns == Ns::Xml {
             return Err(fault::bad_prefix("the prefix xml is for attributes"));
         }
@@ -193,11 +196,12 @@ impl Builder {
     /// Whether an element of the stream, such as its features, may begin here: outside of other elements, or directly in
     /// BOSH's `<body/>` (XEP-0206 §3).
     fn may_begin_stream_element(&self) -> bool {
-        match self.open.as_slice() {
-            [] => true,
-            [body] => self.scope.uri(body.ns) == ns::BOSH.as_bytes(),
-            _ => false,
-        }
+        self.open.is_empty() || self.is_in_bosh_body()
+    }
+
+    /// Whether the next element is a payload of BOSH, and so a first-level element of a client's stream.
+    fn is_in_bosh_body(&self) -> bool {
+        matches!(self.open.as_slice(), [body] if self.scope.uri(body.ns) == ns::BOSH.as_bytes())
     }
 
     /// Processes the namespace declarations of an element and returns its default namespace.

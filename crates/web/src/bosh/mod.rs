@@ -47,6 +47,8 @@ pub const BOSH_REQUEST_BYTES: usize = 768 * 1024;
 const PARSED_BYTES_MAX: usize = 1024 * 1024;
 /// Largest request before a resource is bound, in bytes. Anybody can send these, and they can wait for earlier ones.
 const BYTES_BEFORE_BINDING: usize = Limits::before_authentication().stanza_bytes;
+/// Bytes at the beginning of an invalid body in which its session id is looked for.
+const HEAD_BYTES: usize = 2048;
 /// Most requests on their way to the task of a session. Clients may have fewer.
 const REQUESTS_QUEUED: usize = 8;
 /// Bytes on their way between a session and its stream, in each direction. More wait in the stream.
@@ -70,8 +72,8 @@ pub trait BoshNodes: Send + Sync {
     /// Number of this node.
     fn me(&self) -> u64;
 
-    /// Sends the body of a request to a node, which passes it to [`Bosh::answer_here`]. `None`: the node is gone, and
-    /// its sessions with it.
+    /// Sends the body of a request to a node, which passes it to [`Bosh::answer_here`]. `None`: the node is known to be gone,
+    /// and its sessions with it. In doubt, the response is [`BoshResponse::try_again`].
     fn forward(&self, node: u64, body: Bytes) -> BoxFuture<'_, Option<BoshResponse>>;
 }
 
@@ -84,9 +86,10 @@ pub struct Bosh {
 }
 
 /// Way to the task of a session.
-#[derive(Clone)]
 struct OpenSession {
     requests: mpsc::Sender<QueuedRequest>,
+    /// Ends the session because of a request that it does not get.
+    refusal: oneshot::Sender<BoshCondition>,
     login: PendingLogin,
 }
 
@@ -144,15 +147,17 @@ impl Bosh {
         client: &BoshClient,
         settings: &BoshSettings,
     ) -> BoshResponse {
-        let (request, bytes) = match parse(&body) {
-            Ok(parsed) => parsed,
-            Err(condition) => return BoshResponse::terminated(condition),
-        };
-        if let Some((nodes, node)) = request.sid.as_ref().and_then(|sid| self.other_node(sid)) {
-            drop(request);
+        let parsed = parse(&body);
+        let sid = (parsed.as_ref()).map_or_else(|_| find_sid(&body), |(request, _)| request.sid.as_deref());
+        if let Some((nodes, node)) = sid.and_then(|sid| self.other_node(sid)) {
+            drop(parsed);
             let forwarded = nodes.forward(node, body).await;
             return forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound));
         }
+        let (request, bytes) = match parsed {
+            Ok(parsed) => parsed,
+            Err(condition) => return self.terminate(find_sid(&body), condition),
+        };
         // The response may take a minute.
         drop(body);
         let sid = match request.sid.clone() {
@@ -174,28 +179,37 @@ impl Bosh {
                 let sid = request.sid.clone().unwrap_or_default();
                 self.ask_session(&sid, request, bytes).await
             }
-            Err(condition) => BoshResponse::terminated(condition),
+            Err(condition) => self.terminate(find_sid(&body), condition),
         }
     }
 
     /// Passes a request to the task of its session, and waits for the response. `bytes` is its size.
     async fn ask_session(&self, sid: &str, request: Request, bytes: usize) -> BoshResponse {
         let not_found = || BoshResponse::terminated(BoshCondition::ItemNotFound);
-        let session = self.lock().get(sid).cloned();
-        let Some(OpenSession { requests, login }) = session else {
+        let session = (self.lock().get(sid)).map(|session| (session.requests.clone(), session.login.is_bound()));
+        let Some((requests, is_bound)) = session else {
             return not_found();
         };
-        if bytes > BYTES_BEFORE_BINDING && !login.is_bound() {
-            return BoshResponse::terminated(BoshCondition::PolicyViolation);
+        if bytes > BYTES_BEFORE_BINDING && !is_bound {
+            return self.terminate(Some(sid), BoshCondition::PolicyViolation);
         }
         let (reply, response) = oneshot::channel();
         match requests.try_send(Box::new((request, reply))) {
             Ok(()) => response
                 .await
                 .map_or_else(|_| not_found(), |(response, _taken)| response),
-            Err(mpsc::error::TrySendError::Full(_)) => BoshResponse::terminated(BoshCondition::PolicyViolation),
+            Err(mpsc::error::TrySendError::Full(_)) => self.terminate(Some(sid), BoshCondition::PolicyViolation),
             Err(mpsc::error::TrySendError::Closed(_)) => not_found(),
         }
+    }
+
+    /// Refuses a request. The response says that its session has ended, so that ends, too (§17.2).
+    fn terminate(&self, sid: Option<&str>, condition: BoshCondition) -> BoshResponse {
+        if let Some(session) = sid.and_then(|sid| self.lock().remove(sid)) {
+            // An error means that it has ended already.
+            let _ = session.refusal.send(condition);
+        }
+        BoshResponse::terminated(condition)
     }
 
     /// The other node that has a session, if this node does not have it. Its number is the first part of the session's
@@ -239,8 +253,10 @@ impl Bosh {
         let node = self.nodes.get().map_or(0, |nodes| nodes.me());
         let sid = format!("{node}-{}", random_id());
         let session = Session::new(sid.clone(), first, window, received, client_end);
+        let (refusal, refused) = oneshot::channel();
         let open = OpenSession {
             requests,
+            refusal,
             login: login.clone(),
         };
         self.lock().insert(sid.clone(), open);
@@ -250,7 +266,7 @@ impl Bosh {
             sid: sid.clone(),
         };
         tokio::spawn(async move {
-            session.run(login).await;
+            session.run(login, refused).await;
             drop((listed, permit));
         });
         Ok(sid)
@@ -268,8 +284,19 @@ impl Drop for Listed {
     }
 }
 
+/// The session id in a body that is not valid, if its beginning has one.
+fn find_sid(body: &[u8]) -> Option<&str> {
+    let head = body[..body.len().min(HEAD_BYTES)].utf8_chunks().next()?.valid();
+    let mut parts = head.split(['\'', '"']);
+    parts.find(|part| part.trim_end_matches([' ', '=']).split_whitespace().last() == Some("sid"))?;
+    parts.next()
+}
+
 /// Parses a body. Also returns its size in bytes: that of the body or of its payloads, whichever is greater.
 fn parse(body: &[u8]) -> Result<(Request, usize), BoshCondition> {
+    if body.len() > BOSH_REQUEST_BYTES {
+        return Err(BoshCondition::PolicyViolation);
+    }
     let request = Request::parse(body, BODY_LIMITS).map_err(|error| {
         tracing::debug!(target: "bosh", text = error.text.as_deref(), "invalid request");
         match error.condition {

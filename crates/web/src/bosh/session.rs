@@ -102,12 +102,18 @@ impl Session {
     }
 
     /// Serves the client until the session ends. Its stream then loses its connection, and can be resumed (XEP-0198). If
-    /// the session is evicted before the login, it ends at once.
-    pub(super) async fn run(mut self, login: PendingLogin) {
+    /// the session is evicted before the login, or a request is `refused`, it ends at once.
+    pub(super) async fn run(mut self, login: PendingLogin, refused: oneshot::Receiver<BoshCondition>) {
+        let ended = async {
+            tokio::select! {
+                Ok(condition) = refused => condition,
+                () = login.evicted() => BoshCondition::PolicyViolation,
+            }
+        };
         let last_response = tokio::select! {
             last_response = poll_fn(|cx| self.poll(cx)) => last_response,
-            () = login.evicted() => {
-                self.end(Some(BoshCondition::PolicyViolation), &[]);
+            condition = ended => {
+                self.end(Some(condition), &[]);
                 self.send_due();
                 None
             }

@@ -8,7 +8,8 @@ use std::{
     time::Duration,
 };
 
-use axum::body::{Body, Bytes, HttpBody, to_bytes};
+use axum::body::{Body, Bytes, HttpBody};
+use futures_util::StreamExt;
 use limits::{Bound, Budget, Limit, Unit};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -83,8 +84,8 @@ impl Default for BodyMemory {
 }
 
 impl BodyMemory {
-    /// Reads the body of a request from this address. `None` if it is too large, comes too slowly, or ends early. Drop
-    /// the result soon: other large requests may wait for that.
+    /// Reads the body of a request from this address. `None` if it comes too slowly, or ends early. One that is too
+    /// large is cut off a byte after the limit. Drop the result soon: other large requests may wait for that.
     pub(super) async fn read(&self, body: Body, from: IpAddr) -> Option<Bytes> {
         let size = body.size_hint().upper();
         let is_small = size.is_some_and(|bytes| bytes <= SMALL_BODY_BYTES as u64);
@@ -93,7 +94,15 @@ impl BodyMemory {
                 true => None,
                 false => Some(self.requests.take(client_network(from), 1).await),
             };
-            let body = to_bytes(body, BOSH_REQUEST_BYTES).await.ok()?;
+            let (mut parts, mut body) = (body.into_data_stream(), Vec::new());
+            while body.len() <= BOSH_REQUEST_BYTES
+                && let Some(part) = parts.next().await
+            {
+                let part = part.ok()?;
+                body.extend_from_slice(&part[..part.len().min(BOSH_REQUEST_BYTES + 1 - body.len())]);
+            }
+            body.shrink_to_fit();
+            let body = Bytes::from(body);
             Some(Bytes::from_owner(WithPermit { body, _permit: permit }))
         };
         timeout(BODY_TIMEOUT, reading).await.ok().flatten()

@@ -20,7 +20,7 @@ use super::{
     listener::{HttpClient, Socket},
     origins,
 };
-use crate::{BoshCondition, BoshResponse, bosh::BoshClient};
+use crate::{BoshResponse, bosh::BoshClient};
 
 /// Methods that other web pages may use.
 const METHODS: &str = "POST, OPTIONS";
@@ -52,7 +52,8 @@ async fn answer(
     };
     let response = match memory.read(body, client.address.ip()).await {
         Some(body) => pages.bosh.answer(body, &client, &settings.bosh).await,
-        None => BoshResponse::terminated(BoshCondition::PolicyViolation),
+        // Its session, if it has one, goes on.
+        None => BoshResponse::try_again(),
     };
     let BoshResponse {
         status,
