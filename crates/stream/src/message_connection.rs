@@ -64,8 +64,14 @@ impl<T: MessageTransport> MessageConnection<T> {
 
     /// Receives the next message and parses it. `None`: the peer has closed the transport.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Result<Frame, StreamError>>>> {
-        let Some(message) = ready!(self.transport.poll_receive(cx))? else {
-            return Poll::Ready(Ok(None));
+        let message = match ready!(self.transport.poll_receive(cx)) {
+            Ok(Some(message)) => message,
+            Ok(None) => return Poll::Ready(Ok(None)),
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge => {
+                let error = StreamError::with_text(StreamCondition::PolicyViolation, "the message is too large");
+                return Poll::Ready(Ok(Some(Err(error))));
+            }
+            Err(error) => return Poll::Ready(Err(error)),
         };
         self.last_read = Instant::now();
         self.bytes_read += message.len();

@@ -10,7 +10,7 @@ use bytes::Bytes;
 /// A bidirectional transport of text messages.
 pub trait MessageTransport: Send + 'static {
     /// Sets the size of the largest message that the transport accepts. It fails with an error before it has buffered a
-    /// larger one.
+    /// larger one. If the kind of that error is [`io::ErrorKind::FileTooLarge`], the peer gets a stream error.
     fn set_message_limit(&mut self, bytes: usize);
 
     /// Receives the next message. `None`, also on later calls: the peer has closed the transport.

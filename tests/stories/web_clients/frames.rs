@@ -30,8 +30,8 @@ fn frame(first_byte: u8, payload: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Sends frames and returns the status code with which the server closes the WebSocket.
-async fn close_code(address: SocketAddr, frames: &[u8]) -> u16 {
+/// Sends frames and returns the status code with which the server closes the WebSocket, and the text before it.
+async fn close_code(address: SocketAddr, frames: &[u8]) -> (u16, String) {
     let mut socket = TcpStream::connect(address).await.expect("the server listens");
     let request = "GET /ws HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
                    Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\
@@ -47,12 +47,18 @@ async fn close_code(address: SocketAddr, frames: &[u8]) -> u16 {
     assert!(!head.contains("sec-websocket-extensions"), "{head}");
     // The server may close the connection before it has read everything.
     let _ = socket.write_all(frames).await;
+    let mut text = String::new();
     loop {
         let opcode = socket.read_u8().await.expect("a frame");
-        let mut payload = vec![0; socket.read_u8().await.expect("a length").into()];
+        let length = match socket.read_u8().await.expect("a length") {
+            126 => socket.read_u16().await.expect("a long length"),
+            short => short.into(),
+        };
+        let mut payload = vec![0; length.into()];
         socket.read_exact(&mut payload).await.expect("a payload");
         match opcode {
-            0x88 => return u16::from_be_bytes([payload[0], payload[1]]),
+            0x88 => return (u16::from_be_bytes([payload[0], payload[1]]), text),
+            0x81 => text += &String::from_utf8_lossy(&payload),
             // The answer to a ping.
             0x8a => {}
             _ => panic!("a frame of type {opcode:x}"),
@@ -89,7 +95,11 @@ async fn invalid_frames_close_the_websocket_with_their_code() {
             1009,
         ),
     ] {
-        assert_eq!(close_code(address, &frames).await, code, "{what}");
+        let (found, text) = close_code(address, &frames).await;
+        assert_eq!(found, code, "{what}");
+        // RFC 7395 §3.5: a limit of the stream is reported as on a socket.
+        let has_error = ["<open ", "<policy-violation ", "<close "].map(|part| text.contains(part));
+        assert_eq!(has_error, [code == 1009; 3], "{what}: {text}");
     }
 }
 

@@ -31,6 +31,8 @@ pub(super) struct WebSocketTransport {
     /// Whether the socket may not have accepted the answer to a ping yet.
     has_pong: bool,
     has_sent_close: bool,
+    /// Whether a message was too large. Nothing more is read, but the stream can still send its error.
+    is_overrun: bool,
 }
 
 impl WebSocketTransport {
@@ -42,6 +44,7 @@ impl WebSocketTransport {
             pending: 0,
             has_pong: false,
             has_sent_close: false,
+            is_overrun: false,
         }
     }
 
@@ -56,15 +59,21 @@ impl WebSocketTransport {
     /// Error for a message that cannot be read.
     fn on_invalid(&mut self, error: axum::Error) -> io::Error {
         if self.meter.is_over_limit() {
-            return self.fail(close_code::SIZE, TOO_LARGE);
+            return self.overrun();
         }
         match error.into_inner().downcast_ref::<WebSocketError>() {
             Some(WebSocketError::Protocol(ProtocolError::ResetWithoutClosingHandshake)) => self.lose(),
-            Some(WebSocketError::Capacity(_)) => self.fail(close_code::SIZE, TOO_LARGE),
+            Some(WebSocketError::Capacity(_)) => self.overrun(),
             Some(WebSocketError::Utf8(_)) => self.fail(close_code::INVALID, "the text is not UTF-8"),
             Some(WebSocketError::Protocol(_)) => self.fail(close_code::PROTOCOL, "invalid WebSocket frame"),
             _ => self.lose(),
         }
+    }
+
+    /// The client has sent too large a message.
+    fn overrun(&mut self) -> io::Error {
+        self.is_overrun = true;
+        io::ErrorKind::FileTooLarge.into()
     }
 
     /// The client is gone without a word.
@@ -73,8 +82,6 @@ impl WebSocketTransport {
         io::ErrorKind::ConnectionReset.into()
     }
 }
-
-const TOO_LARGE: &str = "the message is too large";
 
 fn close_frame(code: CloseCode, reason: &'static str) -> Message {
     let reason = Utf8Bytes::from_static(reason);
@@ -98,7 +105,7 @@ impl MessageTransport for WebSocketTransport {
 
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<Bytes>>> {
         loop {
-            let Some(socket) = &mut self.socket else {
+            let (Some(socket), false) = (&mut self.socket, self.is_overrun) else {
                 return Poll::Ready(Ok(None));
             };
             // Otherwise the answers to a client that does not read would fill the memory.
@@ -167,6 +174,9 @@ impl MessageTransport for WebSocketTransport {
         }
         if !self.has_sent_close {
             ready!(self.poll_flush(cx))?;
+        }
+        if self.is_overrun {
+            self.fail(close_code::SIZE, "the message is too large");
         }
         let Some(socket) = &mut self.socket else {
             return Poll::Ready(Ok(()));
