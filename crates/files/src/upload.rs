@@ -39,6 +39,9 @@ pub enum UploadError {
     /// The address is not one of ours, or it has expired.
     #[error("this address is not valid, or no longer: ask for a new slot")]
     Permission,
+    /// The address cannot be checked now.
+    #[error("this server does not have the key for secrets")]
+    NoKey,
     /// The request has no size.
     #[error("the request needs a Content-Length")]
     NoLength,
@@ -131,7 +134,7 @@ impl Files {
 
     /// Checks the signed permission, and the headers against it.
     async fn check(&self, request: &UploadRequest<'_>) -> Result<Permission, UploadError> {
-        let key = self.inner.signing_key.get().await.ok_or(UploadError::Permission)?;
+        let key = self.inner.signing_key.get().await.ok_or(UploadError::NoKey)?;
         let permission = Permission::read(request.permission, &key, request.id, request.name);
         let permission = permission.ok_or(UploadError::Permission)?;
         let now = self.inner.storage.now_micros();

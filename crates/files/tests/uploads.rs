@@ -6,7 +6,7 @@ use std::{
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicI64, Ordering},
+        atomic::{AtomicBool, AtomicI64, Ordering},
     },
 };
 
@@ -22,11 +22,12 @@ use tempfile::TempDir;
 use testkit::s3::{PART_BYTES_MIN, S3Server};
 use transport::PublicUrl;
 
-struct Key;
+/// The key, while the server has it.
+struct Key(AtomicBool);
 
 impl SigningKey for Key {
     fn get(&self) -> KeyReply<'_> {
-        Box::pin(async { Some([1; 32]) })
+        Box::pin(async { self.0.load(Ordering::Relaxed).then_some([1; 32]) })
     }
 }
 
@@ -44,6 +45,7 @@ struct World {
     storage: Storage,
     settings: Arc<ArcSwap<Settings>>,
     files: Files,
+    key: Arc<Key>,
     juliet: AccountId,
 }
 
@@ -64,15 +66,17 @@ impl World {
         let juliet = storage.accounts().create(host, "juliet", &Credentials::default()).await;
         let settings = Arc::new(ArcSwap::from_pointee(settings));
         let no_tls: TlsSource = Arc::new(|| Err("there is no network here".to_owned()));
+        let key = Arc::new(Key(AtomicBool::new(true)));
         Self {
             files: Files::new(Parts {
                 storage: storage.clone(),
                 settings: settings.clone(),
-                signing_key: Arc::new(Key),
+                signing_key: key.clone(),
                 public_url: Arc::new(PublicUrl::new(Some(7443))),
                 directory: directory.path().join("files"),
                 tls: no_tls,
             }),
+            key,
             directory,
             time,
             storage,
@@ -451,4 +455,15 @@ async fn downloads_from_the_database_read_less_at_once_while_there_are_many() {
         );
         assert!(parts.concat() == content[7..], "{others}");
     }
+}
+
+#[tokio::test]
+async fn a_slot_is_not_called_invalid_while_it_cannot_be_checked() {
+    let world = World::with(Settings::default()).await;
+    let slot = world.slot("a", 3, "").await.unwrap();
+    world.key.0.store(false, Ordering::Relaxed);
+    let refused = world.upload(&slot, &[b"abc"], 3, "").await.unwrap_err();
+    assert!(matches!(refused, UploadError::NoKey), "{refused}");
+    world.key.0.store(true, Ordering::Relaxed);
+    world.upload(&slot, &[b"abc"], 3, "").await.unwrap();
 }

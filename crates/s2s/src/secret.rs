@@ -56,12 +56,14 @@ impl Server {
     }
 
     /// Whether a node of this server has made a key. `domains`: from the server that asks, to the one of this server.
-    pub(crate) async fn is_own_key(self: &Arc<Self>, key: &str, domains: &Domains, stream: &str) -> bool {
+    /// `None` if this node cannot tell, because it does not have the secret.
+    pub(crate) async fn check_key(self: &Arc<Self>, key: &str, domains: &Domains, stream: &str) -> Option<bool> {
         let is_made_with = |secret: &[u8]| dialback::is_key(key, secret, &domains.from, &domains.to, stream);
-        if self.secret.get().await.is_some_and(|secret| is_made_with(secret)) {
-            return true;
+        let is_own = self.secret.get().await.map(|secret| is_made_with(secret));
+        if is_own != Some(true) && matches!(self.stored_secret().await, Ok(Some(stored)) if is_made_with(&stored)) {
+            return Some(true);
         }
-        matches!(self.stored_secret().await, Ok(Some(stored)) if is_made_with(&stored))
+        is_own
     }
 
     /// COMPAT(Hearth, before the secret was derived): returns the secret in the database while a node of that version

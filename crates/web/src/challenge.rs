@@ -1,7 +1,7 @@
 //! `/.well-known/acme-challenge/{token}`: answers to the http-01 challenges of certificate authorities (RFC 8555 §8.3).
 //! Serves nothing else.
 
-use std::{future::Future, pin::Pin, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -12,12 +12,23 @@ use axum::{
 };
 use tokio::sync::Semaphore;
 
-use crate::HttpLimits;
+use crate::{BoxFuture, HttpLimits};
 
 /// Source of the answers to http-01 challenges.
 pub trait ChallengeAnswers: Send + Sync {
     /// Answer to this token, if it is known.
-    fn answer<'a>(&'a self, token: &'a str) -> Pin<Box<dyn Future<Output = Option<String>> + Send + 'a>>;
+    fn answer<'a>(&'a self, token: &'a str) -> BoxFuture<'a, ChallengeAnswer>;
+}
+
+/// Result of the lookup of a token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ChallengeAnswer {
+    /// The key authorization (RFC 8555 §8.1).
+    Found(String),
+    /// No order has this token.
+    Unknown,
+    /// The database does not answer.
+    Unavailable,
 }
 
 #[derive(Clone)]
@@ -54,12 +65,13 @@ async fn challenge(State(state): State<ChallengeState>, token: Result<Path<Strin
         let _permit = state.lookups.acquire().await;
         state.answers.answer(&token).await
     } else {
-        None
+        ChallengeAnswer::Unknown
     };
     match answer {
         // RFC 8555 §8.3 recommends this media type. Browsers do not display it.
-        Some(answer) => ([(CONTENT_TYPE, "application/octet-stream")], answer).into_response(),
-        None => StatusCode::NOT_FOUND.into_response(),
+        ChallengeAnswer::Found(answer) => ([(CONTENT_TYPE, "application/octet-stream")], answer).into_response(),
+        ChallengeAnswer::Unknown => StatusCode::NOT_FOUND.into_response(),
+        ChallengeAnswer::Unavailable => StatusCode::SERVICE_UNAVAILABLE.into_response(),
     }
 }
 
@@ -72,6 +84,24 @@ fn is_token(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl ChallengeAnswers for ChallengeAnswer {
+        fn answer<'a>(&'a self, _token: &'a str) -> BoxFuture<'a, ChallengeAnswer> {
+            Box::pin(std::future::ready(self.clone()))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_token_that_cannot_be_looked_up_is_not_called_unknown() {
+        for (answer, status) in [(ChallengeAnswer::Unknown, 404), (ChallengeAnswer::Unavailable, 503)] {
+            let state = ChallengeState {
+                answers: Arc::new(answer),
+                lookups: Arc::new(Semaphore::new(1)),
+            };
+            let response = challenge(State(state), Ok(Path("a".to_owned()))).await;
+            assert_eq!(response.status(), status);
+        }
+    }
 
     #[test]
     fn only_base64url_tokens_are_looked_up() {

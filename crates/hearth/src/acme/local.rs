@@ -4,7 +4,7 @@ use std::{future::Future, pin::Pin};
 
 use ops::{Acme, AcmeDirectory, LocalAcme, NodeReply};
 use text::Text;
-use web::ChallengeAnswers;
+use web::{ChallengeAnswer, ChallengeAnswers};
 
 use crate::certificates::CertificateManager;
 
@@ -42,16 +42,16 @@ impl LocalAcme for AcmeLocal {
 pub(crate) struct ChallengeResponder(pub(crate) Acme);
 
 impl ChallengeAnswers for ChallengeResponder {
-    fn answer<'a>(&'a self, token: &'a str) -> Pin<Box<dyn Future<Output = Option<String>> + Send + 'a>> {
+    fn answer<'a>(&'a self, token: &'a str) -> Pin<Box<dyn Future<Output = ChallengeAnswer> + Send + 'a>> {
         Box::pin(async move {
             match self.0.challenge(token).await {
                 Ok(answer) => {
                     tracing::debug!(target: "acme", is_known = answer.is_some(), "ACME challenge requested");
-                    answer
+                    answer.map_or(ChallengeAnswer::Unknown, ChallengeAnswer::Found)
                 }
                 Err(error) => {
                     tracing::warn!(target: "acme", %error, "could not read the answer to an ACME challenge");
-                    None
+                    ChallengeAnswer::Unavailable
                 }
             }
         })

@@ -1,5 +1,7 @@
 //! A copy of the database does not speak for the domain.
 
+use std::sync::atomic::Ordering;
+
 use protocol::xep::dialback;
 use storage::{NewServer, NodeStatus, ServerState};
 use testkit::test_router::Harness;
@@ -20,6 +22,11 @@ async fn upgraded() -> Harness {
 }
 
 async fn confirms(server: &TestServer, secret: &[u8]) -> bool {
+    verify(server, secret).await == "valid"
+}
+
+/// The type of the answer about a key that is made with this secret.
+async fn verify(server: &TestServer, secret: &[u8]) -> String {
     let mut peer = Peer::connect(server.address).await;
     peer.open("rome.example", "localhost").await;
     let key = dialback::key(secret, "rome.example", "localhost", "x");
@@ -27,7 +34,7 @@ async fn confirms(server: &TestServer, secret: &[u8]) -> bool {
         "<db:verify from='rome.example' to='localhost' id='x'>{key}</db:verify>"
     ))
     .await;
-    peer.element().await.get("type") == Some("valid")
+    peer.element().await.get("type").unwrap().to_owned()
 }
 
 async fn is_stored(server: &TestServer) -> bool {
@@ -79,4 +86,13 @@ async fn the_stored_secret_holds_only_while_a_node_of_the_earlier_version_runs()
     cluster.heartbeat(id, &node.state).await.unwrap();
     assert!(!confirms(&server, &STORED).await);
     assert!(!is_stored(&server).await);
+}
+
+#[tokio::test]
+async fn a_key_is_not_called_forged_while_it_cannot_be_checked() {
+    let server = one_server_on(Harness::open().await, &plain()).await;
+    server.has_secret.store(false, Ordering::Relaxed);
+    assert_eq!(verify(&server, &SECRET).await, "error");
+    server.has_secret.store(true, Ordering::Relaxed);
+    assert_eq!(verify(&server, &SECRET).await, "valid");
 }

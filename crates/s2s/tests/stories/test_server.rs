@@ -3,7 +3,10 @@
 use std::{
     net::{Ipv4Addr, SocketAddr},
     path::PathBuf,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -18,6 +21,8 @@ use transport::{
 pub(crate) const SECRET: [u8; 32] = [7; 32];
 
 pub(crate) struct TestServer {
+    /// Whether the secret of dialback keys can be read.
+    pub(crate) has_secret: Arc<AtomicBool>,
     /// The router with its clients.
     pub(crate) harness: Harness,
     pub(crate) server: Arc<Server>,
@@ -97,7 +102,10 @@ impl TestServer {
             client: TlsClient::new(anchors.clone(), InvalidCertificate::Report, timeout).unwrap(),
         };
         let settings = settings.clone().live();
-        let secret: SecretSource = Box::new(|| Box::pin(async { Some(SECRET) }));
+        let has_secret = Arc::new(AtomicBool::new(true));
+        let source = has_secret.clone();
+        let secret: SecretSource =
+            Box::new(move || Box::pin(std::future::ready(source.load(Ordering::Relaxed).then_some(SECRET))));
         let server = Server::new(&harness.router, tls, certificates, settings.clone(), secret).await;
         let server = server.unwrap();
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
@@ -110,6 +118,7 @@ impl TestServer {
             harness,
             server,
             settings,
+            has_secret,
             address,
         }
     }

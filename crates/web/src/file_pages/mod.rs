@@ -167,7 +167,7 @@ fn refusal(error: &UploadError) -> Response {
             return (StatusCode::SERVICE_UNAVAILABLE, headers, plain(error)).into_response();
         }
         UploadError::Interrupted => StatusCode::REQUEST_TIMEOUT,
-        UploadError::Store(_) | UploadError::Storage(_) => {
+        UploadError::NoKey | UploadError::Store(_) | UploadError::Storage(_) => {
             tracing::error!(target: "files", %error, "could not store an uploaded file");
             return unavailable();
         }
