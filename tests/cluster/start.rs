@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use testkit::databases::Kind;
 
 use crate::{fleet::Fleet, from_env, person::all_exchange_messages};
@@ -34,4 +34,23 @@ async fn five_servers_started_at_once_form_one_cluster() -> Result<()> {
         fleet.finish()?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_joining_server_does_not_ask_the_operator_for_a_key_that_it_gets_by_itself() -> Result<()> {
+    let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &[]).await?;
+    let home = fleet.server(2)?.home();
+    let (key, log) = (home.data().join("secret.key"), home.log_file());
+    fleet.run(2, &["property", "set", "mail.password", "a secret"])?;
+    fleet.drain(1, 2)?;
+    std::fs::remove_file(&key)?;
+    let before = std::fs::read_to_string(&log)?.len();
+    fleet.restart(2)?;
+    fleet.wait_members(2, JOIN_TIMEOUT).await?;
+    fleet.run(2, &["property", "get", "mail.password"])?;
+    ensure!(key.exists(), "the key did not come");
+    fleet.drain(1, 2)?;
+    let log = std::fs::read_to_string(&log)?;
+    ensure!(!log[before..].contains("copy secret.key"), "{log}");
+    fleet.finish()
 }

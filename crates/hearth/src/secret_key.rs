@@ -6,11 +6,14 @@ use std::{
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
     path::PathBuf,
-    sync::{Arc, OnceLock, Weak},
-    time::Duration,
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
 };
 
-use cluster::{Cluster, NodeId, Task, TaskTargets, Tasks};
+use cluster::{Cluster, MemberStatus, NodeId, Task, TaskTargets, Tasks};
 use ops::{KeyStore, NodeReply, OpsError, Sealing, SecretKey};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -29,6 +32,8 @@ pub(crate) struct KeyFile {
     cached: Arc<Mutex<Option<SecretKey>>>,
     /// The cluster, whose other servers may have the key.
     cluster: Arc<OnceLock<Weak<Cluster>>>,
+    /// Whether this server has started without the key, and could not ask its cluster yet.
+    is_awaited: Arc<AtomicBool>,
 }
 
 /// Task that asks a server for the key.
@@ -47,6 +52,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Interval of the check while the key is missing.
 const MISSING_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Longest time for which the missing key is not reported, because this server is still joining its cluster.
+const JOIN_TIME: Duration = Duration::from_secs(60);
 
 impl KeyFile {
     pub(crate) fn new(config: &Config) -> Self {
@@ -56,7 +63,21 @@ impl KeyFile {
             path: config.secret.file.clone().unwrap_or_else(in_data_dir),
             cached: Arc::default(),
             cluster: Arc::default(),
+            is_awaited: Arc::default(),
         }
+    }
+
+    /// Creates it for a server. If the key is missing, [`watch`] reports that after it has asked the cluster.
+    pub(crate) fn of_server(config: &Config) -> Self {
+        let file = Self::new(config);
+        file.is_awaited
+            .store(matches!(file.load(), Ok(None)), Ordering::Relaxed);
+        file
+    }
+
+    fn is_joining(&self) -> bool {
+        let cluster = self.cluster.get().and_then(Weak::upgrade);
+        cluster.is_some_and(|cluster| cluster.status().member_status == MemberStatus::Joining)
     }
 
     /// Registers the task that sends the key to other cluster members. Links are encrypted, and both ends are
@@ -165,6 +186,10 @@ impl KeyStore for KeyFile {
         })
     }
 
+    fn is_awaited(&self) -> bool {
+        self.is_awaited.load(Ordering::Relaxed)
+    }
+
     fn location(&self) -> String {
         match self.configured {
             Some(_) => "secret_key of the configuration".to_owned(),
@@ -185,7 +210,9 @@ pub(crate) async fn watch(
 ) {
     let is_available = || key.load().is_ok_and(|key| key.is_some());
     let (mut was_available, mut was_missing) = (is_available(), false);
+    let started = Instant::now();
     loop {
+        let is_joining = key.is_joining() && started.elapsed() < JOIN_TIME;
         let mut result = sealing.find().await;
         if matches!(result, Err(OpsError::Sealed(_)))
             && let Ok(Some(replaced)) = sealing.replace_unused_key().await
@@ -199,8 +226,13 @@ pub(crate) async fn watch(
             was_available = true;
             found.notify_one();
         }
+        // Settings that cannot be decrypted are reported when they are read again.
+        if !is_joining && key.is_awaited.swap(false, Ordering::Relaxed) && result.is_err() {
+            found.notify_one();
+        }
         match result {
             Ok(_) => was_missing = false,
+            Err(_) if key.is_awaited() => {}
             Err(OpsError::Sealed(why)) if !was_missing => {
                 tracing::warn!("no key for secrets in the database; clients cannot use login tokens here: {why}");
                 was_missing = true;

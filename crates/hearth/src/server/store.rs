@@ -43,7 +43,7 @@ impl Store {
         let storage = check::opened(config, Storage::open(&options).await).await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         wiring::warn_of_missing_hosts(configuration, &hosts);
-        let key = KeyFile::new(config);
+        let key = KeyFile::of_server(config);
         let sealing = wiring::sealing(&storage, &key);
         let (properties, pins) = wiring::properties(configuration, &storage, &sealing);
         let properties_version = storage.properties().version().await?;

@@ -172,9 +172,9 @@ impl Properties {
         String::from_utf8(text).map_err(|_| damaged())
     }
 
-    /// Logs once that a value cannot be decrypted.
+    /// Logs once that a value cannot be decrypted, unless the key is about to come.
     pub(super) fn log_once(&self, name: &str, why: &Text) {
-        if self.logged_errors.lock().insert(format!("{name} {why}")) {
+        if !self.sealing.is_key_awaited() && self.logged_errors.lock().insert(format!("{name} {why}")) {
             tracing::error!(name, "{why}; using the default until then");
         }
     }

@@ -43,6 +43,11 @@ pub trait KeyStore: Send + Sync {
         Box::pin(std::future::ready(running.is_empty()))
     }
 
+    /// Whether this server is about to get the key from its cluster. Until then, the missing key is no fault.
+    fn is_awaited(&self) -> bool {
+        false
+    }
+
     /// Location of the key, for the operator.
     fn location(&self) -> String;
 }
@@ -65,6 +70,11 @@ impl Sealing {
             key_store,
             creation: Arc::new(Semaphore::new(1)),
         }
+    }
+
+    /// See [`KeyStore::is_awaited`].
+    pub(crate) fn is_key_awaited(&self) -> bool {
+        self.key_store.is_awaited()
     }
 
     /// Encrypts data for one context. Creates the key if there is none.
