@@ -106,10 +106,11 @@ async fn answers_of_the_stream_itself_are_counted_too() {
     let server = Server::start().await;
     let mut juliet = SmClient::user(&server, "juliet").await;
     // Old clients ask for a session after they have enabled stream management (RFC 3921 §3).
-    juliet
-        .send("<iq type='set' id='s'><session xmlns='urn:ietf:params:xml:ns:xmpp-session'/></iq>")
-        .await;
-    assert_eq!(juliet.stanza().await.get("type"), Some("result"));
+    for to in [String::new(), format!("to='{HOST}'")] {
+        let request = format!("<iq type='set' id='s' {to}><session xmlns='{}'/></iq>", ns::SESSION);
+        juliet.send(&request).await;
+        assert_eq!(juliet.stanza().await.get("type"), Some("result"), "{to}");
+    }
     // A count that is too high would end the stream.
     juliet.acknowledge().await;
     assert_eq!(juliet.all().await, []);
@@ -511,4 +512,23 @@ async fn stream_management_is_enabled_once_and_only_after_binding() {
         let reply = client.receive(|it| it.ns == ns::STREAM_MANAGEMENT).await;
         assert_eq!(reply.name, expected);
     }
+}
+
+#[tokio::test]
+async fn a_guest_is_not_offered_a_resumption_that_it_could_not_use() {
+    let mut setup = Setup::default();
+    setup.auth.anonymous_hosts = vec![HOST.to_owned()];
+    let server = Server::with(setup).await;
+    let (mut guest, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
+    guest
+        .send(format!("<auth xmlns='{}' mechanism='ANONYMOUS'/>", ns::SASL))
+        .await;
+    assert!(guest.element().await.is("success", ns::SASL));
+    guest.open(HOST).await;
+    guest
+        .send(format!("<iq type='set' id='b'><bind xmlns='{}'/></iq>", ns::BIND))
+        .await;
+    assert_eq!(guest.element().await.get("type"), Some("result"));
+    guest.send("<enable xmlns='urn:xmpp:sm:3' resume='true'/>").await;
+    assert_eq!(guest.element().await, Element::new("enabled", ns::STREAM_MANAGEMENT));
 }

@@ -24,11 +24,22 @@ impl StreamManagement {
     /// The reply has no `location` (XEP-0198 §5): every node of the cluster can resume the stream, and clients behind a
     /// load balancer cannot choose a node.
     pub(crate) fn enable(server: &Server, session: &Arc<Session>, request: &Element) -> (Self, Element) {
-        let secs = server.settings().resume_secs;
+        let settings = server.settings();
+        let secs = settings.resume_secs;
         let wants_resumption = matches!(request.get("resume"), Some("true" | "1"));
-        let resumption = (wants_resumption && secs > 0).then(|| server.resumptions.open(session));
+        // A guest gets another address at each login, so nobody could resume its stream.
+        let can_resume = secs > 0 && !session.account.is_anonymous;
+        let resumption = (wants_resumption && can_resume).then(|| server.resumptions.open(session));
         let mut reply = Element::new("enabled", ns::STREAM_MANAGEMENT);
         if let Some(resumption) = &resumption {
+            server
+                .router
+                .set_resumable(session, &resumption.id, settings.sleep_secs);
+            let secs = if session.can_sleep() {
+                secs.max(settings.sleep_secs)
+            } else {
+                secs
+            };
             reply = reply
                 .attr("id", &resumption.id)
                 .attr("resume", "true")

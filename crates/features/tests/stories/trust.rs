@@ -222,3 +222,29 @@ async fn a_property_says_whose_requests_reach_a_client() {
         assert_eq!(found, expected, "{from} to {resource}");
     }
 }
+
+#[tokio::test]
+async fn an_administrator_opens_a_bot_or_a_host_to_the_requests_of_guests() {
+    let harness = Harness::open().await;
+    let mut guest = harness.guest("guest@localhost/x").await;
+    let mut bot = harness.online("leader@localhost/bot").await;
+    let mut juliet = harness.online(JULIET).await;
+    for (open, expected) in [
+        ("example.net", [false, false]),
+        ("leader@localhost", [true, false]),
+        ("localhost", [true, true]),
+    ] {
+        harness.router.set_trust(TrustSettings {
+            iq_recipients: vec![jid(open)],
+            ..TrustSettings::default()
+        });
+        for (client, is_delivered) in [&mut bot, &mut juliet].into_iter().zip(expected) {
+            client.skips();
+            let to = &client.session.jid;
+            guest
+                .sends(&format!("<iq type='get' id='q' to='{to}'><query xmlns='urn:x'/></iq>"))
+                .await;
+            assert_eq!(client.next_stanza().is_some(), is_delivered, "{open}");
+        }
+    }
+}
