@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use protocol::{Child, Condition, Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
+use protocol::{Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
     Account, Answer, Context, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait,
 };
@@ -125,7 +125,7 @@ fn filter_sent(flow: &Flow<'_>) -> FilterResult {
     }
     let blocked = Element::new("blocked", ns::BLOCKING_ERRORS);
     let error = StanzaError::with_text(Condition::NotAcceptable, "you have blocked this address");
-    FilterResult::Refuse(error.with_application(blocked))
+    FilterResult::Refuse(error.of_type(ErrorType::Cancel).with_application(blocked))
 }
 
 /// §3.6: to a blocked sender, the account looks offline.

@@ -143,7 +143,7 @@ async fn put(
     let edit = push_order::edit(cx, account, contact, roster_quota(settings), decide)
         .await
         .map_err(|error| errors::storage(cx, "changing a contact", &error, Condition::NotAcceptable))?;
-    edit.push(cx, account).await;
+    edit.confirm(cx, account).await;
     Ok(None)
 }
 

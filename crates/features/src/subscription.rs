@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use auth::InvitationToken;
 use protocol::{Condition, Element, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::pre_auth};
-use router::{Account, Context, Feature, Features, Session, Xep, async_trait};
+use router::{Account, Context, Delivery, Feature, Features, Session, Xep, async_trait};
 use storage::{RosterEdit, RosterItem};
 
 use crate::{
@@ -144,7 +144,11 @@ impl Subscription {
         check_bounds(account, &contact, kind, &settings)?;
         let (change, edit) = change(cx, account, &contact, &settings, None, |state| state.sent(kind)).await?;
         // Before anything is sent: the contact's server may answer at once, which changes the contact again.
-        edit.push(cx, account).await;
+        if kind == PresenceType::Subscribe && change.outcome.state.pending_out {
+            edit.confirm(cx, account).await;
+        } else {
+            edit.push(cx, account).await;
+        }
         if change.ends_presence() {
             hide(cx, account, &contact).await;
         }
@@ -175,7 +179,7 @@ impl Subscription {
     }
 
     /// Handles a subscription stanza from a contact (§3.1.3, §3.1.6, §3.2.3, §3.3.3, §3.4.2).
-    async fn received(&self, cx: &Context, account: &Account, stanza: Stanza) -> Result<(), StanzaError> {
+    async fn received(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) -> Result<(), StanzaError> {
         let (Some(from), Kind::Presence(kind)) = (&stanza.from, stanza.kind) else {
             return Ok(());
         };
@@ -214,6 +218,7 @@ impl Subscription {
         // §3.1.6: clients get the stanza before the push.
         if change.outcome.is_routed {
             deliver(cx, account, kind, &stanza);
+            wake_unavailable(cx, account, &stanza);
         }
         edit.push(cx, account).await;
         if change.outcome.is_auto_approved {
@@ -437,6 +442,16 @@ fn deliver(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza)
     cx.send_to_nodes("subscription", [&account.jid], stanza);
 }
 
+/// Wakes the devices that do not get a request, because they have no available session.
+fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
+    let (here, elsewhere) = (available(cx, &account.jid), cx.remote_sessions(&account.jid));
+    cx.wake_devices(account, stanza, |resource| {
+        let mut elsewhere = elsewhere.iter().filter(|entry| entry.priority.is_some());
+        here.iter().any(|session| session.resource() == resource)
+            || elsewhere.any(|entry| entry.jid.resource() == Some(resource))
+    });
+}
+
 fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza) {
     let sessions: Vec<_> = match kind {
         PresenceType::Subscribe => available(cx, &account.jid),
@@ -444,8 +459,10 @@ fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza:
     };
     for session in sessions {
         // A request that finds no room is stored, and the next session gets it.
-        if cx.admit(&session, stanza).is_continue() {
-            send_to_session(&session, stanza.clone());
+        if cx.admit(&session, stanza).is_continue()
+            && cx.queue_watched(&session, Delivery::new(stanza.clone())).is_err()
+        {
+            monitoring::STANZAS_FOR_ENDED_SESSIONS.increment();
         }
     }
 }

@@ -29,7 +29,7 @@ pub fn should_store(stanza: &Stanza) -> bool {
         return false;
     }
     stanza.children.iter().any(|child| match child.ns() {
-        ns::CLIENT => !matches!(child.name(), "thread" | "subject" | "error"),
+        ns::CLIENT => !matches!(child.name(), "thread" | "subject" | "error") || is_subject(child),
         ns::HINTS => child.name() == "store",
         ns::CHAT_STATES | ns::STANZA_IDS => false,
         _ => true,
@@ -65,24 +65,37 @@ pub(crate) fn should_copy(stanza: &Stanza, direction: Carbon) -> bool {
 pub fn is_transient(stanza: &Stanza) -> bool {
     let is_state =
         |stanza: &Stanza| !is_second_hand(stanza) && !should_store(stanza) && !stanza.has("body", ns::CLIENT);
-    if stanza.kind != Kind::Message(MessageType::Chat) {
-        return false;
+    // Rooms and their servers add some elements to each message.
+    let is_no_content = |child: &Child| {
+        [ns::CHAT_STATES, ns::HINTS, ns::STANZA_IDS, ns::OCCUPANT_ID, ns::DELAY].contains(&child.ns())
+            || child.is("thread", ns::CLIENT)
+    };
+    match stanza.kind {
+        Kind::Message(MessageType::Chat) => {
+            carbons::copied(stanza).map_or_else(|| is_state(stanza), |(_, copied)| is_state(&copied))
+        }
+        Kind::Message(MessageType::Groupchat) => stanza.children.iter().all(is_no_content),
+        _ => false,
     }
-    carbons::copied(stanza).map_or_else(|| is_state(stanza), |(_, copied)| is_state(&copied))
 }
 
 /// Whether a message has something from one person for another: a text, an invitation, or a call (XEP-0353). Typing
 /// notifications, receipts and the like are not.
 #[must_use]
 pub fn has_readable_content(message: &Stanza) -> bool {
-    message.children.iter().any(|child| match child.name() {
+    message.children.iter().any(is_readable)
+}
+
+/// Whether an element is [readable content](has_readable_content).
+pub(crate) fn is_readable(child: &Child) -> bool {
+    match child.name() {
         "body" => child.is_in(ns::CLIENT),
         "propose" => child.ns().starts_with(ns::JINGLE_MESSAGE_PREFIX),
         "x" if child.is_in(ns::CONFERENCE) => true,
         // Without a payload, OMEMO only exchanges keys.
         "encrypted" if !child.to_element().elements().any(|part| part.name == "payload") => false,
         name => ENCRYPTED.iter().any(|(known, ns)| *known == name && child.is_in(ns)),
-    })
+    }
 }
 
 /// Whether a message is a copy of another one, or was sent because the client has asked for it: from an archive, or
@@ -106,21 +119,26 @@ fn is_from_occupant(stanza: &Stanza) -> bool {
 }
 
 /// Whether a room passes an invitation on (XEP-0045 §7.8.2).
-fn is_invitation(child: &Child) -> bool {
+pub(crate) fn is_invitation(child: &Child) -> bool {
     child.is("x", ns::MUC_USER) && child.to_element().find("invite", ns::MUC_USER).is_some()
 }
 
 /// Whether the element is content that clients show later, too.
 fn is_conversation(child: &Child) -> bool {
     match child.ns() {
-        ns::CLIENT => child.name() == "body",
+        ns::CLIENT => child.name() == "body" || is_subject(child),
         ns::HINTS => child.name() == "store",
         ns::RECEIPTS => child.name() == "received",
         ns::MARKERS => child.name() != "markable",
         ns::MUC_USER => is_invitation(child),
-        ns::CONFERENCE | ns::ENCRYPTION | ns::REACTIONS | ns::RETRACT => true,
+        ns::CONFERENCE | ns::ENCRYPTION | ns::REACTIONS | ns::RETRACT | ns::FASTEN => true,
         other => other.starts_with(ns::JINGLE_MESSAGE_PREFIX),
     }
+}
+
+/// Whether the element is a subject with a text.
+fn is_subject(child: &Child) -> bool {
+    child.name() == "subject" && !child.text().is_empty()
 }
 
 /// Whether the element is typical of chats.

@@ -107,14 +107,6 @@ impl Router {
         }
     }
 
-    /// Tells the features that a stanza waits: [`Feature::stanza_waits`](crate::Feature::stanza_waits).
-    pub fn announce_waiting(self: &Arc<Self>, account: &Account, session: Option<&Session>, stanza: &Stanza) {
-        let cx = self.context();
-        for feature in self.features().iter() {
-            feature.stanza_waits(&cx, account, session, stanza);
-        }
-    }
-
     /// Stores a message that its client may not have received, and that has no row yet. The row gets the ID from the
     /// time at which the message was sent. So the message keeps its time, and its place among the others. Nothing is
     /// stored if the message must not be, or if the account's quota is full.
@@ -147,7 +139,13 @@ impl Router {
 
 /// Adds the stanza ID (XEP-0359), which is the number of the row. So the ID is the same however the message is
 /// delivered.
+///
+/// A message that is neither shown nor archived gets none, such as a key of OMEMO. Clients ask the archive for the
+/// messages after the last ID that they have seen, and that fails if the archive does not have it (XEP-0313 §4.3.2).
 pub(crate) fn add_stanza_id(account: &Account, stanza: &mut Stanza, id: LogId) {
+    if !crate::has_readable_content(stanza) && !crate::should_archive(stanza) && should_store(stanza) {
+        return;
+    }
     let id = StanzaId {
         id: id.to_string(),
         by: account.jid.clone(),

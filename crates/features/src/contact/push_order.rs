@@ -63,6 +63,18 @@ impl StoredEdit {
         State::of(self.edited.before.as_ref())
     }
 
+    /// Like [`Self::push`], for a request of a client. That waits for the push even if clients see no change (RFC 6121
+    /// §2.3.2, §3.1.2).
+    pub(crate) async fn confirm(self, cx: &Context, account: &Account) {
+        if change(account, &self.edited).is_none()
+            && let Some(item) = &self.edited.after
+        {
+            let item = item_for_client(&item.jid, Some(item), &account.share(&item.jid));
+            push_item(cx, account, item, self.pushed.unwrap_or(self.edited.version));
+        }
+        self.push(cx, account).await;
+    }
+
     /// Pushes the change to all sessions that requested the roster, on all nodes. Returns it.
     pub(crate) async fn push(self, cx: &Context, account: &Account) -> RosterEdited {
         let Self { edited, mut pushed } = self;

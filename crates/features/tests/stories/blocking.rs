@@ -370,7 +370,7 @@ async fn stanzas_to_a_blocked_contact_are_refused() {
                 stanza,
                 &format!(
                     "<{kind} type='error' id='m' from='juliet@localhost/balcony' to='romeo@localhost/orchard'>\
-                     <error type='modify'><not-acceptable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/>\
+                     <error type='cancel'><not-acceptable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/>\
                      <text xmlns='urn:ietf:params:xml:ns:xmpp-stanzas' xml:lang='en'>*</text>\
                      <blocked xmlns='urn:xmpp:blocking:errors'/></error></{kind}>"
                 ),

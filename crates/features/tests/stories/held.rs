@@ -8,8 +8,11 @@ use std::sync::{
 };
 
 use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
-use router::{Account, Context, Feature, Flow, Released, Service, Session, async_trait};
-use storage::StrangerPolicy::{self, Deliver, Hold, HoldRemote, Refuse, RefuseRemote};
+use router::{Account, Alert, Context, Feature, Flow, Released, Service, async_trait};
+use storage::{
+    PushDevice, PushService,
+    StrangerPolicy::{self, Deliver, Hold, HoldRemote, Refuse, RefuseRemote},
+};
 use testkit::{
     other_servers::OtherServers,
     test_router::{Client, Harness},
@@ -149,9 +152,9 @@ async fn no_kind_of_message_gets_a_strangers_text_past_the_policy() {
         ),
         ("normal", "room@muc.spam.example", invite("friend@big.example"), "held"),
         ("normal", "spammer@big.example", invite("friend@big.example"), "held"),
+        ("normal", SELLER, "<subject>Buy!</subject>".to_owned(), "held"),
         // These cannot be stored.
         ("groupchat", "room@spam.example/x", BODY.to_owned(), "refused"),
-        ("normal", SELLER, "<subject>Buy!</subject>".to_owned(), "refused"),
         (
             "chat",
             SELLER,
@@ -251,7 +254,7 @@ impl Feature for Waiting {
         "waiting"
     }
 
-    fn stanza_waits(&self, _: &Context, _: &Account, _: Option<&Session>, _: &Stanza) {
+    fn wake_devices(&self, _: &Context, _: &Arc<Account>, _: &[Arc<PushService>], _: &Alert) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -262,6 +265,14 @@ async fn a_held_message_causes_no_push_is_in_no_archive_and_keeps_its_time() {
     let harness = Harness::adding(waiting.clone()).await;
     set_user(&harness, Some(Hold)).await;
     let (id, storage) = (harness.account(JULIET).await.id, harness.router.storage());
+    let services = storage.push_services();
+    let device = PushDevice::default();
+    let enable = services.enable(id, "push.example", "n", &device, None);
+    harness
+        .router
+        .change_push(&*harness.account(JULIET).await, enable)
+        .await
+        .unwrap();
     let is_archived = async || {
         storage.log().flush().await.unwrap();
         storage.log().archive_ends(id.into()).await.unwrap().is_some()

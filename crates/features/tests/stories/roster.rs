@@ -72,17 +72,6 @@ async fn roster_changes_are_pushed_to_all_clients_that_requested_the_roster() {
 }
 
 #[tokio::test]
-async fn a_roster_set_without_a_change_is_not_pushed() {
-    let harness = Harness::open().await;
-    let mut romeo = harness.online("romeo@localhost/orchard").await;
-    let item = set("<item jid='nurse@example.net' name='Nurse'/>");
-    romeo.sends(&item).await;
-    romeo.skips();
-    romeo.asks(&item, &done("romeo@localhost/orchard")).await;
-    romeo.receives_nothing();
-}
-
-#[tokio::test]
 async fn renaming_a_contact_keeps_the_subscription() {
     let harness = Harness::open().await;
     harness.make_contacts("romeo@localhost", "juliet@localhost").await;
@@ -475,4 +464,25 @@ async fn an_anonymous_user_has_an_empty_roster_that_cannot_change() {
         )
         .await;
     expect_refusal(&mut guest, "<item jid='a@example.net'/>", "not-allowed").await;
+}
+
+#[tokio::test]
+async fn a_request_that_changes_nothing_is_confirmed_by_a_push() {
+    let harness = Harness::open().await;
+    let to = "romeo@localhost/orchard";
+    let mut romeo = harness.client(to).await;
+    romeo.sends(GET).await;
+    romeo.skips();
+    for _ in 0..2 {
+        romeo.sends(&set("<item jid='nurse@localhost'/>")).await;
+        let pushed = push(to, "<item jid='nurse@localhost' subscription='none'/>");
+        romeo.receives_in_any_order(&[&pushed, &done(to)]);
+    }
+    for _ in 0..2 {
+        let pushed = push(to, "<item jid='nurse@localhost' subscription='none' ask='subscribe'/>");
+        romeo
+            .asks("<presence type='subscribe' to='nurse@localhost'/>", &pushed)
+            .await;
+    }
+    romeo.receives_nothing();
 }

@@ -161,7 +161,8 @@ impl Client {
     /// The next received stanza, without the stanza id of the client's own account: see [`Client::stanza_id`].
     ///
     /// # Panics
-    /// If a stored message has another id than its row in the message log, or any other stanza has one.
+    /// If a stored message has another id than its row in the message log, or any other stanza has one. One that archives
+    /// do not keep may have none.
     #[track_caller]
     pub fn next_stanza(&mut self) -> Option<Stanza> {
         self.poll_inbox();
@@ -171,7 +172,9 @@ impl Client {
         // The row of a sent message belongs to the archive, and not to the copies of it. The row of a message that waits
         // for another client belongs to that client.
         let is_waiting_elsewhere = stanza.has("received", ns::CARBONS) && delivery.log_id.is_none();
-        if !stanza.has("sent", ns::CARBONS) && !is_waiting_elsewhere {
+        let copied = protocol::xep::carbons::copied(&stanza);
+        let is_for_archives = router::should_archive(copied.as_ref().map_or(&stanza, |(_, message)| message));
+        if !stanza.has("sent", ns::CARBONS) && !is_waiting_elsewhere && (is_for_archives || !ids.is_empty()) {
             let row = delivery.log_id.or_else(|| requested_row(&stanza));
             let expected: Vec<LogId> = row.into_iter().collect();
             assert_eq!(ids, expected, "{}", delivery.stanza.to_xml());
@@ -235,6 +238,7 @@ impl Client {
     pub fn acknowledges(&mut self) {
         let account = &self.session.account;
         for delivery in self.received.drain(..) {
+            self.session.confirm(&delivery);
             if let Some(row) = delivery.log_id {
                 self.harness.storage().log().acknowledge(account.id, [row]);
                 self.session.release_row(row);
