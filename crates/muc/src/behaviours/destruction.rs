@@ -16,12 +16,24 @@ pub(super) fn request(act: &mut Act<'_>, destruction: &Destruction) -> Result<()
 
 /// Removes everybody and destroys the room. Each device gets one stanza.
 pub(super) fn destroy(act: &mut Act<'_>, destruction: &Destruction) {
+    remove_everybody(act, Some(element(destruction)));
+    act.output.destroyed = Some(destruction.clone());
+}
+
+/// Destroys a room whose creator leaves it before it is open.
+// COMPAT(Smack, 4.5): with the `<destroy/>` of §10.1.3 in the answer, its `leave()` blocks until it times out.
+pub(super) fn abandon(act: &mut Act<'_>) {
+    remove_everybody(act, None);
+    act.output.destroyed = Some(Destruction::default());
+}
+
+fn remove_everybody(act: &mut Act<'_>, notice: Option<Element>) {
     let item = Item {
         affiliation: Some(Affiliation::None),
         role: Some(Role::None),
         ..Item::default()
     };
-    let x = user_element(Some(&item), &[status::SELF]).child(element(destruction));
+    let x = user_element(Some(&item), &[status::SELF]).children_from(notice);
     let occupants = std::mem::take(&mut act.room.occupants);
     for occupant in occupants.iter() {
         let mut presence = Stanza::presence(PresenceType::Unavailable)
@@ -30,7 +42,6 @@ pub(super) fn destroy(act: &mut Act<'_>, destruction: &Destruction) {
         act.repeat_id(occupant, &mut presence);
         act.tell_occupant(occupant, presence);
     }
-    act.output.destroyed = Some(destruction.clone());
 }
 
 fn element(destruction: &Destruction) -> Element {

@@ -10,7 +10,6 @@ use crate::{
     act::Act,
     notice::{Cause, status},
     occupants::Occupant,
-    request::Destruction,
 };
 
 /// Longest presence of somebody who leaves whose content the others get, in bytes. No rate limits leaving.
@@ -25,7 +24,7 @@ pub(super) fn leave(act: &mut Act<'_>) {
         .devices()
         .any(|(_, device)| device.jid != *act.sender);
     if act.room.is_locked && !has_others && !act.room.occupants.is_empty() {
-        return destruction::destroy(act, &Destruction::default());
+        return destruction::abandon(act);
     }
     let (sender, mut presence) = (act.sender, enter::presence(act, act.privileges()));
     if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > LAST_WORDS_BYTES_MAX {

@@ -54,6 +54,6 @@ async fn the_creator_who_leaves_a_locked_room_gets_the_id_and_the_own_status() {
     crone.receives(&format!(
         "<presence type='unavailable' id='l' from='{FIRST}' to='{CRONE}'>\
          <x xmlns='http://jabber.org/protocol/muc#user'><item affiliation='none' role='none'/><status code='110'/>\
-         <destroy/></x></presence>"
+         </x></presence>"
     ));
 }
