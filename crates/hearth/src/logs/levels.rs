@@ -89,8 +89,10 @@ fn to_filter(level: LogLevel) -> LevelFilter {
 
 /// Parses log levels. Libraries that log harmless events as errors are silenced, unless `level` names them.
 fn targets(level: &str) -> Result<Targets, ParseError> {
-    const QUIET: [(&str, LevelFilter); 2] = [
+    const QUIET: [(&str, LevelFilter); 3] = [
         ("openraft", LevelFilter::OFF),
+        // It warns of the alert with which Java closes a TLS connection.
+        ("rustls::common_state", LevelFilter::ERROR),
         ("sqlx::postgres::notice", LevelFilter::WARN),
     ];
     let silenced = QUIET.into_iter().filter(|(library, _)| !level.contains(library));
