@@ -48,7 +48,7 @@ impl Feature for Private {
             ));
         }
         match (request.is_set(), elements.as_slice()) {
-            (false, [wanted]) => get(request, account, wanted).await,
+            (false, [wanted]) => get(self, request, account, wanted).await,
             (false, _) => Err(StanzaError::with_text(
                 Condition::BadRequest,
                 "only one element can be requested at a time",
@@ -66,8 +66,11 @@ impl Feature for Private {
     }
 }
 
-async fn get(request: &Request, account: &Account, wanted: &Element) -> Answer {
+async fn get(feature: &Private, request: &Request, account: &Account, wanted: &Element) -> Answer {
     let cx = &request.cx;
+    if is_bookmarks(wanted) {
+        feature.pubsub.note_bookmarks_read(request).await?;
+    }
     let xml = cx.storage().private().get(account.id, &wanted.name, &wanted.ns).await;
     let xml = xml.map_err(|error| cx.unavailable("reading private XML", &error))?;
     let stored = xml
@@ -80,11 +83,13 @@ async fn set(feature: &Private, request: &Request, account: &Arc<Account>, eleme
     let cx = &request.cx;
     let max_bytes = feature.settings.load().private.max_bytes;
     // Of several equal elements the last one stays.
-    let is_bookmarks = |element: &&&Element| element.is("storage", ns::OLD_BOOKMARKS);
-    let bookmarks = elements.iter().rev().find(is_bookmarks);
-    if bookmarks.is_some() {
+    let mut bookmarks = None;
+    if let Some(list) = elements.iter().rev().find(|element| is_bookmarks(element)) {
         feature.pubsub.lock(request, account).await;
+        bookmarks = Some(feature.pubsub.complete_bookmarks(request, account, list).await?);
     }
+    let others = elements.iter().copied().filter(|element| !is_bookmarks(element));
+    let elements: Vec<&Element> = others.chain(&bookmarks).collect();
     let xml: Vec<String> = elements.iter().map(|element| element.to_xml()).collect();
     let elements = elements.iter().zip(&xml);
     let elements: Vec<(&str, &str, &[u8])> = elements
@@ -95,10 +100,14 @@ async fn set(feature: &Private, request: &Request, account: &Arc<Account>, eleme
         .set_all(account.id, &elements, max_bytes)
         .await
         .map_err(|error| errors::storage(cx, "storing private XML", &error, Condition::ResourceConstraint))?;
-    if let Some(bookmarks) = bookmarks {
+    if let Some(bookmarks) = &bookmarks {
         feature.pubsub.set_bookmarks(request, account, bookmarks).await?;
     }
     Ok(None)
+}
+
+fn is_bookmarks(element: &Element) -> bool {
+    element.is("storage", ns::OLD_BOOKMARKS)
 }
 
 /// Whether the element has a namespace other than that of the stanza or the request (§3: "a proper namespace").

@@ -156,6 +156,11 @@ pub(crate) async fn save(
             rooms.set_hats(room, &users, &hats).await?;
         }
     }
+    if concerns_bookmarks(before, after)
+        && let Err(error) = rooms.announce_to_groups(room).await
+    {
+        tracing::warn!(target: "muc", %error, "could not update the bookmarks of members; retrying at each login");
+    }
     if let Some(vcard) = &output.vcard {
         let is_empty = vcard.elements().next().is_none();
         let xml = (!is_empty).then(|| vcard.to_xml().into_bytes());
@@ -176,6 +181,16 @@ pub(crate) async fn save(
         rooms.set_subject(room, &message.to_subject(&after.address)).await?;
     }
     Ok(())
+}
+
+/// Whether a change of a room changes the bookmarks that the members of its groups have.
+fn concerns_bookmarks(before: &RoomState, after: &RoomState) -> bool {
+    let has_other_bans = || {
+        !Arc::ptr_eq(&before.affiliations, &after.affiliations)
+            && !before.affiliations.has_same_bans(&after.affiliations)
+    };
+    after.affiliations.group_members().next().is_some()
+        && (before.config.title != after.config.title || has_other_bans())
 }
 
 /// Origin of the act's message, if it counts for the strangers' part of the archive: its sender is at another server, and

@@ -14,7 +14,7 @@ use crate::{
     Settings,
     call::{Actor, Call, storage_error},
     clients::{Capabilities, Clients, Interests, RemoteClients},
-    copies::Avatars,
+    copies::{Avatars, group_bookmarks::GroupBookmarks},
     interest_changes::InterestChanges,
     owner::{Owner, RosterOwner},
     settings::ReadSettings,
@@ -74,6 +74,7 @@ pub(crate) struct Engine {
     waiting_remote_clients: Budget<String>,
     pub(crate) interest_changes: InterestChanges,
     pub(crate) avatars: Avatars,
+    pub(crate) group_bookmarks: GroupBookmarks,
     pub(crate) waiting_items: WaitingItems,
 }
 
@@ -95,6 +96,7 @@ impl Engine {
             ),
             interest_changes: InterestChanges::default(),
             avatars: Avatars::default(),
+            group_bookmarks: GroupBookmarks::default(),
             waiting_items: WaitingItems::default(),
         })
     }

@@ -13,6 +13,7 @@
 //! | what clients want to be told | `clients` |
 //! | last items for clients that come online | `last_items`, `interest_changes`, `waiting_items` |
 //! | vCards, pictures and bookmarks in older protocols | `copies` |
+//! | bookmarks for the rooms of groups | `copies/group_bookmarks` |
 //! | service discovery | `disco` |
 //! | locks and caches | `engine` |
 //!

@@ -1,5 +1,7 @@
 //! Bookmarks of rooms in both forms: one item for each (XEP-0402), and all in one element (XEP-0048).
 
+use std::collections::HashMap;
+
 use crate::{Element, Jid, ns};
 
 /// A bookmarked room.
@@ -20,6 +22,19 @@ pub struct Bookmark {
 }
 
 impl Bookmark {
+    /// A bookmark that makes clients enter the room, and says nothing else.
+    #[must_use]
+    pub fn with_autojoin(jid: Jid) -> Self {
+        Self {
+            jid,
+            name: None,
+            autojoin: true,
+            nick: None,
+            password: None,
+            extensions: None,
+        }
+    }
+
     /// The bookmark in an item; `None` if the item is something else.
     #[must_use]
     pub fn of_item(id: &str, payload: &Element) -> Option<Self> {
@@ -75,12 +90,19 @@ pub fn of_storage(storage: &Element) -> Vec<Bookmark> {
         .collect()
 }
 
-/// Writes the bookmarks in the old form. Elements of `before` that are no rooms, such as web pages, stay.
+/// Writes the bookmarks in the old form. Elements of `before` that are no rooms, such as web pages, stay. So do
+/// those of unchanged rooms, which may have data of old clients.
 #[must_use]
 pub fn to_storage(bookmarks: &[Bookmark], before: Option<&Element>) -> Element {
-    let rooms = bookmarks.iter().map(|bookmark| {
-        let conference = Element::new("conference", ns::OLD_BOOKMARKS).attr("jid", &bookmark.jid);
-        bookmark.write(conference)
+    let write = |room: &Bookmark| room.write(Element::new("conference", ns::OLD_BOOKMARKS).attr("jid", &room.jid));
+    let known = before.into_iter().flat_map(Element::elements);
+    let known: HashMap<Jid, (Element, &Element)> = known
+        .filter(|part| part.is("conference", ns::OLD_BOOKMARKS))
+        .filter_map(|part| Bookmark::read(part.get("jid")?, part).map(|room| (room.jid.clone(), (write(&room), part))))
+        .collect();
+    let rooms = bookmarks.iter().map(|room| match (known.get(&room.jid), write(room)) {
+        (Some((was, part)), now) if *was == now => Element::clone(part),
+        (_, now) => now,
     });
     let others = before.into_iter().flat_map(Element::elements);
     let others = others.filter(|part| !part.is("conference", ns::OLD_BOOKMARKS)).cloned();

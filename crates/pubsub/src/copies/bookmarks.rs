@@ -15,6 +15,7 @@ use protocol::{
 use router::{Account, Context};
 use storage::{ItemStart, NodeRelation, PubsubNode};
 
+use super::group_bookmarks;
 use crate::{
     call::Call,
     node::Node,
@@ -58,7 +59,7 @@ fn too_many() -> StanzaError {
 }
 
 /// The node with one item for each room, and its rooms.
-async fn current(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<StoredBookmark>)>, StanzaError> {
+pub(super) async fn current(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<StoredBookmark>)>, StanzaError> {
     let pubsub = call.cx.storage().pubsub();
     let found = call.stored(pubsub.node(&call.owner.stored.jid, ns::BOOKMARKS, call.bare()).await)?;
     let Some((node, _)) = found else { return Ok(None) };
@@ -81,7 +82,17 @@ async fn current(call: &Call<'_>) -> Result<Option<(PubsubNode, Vec<StoredBookma
 /// Updates the old form after a change of the node, and informs old clients.
 pub(super) async fn copy(call: &Call<'_>, done: &mut Done) -> Result<(), StanzaError> {
     let before = stored(call).await?;
-    let Some((node, rooms)) = current(call).await? else {
+    let now = current(call).await?;
+    let kept = now.iter().flat_map(|(_, rooms)| rooms);
+    let kept: HashSet<&Jid> = kept.map(|(_, room)| &room.jid).collect();
+    let known = before.as_ref().map(bookmarks::of_storage).unwrap_or_default();
+    let deleted: Vec<&Jid> = known
+        .iter()
+        .map(|room| &room.jid)
+        .filter(|jid| !kept.contains(jid))
+        .collect();
+    group_bookmarks::release(call, &deleted).await?;
+    let Some((node, rooms)) = now else {
         // The node was deleted.
         return store(call, &bookmarks::to_storage(&[], before.as_ref())).await;
     };
@@ -147,11 +158,21 @@ pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, Stan
         }
     }
     let removed = before.iter().filter(|(_, room)| !addresses.contains(&room.jid));
-    let removed: Vec<String> = removed.map(|(id, _)| id.clone()).collect();
-    let mut done = Done::default();
+    let (removed, deleted): (Vec<String>, Vec<&Jid>) = removed.map(|(id, room)| (id.clone(), &room.jid)).unzip();
     if changed.is_empty() && removed.is_empty() {
-        return Ok(done);
+        return Ok(Done::default());
     }
+    group_bookmarks::release(call, &deleted).await?;
+    let done = change(call, &changed, &removed).await?;
+    match current(call).await? {
+        Some((node, _)) => Ok(done.with([notice(call, node, storage.clone())])),
+        None => Ok(done),
+    }
+}
+
+/// Publishes items, and retracts those with the ids in `removed`.
+pub(super) async fn change(call: &Call<'_>, changed: &[NewItem], removed: &[String]) -> Result<Done, StanzaError> {
+    let mut done = Done::default();
     for changed in changed.chunks(requests::CHANGES_MAX) {
         let request = NodeRequest::Publish {
             node: ns::BOOKMARKS.to_owned(),
@@ -168,10 +189,7 @@ pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, Stan
         };
         done = done.with(requests::handle(call, request).await?.notices);
     }
-    match current(call).await? {
-        Some((node, _)) => Ok(done.with([notice(call, node, storage.clone())])),
-        None => Ok(done),
-    }
+    Ok(done)
 }
 
 /// Answer for an account that has no bookmarks yet. Some clients store a first one only if they could read the list.

@@ -10,6 +10,7 @@
 mod avatar;
 mod bookmarks;
 mod card;
+pub(crate) mod group_bookmarks;
 
 use std::sync::Arc;
 

@@ -19,6 +19,8 @@ pub struct RoomAffiliation {
     pub reason: Option<String>,
     /// Whether an owner or administrator of the room has made the entry; `None` if that is not known.
     pub is_granted: Option<bool>,
+    /// Whether the user has asked for the room's messages while absent.
+    pub gets_messages: bool,
 }
 
 impl RoomAffiliation {
@@ -31,6 +33,7 @@ impl RoomAffiliation {
             nick: None,
             reason: None,
             is_granted: None,
+            gets_messages: false,
         }
     }
 }
@@ -39,8 +42,8 @@ impl Rooms {
     /// Reads all affiliations with a room, sorted by address. Their number is limited by whoever writes them.
     #[crate::boxed]
     pub async fn affiliations(&self, room: RoomNumber) -> Result<Vec<RoomAffiliation>, StorageError> {
-        const ALL: &str =
-            "SELECT jid, affiliation, nick, reason, is_granted FROM room_affiliations WHERE room_id = ? ORDER BY jid";
+        const ALL: &str = "SELECT jid, affiliation, nick, reason, is_granted, gets_messages FROM room_affiliations \
+                           WHERE room_id = ? ORDER BY jid";
         let rows = self.db.rows(ALL, args![room.get()]).await?;
         rows.iter()
             .map(|row| {
@@ -50,6 +53,7 @@ impl Rooms {
                     nick: row.maybe_text(2)?,
                     reason: row.maybe_text(3)?,
                     is_granted: row.maybe_int(4)?.map(|flag| flag != 0),
+                    gets_messages: row.flag(5)?,
                 })
             })
             .collect()
@@ -82,12 +86,14 @@ pub(super) async fn put(
     affiliation: &RoomAffiliation,
 ) -> Result<(), StorageError> {
     const PUT: Sql = Sql::differing(
-        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted) VALUES (?, ?, ?, ?, ?, ?) \
+        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted, gets_messages) \
+         VALUES (?, ?, ?, ?, ?, ?, ?) \
          ON CONFLICT (room_id, jid) DO UPDATE SET affiliation = excluded.affiliation, nick = excluded.nick, \
-         reason = excluded.reason, is_granted = excluded.is_granted",
-        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted) VALUES (?, ?, ?, ?, ?, ?) \
+         reason = excluded.reason, is_granted = excluded.is_granted, gets_messages = excluded.gets_messages",
+        "INSERT INTO room_affiliations (room_id, jid, affiliation, nick, reason, is_granted, gets_messages) \
+         VALUES (?, ?, ?, ?, ?, ?, ?) \
          ON DUPLICATE KEY UPDATE affiliation = VALUES(affiliation), nick = VALUES(nick), reason = VALUES(reason), \
-         is_granted = VALUES(is_granted)",
+         is_granted = VALUES(is_granted), gets_messages = VALUES(gets_messages)",
     );
     let jid = key(StaticText("the address, in bytes,"), &affiliation.jid, MAX_JID_BYTES)?;
     let nick = affiliation.nick.as_deref();
@@ -99,6 +105,7 @@ pub(super) async fn put(
         nick.transpose()?,
         affiliation.reason.as_deref(),
         affiliation.is_granted.map(i64::from),
+        affiliation.gets_messages,
     ];
     tx.execute(PUT, values).await.map(|_| ())
 }

@@ -1,0 +1,86 @@
+//! Rooms of groups and their bookmarks, and registrations of accounts with rooms elsewhere.
+
+use storage::{GroupBookmark, GroupConfig, GroupRoom, RoomAffiliation, RoomConfig, Rooms, StorageError};
+
+use crate::Fixture;
+
+on_every_database!(
+    the_records_of_bookmarks_are_compared_with_the_rooms_of_groups,
+    an_account_has_a_limited_number_of_registrations,
+);
+
+async fn the_records_of_bookmarks_are_compared_with_the_rooms_of_groups(g: Fixture) {
+    let (rooms, groups) = (g.storage.rooms(), g.storage.groups());
+    let (nurse, tybalt) = (g.account("nurse").await, g.account("tybalt").await);
+    let titled = |title: &str| RoomConfig {
+        title: title.to_owned(),
+        ..RoomConfig::default()
+    };
+    let hall = rooms.create(g.host, "hall", "juliet@x", &titled("Säle")).await;
+    let hall = hall.unwrap().unwrap();
+    for name in ["staff", "family"] {
+        groups.create(g.host, name, &GroupConfig::default()).await.unwrap();
+        let group = groups.get(g.host, name).await.unwrap().unwrap().number;
+        groups.add_members(group, &[nurse, tybalt]).await.unwrap();
+        rooms.set_group(hall, group, Some("member")).await.unwrap();
+    }
+    let outdated = async || rooms.outdated_group_bookmarks().await.unwrap();
+    assert_eq!(outdated().await, [nurse, tybalt]);
+    let ban = RoomAffiliation::new("tybalt@capulet.example", "outcast");
+    rooms.set_affiliations(hall, &[ban], &[]).await.unwrap();
+    assert_eq!(rooms.group_bookmarks(tybalt).await.unwrap(), (vec![], vec![]));
+
+    let room = GroupRoom {
+        number: hall,
+        name: "hall".to_owned(),
+        host: "capulet.example".to_owned(),
+        title: "Säle".to_owned(),
+    };
+    let record = |title: Option<&str>, is_users| GroupBookmark {
+        room: hall,
+        jid: "hall@conference.capulet.example".to_owned(),
+        title: title.map(str::to_owned),
+        is_users,
+    };
+    for (title, is_users, expected) in [(None, false, vec![nurse]), (Some("Säle"), true, vec![])] {
+        let changed = [record(title, is_users)];
+        rooms.set_group_bookmarks(nurse, &changed, &[]).await.unwrap();
+        let read = rooms.group_bookmarks(nurse).await.unwrap();
+        assert_eq!(read, (vec![room.clone()], vec![record(title, false)]));
+        assert_eq!(outdated().await, expected);
+    }
+    rooms.release_group_bookmark(nurse, hall).await.unwrap();
+    rooms.configure(hall, &titled("SÄLE")).await.unwrap();
+    assert_eq!(outdated().await, [nurse]);
+
+    let version = groups.version().await.unwrap();
+    rooms.announce_to_groups(hall).await.unwrap();
+    rooms.destroy(hall, false, None).await.unwrap();
+    rooms.announce_to_groups(hall).await.unwrap();
+    assert_eq!(groups.version().await.unwrap(), version + 2);
+    rooms.clear(hall).await.unwrap();
+    let read = rooms.group_bookmarks(nurse).await.unwrap();
+    assert_eq!(read, (vec![], vec![record(Some("Säle"), true)]));
+    assert_eq!(outdated().await, [nurse]);
+    rooms.set_group_bookmarks(nurse, &[], &[hall]).await.unwrap();
+    assert_eq!(outdated().await, []);
+}
+
+async fn an_account_has_a_limited_number_of_registrations(g: Fixture) {
+    let (rooms, nurse) = (g.storage.rooms(), g.account("nurse").await);
+    for number in 0..Rooms::MAX_REGISTRATIONS {
+        let room = format!("{number:03}@rooms.example");
+        rooms.set_registration(nurse, &room, Some("a")).await.unwrap();
+    }
+    let refused = rooms.set_registration(nurse, "more@rooms.example", Some("a")).await;
+    assert!(matches!(refused, Err(StorageError::TooLarge { .. })));
+    rooms
+        .set_registration(nurse, "001@rooms.example", Some("Amme 🕯"))
+        .await
+        .unwrap();
+    rooms.set_registration(nurse, "000@rooms.example", None).await.unwrap();
+    let first = rooms.registrations(nurse).await.unwrap().remove(0);
+    assert_eq!(first, ("001@rooms.example".to_owned(), "Amme 🕯".to_owned()));
+    g.storage.accounts().delete(nurse).await.unwrap();
+    assert_eq!(rooms.registrations(nurse).await.unwrap(), []);
+}
