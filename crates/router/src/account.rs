@@ -19,6 +19,7 @@ use storage::{
 use tokio::sync::{Notify, OnceCell};
 
 use crate::{
+    absent_members::RegisteredRooms,
     correspondents::Correspondents,
     database_timeout::within_timeout,
     in_flight::InFlight,
@@ -44,6 +45,8 @@ pub struct Account {
     profile: OnceCell<Profile>,
     /// Addresses that the user has written to. Those of the database are added with the profile.
     pub(crate) correspondents: Arc<Correspondents>,
+    /// Rooms elsewhere that send their messages while the user is absent. They are read with the profile.
+    pub(crate) registered_rooms: RegisteredRooms,
     /// Allows one change at a time, so that memory and database change in the same order.
     changing: tokio::sync::Mutex<()>,
     /// Number of changes reported by other nodes, and its value when the profile was last read. It is noted before the
@@ -87,6 +90,7 @@ impl Account {
             young_until: parking_lot::Mutex::default(),
             profile: OnceCell::new(),
             correspondents: Arc::default(),
+            registered_rooms: RegisteredRooms::default(),
             changing: tokio::sync::Mutex::default(),
             changes: AtomicU64::new(0),
             changes_read: AtomicU64::new(0),
@@ -119,6 +123,7 @@ impl Account {
             blocked: ArcSwap::default(),
             archive: ArcSwapOption::empty(),
             strangers: ArcSwapOption::empty(),
+            push: ArcSwap::default(),
         };
         Self {
             is_anonymous: true,
@@ -179,6 +184,7 @@ impl Account {
         profile.blocked.store(now.blocked.load_full());
         profile.archive.store(now.archive.load_full());
         profile.strangers.store(now.strangers.load_full());
+        profile.push.store(now.push.load_full());
         self.changes_read.store(changes, Ordering::Release);
         Ok(())
     }
@@ -226,6 +232,7 @@ impl Account {
         let own = self.jid.as_str();
         self.loaded().is_some_and(is_listed)
             || self.correspondents.contains(bare)
+            || self.registered_rooms.contains(bare)
             || self.by_shared_groups(|sharing| sharing.current().sees(own, bare) || sharing.sees(bare, own))
     }
 
@@ -362,6 +369,38 @@ impl Account {
         profile.archive.store(Some(Arc::new(preferences)));
         self.notify_nodes();
         Ok(())
+    }
+
+    /// Changes the push registrations: in the database by `change`, and then in memory. Returns whether they differ now.
+    pub(crate) async fn change_push(
+        &self,
+        storage: &Storage,
+        change: impl Future<Output = Result<(), StorageError>>,
+    ) -> Result<bool, StorageError> {
+        let profile = self.profile(storage).await?;
+        let _one_at_a_time = self.changing.lock().await;
+        change.await?;
+        let stored = storage.push_services().list(self.id).await.inspect_err(|_| {
+            self.invalidate_profile();
+            self.notify_nodes();
+        })?;
+        let has_changed = profile.set_push(stored);
+        if has_changed {
+            self.notify_nodes();
+        }
+        Ok(has_changed)
+    }
+
+    /// Runs a change of data that is read with the profile, and informs other nodes.
+    pub(crate) async fn change_profile(
+        &self,
+        change: impl Future<Output = Result<(), StorageError>>,
+    ) -> Result<(), StorageError> {
+        let _one_at_a_time = self.changing.lock().await;
+        // After an error, the database may have changed anyway.
+        let changed = change.await.inspect_err(|_| self.invalidate_profile());
+        self.notify_nodes();
+        changed
     }
 
     /// Number and size of the stored messages that sessions have and have not acknowledged yet.

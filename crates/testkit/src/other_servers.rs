@@ -3,10 +3,21 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use parking_lot::Mutex;
-use protocol::{Stanza, StanzaError};
+use protocol::{Stanza, StanzaError, ns};
 use router::{Context, Flow, Router, Service, async_trait};
 
 use crate::test_router::{element, matches_element};
+
+/// Address of the push service (XEP-0357).
+const PUSH_SERVICE: &str = "push.example";
+/// Turns that the tasks get to send a notification. They do not wait for the database or a clock.
+const TURNS: usize = 20;
+
+/// Request that registers a device with the push service, for [`OtherServers::woken`].
+#[must_use]
+pub fn enable_push(node: &str) -> String {
+    format!("<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{PUSH_SERVICE}' node='{node}'/></iq>")
+}
 
 /// Stanzas for other servers that the test has not read yet. Clones share them.
 #[derive(Clone, Default)]
@@ -58,6 +69,25 @@ impl OtherServers {
     #[must_use]
     pub fn take_all(&self) -> Vec<Stanza> {
         self.0.lock().drain(..).collect()
+    }
+
+    /// Accepts the notifications for the push service, and returns their nodes. Other stanzas stay.
+    pub async fn woken(&self, router: &Arc<Router>) -> Vec<String> {
+        let mut nodes = Vec::new();
+        router.settled().await;
+        for _ in 0..TURNS {
+            tokio::task::yield_now().await;
+            let is_push = |stanza: &Stanza| stanza.to.as_ref().is_some_and(|to| to.as_str() == PUSH_SERVICE);
+            let (notifications, others): (Vec<_>, Vec<_>) = self.take().into_iter().partition(is_push);
+            self.0.lock().extend(others);
+            for notification in notifications {
+                let request = notification.find("pubsub", ns::PUBSUB).map(protocol::Child::to_element);
+                let publish = request.as_ref().and_then(|request| request.find("publish", ns::PUBSUB));
+                nodes.extend(publish.and_then(|publish| publish.get("node")).map(str::to_owned));
+                router.route(notification.result(None)).await;
+            }
+        }
+        nodes
     }
 
     /// Discards all stanzas.

@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use limits::{Bound, Limit, Unit};
-use protocol::{Jid, Stanza, sasl::anonymous::is_guest_name};
+use protocol::{Jid, Kind, MessageType, Stanza, sasl::anonymous::is_guest_name};
 use router::{Account, Context, Trust};
 use storage::{LogUsage, StorageError};
 
@@ -18,6 +18,9 @@ const LOCAL_STRANGERS: u16 = 11;
 /// These two are within the part of the local strangers, and leave some of it free.
 const YOUNG: u16 = 3;
 const RELAYS: u16 = 5;
+/// Messages for everybody in a room find room only in this part, whoever has filled it. Busy rooms leave the rest to
+/// people.
+const ROOMS: u16 = 5;
 /// Trusted senders have ten times the quota, beside it. A gateway may send a long history at once.
 const TRUSTED: u16 = 10 * WHOLE;
 
@@ -43,6 +46,7 @@ pub(crate) const STORED: Limit = Limit {
         ),
     ],
     excess: "The message is returned, or what offline.policy says. Local strangers together have 55 %, young accounts 15 %. \
+             Messages of rooms find room in the first quarter only. \
              The last fifth is for contacts only. Trusted senders have ten times the quota, beside it. The bytes of \
              offline.quota_bytes are divided in the same way.",
 };
@@ -83,8 +87,10 @@ impl Claim {
         let from = message.from.as_ref().unwrap_or(&account.jid);
         let is_young = sender.trust == Trust::LocalStranger && cx.is_young_sender(&sender.jid);
         let (is_relayed, is_cheap) = (cx.is_relay(from), is_young || sender.trust == Trust::RemoteStranger);
+        let is_of_room = message.kind == Kind::Message(MessageType::Groupchat);
         let twentieths = |part| match (part, sender.trust.is_stranger()) {
             (Part::Trusted, _) => TRUSTED,
+            (Part::Quota, _) if is_of_room => ROOMS,
             (Part::Quota, true) => REMOTE_STRANGERS + LOCAL_STRANGERS,
             (Part::Quota | Part::LocalStrangers, false) => WHOLE,
             (Part::RemoteStrangers, _) => REMOTE_STRANGERS,

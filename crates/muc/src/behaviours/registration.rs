@@ -1,10 +1,11 @@
-//! Registering with a room: membership and a reserved nickname (XEP-0045 §7.10, §9.9).
+//! Registering with a room: membership and a reserved nickname (XEP-0045 §7.10, §9.9). A member can also
+//! ask for the messages of the room while absent; `absent` sends them.
 
 use protocol::{
     Condition, Element, Jid, MessageType, Stanza, StanzaError, ns,
     xep::{
         data_forms::{Field, FieldKind, Form, FormKind},
-        muc::{Affiliation, REGISTER_FORM, Role},
+        muc::{Affiliation, REGISTER_FORM, REGISTER_NICKNAME as NICKNAME, REGISTER_OFFLINE, Role},
     },
 };
 
@@ -17,28 +18,37 @@ use crate::{
     rights::{Right, check_affiliation_change},
 };
 
-const NICKNAME: &str = "muc#register_roomnick";
 /// Field with an administrator's decision.
 const ALLOW: &str = "muc#register_allow";
 /// Field with the address of whoever wants to register. The XEP has none.
 const ADDRESS: &str = "muc#jid";
 
-/// Answers with the form, or with the nickname that the sender has already.
+/// Answers with the form, and with the nickname that the sender has already.
 pub(super) fn read(act: &Act<'_>) -> Result<Answer, StanzaError> {
     check(act)?;
-    let query = Element::new("query", ns::REGISTER);
+    let (query, affiliations) = (Element::new("query", ns::REGISTER), &act.room.affiliations);
     let named = |name| Element::new(name, ns::REGISTER);
-    if let Some(nick) = act.room.affiliations.nick_of(act.sender) {
-        let username = named("username").text(nick.as_str());
-        return Ok(Answer::Result(query.child(named("registered")).child(username)));
-    }
+    let nick = affiliations.nick_of(act.sender).map(Nickname::as_str);
     let nickname = Field::new(NICKNAME, FieldKind::TextSingle).label("Nickname").required();
-    let form = Form::of_type(FormKind::Form, REGISTER_FORM)
+    let mut form = Form::of_type(FormKind::Form, REGISTER_FORM)
         .title("Registration with the room")
         .instruction("Choose the nickname that only you will have in this room.")
-        .field(nickname);
-    let instructions = named("instructions").text("Choose a nickname.");
-    Ok(Answer::Result(query.child(instructions).child(form.to_element())))
+        .field(nickname.values_from(nick));
+    // COMPAT(Siskin, 7): it submits any form with this field when it enters. For others than members, that would be a
+    // request to the administrators.
+    if act.may(Right::ReadWhileAbsent) {
+        let offline = Field::new(REGISTER_OFFLINE, FieldKind::Boolean).label("Get messages while not in the room");
+        form = form.field(offline.value(if affiliations.gets_messages(act.sender) {
+            "1"
+        } else {
+            "0"
+        }));
+    }
+    let query = match nick {
+        Some(nick) => query.child(named("registered")).child(named("username").text(nick)),
+        None => query.child(named("instructions").text("Choose a nickname.")),
+    };
+    Ok(Answer::Result(query.child(form.to_element())))
 }
 
 fn check(act: &Act<'_>) -> Result<(), StanzaError> {
@@ -64,18 +74,25 @@ pub(super) fn register(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError
     if is_member || act.may(Right::ListOccupants) {
         nicknames::check_free(act.room, &nick, act.sender)?;
     }
+    let gets_messages = form.get_bool(REGISTER_OFFLINE);
+    if gets_messages == Some(true) && !act.may(Right::ReadWhileAbsent) {
+        let text = "only members get messages while they are absent, and in a room with a password only owners";
+        return Err(StanzaError::with_text(Condition::NotAllowed, text));
+    }
     if !is_member {
         return ask_administrators(act, &nick);
     }
     // The affiliation stays, so that one by a group still ends with the group.
     let entry = Affiliated {
         nick: Some(nick),
+        gets_messages: gets_messages.unwrap_or(act.room.affiliations.gets_messages(act.sender)),
         ..act.room.affiliations.get(act.sender).cloned().unwrap_or_default()
     };
     membership::set(act, act.sender, entry, &Cause::default())
 }
 
-/// Takes the sender's nickname and membership back. Owners and administrators stay what they are.
+/// Takes the sender's nickname and membership back. Owners and administrators stay what they are. So does
+/// a member who gets messages while absent: for that one, the first request ends only them.
 pub(super) fn unregister(act: &mut Act<'_>) -> Result<(), StanzaError> {
     if act.privileges().affiliation == Affiliation::Outcast {
         return Err(Condition::Forbidden.into());
@@ -84,7 +101,9 @@ pub(super) fn unregister(act: &mut Act<'_>) -> Result<(), StanzaError> {
         return Ok(());
     };
     let affiliation = match own.affiliation {
-        Affiliation::Member => Affiliation::None,
+        // COMPAT(Siskin, 7): this is how it switches notifications off. That must not lock its user out of a private
+        // room.
+        Affiliation::Member if !own.gets_messages => Affiliation::None,
         other => other,
     };
     let entry = Affiliated {

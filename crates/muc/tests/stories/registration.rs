@@ -28,7 +28,7 @@ async fn a_member_registers_an_own_nickname() {
         &read(),
         &format!(
             "<iq type='result' id='r' from='{ROOM}' to='{HAG}'><query xmlns='jabber:iq:register'>\
-             <registered/><username>oldhag</username></query></iq>"
+             <registered/><username>oldhag</username><x xmlns='jabber:x:data' type='form'>*</x></query></iq>"
         ),
     )
     .await;

@@ -4,6 +4,12 @@ use crate::{Condition, Element, Jid, StanzaError, ns};
 
 /// Form type of requests to register with a room (§7.10).
 pub const REGISTER_FORM: &str = "http://jabber.org/protocol/muc#register";
+/// Field of that form with the nickname.
+pub const REGISTER_NICKNAME: &str = "muc#register_roomnick";
+/// Field of that form with which a member asks for messages while absent. Tigase has defined it.
+pub const REGISTER_OFFLINE: &str = "{http://tigase.org/protocol/muc}offline";
+/// Feature of services and rooms that have [`REGISTER_OFFLINE`].
+pub const OFFLINE_FEATURE: &str = "http://tigase.org/protocol/muc#offline";
 /// Form type of requests for voice (§7.13).
 pub const REQUEST_FORM: &str = "http://jabber.org/protocol/muc#request";
 /// Form type of a room's configuration (§10.1.3).

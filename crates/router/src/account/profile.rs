@@ -7,17 +7,18 @@ use std::{
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use protocol::Jid;
-use storage::{ArchivePreferences, RosterItem, Storage, StorageError, StrangerPolicy, Subscription};
+use storage::{ArchivePreferences, PushService, RosterItem, Storage, StorageError, StrangerPolicy, Subscription};
 
 use super::Account;
 
-/// Roster, block list and archive preferences, loaded with the account's first stanza.
+/// Roster, block list, archive preferences and push registrations, loaded with the account's first session or stanza.
 #[derive(Debug)]
 pub struct Profile {
     pub(super) contacts: ArcSwap<Contacts>,
     pub(super) blocked: ArcSwap<Blocked>,
     pub(super) archive: ArcSwapOption<ArchivePreferences>,
     pub(super) strangers: ArcSwapOption<StrangerPolicy>,
+    pub(super) push: ArcSwap<Vec<Arc<PushService>>>,
 }
 
 /// The roster: contacts, and subscription requests from strangers.
@@ -42,11 +43,15 @@ impl Profile {
         account
             .correspondents
             .add_stored(&storage.correspondents().list(id).await?);
+        account.registered_rooms.load(storage, id).await?;
         let (items, version) = storage.roster().load(id).await?;
         let blocked = storage.blocking().list(id).await?;
         let archive = storage.archives().preferences(id).await?;
         let strangers = storage.stranger_policies().of_account(id).await?;
-        Ok(Self::of(items, version, &blocked, archive).with_strangers(strangers))
+        let push = storage.push_services().list(id).await?;
+        let profile = Self::of(items, version, &blocked, archive).with_strangers(strangers);
+        profile.set_push(push);
+        Ok(profile)
     }
 
     pub(crate) fn of(
@@ -67,6 +72,7 @@ impl Profile {
             blocked: ArcSwap::from_pointee(Blocked::of(blocked)),
             archive: ArcSwapOption::from_pointee(archive),
             strangers: ArcSwapOption::empty(),
+            push: ArcSwap::default(),
         }
     }
 
@@ -80,9 +86,21 @@ impl Profile {
         self.strangers.load().as_deref().copied()
     }
 
-    /// Number of contacts and blocked addresses.
+    /// Replaces the push registrations. Returns whether they have changed.
+    pub(crate) fn set_push(&self, registrations: Vec<PushService>) -> bool {
+        let now = Arc::new(registrations.into_iter().map(Arc::new).collect());
+        self.push.swap(Arc::clone(&now)) != now
+    }
+
+    /// The push registrations of the account's devices (XEP-0357).
+    #[must_use]
+    pub fn push(&self) -> Guard<Arc<Vec<Arc<PushService>>>> {
+        self.push.load()
+    }
+
+    /// Number of contacts, blocked addresses and push registrations.
     pub(crate) fn entries(&self) -> usize {
-        self.contacts().items.len() + self.blocked().jids.len()
+        self.contacts().items.len() + self.blocked().jids.len() + self.push().len()
     }
 
     /// The current roster.

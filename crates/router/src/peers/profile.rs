@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use storage::{AccountId, ArchivePreferences, RosterItem, Storage, StorageError};
+use storage::{AccountId, ArchivePreferences, PushService, RosterItem, Storage, StorageError};
 
 use super::{
     ClusterState,
@@ -22,7 +22,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size of an answer, which every link accepts. An account with more data waits for the database.
 const ANSWER_MAX_BYTES: usize = 1000 * 1024;
 
-/// Answer to [`Request::Profile`]. The account's policy for strangers follows it.
+/// Answer to [`Request::Profile`]. The account's policy for strangers and its registrations, for push and with rooms,
+/// follow it.
 #[derive(Serialize, Deserialize)]
 struct ProfileReply {
     contacts: Vec<RosterItem>,
@@ -69,18 +70,21 @@ async fn ask_nodes(account: &Account, cluster_state: &ClusterState) -> Option<Pr
     answers.into_iter().find_map(|(node, answer)| {
         let answer = answer.ok()?;
         let (reply, rest) = postcard::take_from_bytes::<Option<ProfileReply>>(&answer).ok()?;
-        // An earlier version sends nothing after the reply.
-        let strangers = if rest.is_empty() {
-            None
-        } else {
-            frame::decode(node, rest)?
+        // Earlier versions end the answer sooner.
+        let (strangers, rest) = postcard::take_from_bytes(rest).unwrap_or((None, &[]));
+        let (push, rooms) = match rest {
+            [] => (Vec::new(), Vec::new()),
+            _ => frame::decode(node, rest)?,
         };
         let ProfileReply {
             contacts,
             blocked,
             archive,
         } = reply?;
-        Some(Profile::of(contacts, 0, &blocked, archive).with_strangers(strangers))
+        let profile = Profile::of(contacts, 0, &blocked, archive).with_strangers(strangers);
+        profile.set_push(push);
+        account.registered_rooms.set(rooms);
+        Some(profile)
     })
 }
 
@@ -102,8 +106,12 @@ impl Router {
                 blocked: profile.blocked().addresses().map(str::to_owned).collect(),
                 archive: profile.archive().as_deref().cloned(),
             });
-        let strangers = account.and_then(|account| account.loaded()?.strangers());
-        let answer = frame::encode(&(reply, strangers));
+        let profile = account.as_ref().and_then(|account| account.loaded());
+        let push = profile.map(|profile| profile.push().to_vec()).unwrap_or_default();
+        let push: Vec<&PushService> = push.iter().map(Arc::as_ref).collect();
+        let rooms = account.as_ref().map(|account| account.registered_rooms.list());
+        let strangers = profile.and_then(Profile::strangers);
+        let answer = frame::encode(&(reply, strangers, push, rooms.unwrap_or_default()));
         if answer.len() > ANSWER_MAX_BYTES {
             frame::encode(&None::<ProfileReply>)
         } else {

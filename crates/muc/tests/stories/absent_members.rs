@@ -1,0 +1,316 @@
+//! Messages for members who are not in the room, as Siskin and Snikket for iOS ask for them.
+
+use std::sync::Arc;
+
+use protocol::{Condition, Kind, MessageType, ns, xep::data_forms::Form};
+use storage::ShownTo;
+use testkit::{
+    groups::TestGroup,
+    other_servers::{OtherServers, enable_push},
+    test_rooms::{RoomHarness, ask_for_messages, join},
+    test_router::{Client, jid},
+};
+
+use crate::{
+    groups::{GROUP, appoint_group, notice_changes},
+    support::{CRONE, FIRST, ROOM, SECOND, change_lists, configure, refused, says},
+};
+
+const OFFLINE: &str = "{http://tigase.org/protocol/muc}offline";
+const PHONE: &str = "hag66@localhost/phone";
+const DESKTOP: &str = "hag66@localhost/desktop";
+const BODY: &str = "<body>Double, double</body>";
+const FAR_ROOM: &str = "heath@rooms.example";
+const NOBODY: [&str; 0] = [];
+
+/// A lasting room with its owner in it, and a phone with push whose user is a member.
+struct Story {
+    server: RoomHarness,
+    others: OtherServers,
+    crone: Client,
+}
+
+impl Story {
+    async fn open() -> (Self, Client) {
+        let server = RoomHarness::open().await;
+        let others = OtherServers::of(&server.harness.router);
+        let mut crone = server.owner(CRONE, FIRST).await;
+        let mut phone = server.online(PHONE).await;
+        crone.sends(&configure(&[("muc#roomconfig_persistentroom", "1")])).await;
+        phone.sends(&enable_push("phone")).await;
+        phone.skips();
+        let mut story = Self { server, others, crone };
+        story.affiliate("hag66@localhost", "member").await;
+        (story, phone)
+    }
+
+    /// The phone has asked for the messages of a room, and its app is closed.
+    async fn with_closed_app(room: &str) -> Self {
+        let (story, mut phone) = Self::open().await;
+        phone.sends(&ask_for_messages(room, "hag", true)).await;
+        phone.leaves().await;
+        story.others.skip();
+        story
+    }
+
+    async fn affiliate(&mut self, user: &str, affiliation: &str) {
+        let item = format!("<item affiliation='{affiliation}' jid='{user}'/>");
+        self.crone.sends(&change_lists(&item)).await;
+    }
+
+    /// The owner says something. Returns the devices that it wakes.
+    async fn wakes(&mut self, inside: &str) -> Vec<String> {
+        says(&mut self.crone, inside).await;
+        self.others.woken(&self.server.harness.router).await
+    }
+
+    /// A groupchat message arrives from another server. Returns the devices that it wakes.
+    async fn arrives(&self, from: &str, to: &str, inside: &str) -> Vec<String> {
+        let message = format!("<message type='groupchat' from='{from}' to='{to}'>{inside}</message>");
+        self.server.harness.arrives(&message).await;
+        self.others.woken(&self.server.harness.router).await
+    }
+
+    /// Logs in, and returns the client with the number of the messages that have waited.
+    async fn logs_in(&self, full: &str) -> (Client, usize) {
+        let mut client = self.server.harness.client(full).await.waiting_for_tasks();
+        client.sends("<presence/>").await;
+        let count = texts(&mut client);
+        client.acknowledges();
+        (client, count)
+    }
+}
+
+/// Number of messages with a text that a client has received.
+fn texts(client: &mut Client) -> usize {
+    let stanzas = std::iter::from_fn(|| client.next_stanza());
+    stanzas.filter(|stanza| stanza.has("body", ns::CLIENT)).count()
+}
+
+/// The value of the field in the room's form; `None` if there is no such field.
+async fn offered(client: &mut Client) -> Option<bool> {
+    client.skips();
+    let request = format!("<iq type='get' id='r' to='{ROOM}'><query xmlns='jabber:iq:register'/></iq>");
+    client.sends(&request).await;
+    let answer = client.next_stanza().expect("an answer");
+    let query = answer.find("query", ns::REGISTER).expect("a result").to_element();
+    Form::find_in(&query).expect("a form").get_bool(OFFLINE)
+}
+
+fn unregister(room: &str) -> String {
+    format!("<iq type='set' id='u' to='{room}'><query xmlns='jabber:iq:register'><remove/></query></iq>")
+}
+
+fn archived(room: &str, id: &str) -> String {
+    format!("{BODY}<stanza-id xmlns='urn:xmpp:sid:0' id='{id}' by='{room}'/>")
+}
+
+#[tokio::test]
+async fn a_member_switches_the_messages_on_and_off_as_siskin_does() {
+    let (mut story, mut phone) = Story::open().await;
+    assert_eq!(offered(&mut phone).await, Some(false));
+    assert_eq!(story.wakes(BODY).await, NOBODY);
+    phone.sends(&ask_for_messages(ROOM, "hag", true)).await;
+    assert_eq!(offered(&mut phone).await, Some(true));
+    assert_eq!(story.wakes(BODY).await, ["phone"]);
+    phone.sends(&unregister(ROOM)).await;
+    assert_eq!(offered(&mut phone).await, Some(false), "the membership stays");
+    assert_eq!(story.wakes(BODY).await, NOBODY);
+    for is_wanted in [true, false] {
+        phone.sends(&ask_for_messages(ROOM, "hag", is_wanted)).await;
+        assert_eq!(offered(&mut phone).await, Some(is_wanted));
+    }
+}
+
+#[tokio::test]
+async fn only_somebody_who_could_enter_as_a_member_may_ask() {
+    let (mut story, mut phone) = Story::open().await;
+    let mut visitor = story.server.occupant("wiccarocks@localhost/a", SECOND).await;
+    assert_eq!(offered(&mut visitor).await, None);
+    let request = ask_for_messages(ROOM, "other", true);
+    assert_eq!(refused(&mut visitor, &request).await, Condition::NotAllowed);
+
+    phone.sends(&ask_for_messages(ROOM, "hag", true)).await;
+    let password = [
+        ("muc#roomconfig_passwordprotectedroom", "1"),
+        ("muc#roomconfig_roomsecret", "cauldron"),
+    ];
+    story.crone.sends(&configure(&password)).await;
+    assert_eq!(story.wakes(BODY).await, NOBODY);
+    assert_eq!(offered(&mut phone).await, None);
+}
+
+#[tokio::test]
+async fn a_closed_app_is_woken_for_what_people_say_and_reads_it_once_in_the_room() {
+    let mut story = Story::with_closed_app(ROOM).await;
+    for inside in [
+        "<composing xmlns='http://jabber.org/protocol/chatstates'/>",
+        "<displayed xmlns='urn:xmpp:chat-markers:0' id='1'/>",
+        "<subject>Toil</subject>",
+        "<body>gone</body><no-store xmlns='urn:xmpp:hints'/>",
+    ] {
+        assert_eq!(story.wakes(inside).await, NOBODY, "{inside}");
+    }
+    assert_eq!(story.wakes(BODY).await, ["phone"]);
+    let (mut phone, waiting) = story.logs_in(PHONE).await;
+    phone.sends(&join(&format!("{ROOM}/hag"))).await;
+    assert_eq!((waiting, texts(&mut phone)), (0, 1));
+    assert_eq!(story.wakes(BODY).await, NOBODY);
+    assert_eq!(texts(&mut phone), 1);
+}
+
+#[tokio::test]
+async fn a_desktop_in_the_room_does_not_keep_the_phone_asleep() {
+    for is_archived in ["1", "0"] {
+        let mut story = Story::with_closed_app(ROOM).await;
+        let archive = [("muc#roomconfig_enablelogging", is_archived)];
+        story.crone.sends(&configure(&archive)).await;
+        let mut desktop = story.server.occupant(DESKTOP, &format!("{ROOM}/hag")).await;
+        assert_eq!(story.wakes(BODY).await, ["phone"]);
+        assert_eq!(texts(&mut desktop), 1);
+        says(&mut desktop, BODY).await;
+        assert_eq!(story.wakes("").await, NOBODY, "the member has written it");
+    }
+}
+
+#[tokio::test]
+async fn messages_that_no_archive_has_wait_for_the_next_login_and_leave_room_for_contacts() {
+    let mut story = Story::with_closed_app(ROOM).await;
+    let harness = &story.server.harness;
+    let mut settings = Arc::unwrap_or_clone(harness.settings.load_full());
+    settings.offline.max_messages = 20;
+    harness.settings.store(settings.into());
+    harness.make_contacts("hag66@localhost", "crone1@localhost").await;
+    let no_archive = [("muc#roomconfig_enablelogging", "0")];
+    story.crone.sends(&configure(&no_archive)).await;
+    // The contact request has woken the phone.
+    story.wakes("").await;
+    for _ in 0..12 {
+        assert_eq!(story.wakes(BODY).await, ["phone"]);
+    }
+    let chat = format!("<message type='chat' to='hag66@localhost'>{BODY}</message>");
+    for _ in 0..10 {
+        story.crone.sends(&chat).await;
+    }
+    let (mut phone, waiting) = story.logs_in(PHONE).await;
+    assert_eq!(waiting, 5 + 10);
+    phone.sends(&join(&format!("{ROOM}/hag"))).await;
+    assert_eq!(texts(&mut phone), 12 - 5, "the history repeats none");
+    phone.leaves().await;
+    assert_eq!(story.logs_in(PHONE).await.1, 0);
+}
+
+#[tokio::test]
+async fn the_messages_end_with_the_membership_and_with_a_block() {
+    for (affiliation, expected) in [("admin", 1), ("none", 0), ("outcast", 0)] {
+        let mut story = Story::with_closed_app(ROOM).await;
+        story.affiliate("hag66@localhost", affiliation).await;
+        assert_eq!(story.wakes(BODY).await.len(), expected, "{affiliation}");
+        story.affiliate("hag66@localhost", "member").await;
+        assert_eq!(story.wakes(BODY).await.len(), expected, "after {affiliation}");
+    }
+    for blocked in [ROOM, FIRST] {
+        let mut story = Story::with_closed_app(ROOM).await;
+        let mut desktop = story.server.online(DESKTOP).await;
+        let block = format!("<block xmlns='urn:xmpp:blocking'><item jid='{blocked}'/></block>");
+        desktop.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
+        assert_eq!(story.wakes(BODY).await, NOBODY, "{blocked}");
+    }
+}
+
+#[tokio::test]
+async fn a_member_of_a_group_gets_the_messages_while_in_the_group() {
+    let (mut story, mut phone) = Story::open().await;
+    story.affiliate("hag66@localhost", "none").await;
+    let router = story.server.harness.router.clone();
+    let group = TestGroup::create(&router, "localhost", GROUP, ShownTo::Nobody, &[]).await;
+    group.add(&[&jid("hag66@localhost")]).await;
+    appoint_group(&story.server).await;
+    phone.sends(&ask_for_messages(ROOM, "hag", true)).await;
+    assert_eq!(story.wakes(BODY).await, ["phone"]);
+    group.remove(&jid("hag66@localhost")).await;
+    notice_changes(&story.server).await;
+    assert_eq!(story.wakes(BODY).await, NOBODY);
+}
+
+#[tokio::test]
+async fn a_member_of_another_server_gets_messages_at_the_bare_jid_only_while_absent() {
+    const FAR: &str = "hecate@far.example";
+    let (mut story, _phone) = Story::open().await;
+    story.affiliate(FAR, "member").await;
+    let from_far = |xml: String| xml.replacen(" to=", &format!(" from='{FAR}/phone' to="), 1);
+    let Story { server, others, crone } = &mut story;
+    let mut recipients = async |stanza: String| {
+        server.harness.arrives(&stanza).await;
+        server.harness.router.settled().await;
+        others.skip();
+        says(crone, BODY).await;
+        let sent = others.take().into_iter();
+        let sent = sent.filter(|stanza| stanza.kind == Kind::Message(MessageType::Groupchat));
+        Vec::from_iter(sent.filter_map(|stanza| stanza.to))
+    };
+    let request = from_far(ask_for_messages(ROOM, "hecate", true));
+    assert_eq!(recipients(request).await, [jid(FAR)]);
+    // Prosody wakes the phone, and returns this.
+    let error = "<error type='cancel'><service-unavailable xmlns='urn:ietf:params:xml:ns:xmpp-stanzas'/></error>";
+    let bounce = format!("<message type='error' from='{FAR}' to='{FIRST}'>{error}</message>");
+    assert_eq!(recipients(bounce).await, [jid(FAR)]);
+    let entry = from_far(join(&format!("{ROOM}/hecate")));
+    assert_eq!(recipients(entry).await, [jid(&format!("{FAR}/phone"))]);
+}
+
+#[tokio::test]
+async fn a_room_of_another_server_wakes_the_phone_only_after_a_registration() {
+    const BARE: &str = "hag66@localhost";
+    let story = Story::with_closed_app(FAR_ROOM).await;
+    let author = format!("{FAR_ROOM}/macbeth");
+    assert_eq!(story.arrives(&author, BARE, &archived(FAR_ROOM, "1")).await, ["phone"]);
+    assert_eq!(story.arrives(&author, BARE, BODY).await, ["phone"]);
+    story.others.receive_nothing();
+    let (mut phone, waiting) = story.logs_in(PHONE).await;
+    assert_eq!(waiting, 1, "the one that no archive has");
+    phone.sends(&unregister(FAR_ROOM)).await;
+    phone.leaves().await;
+    story.others.skip();
+    for stranger in [author.as_str(), "other@rooms.example/macbeth"] {
+        assert_eq!(story.arrives(stranger, BARE, BODY).await, NOBODY);
+        let error = story.others.take().pop().expect("an error");
+        assert!(error.to_xml().contains("<service-unavailable"), "{stranger}");
+    }
+}
+
+#[tokio::test]
+async fn a_phone_is_woken_once_for_what_desktops_get_in_a_room_of_another_server() {
+    let story = Story::with_closed_app(FAR_ROOM).await;
+    let laptop = "hag66@localhost/laptop";
+    let own = format!("{FAR_ROOM}/hag at work");
+    let mut desktop = story.server.occupant(DESKTOP, &own).await;
+    let _laptop = story.server.occupant(laptop, &own).await;
+    let (author, message) = (format!("{FAR_ROOM}/macbeth"), archived(FAR_ROOM, "1"));
+    assert_eq!(story.arrives(&author, DESKTOP, &message).await, ["phone"]);
+    assert_eq!(story.arrives(&author, laptop, &message).await, NOBODY);
+    assert_eq!(texts(&mut desktop), 1);
+    assert_eq!(story.arrives(&own, DESKTOP, BODY).await, NOBODY);
+    let history = format!("{BODY}<delay xmlns='urn:xmpp:delay' from='{FAR_ROOM}' stamp='2002-10-13T23:58:37Z'/>");
+    assert_eq!(story.arrives(&author, DESKTOP, &history).await, NOBODY);
+}
+
+/// The rooms of Snikket send their messages unasked. The app sees that in the form, and submits nothing.
+#[tokio::test]
+async fn the_form_of_a_room_counts_as_a_registration_if_the_user_has_entered_it() {
+    let (story, mut phone) = Story::open().await;
+    phone.sends(&join(&format!("{FAR_ROOM}/hag"))).await;
+    let rooms = [(FAR_ROOM, 1), ("spam@rooms.example", 0)];
+    for (room, _) in rooms {
+        let field = format!("<field var='{OFFLINE}' type='boolean'><value>1</value></field>");
+        let form = format!("<registered/><username>hag</username><x xmlns='jabber:x:data' type='result'>{field}</x>");
+        let query = format!("<query xmlns='jabber:iq:register'>{form}</query>");
+        let answer = format!("<iq type='result' id='r' from='{room}' to='{PHONE}'>{query}</iq>");
+        story.server.harness.arrives(&answer).await;
+    }
+    phone.leaves().await;
+    for (room, expected) in rooms {
+        let woken = story.arrives(&format!("{room}/macbeth"), "hag66@localhost", BODY).await;
+        assert_eq!(woken.len(), expected, "{room}");
+    }
+}
