@@ -5,10 +5,12 @@
 //! terminal). A script names the step that fails. `README.md` in this directory lists what each client needs from a
 //! server.
 
+mod aioxmpp;
 mod go_sendxmpp;
 mod javascript;
 mod profanity;
 mod slixmpp;
+mod smack;
 mod terminal;
 mod test_server;
 mod tokio_xmpp;

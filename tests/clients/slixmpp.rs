@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result};
 use tests::support::tools;
 
-use crate::test_server::{Script, Security, TestServer};
+use crate::test_server::{DEBIAN_PYTHON, Script, Security, TestServer};
 
 #[test]
 fn by_starttls() -> Result<()> {
@@ -18,6 +18,25 @@ fn by_direct_tls() -> Result<()> {
 #[test]
 fn several_devices_of_one_user() -> Result<()> {
     TestServer::start(Security::DirectTls)?.run_script(script("devices.py")?)
+}
+
+#[test]
+fn asks_somebody_who_is_no_contact() -> Result<()> {
+    TestServer::start(Security::DirectTls)?.run_script(script("queries.py")?)
+}
+
+#[test]
+fn moderates_a_room() -> Result<()> {
+    TestServer::start(Security::StartTls)?.run_script(script("moderation.py")?)
+}
+
+/// Debian 12 has version 1.8, which knows only the old form of moderation.
+#[test]
+fn moderates_a_room_in_the_version_of_debian() -> Result<()> {
+    TestServer::start(Security::StartTls)?.run_script(Script {
+        program: DEBIAN_PYTHON.into(),
+        ..script("moderation.py")?
+    })
 }
 
 #[test]

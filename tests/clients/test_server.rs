@@ -12,6 +12,9 @@ use tests::support::process::{DOMAIN, Home, Server};
 /// Timeout for a whole script. Each of its steps has a shorter one.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(480);
 
+/// The Python that finds the libraries from Debian's packages.
+pub(crate) const DEBIAN_PYTHON: &str = "/usr/bin/python3";
+
 /// Juliet's password at the start. The last step changes it.
 pub(crate) const JULIET_PASSWORD: &str = "a rose by any other name";
 /// Romeo's password.
@@ -86,6 +89,11 @@ impl TestServer {
 
     pub(crate) fn certificate(&self) -> Result<PathBuf> {
         self.server.certificate()
+    }
+
+    /// Runs a command of the server's administrator.
+    pub(crate) fn hearth(&self, arguments: &[&str]) -> Result<()> {
+        self.server.home().hearth(arguments, "").map(|_| ())
     }
 
     /// Adds the end of the server's log to an error.
