@@ -208,7 +208,7 @@ async fn a_closed_connection_is_opened_again_for_the_next_message() {
 
 #[tokio::test]
 async fn both_servers_trace_a_message_and_the_error_for_it() {
-    let (servers, mut juliet, _romeo) = two_people(&without_certificates(), false).await;
+    let (servers, mut juliet, _romeo) = two_people(&Settings::default(), true).await;
     let message = "<message to='example.net' type='chat' id='a'><body>Who is there?</body></message>";
     juliet.sends(message).await;
     juliet.waits().await;
