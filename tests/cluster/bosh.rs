@@ -58,7 +58,7 @@ async fn any_server_takes_the_requests_of_a_web_client() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_outlives_the_drain_of_a_server_that_passes_its_request_on() -> Result<()> {
-    let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &[]).await?;
+    let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &["romeo"]).await?;
     let address = |number| {
         fleet
             .server(number)?

@@ -38,7 +38,7 @@ async fn five_servers_started_at_once_form_one_cluster() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_joining_server_does_not_ask_the_operator_for_a_key_that_it_gets_by_itself() -> Result<()> {
-    let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &[]).await?;
+    let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &["romeo"]).await?;
     let home = fleet.server(2)?.home();
     let (key, log) = (home.data().join("secret.key"), home.log_file());
     fleet.run(2, &["property", "set", "mail.password", "a secret"])?;
