@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use protocol::ns;
 use testkit::{
     other_servers::OtherServers,
     server::Server,
@@ -32,4 +33,37 @@ async fn the_app_of_a_client_that_has_lost_its_connection_is_woken() {
     };
     let pubsub = notification.find("pubsub", "http://jabber.org/protocol/pubsub");
     assert!(pubsub.is_some(), "{}", notification.to_xml());
+}
+
+#[tokio::test]
+async fn a_client_with_push_is_asked_at_once_to_acknowledge_a_message() {
+    let server = Server::start().await;
+    let mut romeo = server.user("romeo").await;
+    let mut juliet = server.user("juliet").await;
+    let enable = "<enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/>";
+    juliet.ask("set", None, enable).await;
+    let session = server.router.directory().find(&juliet.jid).expect("she is online");
+
+    // Without stream management, it is enough that the socket takes the message.
+    romeo.send(chat(&juliet.jid, 1)).await;
+    juliet.message().await;
+    juliet.all().await;
+    assert!(!session.has_unconfirmed());
+
+    let mut juliet = SmClient::enable(juliet).await;
+    // The second request comes although the first one has no answer.
+    for number in [2, 3] {
+        romeo.send(chat(&juliet.jid, number)).await;
+        assert_eq!(juliet.bodies(1).await, [number]);
+        juliet
+            .wire
+            .send(format!("<r xmlns='{}'/>", ns::STREAM_MANAGEMENT))
+            .await;
+        assert_eq!(juliet.wire.element().await.name, "r");
+        assert_eq!(juliet.wire.element().await.name, "a");
+        assert!(session.has_unconfirmed());
+    }
+    juliet.acknowledge().await;
+    juliet.ask_ack().await;
+    assert!(!session.has_unconfirmed());
 }

@@ -188,10 +188,10 @@ impl Default for MulticastSettings {
 /// Text of the last message in a push notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum PushText {
-    /// No text.
-    #[default]
+    /// No text. Most apps for iOS then show nothing.
     None,
     /// The words "New message".
+    #[default]
     Placeholder,
     /// The text of the message.
     Full,

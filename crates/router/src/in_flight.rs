@@ -255,6 +255,14 @@ impl InFlight {
         freed
     }
 
+    /// Records that a session without a connection has dropped its copies, and all rows that came with it from another
+    /// node. Returns the rows that no session has now, with the nodes to notify.
+    pub(crate) fn drop_copies(&self, session: u64) -> Vec<(LogId, Origins)> {
+        let freed = self.disconnect(session);
+        self.state.lock().copies.insert(session, Vec::new());
+        freed
+    }
+
     /// Records that a session has a connection again. Its copies are in flight again.
     pub(crate) fn reconnect(&self, session: u64) {
         let mut state = self.state.lock();
@@ -367,6 +375,15 @@ impl InFlight {
             .rows
             .get(&row)
             .is_some_and(|entry| !entry.local.is_empty())
+    }
+
+    /// Rows that were sent to a node and that it has not released, in order.
+    pub(crate) fn sent_to(&self, node: u64) -> Vec<LogId> {
+        let state = self.state.lock();
+        let sent = state.rows.iter().filter(|(_, entry)| entry.sent_to.contains(&node));
+        let mut rows: Vec<LogId> = sent.map(|(row, _)| *row).collect();
+        rows.sort_unstable();
+        rows
     }
 
     /// Other nodes that the row was sent to, if no session here has it. Empty for any other row.

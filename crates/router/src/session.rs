@@ -24,6 +24,7 @@ use crate::{
     archive_reads::ArchiveReads,
     carbons::CopiedMessages,
     peers::{Backlog, ClusterState, SessionSnapshot, frame},
+    push::Unconfirmed,
     recent_recipients::RecentRecipients,
     slow_stanzas::SlowStanzas,
 };
@@ -49,6 +50,9 @@ pub struct Session {
     pub pending_acks: PendingAcks,
     /// Stanzas of the client that wait for the database.
     pub(crate) slow_stanzas: SlowStanzas,
+    /// Stanzas that wake the device unless its client acknowledges them.
+    pub(crate) unconfirmed: Unconfirmed,
+    pub(crate) sleep: crate::sleep::SleepState,
     /// Traffic and state of the stream.
     pub stats: SessionStats,
     /// Recording of the session's stanzas, while an administrator inspects it.
@@ -144,6 +148,8 @@ impl Session {
             backlog: Backlog::default(),
             pending_acks: PendingAcks::default(),
             slow_stanzas: SlowStanzas::default(),
+            unconfirmed: Unconfirmed::default(),
+            sleep: crate::sleep::SleepState::default(),
             stats: SessionStats::default(),
             capture: StanzaCapture::default(),
             priority: AtomicI16::new(UNAVAILABLE),
@@ -263,7 +269,7 @@ impl Session {
                 .iter()
                 .map(|(to, excess)| (to.to_string(), *excess))
                 .collect(),
-            recipients: self.recipients.lock().iter().map(Jid::to_string).collect(),
+            recipients: self.informed(),
             flags: self.flags.lock().iter().map(|flag| flag.clone().into_owned()).collect(),
         }
     }
@@ -317,6 +323,7 @@ impl Session {
     /// Records that the client has a connection: a new one, or one that continues its stream.
     pub fn set_connected(&self) {
         self.stats.set_connected(true);
+        self.unconfirmed.reconnect();
         self.account.in_flight().reconnect(self.generation);
         self.inbox.set_away(false);
     }

@@ -3,17 +3,18 @@
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, args, key};
 use crate::{AccountId, Clock, StorageError};
 
 /// ID of a client's registration at a push service. Each registration gets a new one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PushServiceId(i64);
 
 /// A client's registration at a push service.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PushService {
     /// The id.
     pub id: PushServiceId,
@@ -23,10 +24,21 @@ pub struct PushService {
     pub node: String,
     /// Resource of the client.
     pub resource: String,
+    /// Id of the client: see [`PushDevice::client`].
+    pub client: String,
     /// Form that the service gets with each notification, in XML. It may contain a secret.
     pub options: Option<Vec<u8>>,
     /// Whether the last notification failed.
     pub is_failing: bool,
+}
+
+/// The device that a registration belongs to.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct PushDevice<'a> {
+    /// Resource of its session.
+    pub resource: &'a str,
+    /// Id that its client keeps from one login to the next (XEP-0388), of at most 1,023 bytes. Empty if it has none.
+    pub client: &'a str,
 }
 
 impl fmt::Debug for PushService {
@@ -52,7 +64,9 @@ impl PushServices {
     pub const MAX_PER_ACCOUNT: i64 = 16;
     /// Maximum size of the options in bytes.
     pub const OPTIONS_MAX_BYTES: usize = 4096;
-    /// Time after which a registration is deleted if all notifications failed, in microseconds: a week.
+    /// Number of failures without a success in between that end a registration: see [`PushServices::failed`].
+    pub const FAILURES_MAX: i64 = 16;
+    /// Time for which a service may be down before its registrations end, in microseconds: a week.
     pub const FAILING_MAX_MICROS: i64 = 7 * 24 * 60 * 60 * 1_000_000;
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
@@ -66,11 +80,11 @@ impl PushServices {
         account: AccountId,
         service: &str,
         node: &str,
-        resource: &str,
+        device: &PushDevice<'_>,
         options: Option<&[u8]>,
     ) -> Result<(), StorageError> {
-        const ADD: &str = "INSERT INTO push_services (account_id, service, node, resource, options) \
-                           VALUES (?, ?, ?, ?, ?)";
+        const ADD: &str = "INSERT INTO push_services (account_id, service, node, resource, client, options) \
+                           VALUES (?, ?, ?, ?, ?, ?)";
         const SURPLUS: &str = "SELECT id FROM push_services WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
         let service = key(
             StaticText("the push service's address, in bytes,"),
@@ -87,7 +101,8 @@ impl PushServices {
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         tx.execute(DISABLE_NODE, args![account, service, node]).await?;
-        tx.execute(ADD, args![account, service, node, resource, options])
+        let PushDevice { resource, client } = *device;
+        tx.execute(ADD, args![account, service, node, resource, client, options])
             .await?;
         let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT]).await?;
         if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
@@ -111,38 +126,40 @@ impl PushServices {
     /// Reads the account's registrations, the oldest first.
     #[crate::boxed]
     pub async fn list(&self, account: AccountId) -> Result<Vec<PushService>, StorageError> {
-        const LIST: &str = "SELECT id, service, node, resource, options, failing_since FROM push_services \
+        const LIST: &str = "SELECT id, service, node, resource, options, failing_since, client FROM push_services \
                             WHERE account_id = ? ORDER BY id";
         let rows = self.db.rows(LIST, args![account]).await?;
         rows.iter().map(PushService::read).collect()
     }
 
+    /// Records that the client of a registration has a new resource.
+    #[crate::boxed]
+    pub async fn set_resource(&self, id: PushServiceId, resource: &str) -> Result<(), StorageError> {
+        let update = "UPDATE push_services SET resource = ? WHERE id = ?";
+        self.db.execute(update, args![resource, id.0]).await.map(|_| ())
+    }
+
     /// Records that a service has accepted a notification.
     #[crate::boxed]
     pub async fn succeeded(&self, id: PushServiceId) -> Result<(), StorageError> {
-        let update = "UPDATE push_services SET failing_since = NULL WHERE id = ?";
+        let update = "UPDATE push_services SET failing_since = NULL, failures = 0, refusals = 0 WHERE id = ?";
         self.db.execute(update, args![id.0]).await.map(|_| ())
     }
 
-    /// Records that a notification failed for a reason that may pass. Deletes the registration if all have failed for
-    /// [`PushServices::FAILING_MAX_MICROS`].
+    /// Records that a notification failed. `is_refusal`: the service does not want it; otherwise it may be down.
+    ///
+    /// Deletes the registration after [`PushServices::FAILURES_MAX`] refusals, or after as many failures of any kind
+    /// that began at least [`PushServices::FAILING_MAX_MICROS`] ago.
     #[crate::boxed]
-    pub async fn failed(&self, id: PushServiceId) -> Result<(), StorageError> {
-        let now = self.clock.now_micros();
-        let mark = "UPDATE push_services SET failing_since = ? WHERE id = ? AND failing_since IS NULL";
-        self.db.execute(mark, args![now, id.0]).await?;
-        let delete = "DELETE FROM push_services WHERE id = ? AND failing_since <= ?";
-        self.db
-            .execute(delete, args![id.0, now - Self::FAILING_MAX_MICROS])
-            .await
-            .map(|_| ())
-    }
-
-    /// Deletes a registration that its service refuses.
-    #[crate::boxed]
-    pub async fn remove(&self, id: PushServiceId) -> Result<(), StorageError> {
-        let delete = "DELETE FROM push_services WHERE id = ?";
-        self.db.execute(delete, args![id.0]).await.map(|_| ())
+    pub async fn failed(&self, id: PushServiceId, is_refusal: bool) -> Result<(), StorageError> {
+        const COUNT: &str = "UPDATE push_services SET failing_since = COALESCE(failing_since, ?), \
+                             failures = failures + 1, refusals = refusals + ? WHERE id = ?";
+        const DELETE: &str = "DELETE FROM push_services \
+                              WHERE id = ? AND (refusals >= ? OR (failures >= ? AND failing_since <= ?))";
+        let (now, max) = (self.clock.now_micros(), Self::FAILURES_MAX);
+        self.db.execute(COUNT, args![now, i64::from(is_refusal), id.0]).await?;
+        let values = args![id.0, max, max, now - Self::FAILING_MAX_MICROS];
+        self.db.execute(DELETE, values).await.map(|_| ())
     }
 }
 
@@ -155,6 +172,7 @@ impl PushService {
             service: row.text(1)?,
             node: row.text(2)?,
             resource: row.text(3)?,
+            client: row.text(6)?,
             options: row.maybe_bytes(4)?,
             is_failing: row.maybe_int(5)?.is_some(),
         })

@@ -50,7 +50,7 @@ impl ConnectedStream {
         let (server, session) = (&self.server, &self.bound.session);
         self.bound.due.retain(|due| !server.discard_if_blocked(session, due));
         self.bound.hold_back(self.settings.held_presences);
-        // A device with push is woken unless its client acknowledges soon. An earlier request does not cover these stanzas.
+        // A device with push is woken unless it acknowledges soon. An earlier request does not cover these stanzas.
         let is_urgent = !self.bound.due.is_empty() && self.bound.session.has_unconfirmed();
         self.write_due();
         let must_ask = |outbox: &Outbox<Delivery>| {

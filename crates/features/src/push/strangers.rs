@@ -1,8 +1,10 @@
-//! Rates at which strangers may wake a user's devices. Their further messages wait without a notification.
+//! Rates at which strangers may wake a user's device. Their further messages wait without a notification.
+
+use std::hash::{BuildHasher, RandomState};
 
 use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use router::Trust;
-use storage::AccountId;
+use storage::{AccountId, PushService};
 use tokio::time::Instant;
 
 const REMOTE_DOMAIN: Rate = Rate::per(1, 600, 10);
@@ -12,7 +14,7 @@ const LOCAL_STRANGERS: Rate = Rate::per(1, 10, 300);
 
 pub(crate) const OF_STRANGERS: Limit = Limit {
     name: "push_strangers",
-    subject: "Push notifications for one user that strangers cause",
+    subject: "Push notifications for one device that strangers cause",
     unit: Unit::Count,
     bounds: &[
         ("all local strangers", Bound::Rate(LOCAL_STRANGERS)),
@@ -26,15 +28,20 @@ pub(crate) const OF_STRANGERS: Limit = Limit {
     excess: "The message waits without a notification.",
 };
 
-/// The rates of all accounts.
+/// Hash of an account, a service and a node. It stays the same when the client enables push again.
+type Device = u64;
+
+/// The rates of all devices.
 pub(super) struct StrangerRates {
-    by_origin: KeyedRate<(AccountId, String)>,
-    together: KeyedRate<(AccountId, Trust, bool)>,
+    hasher: RandomState,
+    by_origin: KeyedRate<(Device, String)>,
+    together: KeyedRate<(Device, Trust, bool)>,
 }
 
 impl Default for StrangerRates {
     fn default() -> Self {
         Self {
+            hasher: RandomState::new(),
             by_origin: KeyedRate::new(&OF_STRANGERS),
             together: KeyedRate::new(&OF_STRANGERS),
         }
@@ -43,16 +50,24 @@ impl Default for StrangerRates {
 
 impl StrangerRates {
     /// Counts a notification that a stranger of this origin causes. Returns false if there have been too many.
-    pub(super) fn try_spend(&self, account: AccountId, trust: Trust, is_young: bool, origin: &str) -> bool {
+    pub(super) fn try_spend(
+        &self,
+        account: AccountId,
+        device: &PushService,
+        trust: Trust,
+        is_young: bool,
+        origin: &str,
+    ) -> bool {
         let (of_origin, of_all) = match is_young || trust == Trust::RemoteStranger {
             true => (REMOTE_DOMAIN, REMOTE_STRANGERS),
             false => (LOCAL_SENDER, LOCAL_STRANGERS),
         };
-        let (key, now) = ((account, origin.to_owned()), Instant::now().into_std());
+        let device = self.hasher.hash_one((account, &device.service, &device.node));
+        let (key, now) = ((device, origin.to_owned()), Instant::now().into_std());
         self.by_origin.try_spend(&key, of_origin, now, 1).is_ok()
             && self
                 .together
-                .try_spend(&(account, trust, is_young), of_all, now, 1)
+                .try_spend(&(device, trust, is_young), of_all, now, 1)
                 .is_ok()
     }
 }

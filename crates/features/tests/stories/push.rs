@@ -1,19 +1,22 @@
 //! XEP-0357: Push Notifications.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use features::{PushSettings, PushText, Settings};
-use protocol::{Condition, Stanza, xep::data_forms::Form};
+use protocol::{Condition, Element, Stanza, xep::data_forms::Form};
 use router::Router;
-use storage::PushService;
+use storage::{PushDevice, PushService, PushServices};
 use testkit::{
     other_servers::OtherServers,
     refusals::refused,
-    test_rooms::RoomHarness,
+    test_rooms::{RoomHarness, join},
     test_router::{Client, Harness, jid},
 };
 
-use crate::offline::{JULIET, ROMEO, says};
+use crate::{
+    offline::{JULIET, ROMEO, says},
+    push_devices::pass,
+};
 
 const APP: &str = "push.example";
 const PUBSUB: &str = "http://jabber.org/protocol/pubsub";
@@ -52,6 +55,7 @@ struct Notification {
     id: String,
     node: String,
     summary: Form,
+    priority: Option<String>,
     options: Option<Form>,
 }
 
@@ -68,7 +72,7 @@ async fn with_texts() -> Harness {
     .await
 }
 
-async fn enables(client: &mut Client, node: &str, inside: &str) {
+pub(crate) async fn enables(client: &mut Client, node: &str, inside: &str) {
     let jid = client.session.jid.clone();
     client
         .asks(
@@ -96,6 +100,9 @@ async fn notification(app: &mut App) -> Notification {
         id: stanza.id.expect("a request has an id").to_string(),
         node: publish.get("node").expect("a node").to_owned(),
         summary: Form::find_in(payload).expect("a summary"),
+        priority: payload
+            .find("priority", "tigase:push:priority:0")
+            .map(Element::own_text),
         options: pubsub.find("publish-options", PUBSUB).and_then(Form::find_in),
     }
 }
@@ -127,9 +134,10 @@ async fn registered(harness: &Harness) -> Vec<PushService> {
     services.list(account.id).await.expect("the database answers")
 }
 
-/// Waits until the server has stored the answer of a service.
-async fn until(harness: &Harness, is_stored: impl Fn(&[PushService]) -> bool) {
-    while !is_stored(&registered(harness).await) {
+/// Waits until the answer of a service is in the database, and then in memory.
+async fn until(harness: &Harness, is_stored: impl Fn(&[Arc<PushService>]) -> bool) {
+    let account = harness.account("juliet@localhost").await;
+    while !account.loaded().is_some_and(|profile| is_stored(&profile.push())) {
         tokio::task::yield_now().await;
     }
 }
@@ -150,9 +158,10 @@ async fn a_message_for_an_offline_account_wakes_its_app() {
     assert_eq!(notification.summary.get("message-count"), Some("1"));
     assert_eq!(
         notification.text(),
-        None,
-        "the provider of the app must not read messages"
+        Some("New message"),
+        "apps for iOS need a text, and the provider of the app must not read messages"
     );
+    assert_eq!(notification.priority.as_deref(), Some("high"));
     assert_eq!(notification.summary.get("last-message-sender"), None);
     let options = notification.options.expect("the client's options");
     assert_eq!(options.get("secret"), Some("s3cret"));
@@ -178,27 +187,38 @@ async fn only_messages_that_no_client_shows_are_announced() {
 }
 
 #[tokio::test]
-async fn a_lost_client_is_woken_without_the_others() {
+async fn a_silent_service_does_not_hold_back_the_next_notification() {
+    let harness = with_texts().await;
+    let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
+    let mut juliet = harness.client(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.leaves().await;
+    says(&mut romeo, "juliet@localhost", "one").await;
+    assert_eq!(notification(&mut app).await.text(), Some("one"));
+    says(&mut romeo, "juliet@localhost", "two").await;
+    pass(Duration::from_secs(1)).await;
+    assert_eq!(notification(&mut app).await.text(), Some("two"));
+    assert!(
+        !registered(&harness).await[0].is_failing,
+        "the first one has not timed out"
+    );
+}
+
+#[tokio::test]
+async fn a_remote_room_that_the_user_is_in_is_no_stranger() {
     let harness = with_texts().await;
     let mut app = App::of(&harness);
-    let mut phone = harness.client("juliet@localhost/phone").await;
-    let mut tablet = harness.client("juliet@localhost/tablet").await;
-    enables(&mut phone, "phone", "").await;
-    enables(&mut tablet, "tablet", "").await;
-    let waits = |client: &Client, text: &str| {
-        let xml = format!("<message from='{ROMEO}'><body>{text}</body></message>");
-        let message = Stanza::parse(xml.as_bytes()).expect("a message");
-        let session = &client.session;
+    let mut juliet = harness.online(JULIET).await;
+    enables(&mut juliet, "n", "").await;
+    juliet.sends(&join("ball@muc.example/juliet")).await;
+    harness.router.on_disconnected(&juliet.session);
+    for text in ["chat"; 49].into_iter().chain(["last"]) {
+        let head = format!("type='groupchat' from='ball@muc.example/romeo' to='{JULIET}'");
         harness
-            .router
-            .announce_waiting(&session.account, Some(session), &message);
-    };
-    for (client, node) in [(&phone, "phone"), (&tablet, "tablet")] {
-        waits(client, node);
-        let notification = notification(&mut app).await;
-        assert_eq!((notification.node.as_str(), notification.text()), (node, Some(node)));
-        notification.accept(&app).await;
+            .arrives(&format!("<message {head}><body>{text}</body></message>"))
+            .await;
     }
+    assert_eq!(announced_until(&mut app, "last").await, 50);
 }
 
 #[tokio::test]
@@ -214,7 +234,6 @@ async fn a_slow_service_gets_later_messages_together() {
     let (mut announced, mut last) = (0, String::new());
     while announced < 4 {
         let notification = notification(&mut app).await;
-        assert!(app.next_stanza().is_none());
         let count = notification.summary.get("message-count").expect("a number");
         announced += count.parse::<u32>().expect("a number");
         last = notification.text().unwrap_or_default().to_owned();
@@ -225,7 +244,7 @@ async fn a_slow_service_gets_later_messages_together() {
 
 /// Notifications survive a bad hour of the service.
 #[tokio::test]
-async fn a_service_that_refuses_a_client_is_forgotten_and_one_that_is_down_is_not() {
+async fn a_registration_ends_only_when_its_service_refuses_it_again_and_again() {
     let harness = Harness::open().await;
     let (mut app, mut romeo) = (App::of(&harness), harness.client(ROMEO).await);
     let mut juliet = harness.client(JULIET).await;
@@ -237,6 +256,8 @@ async fn a_service_that_refuses_a_client_is_forgotten_and_one_that_is_down_is_no
         ("wait", "remote-server-timeout"),
         ("wait", "internal-server-error"),
         ("wait", "resource-constraint"),
+        ("cancel", "item-not-found"),
+        ("cancel", "policy-violation"),
     ] {
         says(&mut romeo, "juliet@localhost", "one").await;
         notification(&mut app).await.refuse(&app, kind, condition).await;
@@ -247,9 +268,14 @@ async fn a_service_that_refuses_a_client_is_forgotten_and_one_that_is_down_is_no
     }
     for condition in ["item-not-found", "feature-not-implemented", "not-allowed"] {
         enables(&mut juliet, "n", "").await;
-        says(&mut romeo, "juliet@localhost", "three").await;
-        notification(&mut app).await.refuse(&app, "cancel", condition).await;
-        until(&harness, <[PushService]>::is_empty).await;
+        for _ in 0..PushServices::FAILURES_MAX {
+            says(&mut romeo, "juliet@localhost", "three").await;
+            notification(&mut app).await.refuse(&app, "cancel", condition).await;
+        }
+        while juliet.session.has_push() {
+            tokio::task::yield_now().await;
+        }
+        assert!(registered(&harness).await.is_empty());
     }
 }
 
@@ -260,7 +286,7 @@ async fn no_account_and_no_room_here_can_be_a_push_service() {
     let rooms = RoomHarness::open().await;
     let harness = &rooms.harness;
     let (mut juliet, mut romeo) = (harness.client(JULIET).await, harness.client(ROMEO).await);
-    let (account, services) = (juliet.session.account.id, harness.router.storage().push_services());
+    let (account, services) = (juliet.session.account.clone(), harness.router.storage().push_services());
     for service in [
         ROMEO,
         "romeo@localhost",
@@ -272,12 +298,14 @@ async fn no_account_and_no_room_here_can_be_a_push_service() {
         let enable = format!("<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='{service}' node='n'/></iq>");
         assert_eq!(refused(&mut juliet, &enable).await, Condition::NotAllowed, "{service}");
         // An earlier version has stored it.
-        let stored = services.enable(account, service, "n", "balcony", None).await;
+        let device = PushDevice::default();
+        let stored = services.enable(account.id, service, "n", &device, None);
+        let stored = harness.router.change_push(&account, stored).await;
         stored.expect("the database answers");
     }
     juliet.leaves().await;
     says(&mut romeo, "juliet@localhost", "hi").await;
-    until(harness, <[PushService]>::is_empty).await;
+    until(harness, |found| found.iter().all(|found| found.is_failing)).await;
     romeo.receives_nothing();
 }
 

@@ -180,7 +180,7 @@ pub async fn announce_here(router: &Arc<Router>, announcement: &Announcement) ->
             .from(session.jid.to_domain());
         message.children.clone_from(&children);
         let delivery = Delivery::storable(message, router.storage().log().next_id());
-        if session.inbox.push(delivery).is_ok() {
+        if router.context().queue_watched(session, delivery).is_ok() {
             reached += 1;
         }
     }

@@ -114,6 +114,7 @@ impl Router {
             Frame::ProfileChanged { account } => {
                 if let Some(account) = self.accounts().cached(account) {
                     account.invalidate_profile();
+                    self.review_push(account);
                 }
             }
             Frame::ForgetAccount { account } => {

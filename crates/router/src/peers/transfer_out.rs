@@ -21,6 +21,8 @@ use crate::{Delivery, InboxEvent, Router, Session};
 /// Timeout for the new node to take the session over. Longer than that node's own timeout, so it expires only if the
 /// node has failed.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for a node to take a sleeping session. Otherwise the session waits in the database until this node is gone.
+const OFFER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for other nodes to report that they send nothing more. Stanzas of a slower node may be overtaken by later
 /// ones.
 const FLUSH_NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -111,6 +113,22 @@ impl Router {
         }
     }
 
+    /// Asks another node to take over a sleeping session. `state` is its record. Returns false if the session is still here.
+    pub(crate) async fn offer_session(self: &Arc<Self>, node: u64, session: &Arc<Session>, state: Vec<u8>) -> bool {
+        let stream = DetachedStream {
+            session: session.clone(),
+            undelivered: VecDeque::new(),
+            state,
+        };
+        let Some(offer) = self.start_transfer(node, stream).await else {
+            return true;
+        };
+        let request = frame::encode(&frame::Request::TakeSleeping { session: &offer });
+        let answers = self.cluster_state().peers().ask(vec![node], request, OFFER_TIMEOUT).await;
+        let mut answers = answers.into_iter().filter_map(|(node, answer)| frame::decode(node, &answer.ok()?));
+        answers.next() == Some(true) || self.cluster_state().outgoing_transfers.cancel(session).is_none()
+    }
+
     /// Starts the transfer and returns the answer with the session. Returns `None` if the answer is too large, for
     /// example with directed presence to many very long addresses. The session then ends.
     async fn start_transfer(self: &Arc<Self>, node: u64, stream: DetachedStream) -> Option<Bytes> {
@@ -124,6 +142,7 @@ impl Router {
             snapshot: session.snapshot(),
             is_replay_due: !session.inbox.has_all_stored(),
             state,
+            rooms: session.entered_rooms(),
         };
         let answer = frame::encode(&TransferReply::Session(Box::new(transferred)));
         if answer.len() > ANSWER_MAX_BYTES {
@@ -216,6 +235,7 @@ impl Router {
         // new entry.
         self.directory().remove(&session);
         session.retire();
+        self.give_up_on_acks(&session);
         if !self.transfer_waiting(&session, false) {
             let router = self.clone();
             tokio::spawn(async move {
@@ -255,6 +275,7 @@ impl Router {
         for session in moved {
             self.directory().remove(&session);
             session.retire();
+            self.give_up_on_acks(&session);
             self.transfer_waiting(&session, true);
         }
     }

@@ -1,17 +1,21 @@
 //! Push services (XEP-0357).
 
-use storage::{AccountId, PushService, PushServices, StorageError};
+use storage::{AccountId, PushDevice, PushService, PushServices, StorageError};
 
 use crate::Fixture;
 
 on_every_database!(
     a_registration_replaces_the_one_with_the_same_node,
     registrations_are_deleted_by_node_or_by_service,
-    a_service_that_fails_for_a_week_is_deleted,
+    a_registration_ends_after_many_refusals_or_a_week_of_failures,
     the_number_and_size_of_registrations_are_limited,
 );
 
 const SERVICE: &str = "push.example";
+
+fn device(resource: &str) -> PushDevice<'_> {
+    PushDevice { resource, client: "id" }
+}
 
 async fn list(g: &Fixture, account: AccountId) -> Vec<PushService> {
     g.storage.push_services().list(account).await.unwrap()
@@ -29,20 +33,32 @@ async fn a_registration_replaces_the_one_with_the_same_node(g: Fixture) {
     let services = g.storage.push_services();
     let juliet = g.account("juliet").await;
     services
-        .enable(juliet, SERVICE, "a", "old", Some(b"<x/>"))
+        .enable(juliet, SERVICE, "a", &device("old"), Some(b"<x/>"))
         .await
         .unwrap();
     let old = list(&g, juliet).await.remove(0);
     assert_eq!(old.options.as_deref(), Some(&b"<x/>"[..]));
-    services.enable(juliet, SERVICE, "A", "tablet", None).await.unwrap();
-    services.enable(juliet, SERVICE, "a", "new", None).await.unwrap();
+    services
+        .enable(juliet, SERVICE, "A", &device("tablet"), None)
+        .await
+        .unwrap();
+    services
+        .enable(juliet, SERVICE, "a", &device("new"), None)
+        .await
+        .unwrap();
     let found = list(&g, juliet).await;
     let resources: Vec<&str> = found.iter().map(|found| found.resource.as_str()).collect();
     assert_eq!(resources, ["tablet", "new"]);
     assert_eq!(found[1].options, None);
     // A late answer to the old registration does not concern the new one.
-    services.remove(old.id).await.unwrap();
-    assert_eq!(list(&g, juliet).await.len(), 2);
+    services.failed(old.id, true).await.unwrap();
+    assert_eq!(list(&g, juliet).await, found);
+    services.set_resource(found[1].id, "newer").await.unwrap();
+    let found = list(&g, juliet).await;
+    assert_eq!(
+        [&found[0].resource, &found[1].resource, &found[1].client],
+        ["tablet", "newer", "id"]
+    );
 }
 
 async fn registrations_are_deleted_by_node_or_by_service(g: Fixture) {
@@ -50,7 +66,10 @@ async fn registrations_are_deleted_by_node_or_by_service(g: Fixture) {
     let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
     for account in [juliet, romeo] {
         for (service, node) in [(SERVICE, "a"), (SERVICE, "b"), ("other.example", "a"), (SERVICE, "c")] {
-            services.enable(account, service, node, "phone", None).await.unwrap();
+            services
+                .enable(account, service, node, &device("phone"), None)
+                .await
+                .unwrap();
         }
     }
     services.disable(juliet, SERVICE, Some("a")).await.unwrap();
@@ -63,24 +82,36 @@ async fn registrations_are_deleted_by_node_or_by_service(g: Fixture) {
     assert_eq!(nodes(&g, romeo).await.len(), 4);
 }
 
-async fn a_service_that_fails_for_a_week_is_deleted(g: Fixture) {
+async fn a_registration_ends_after_many_refusals_or_a_week_of_failures(g: Fixture) {
     let services = g.storage.push_services();
     let juliet = g.account("juliet").await;
-    services.enable(juliet, SERVICE, "a", "phone", None).await.unwrap();
-    let id = list(&g, juliet).await[0].id;
-    services.failed(id).await.unwrap();
-    assert!(list(&g, juliet).await[0].is_failing);
+    services
+        .enable(juliet, SERVICE, "a", &device("phone"), None)
+        .await
+        .unwrap();
+    let fail = async |times, is_refusal| {
+        let id = list(&g, juliet).await[0].id;
+        for _ in 0..times {
+            services.failed(id, is_refusal).await.unwrap();
+        }
+        list(&g, juliet).await.pop()
+    };
+    let max = PushServices::FAILURES_MAX;
+    assert!(fail(max, false).await.unwrap().is_failing);
     g.time.advance(PushServices::FAILING_MAX_MICROS - 1);
-    services.failed(id).await.unwrap();
-    services.succeeded(id).await.unwrap();
+    services.succeeded(fail(max - 1, true).await.unwrap().id).await.unwrap();
     assert!(!list(&g, juliet).await[0].is_failing);
-    // The week begins again.
+    // The counts and the week begin again.
     g.time.advance(1);
-    services.failed(id).await.unwrap();
-    assert_eq!(list(&g, juliet).await.len(), 1);
+    assert!(fail(1, true).await.is_some());
     g.time.advance(PushServices::FAILING_MAX_MICROS);
-    services.failed(id).await.unwrap();
-    assert!(list(&g, juliet).await.is_empty());
+    assert!(fail(max - 2, false).await.is_some());
+    assert_eq!(fail(1, false).await, None);
+    services
+        .enable(juliet, SERVICE, "a", &device("phone"), None)
+        .await
+        .unwrap();
+    assert_eq!(fail(max, true).await, None);
 }
 
 async fn the_number_and_size_of_registrations_are_limited(g: Fixture) {
@@ -88,14 +119,17 @@ async fn the_number_and_size_of_registrations_are_limited(g: Fixture) {
     let juliet = g.account("juliet").await;
     for number in 0..=PushServices::MAX_PER_ACCOUNT {
         let node = number.to_string();
-        services.enable(juliet, SERVICE, &node, "phone", None).await.unwrap();
+        services
+            .enable(juliet, SERVICE, &node, &device("phone"), None)
+            .await
+            .unwrap();
     }
     let found = nodes(&g, juliet).await;
     assert_eq!(found.len(), 16);
     assert_eq!(found[0], "push.example/1");
     let long = "x".repeat(PushServices::OPTIONS_MAX_BYTES + 1);
     for (node, options) in [(&long[..1024], None), ("a", Some(long.as_bytes()))] {
-        let refused = services.enable(juliet, SERVICE, node, "phone", options).await;
+        let refused = services.enable(juliet, SERVICE, node, &device("phone"), options).await;
         assert!(matches!(refused, Err(StorageError::TooLarge { .. })), "{refused:?}");
     }
 }

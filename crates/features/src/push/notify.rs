@@ -1,0 +1,126 @@
+//! Notifications for the push service of one device, and its answers.
+
+use std::{pin::pin, sync::Arc, time::Duration};
+
+use protocol::{
+    Condition, ErrorType, IqType, Jid, Stanza, StanzaError, ns, stream::tree, xep::push_notifications::Summary,
+};
+use router::{Account, Context, RequestError, Step, Trace};
+use storage::{PushService, PushServiceId};
+use tokio::time::timeout;
+
+use super::{can_be_service, jobs::Jobs};
+
+/// Time that a push service has to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for which the next notification waits for the answer to the one before, and again for the database.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// Sends the notifications of one registration.
+#[derive(Clone)]
+pub(super) struct Notifier {
+    pub(super) cx: Context,
+    pub(super) account: Arc<Account>,
+    pub(super) device: Arc<PushService>,
+}
+
+impl Notifier {
+    /// Sends this summary, and then those that arrive meanwhile.
+    pub(super) async fn run(self, jobs: Arc<Jobs<PushServiceId>>, first: Summary) {
+        let (account, id) = (self.account.id, self.device.id);
+        let (mut next, mut traces) = (Some(first), Vec::new());
+        while let Some(summary) = next {
+            if self.registration().is_none() {
+                return jobs.stop(account, &id);
+            }
+            jobs.take_traces(account, id, &mut traces);
+            if let Some(result) = self.send(&summary, || jobs.has_next(account, &id)).await {
+                traces.drain(..).for_each(|trace| self.trace(trace, &result));
+                // The answer is stored even if this task goes on.
+                let _ = timeout(WAIT_MAX, tokio::spawn(self.clone().record(result))).await;
+            }
+            next = jobs.next(account, &id);
+        }
+    }
+
+    /// Records the answer of the service in the trace of a message. The text of an error may quote the notification.
+    fn trace(&self, trace: Trace, result: &Result<(), RequestError>) {
+        let service = &self.device.service;
+        let (step, detail) = match result {
+            Ok(()) => (Step::PushAccepted, service.clone()),
+            Err(RequestError::Refused(error)) => {
+                (Step::PushFailed, format!("{} ({service})", error.condition.as_str()))
+            }
+            Err(error) => (Step::PushFailed, format!("{error} ({service})")),
+        };
+        self.cx.trace_device(trace, step, &self.device.resource, &detail);
+    }
+
+    /// The registration as it is now; `None` if it was removed.
+    fn registration(&self) -> Option<Arc<PushService>> {
+        let all = self.account.loaded()?.push();
+        all.iter().find(|device| device.id == self.device.id).cloned()
+    }
+
+    /// Sends a notification and returns the answer. Returns `None` if the service is slow and the next one is due.
+    async fn send(&self, summary: &Summary, is_next_due: impl Fn() -> bool) -> Option<Result<(), RequestError>> {
+        let Some(notification) = self.notification(summary) else {
+            return Some(Err(RequestError::Refused(Condition::JidMalformed.into())));
+        };
+        let mut request = pin!(self.cx.request(notification, ANSWER_TIMEOUT));
+        loop {
+            match timeout(WAIT_MAX, &mut request).await {
+                Ok(answer) => return Some(answer.map(|_| ())),
+                Err(_) if is_next_due() => return None,
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// The request for the service; `None` if the present rules refuse its address.
+    fn notification(&self, summary: &Summary) -> Option<Stanza> {
+        let options = self.device.options.as_deref();
+        let options = options.and_then(|xml| tree::parse(xml, ns::CLIENT).ok());
+        let to = self.device.service.parse::<Jid>().ok();
+        let to = to.filter(|to| can_be_service(&self.cx, to))?;
+        let request = Stanza::iq(IqType::Set).from(self.account.jid.to_domain()).to(to);
+        Some(request.child(&summary.publish_to(&self.device.node, options)))
+    }
+
+    /// Counts the answer of the service, and stores it unless all was well before, too.
+    async fn record(self, result: Result<(), RequestError>) {
+        let Self { cx, account, device } = &self;
+        let is_refusal = matches!(&result, Err(RequestError::Refused(error)) if !may_pass(error));
+        let label = match &result {
+            Ok(()) => "accepted",
+            Err(_) if is_refusal => "refused",
+            Err(_) => "failed",
+        };
+        monitoring::PUSH_NOTIFICATIONS.with(label).increment();
+        let services = cx.storage().push_services();
+        let stored = match &result {
+            Ok(()) if self.registration().is_none_or(|device| !device.is_failing) => return,
+            Ok(()) => cx.change_push(account, services.succeeded(device.id)).await,
+            Err(error) => {
+                tracing::debug!(target: "push", service = device.service, %error, "a push service was not notified");
+                cx.change_push(account, services.failed(device.id, is_refusal)).await
+            }
+        };
+        if let Err(error) = stored {
+            tracing::warn!(target: "push", %error, "could not store the answer of a push service");
+        }
+    }
+}
+
+/// Whether an error says that the service cannot be reached, or cannot answer now. With any other, it does not want
+/// notifications for this client.
+fn may_pass(error: &StanzaError) -> bool {
+    let is_outage = matches!(
+        error.condition,
+        Condition::InternalServerError
+            | Condition::RemoteServerNotFound
+            | Condition::RemoteServerTimeout
+            | Condition::ServiceUnavailable
+    );
+    is_outage || error.kind == ErrorType::Wait
+}

@@ -1,0 +1,118 @@
+//! A message wakes a device once, on whichever node it arrives and the device's session is.
+
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
+use protocol::IqType;
+use testkit::{
+    other_servers::OtherServers,
+    test_cluster::ClusterHarness,
+    test_router::{Client, jid},
+};
+
+const PHONE: &str = "juliet@localhost/phone";
+const ENABLE: &str = "<iq type='set' id='e'><enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/></iq>";
+
+struct Story {
+    cluster: ClusterHarness,
+    /// What each node sends to other servers.
+    sent: Vec<OtherServers>,
+    romeo: Client,
+    desk: Client,
+}
+
+impl Story {
+    /// Romeo and Juliet's desktop are on node 1, which has her profile when her phone enables push on node 2.
+    async fn open() -> (Self, Client) {
+        let cluster = ClusterHarness::open(3).await;
+        let sent = cluster.harnesses().iter().map(|node| OtherServers::of(&node.router));
+        let sent = sent.collect();
+        let romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+        let desk = cluster.harness(1).online("juliet@localhost/desk").await;
+        let mut phone = cluster.harness(2).online(PHONE).await;
+        phone.sends(ENABLE).await;
+        cluster.settle().await;
+        (
+            Self {
+                cluster,
+                sent,
+                romeo,
+                desk,
+            },
+            phone,
+        )
+    }
+
+    async fn chat(&mut self, to: &str) {
+        let message = format!("<message type='chat' to='{to}'><body>hi</body></message>");
+        self.romeo.sends(&message).await;
+    }
+
+    /// Accepts notifications until all nodes are idle and there were `expected` ones. There must be no more.
+    async fn wakes(&self, expected: usize) {
+        let (mut count, mut idle_rounds) = (0, 0);
+        while count < expected || idle_rounds < 3 {
+            self.cluster.settle().await;
+            tokio::task::yield_now().await;
+            idle_rounds += 1;
+            for (node, sent) in self.cluster.harnesses().iter().zip(&self.sent) {
+                for notification in sent.take() {
+                    assert_eq!(notification.kind, protocol::Kind::Iq(IqType::Set));
+                    node.router
+                        .route(notification.result(None).from(jid("push.example")))
+                        .await;
+                    (count, idle_rounds) = (count + 1, 0);
+                }
+            }
+        }
+        assert_eq!(count, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_phone_on_another_node_is_woken_once_for_what_it_has_not_acknowledged() {
+    let (mut story, mut phone) = Story::open().await;
+    story.chat("juliet@localhost").await;
+    story.cluster.settle().await;
+    phone.skips();
+    phone.acknowledges();
+    story.cluster.harness(2).router.on_disconnected(&phone.session);
+    story.wakes(0).await;
+    for to in ["juliet@localhost", "juliet@localhost/desk"] {
+        story.chat(to).await;
+        story.wakes(1).await;
+    }
+    let phone = story.cluster.resume(&phone, 2, 3).await;
+    assert!(phone.session.has_push());
+    phone.drop_connection().await;
+    story.wakes(0).await;
+    story.chat("juliet@localhost").await;
+    story.wakes(1).await;
+}
+
+#[tokio::test]
+async fn a_phone_is_woken_for_a_message_that_was_on_its_way_when_its_session_ended_or_its_node_died() {
+    for is_killed in [false, true] {
+        let (mut story, phone) = Story::open().await;
+        story.cluster.cut(1, 2);
+        story.chat("juliet@localhost").await;
+        story.desk.skips();
+        story.desk.acknowledges();
+        story.wakes(0).await;
+        if is_killed {
+            story.cluster.kill(2).await;
+        } else {
+            phone.leaves().await;
+            story.cluster.heal(1, 2);
+        }
+        story.wakes(1).await;
+    }
+}
+
+#[tokio::test]
+async fn a_session_learns_that_its_registration_has_moved_to_another_node() {
+    let (story, old) = Story::open().await;
+    let mut new = story.cluster.harness(3).client("juliet@localhost/new").await;
+    new.sends(ENABLE).await;
+    story.cluster.settle().await;
+    assert_eq!([old.session.has_push(), new.session.has_push()], [false, true]);
+}

@@ -1,0 +1,411 @@
+//! Which device a stanza wakes. The notifications themselves are in `push`.
+
+#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use protocol::Stanza;
+use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Feature};
+use storage::PushService;
+use testkit::{
+    other_servers::OtherServers,
+    test_rooms::join,
+    test_router::{Client, Harness, jid},
+};
+
+use crate::{offline::ROMEO, push::enables};
+
+const JULIET: &str = "juliet@localhost";
+const PHONE: &str = "juliet@localhost/phone";
+const DESK: &str = "juliet@localhost/desk";
+const ROOM: &str = "ball@muc.example";
+const BODY: &str = "<body>hi</body>";
+const CARBONS: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
+const OCCUPANT: &str = "<x xmlns='http://jabber.org/protocol/muc#user'/>";
+/// A little more than the time that a client has to acknowledge.
+const TOO_LONG: Duration = Duration::from_secs(11);
+
+/// The nodes of the devices that were woken, once for each stanza.
+#[derive(Default)]
+struct Woken(Mutex<Vec<String>>);
+
+impl Feature for Woken {
+    fn name(&self) -> &'static str {
+        "woken"
+    }
+
+    fn wake_devices(&self, _: &Context, _: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
+        for _ in 0..alert.count {
+            self.0.lock().extend(devices.iter().map(|device| device.node.clone()));
+        }
+    }
+}
+
+struct Story {
+    harness: Harness,
+    romeo: Client,
+    woken: Arc<Woken>,
+}
+
+impl Story {
+    /// Juliet's phone is available, and has push.
+    async fn open() -> (Self, Client) {
+        let woken = Arc::new(Woken::default());
+        let harness = Harness::adding(woken.clone()).await;
+        let _others = OtherServers::of(&harness.router);
+        let (romeo, mut phone) = (harness.online(ROMEO).await, harness.online(PHONE).await);
+        enables(&mut phone, "phone", "").await;
+        (Self { harness, romeo, woken }, phone)
+    }
+
+    fn woken(&self) -> Vec<String> {
+        std::mem::take(&mut self.woken.0.lock())
+    }
+
+    fn disconnect(&self, client: &Client) {
+        self.harness.router.on_disconnected(&client.session);
+    }
+
+    async fn chat(&mut self, to: &str) {
+        let message = format!("<message type='chat' to='{to}'>{BODY}</message>");
+        self.romeo.sends(&message).await;
+    }
+
+    /// Lets a client enter a remote room, which gives Juliet the occupant ID `j`.
+    async fn enter(&self, client: &mut Client, nick: &str) {
+        client.sends(&join(&format!("{ROOM}/{nick}"))).await;
+        let (to, id) = (&client.session.jid, occupant_id("j"));
+        let x = "<x xmlns='http://jabber.org/protocol/muc#user'><status code='110'/></x>";
+        let presence = format!("<presence from='{ROOM}/{nick}' to='{to}'>{x}{id}</presence>");
+        self.harness.arrives(&presence).await;
+    }
+
+    /// The room sends the phone a message of `from`: a slash and a nickname, or nothing for the room itself.
+    async fn groupchat(&self, from: &str, inside: &str) {
+        let message = format!("<message type='groupchat' from='{ROOM}{from}' to='{PHONE}'>{inside}</message>");
+        self.harness.arrives(&message).await;
+    }
+}
+
+fn occupant_id(id: &str) -> String {
+    format!("<occupant-id xmlns='urn:xmpp:occupant-id:0' id='{id}'/>")
+}
+
+/// Lets time pass for the timers of the tasks that were started so far.
+pub(crate) async fn pass(time: Duration) {
+    tokio::task::yield_now().await;
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+    // Timers end in their order, so those tasks run first.
+    tokio::time::sleep(Duration::from_millis(2)).await;
+}
+
+#[tokio::test]
+async fn a_phone_without_a_session_is_woken_whatever_other_devices_do() {
+    for (presence, is_connected) in [("", true), ("<show>xa</show>", true), ("", false)] {
+        let (mut story, phone) = Story::open().await;
+        phone.leaves().await;
+        let mut desk = story.harness.client(DESK).await;
+        desk.sends(&format!("<presence>{presence}</presence>")).await;
+        if !is_connected {
+            story.disconnect(&desk);
+        }
+        for to in [JULIET, DESK, PHONE] {
+            story.chat(to).await;
+            assert_eq!(story.woken(), ["phone"], "{presence} {is_connected} {to}");
+        }
+        desk.drop_connection().await;
+        // It gets the stored messages, and loses them again.
+        let phone = story.harness.online(PHONE).await;
+        pass(TOO_LONG).await;
+        phone.drop_connection().await;
+        assert_eq!(story.woken(), [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_phone_is_woken_once_unless_it_gets_and_acknowledges_the_message() {
+    const NEGATIVE: &str = "<presence><priority>-1</priority></presence>";
+    const HIGHER: &str = "<presence><priority>5</priority></presence>";
+    const AWAY: &str = "<presence type='unavailable'/>";
+    for (of_phone, of_desk, to, gets_it) in [
+        (&[][..], "<presence/>", JULIET, true),
+        (&[], "<presence/>", DESK, false),
+        (&[CARBONS], "<presence/>", DESK, true),
+        (&[], HIGHER, JULIET, false),
+        (&[CARBONS], HIGHER, JULIET, true),
+        (&[NEGATIVE], "<presence/>", JULIET, false),
+        (&[NEGATIVE], AWAY, JULIET, false),
+        (&[NEGATIVE, CARBONS], AWAY, JULIET, true),
+        (&[AWAY], "<presence/>", JULIET, false),
+        (&[AWAY], "<presence/>", PHONE, true),
+    ] {
+        let (mut story, mut phone) = Story::open().await;
+        let mut desk = story.harness.client(DESK).await;
+        desk.sends(of_desk).await;
+        for stanza in of_phone {
+            phone.sends(stanza).await;
+        }
+        story.chat(to).await;
+        phone.skips();
+        phone.acknowledges();
+        pass(TOO_LONG).await;
+        assert_eq!(
+            story.woken().len(),
+            usize::from(!gets_it),
+            "{of_phone:?} {of_desk} {to}"
+        );
+        story.disconnect(&phone);
+        story.chat(to).await;
+        assert_eq!(story.woken(), ["phone"], "{of_phone:?} {of_desk} {to}");
+        phone.drop_connection().await;
+        assert_eq!(story.woken(), [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn a_phone_that_acknowledges_nothing_is_woken_after_ten_seconds_and_not_again() {
+    let (mut story, mut phone) = Story::open().await;
+    story.enter(&mut phone, "juliet").await;
+    // It takes nothing from its inbox, as behind a socket that is full.
+    story.chat(JULIET).await;
+    story.groupchat("/romeo", BODY).await;
+    assert_eq!(story.woken(), [""; 0]);
+    pass(TOO_LONG).await;
+    assert_eq!(story.woken(), ["phone"; 2]);
+    story.chat(JULIET).await;
+    assert_eq!(story.woken(), ["phone"], "it is known to be late");
+    story.disconnect(&phone);
+    phone.session.set_connected();
+    story.chat(JULIET).await;
+    assert_eq!(story.woken(), [""; 0], "a new connection has its full time");
+    phone.drop_connection().await;
+    assert_eq!(story.woken(), ["phone"]);
+    pass(TOO_LONG).await;
+    assert_eq!(story.woken(), [""; 0]);
+}
+
+#[tokio::test]
+async fn many_messages_at_once_wake_only_a_phone_that_does_not_acknowledge_them() {
+    for (acknowledges, expected) in [(true, 0), (false, 200)] {
+        let (story, mut phone) = Story::open().await;
+        story.enter(&mut phone, "juliet").await;
+        for _ in 0..200 {
+            story.groupchat("/romeo", BODY).await;
+        }
+        if acknowledges {
+            phone.skips();
+            phone.acknowledges();
+        }
+        pass(TOO_LONG).await;
+        assert_eq!(story.woken().len(), expected);
+    }
+}
+
+#[tokio::test]
+async fn each_device_is_decided_on_by_itself() {
+    let (mut story, phone) = Story::open().await;
+    let mut desk = story.harness.online(DESK).await;
+    desk.skips();
+    enables(&mut desk, "desk", "").await;
+    let mut tablet = story.harness.client("juliet@localhost/tablet").await;
+    enables(&mut tablet, "tablet", "").await;
+    tablet.leaves().await;
+    story.disconnect(&phone);
+    story.chat(JULIET).await;
+    desk.skips();
+    desk.acknowledges();
+    pass(TOO_LONG).await;
+    assert_eq!(story.woken(), ["phone", "tablet"]);
+}
+
+#[tokio::test]
+async fn a_registration_follows_its_device_to_a_new_resource() {
+    // The same client id; another one that enables the same node; another one that does not.
+    for (id, enables_again, has_moved) in [("phone", false, true), ("other", true, true), ("other", false, false)] {
+        let (mut story, old) = Story::open().await;
+        let client = ClientInfo {
+            id: id.into(),
+            ..old.session.client.clone()
+        };
+        let (router, account) = (story.harness.router.clone(), &old.session.account);
+        let bound = router.bind(account, jid("juliet@localhost/new"), client, ConflictPolicy::Refuse);
+        let mut new = story.harness.client_of(bound.await.unwrap());
+        if enables_again {
+            enables(&mut new, "phone", "").await;
+        }
+        assert_eq!(
+            [old.session.has_push(), new.session.has_push()],
+            [!has_moved, has_moved]
+        );
+        old.leaves().await;
+        new.sends("<presence/>").await;
+        story.disconnect(&new);
+        story.chat(JULIET).await;
+        assert_eq!(story.woken(), ["phone"], "{id} {enables_again}");
+    }
+}
+
+/// The manual has this table, too.
+#[tokio::test]
+async fn the_same_kinds_of_messages_wake_in_chats_and_in_rooms() {
+    const EME: &str = "<encryption xmlns='urn:xmpp:eme:0' namespace='urn:x'/>";
+    const RETRACT: &str = "<retract xmlns='urn:xmpp:message-retract:1' id='1'/>";
+    let omemo = |ns: &str, payload: &str| format!("<encrypted xmlns='{ns}'><header/>{payload}</encrypted>{EME}");
+    let (old, new) = ("eu.siacs.conversations.axolotl", "urn:xmpp:omemo:2");
+    let (story, mut phone) = Story::open().await;
+    story.enter(&mut phone, "juliet").await;
+    story.disconnect(&phone);
+    for (inside, wakes) in [
+        (BODY, true),
+        ("<body/>", false),
+        ("<body xmlns='urn:x'>hi</body>", false),
+        (&omemo(old, "<payload>x</payload>"), true),
+        (&omemo(new, "<payload>x</payload>"), true),
+        (&omemo(old, ""), false),
+        (&omemo(new, ""), false),
+        ("<openpgp xmlns='urn:xmpp:openpgp:0'>x</openpgp>", true),
+        ("<x xmlns='jabber:x:encrypted'>x</x>", true),
+        (EME, true),
+        ("<x xmlns='jabber:x:oob'><url>https://a</url></x>", true),
+        ("<file-sharing xmlns='urn:xmpp:sfs:0'/>", true),
+        (
+            "<body>hi!</body><replace xmlns='urn:xmpp:message-correct:0' id='1'/>",
+            true,
+        ),
+        ("<reactions xmlns='urn:xmpp:reactions:0' id='1'/>", false),
+        (RETRACT, false),
+        (&format!("{RETRACT}{BODY}"), true),
+        ("<received xmlns='urn:xmpp:receipts' id='1'/>", false),
+        ("<displayed xmlns='urn:xmpp:chat-markers:0' id='1'/>", false),
+        ("<composing xmlns='http://jabber.org/protocol/chatstates'/>", false),
+        ("<x xmlns='jabber:x:conference' jid='room@muc.example'/>", true),
+        ("<propose xmlns='urn:xmpp:jingle-message:0' id='1'/>", true),
+        ("<retract xmlns='urn:xmpp:jingle-message:0' id='1'/>", false),
+        ("<finish xmlns='urn:xmpp:jingle-message:0' id='1'/>", false),
+        ("<subject>news</subject>", false),
+        ("<subject>news</subject><body>hi</body>", true),
+        ("<event xmlns='http://jabber.org/protocol/pubsub#event'/>", false),
+        ("<result xmlns='urn:xmpp:mam:2' id='1'/><body>hi</body>", false),
+    ] {
+        for kind in ["chat", "normal", "groupchat", "headline", "error"] {
+            let message = format!("<message type='{kind}' from='{ROOM}/romeo' to='{PHONE}'>{inside}</message>");
+            story.harness.arrives(&message).await;
+            phone.skips();
+            let wakes = wakes && !matches!(kind, "headline" | "error");
+            assert_eq!(story.woken().len(), usize::from(wakes), "{message}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn invitations_calls_and_requests_wake_a_phone() {
+    let message = |inside: &str| format!("<message from='{ROOM}' to='{PHONE}'>{inside}</message>");
+    let of_room = |name: &str| message(&OCCUPANT.replace("/>", &format!("><{name} from='{ROMEO}'/></x>")));
+    let form = |name: &str| {
+        let field = format!("<field var='FORM_TYPE'><value>http://jabber.org/protocol/{name}</value></field>");
+        message(&format!("<x xmlns='jabber:x:data' type='form'>{field}</x>"))
+    };
+    let iq = |payload: &str| format!("<iq type='set' id='1' from='{ROMEO}' to='{PHONE}'>{payload}</iq>");
+    let presence = |kind: &str| format!("<presence type='{kind}' from='{ROMEO}' to='{JULIET}'/>");
+    let (story, mut phone) = Story::open().await;
+    story.enter(&mut phone, "juliet").await;
+    story.disconnect(&phone);
+    for (stanza, wakes) in [
+        (of_room("invite"), true),
+        (of_room("decline"), false),
+        (form("muc#request"), true),
+        (form("other"), false),
+        (
+            iq("<jingle xmlns='urn:xmpp:jingle:1' action='session-initiate'/>"),
+            true,
+        ),
+        (
+            iq("<jingle xmlns='urn:xmpp:jingle:1' action='session-terminate'/>"),
+            false,
+        ),
+        (iq("<si xmlns='http://jabber.org/protocol/si'/>"), true),
+        (iq("<other xmlns='urn:x'/>"), false),
+        (presence("subscribe"), true),
+        // The request waits already.
+        (presence("subscribe"), false),
+        (presence("unsubscribe"), false),
+        (presence("unavailable"), false),
+    ] {
+        story.harness.arrives(&stanza).await;
+        assert_eq!(story.woken().len(), usize::from(wakes), "{stanza}");
+    }
+    phone.drop_connection().await;
+    story.harness.arrives(&presence("subscribe")).await;
+    assert_eq!(story.woken(), ["phone"]);
+    story.harness.online(PHONE).await.drop_connection().await;
+    assert_eq!(story.woken(), [""; 0], "each login gets the request again");
+}
+
+#[tokio::test]
+async fn own_messages_history_and_moderation_wake_nobody() {
+    let delay = |from: &str| format!("{BODY}<delay xmlns='urn:xmpp:delay' {from} stamp='2020-01-01T00:00:00Z'/>");
+    let (story, mut phone) = Story::open().await;
+    phone.sends(CARBONS).await;
+    story.enter(&mut phone, "juliet").await;
+    story.disconnect(&phone);
+    let mut desk = story.harness.online(DESK).await;
+    for to in [ROMEO, JULIET, PHONE] {
+        desk.sends(&format!("<message type='chat' to='{to}'>{BODY}</message>"))
+            .await;
+    }
+    assert_eq!(story.woken(), [""; 0]);
+    for (from, inside, wakes, wakes_if_missed) in [
+        ("/juliet", BODY.to_owned(), false, false),
+        ("/at her desk", occupant_id("j") + BODY, false, false),
+        ("/romeo", occupant_id("r") + BODY, true, false),
+        ("/romeo", delay(&format!("from='{ROOM}'")), false, true),
+        ("/juliet", delay(&format!("from='{ROOM}'")), false, false),
+        // His client has sent it late.
+        ("/romeo", delay(""), true, false),
+        (
+            "",
+            format!("<retract xmlns='urn:xmpp:message-retract:1' id='1'/>{BODY}"),
+            false,
+            false,
+        ),
+    ] {
+        story.groupchat(from, &inside).await;
+        assert_eq!(story.woken().len(), usize::from(wakes), "{from} {inside}");
+        let missed = format!("<message type='groupchat' from='{ROOM}{from}'>{inside}</message>");
+        let missed = Stanza::parse(missed.as_bytes()).unwrap();
+        story.harness.router.wake_session(&phone.session, &missed);
+        assert_eq!(story.woken().len(), usize::from(wakes_if_missed), "{from} {inside}");
+    }
+}
+
+#[tokio::test]
+async fn a_private_message_of_a_room_wakes_each_device_once() {
+    let (story, mut phone) = Story::open().await;
+    let mut tablet = story.harness.client("juliet@localhost/tablet").await;
+    enables(&mut tablet, "tablet", "").await;
+    tablet.leaves().await;
+    let mut desk = story.harness.online(DESK).await;
+    story.enter(&mut desk, "juliet").await;
+    story.enter(&mut phone, "juliet").await;
+    story.disconnect(&phone);
+    for to in [DESK, PHONE] {
+        let message = format!("<message type='chat' id='1' from='{ROOM}/romeo' to='{to}'>{BODY}{OCCUPANT}</message>");
+        story.harness.arrives(&message).await;
+    }
+    assert_eq!(story.woken(), ["tablet", "phone"]);
+}
+
+#[tokio::test]
+async fn a_blocked_sender_wakes_nobody() {
+    let (mut story, phone) = Story::open().await;
+    story.chat(JULIET).await;
+    let block = "<block xmlns='urn:xmpp:blocking'><item jid='romeo@localhost'/></block>";
+    let mut desk = story.harness.client(DESK).await;
+    desk.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
+    phone.drop_connection().await;
+    story.chat(JULIET).await;
+    assert_eq!(story.woken(), [""; 0]);
+}

@@ -1,0 +1,67 @@
+//! What a user must see. One rule for chats and rooms, by what the stanza is.
+
+use protocol::{
+    Child, IqType, Jid, Kind, MessageType, PresenceType, Stanza, ns,
+    xep::{data_forms::Form, retraction},
+};
+
+use crate::message_rules::{is_invitation, is_readable, is_second_hand};
+
+/// XEP-0166: calls and file transfers.
+const JINGLE: &str = "urn:xmpp:jingle:1";
+/// XEP-0095: file transfers of older clients.
+const STREAM_INITIATION: &str = "http://jabber.org/protocol/si";
+/// XEP-0045 §8.6: form that asks a moderator for voice.
+const VOICE_REQUEST: &str = "http://jabber.org/protocol/muc#request";
+/// Elements that offer a file: XEP-0066 and XEP-0447.
+const FILES: [(&str, &str); 2] = [("x", "jabber:x:oob"), ("file-sharing", "urn:xmpp:sfs:0")];
+
+/// Whether the user must see a stanza now: a message of a person, an invitation, a call, a file or a contact request.
+/// The server cannot read encrypted messages, so all of them count. Copies and results of queries do not.
+#[must_use]
+pub fn must_see(stanza: &Stanza) -> bool {
+    match stanza.kind {
+        Kind::Message(MessageType::Groupchat) if is_moderation(stanza) => false,
+        Kind::Message(MessageType::Normal | MessageType::Chat | MessageType::Groupchat) => {
+            !is_second_hand(stanza) && stanza.children.iter().any(|child| is_for_user(stanza, child))
+        }
+        Kind::Presence(PresenceType::Subscribe) => true,
+        Kind::Iq(IqType::Set) => stanza.children.iter().any(is_offer),
+        _ => false,
+    }
+}
+
+/// Whether a room says that a moderator has removed a message (XEP-0425). Its body is only for older clients.
+fn is_moderation(message: &Stanza) -> bool {
+    message.from.as_ref().is_some_and(Jid::is_bare) && retraction::find(message).is_some()
+}
+
+fn is_for_user(message: &Stanza, child: &Child) -> bool {
+    match child.ns() {
+        ns::CLIENT if child.name() == "body" => !child.text().is_empty(),
+        // XEP-0380 marks any encryption. OMEMO without a payload has the mark, too, and only exchanges keys.
+        ns::ENCRYPTION => message.children.iter().all(|child| child.name() != "encrypted"),
+        ns::DATA_FORMS => {
+            Form::parse(&child.to_element()).is_some_and(|form| form.get("FORM_TYPE") == Some(VOICE_REQUEST))
+        }
+        _ => is_readable(child) || is_invitation(child) || FILES.iter().any(|(name, ns)| child.is(name, ns)),
+    }
+}
+
+/// Whether the payload of a request begins a call or a file transfer.
+fn is_offer(child: &Child) -> bool {
+    child.is("si", STREAM_INITIATION)
+        || child.is("jingle", JINGLE) && child.attr("action").as_deref() == Some("session-initiate")
+}
+
+/// Whether a room sends a message from its history (XEP-0045 §7.2.14). The delay then names the room, or the author in
+/// older rooms. A client that sends late names nobody, and a server that is late names itself.
+pub(crate) fn is_history(stanza: &Stanza) -> bool {
+    let (Kind::Message(MessageType::Groupchat), Some(room)) = (stanza.kind, &stanza.from) else {
+        return false;
+    };
+    let delays = stanza.children.iter().filter(|child| child.is("delay", ns::DELAY));
+    delays
+        .filter_map(|delay| delay.attr("from")?.parse::<Jid>().ok())
+        .any(|by| by.local().is_some() || by.domain() == room.domain())
+}

@@ -1,0 +1,203 @@
+//! Stanzas that a session with push has got, and that its client has not acknowledged yet.
+//!
+//! They are noted when they enter the inbox, not when they are written. So it does not matter where they wait: behind a
+//! socket that takes nothing, in the message log, or in no queue at all.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use storage::LogId;
+use tokio::time::Instant;
+
+use super::{Alert, rules::is_history};
+use crate::{Context, Delivery, Refused, Router, Session, Step};
+
+/// Time for a connected client to acknowledge a stanza. A phone that has suspended its app keeps the socket open.
+const ACK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of entries of a session. Further stanzas are counted with the last entry.
+const ENTRIES_MAX: usize = 64;
+
+/// The unconfirmed stanzas of one session. Takes no memory while there are none.
+#[derive(Debug, Default)]
+pub(crate) struct Unconfirmed(Mutex<Option<Box<State>>>);
+
+#[derive(Debug, Default)]
+struct State {
+    entries: VecDeque<Entry>,
+    /// Whether the client has missed a deadline, and has acknowledged nothing since. Further stanzas do not wait.
+    is_late: bool,
+    has_timer: bool,
+}
+
+#[derive(Debug)]
+struct Entry {
+    /// [`Delivery::sent_id`] of the stanza.
+    id: LogId,
+    deadline: Instant,
+    alert: Alert,
+}
+
+impl Router {
+    /// Puts a new stanza into the inbox of a session with `put`. If its user must see it, the device is woken unless the
+    /// client acknowledges it in time.
+    pub(crate) fn queue_watched(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        delivery: Delivery,
+        put: impl FnOnce(Delivery) -> Result<(), Refused>,
+    ) -> Result<(), Refused> {
+        let is_watched = session.has_push() && !is_history(&delivery.stanza);
+        let alert = is_watched.then(|| self.alert(&session.account, Some(session), &delivery.stanza));
+        let Some(alert) = alert.flatten() else {
+            if !session.stats.is_connected() {
+                let step = if session.has_push() {
+                    Step::NoPushForKind
+                } else {
+                    Step::NoPushService
+                };
+                self.trace_delivery(session, &delivery, step);
+            }
+            return put(delivery);
+        };
+        // The entry comes first: the acknowledgement may arrive before `put` returns.
+        let id = delivery.sent_id;
+        session.unconfirmed.add(id, alert);
+        put(delivery).inspect_err(|_| session.unconfirmed.remove(id))?;
+        if !session.stats.is_connected() || session.unconfirmed.is_late() {
+            self.wake_unconfirmed(session);
+        } else if session.unconfirmed.start_timer() {
+            tokio::spawn(wait_for_acks(Arc::downgrade(self), Arc::downgrade(session)));
+        }
+        Ok(())
+    }
+
+    /// Wakes the device of a session for its unconfirmed stanzas, and from now on for each new one, until its client
+    /// acknowledges something here.
+    pub(crate) fn give_up_on_acks(self: &Arc<Self>, session: &Session) {
+        if session.has_push() {
+            session.unconfirmed.0.lock().get_or_insert_default().is_late = true;
+        }
+        self.wake_unconfirmed(session);
+    }
+
+    /// Wakes the device of a session for all of its unconfirmed stanzas.
+    pub(crate) fn wake_unconfirmed(self: &Arc<Self>, session: &Session) {
+        for entry in session.unconfirmed.change(|state| std::mem::take(&mut state.entries)) {
+            self.wake(&session.account, &session.push_devices(), &entry.alert);
+        }
+    }
+}
+
+/// The timer of a session. It keeps no session in memory: one that ends wakes its device itself.
+async fn wait_for_acks(router: Weak<Router>, session: Weak<Session>) {
+    let next_deadline = || session.upgrade()?.unconfirmed.next_deadline();
+    while let Some(deadline) = next_deadline() {
+        if deadline > Instant::now() {
+            tokio::time::sleep_until(deadline).await;
+        } else if let (Some(router), Some(session)) = (router.upgrade(), session.upgrade()) {
+            router.give_up_on_acks(&session);
+        } else {
+            return;
+        }
+    }
+}
+
+impl Session {
+    /// Records that the client has a stanza: it has acknowledged it (XEP-0198). Without stream management, the socket has
+    /// accepted it.
+    pub fn confirm(&self, delivery: &Delivery) {
+        self.unconfirmed.change(|state| {
+            state.is_late = false;
+            state.remove(delivery.sent_id);
+        });
+    }
+
+    /// Whether the device is woken unless its client acknowledges a stanza soon.
+    #[must_use]
+    pub fn has_unconfirmed(&self) -> bool {
+        let state = self.unconfirmed.0.lock();
+        state.as_ref().is_some_and(|state| !state.entries.is_empty())
+    }
+}
+
+impl Unconfirmed {
+    /// Records that the client has a new connection. It has its full time again.
+    pub(crate) fn reconnect(&self) {
+        self.change(|state| state.is_late = false);
+    }
+
+    fn add(&self, id: LogId, alert: Alert) {
+        let mut state = self.0.lock();
+        let entries = &mut state.get_or_insert_default().entries;
+        let mut entry = Entry {
+            id,
+            deadline: Instant::now() + ACK_TIMEOUT,
+            alert,
+        };
+        if entries.len() >= ENTRIES_MAX
+            && let Some(last) = entries.pop_back()
+        {
+            let count = last.alert.count.saturating_add(entry.alert.count);
+            // The limits for strangers must not hit the message of a contact.
+            if entry.alert.trust.is_stranger() && !last.alert.trust.is_stranger() {
+                entry.alert = last.alert;
+            }
+            (entry.deadline, entry.alert.count) = (last.deadline, count);
+        }
+        entries.push_back(entry);
+    }
+
+    fn remove(&self, id: LogId) {
+        self.change(|state| state.remove(id));
+    }
+
+    fn is_late(&self) -> bool {
+        self.0.lock().as_ref().is_some_and(|state| state.is_late)
+    }
+
+    /// Returns true if the caller has to start the timer.
+    fn start_timer(&self) -> bool {
+        self.change(|state| !std::mem::replace(&mut state.has_timer, true))
+    }
+
+    /// The deadline of the oldest stanza. If there is none, the timer ends.
+    fn next_deadline(&self) -> Option<Instant> {
+        self.change(|state| {
+            state.has_timer = !state.entries.is_empty();
+            state.entries.front().map(|entry| entry.deadline)
+        })
+    }
+
+    /// Changes the state if there is one, and frees it if nothing is left.
+    fn change<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut state = self.0.lock();
+        let result = state.as_deref_mut().map(change).unwrap_or_default();
+        state.take_if(|state| state.entries.is_empty() && !state.is_late && !state.has_timer);
+        result
+    }
+}
+
+impl State {
+    fn remove(&mut self, id: LogId) {
+        if let Some(place) = self.entries.iter().position(|entry| entry.id == id) {
+            self.entries.remove(place);
+        }
+    }
+}
+
+/// Stanzas that may wake a device.
+impl Context {
+    /// Sends a new stanza to a session. If its user must see it, the device is woken unless the client acknowledges it
+    /// in time.
+    ///
+    /// # Errors
+    /// If the session has ended, or is being closed because it reads too slowly.
+    pub fn queue_watched(&self, session: &Arc<Session>, delivery: Delivery) -> Result<(), Refused> {
+        self.router
+            .queue_watched(session, delivery, |delivery| session.inbox.push(delivery))
+    }
+}
