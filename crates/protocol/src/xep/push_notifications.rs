@@ -8,6 +8,9 @@ const PUBLISH_OPTIONS: &str = "http://jabber.org/protocol/pubsub#publish-options
 /// Type of the form in a notification.
 const SUMMARY: &str = "urn:xmpp:push:summary";
 
+/// Tigase's extension by which a server says that a notification is for the user to see.
+pub const PRIORITY: &str = "tigase:push:priority:0";
+
 /// Request of a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PushRequest {
@@ -67,7 +70,10 @@ impl Summary {
     /// Payload of the IQ that sends the summary to a node of a push service. `options` is the client's form.
     #[must_use]
     pub fn publish_to(&self, node: &str, options: Option<Element>) -> Element {
+        // COMPAT(Siskin, Snikket): without it their service sends a silent notification, which iOS may delay or drop.
+        let priority = Element::new("priority", PRIORITY).text("high");
         let notification = Element::new("notification", ns::PUSH).child(self.to_form().to_element());
+        let notification = notification.child(priority);
         let item = Element::new("item", ns::PUBSUB).child(notification);
         let publish = Element::new("publish", ns::PUBSUB).attr("node", node).child(item);
         let options = options.map(|form| Element::new("publish-options", ns::PUBSUB).child(form));
