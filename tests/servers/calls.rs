@@ -28,7 +28,7 @@ fn two_webrtc_clients_carry_media_through_the_relay_alone() -> Result<()> {
     })
 }
 
-/// Packets to the public address reach only the port for clients. So the relay must not need the router to reach itself.
+/// Packets to the public address reach only the port for clients, so the relay must reach itself without the router.
 #[test]
 fn behind_nat_two_users_of_the_relay_reach_each_other() -> Result<()> {
     in_own_network(|| {
