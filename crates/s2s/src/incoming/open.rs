@@ -33,6 +33,8 @@ use crate::{
 
 /// Maximum number of domains that one peer may prove, or try to.
 const DOMAINS_MAX: usize = 100;
+/// Timeout for the peer to close its stream, when this server stops.
+const LAST_STANZAS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeouts of the connection. Servers are silent for hours; the kernel finds out if one is gone.
 const TIMEOUTS: Timeouts = Timeouts {
     idle: Duration::from_secs(24 * 60 * 60),
@@ -168,7 +170,28 @@ impl IncomingStream {
                 target: "s2s", condition, text = error.text.as_deref(), "a stream of another server was ended"
             );
         }
-        self.stream.close(end.as_ref()).await;
+        // A peer with acknowledgements knows what has not arrived. Any other one would lose it without a word.
+        let must_read_on = self.server.stopping.is_cancelled() && self.received.is_none() && self.peer.domains() > 0;
+        let Some(error) = end.as_ref().filter(|_| must_read_on) else {
+            return self.stream.close(end.as_ref()).await;
+        };
+        self.stream.connection().write_error(error);
+        let _ = tokio::time::timeout(LAST_STANZAS_TIMEOUT, self.read_last_stanzas()).await;
+        self.stream.close(None).await;
+    }
+
+    /// Routes the stanzas that the peer has sent before it learned that this server stops (RFC 6120 §4.4).
+    async fn read_last_stanzas(&mut self) {
+        loop {
+            let frame = match self.stream.connection().next_parsed() {
+                Some(parsed) => parsed.ok(),
+                None => self.stream.connection().next_frame().await.ok(),
+            };
+            let Some(Frame::Stanza(stanza)) = frame else { return };
+            if self.stanza(stanza).await.is_err() {
+                return;
+            }
+        }
     }
 
     async fn frame(&mut self, frame: Frame) -> Result<(), StreamError> {

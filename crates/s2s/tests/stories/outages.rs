@@ -1,6 +1,8 @@
 //! Stanzas of chat rooms wait for a server that cannot be reached, so that its users stay in the rooms.
 
-use protocol::{Condition, Stanza, StanzaError, ns, stream::Frame};
+use std::time::Duration;
+
+use protocol::{Condition, Stanza, StanzaError, StreamCondition, ns, stream::Frame};
 use s2s::Settings;
 use stream::QueueLimits;
 use testkit::{
@@ -10,8 +12,8 @@ use testkit::{
 use tokio::net::TcpListener;
 
 use crate::{
-    peer::{ACKS, Peer, listener},
-    test_server::{TestServer, one_server_on, plain},
+    peer::{ACKS, Peer, confirming_server, listener},
+    test_server::{TestServer, one_server, one_server_on, plain},
 };
 
 const ROOM: &str = "team@conference.localhost";
@@ -133,4 +135,25 @@ async fn a_request_to_an_occupant_does_not_wait_and_does_not_remove_him() {
     assert_eq!(error.condition, Condition::RemoteServerTimeout);
     writes(&mut ann, "later").await;
     receives(&mut Peer::accept_stream(&listener, ACKS).await, &["later"]).await;
+}
+
+#[tokio::test]
+async fn a_message_that_is_on_its_way_when_this_server_stops_arrives() {
+    let server = one_server(&plain()).await;
+    server.add_route("far.example", confirming_server().await);
+    let mut ann = server.harness.online("ann@localhost/a").await;
+    let mut peer = Peer::connect(server.address).await;
+    peer.open("far.example", "localhost").await;
+    let claim = "<db:result from='far.example' to='localhost'>key</db:result>";
+    peer.send(claim).await;
+    peer.element().await;
+    let crossing = async move {
+        assert_eq!(peer.stream_error().await, StreamCondition::SystemShutdown);
+        let message = format!("<message from='{REMY}' to='ann@localhost/a' id='late'><body>hi</body></message>");
+        peer.send(&format!("{message}</stream:stream>")).await;
+        while !matches!(peer.next().await, Ok(Frame::Close) | Err(_)) {}
+    };
+    tokio::join!(server.server.stop(Duration::from_secs(20)), crossing);
+    ann.waits().await;
+    assert_eq!(ann.next_stanza().unwrap().id.as_deref(), Some("late"));
 }
