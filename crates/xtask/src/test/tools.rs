@@ -69,10 +69,8 @@ pub(super) fn install(target: &Path) -> Tools {
         .and_then(|()| install_javascript(&tools.join("clients"), &python))
         .and_then(|()| web_client::install(target))
         .and_then(|()| manual::build(target));
-    for error in [installed, install_java(&tools.join("java"))]
-        .into_iter()
-        .filter_map(Result::err)
-    {
+    let errors = [installed.err(), install_java(&tools.join("java")).err()];
+    for error in errors.into_iter().flatten() {
         println!("not everything could be installed: {error:#}");
     }
     Tools {
