@@ -21,6 +21,7 @@ mod scram;
 mod server_loss;
 mod shared_rosters;
 mod shutdown;
+mod sleep;
 mod stream_management;
 mod text_messages;
 mod web_clients;

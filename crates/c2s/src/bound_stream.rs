@@ -5,7 +5,7 @@ use std::{collections::VecDeque, mem, sync::Arc, thread};
 use router::{Acks, Delivery, Session};
 use tokio::runtime::Handle;
 
-use crate::{Server, client_state::ClientState, resume, stream_management::StreamManagement};
+use crate::{Server, client_state::ClientState, resume, sleep, stream_management::StreamManagement};
 
 /// State of a stream with a bound resource. On resumption it moves to another connection.
 ///
@@ -85,9 +85,16 @@ impl BoundStream {
     /// each sender, as on a connection.
     pub(crate) fn keep_due(&mut self, max_held: usize) {
         self.hold_back(max_held);
+        self.keep_all(VecDeque::new());
+    }
+
+    /// Stores these stanzas for the stream's next connection, and holds none of them back.
+    pub(crate) fn keep_all(&mut self, stanzas: VecDeque<Delivery>) {
+        self.due.extend(stanzas);
         while !self.due.is_empty() {
             self.mark_sent();
         }
+        self.due = VecDeque::new();
     }
 
     /// Stanzas that the client may not have received, without held-back presence.
@@ -146,7 +153,11 @@ impl Drop for BoundStream {
 
 /// Ends the session. The router decides about stanzas that the client did not receive. The caller must not be
 /// cancelled.
-pub(crate) async fn end(server: &Server, bound: BoundStream) {
+pub(crate) async fn end(server: &Server, mut bound: BoundStream) {
+    if server.stopping.is_cancelled() && bound.session.can_sleep() && !bound.session.is_asleep() {
+        // The session goes on from its record.
+        Box::pin(sleep::fall_asleep(server, &mut bound)).await;
+    }
     if let Some(management) = &bound.management {
         server.resumptions.forget(management);
     }

@@ -154,6 +154,10 @@ impl ConnectedStream {
     }
 
     async fn serve(&mut self) -> Disconnect {
+        // A resumed stream has sent stanzas again for which its device is about to be woken.
+        if self.bound.session.has_unconfirmed() {
+            self.request_ack();
+        }
         // The shutdown may have begun before this session was in the directory.
         let mut outcome = self.check_shutdown();
         loop {
@@ -298,9 +302,11 @@ impl ConnectedStream {
     /// A client that owes too many acknowledgements or does not read gets no more stanzas. It can still be closed.
     fn poll_inbox(&mut self, cx: &mut Context<'_>, is_congested: bool) -> Poll<InboxEvent> {
         let is_blocked = is_congested || self.is_outbox_full();
+        // It has to fall asleep before its inbox is full.
+        let is_silent_phone = is_blocked && self.is_outbox_full() && self.bound.session.can_sleep();
         let inbox = &self.bound.session.inbox;
         self.timers
-            .record_overflow(is_blocked && (inbox.is_overflowing() || self.postponed.is_full()));
+            .record_overflow(is_blocked && (inbox.is_overflowing() || self.postponed.is_full()) || is_silent_phone);
         if is_blocked {
             return inbox.poll_signals(cx);
         }
@@ -315,6 +321,7 @@ impl ConnectedStream {
             TimerEvent::PingTimeout | TimerEvent::WriteTimeout if self.bound.is_resumable() => {
                 return Ok(Some(Disconnect::Lost));
             }
+            TimerEvent::OverflowTimeout if self.bound.session.can_sleep() => return Ok(Some(Disconnect::Lost)),
             TimerEvent::PingTimeout => return Err(timed_out("no answer to a ping")),
             TimerEvent::WriteTimeout => return Err(timed_out("what was sent is not read")),
             TimerEvent::OverflowTimeout => return Err(slow_reader()),

@@ -41,6 +41,9 @@ pub struct Settings {
     pub stanza_timeout_secs: u64,
     /// Seconds that a session waits for its client to resume the stream (XEP-0198; 0 to 86,400, 0 is never).
     pub resume_secs: u32,
+    /// Seconds that a resumable session lasts without a connection if its device has push (0 to 2,592,000; 0 is as long
+    /// as any other session).
+    pub sleep_secs: u32,
     /// Seconds that a server which stops waits for clients to resume their streams on other nodes of the cluster (0 to
     /// 15, 0 is never).
     pub hand_over_secs: u32,
@@ -93,6 +96,7 @@ impl Default for Settings {
             write_timeout_secs: 60,
             stanza_timeout_secs: 60,
             resume_secs: 300,
+            sleep_secs: 72 * 60 * 60,
             hand_over_secs: 10,
             unacked_stanzas: 1000,
             unacked_bytes: 1 << 20,

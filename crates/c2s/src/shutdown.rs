@@ -1,5 +1,5 @@
 //! Shutdown of the server. In a cluster, clients can resume their streams on another node (XEP-0198 §5); then their
-//! sessions do not end.
+//! sessions do not end. Neither do those of devices with push: they sleep on another node, or in the database.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -13,6 +13,10 @@ use crate::Server;
 const BATCH_SIZE: usize = 50;
 /// Delay between batches.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+/// Timeout for forwarding the last stanzas to sessions that have moved.
+const TRANSFERS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Timeout for writing the records of sessions that go on after the stop.
+const RECORDS_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Server {
     /// Stops accepting, closes all streams with `system-shutdown`, and waits until they have ended, for `timeout` at
@@ -27,14 +31,26 @@ impl Server {
         // Set first, so that a stream which is lost from now on waits for its client.
         self.is_handing_over.store(hand_over_secs > 0, Ordering::Release);
         self.stopping.cancel();
+        // Those that sleep already will not resume their streams soon.
+        let _ = timeout_at(deadline, self.router.send_sleepers_away()).await;
         if hand_over_secs > 0 {
             let deadline = deadline.min(Instant::now() + Duration::from_secs(hand_over_secs.into()));
             self.hand_over_sessions(deadline).await;
+        }
+        let _ = timeout_at(deadline, self.router.send_sleepers_away()).await;
+        // Stanzas for the moved sessions may still be on their way.
+        let transfers_deadline = deadline.min(Instant::now() + TRANSFERS_TIMEOUT);
+        while self.router.has_pending_transfers() && Instant::now() < transfers_deadline {
+            sleep(BATCH_INTERVAL).await;
         }
         self.router.close_all(&shutting_down());
         self.streams.close();
         if timeout_at(deadline, self.streams.wait()).await.is_err() {
             tracing::warn!(target: "c2s", streams = self.streams.len(), "some streams did not close in time");
+        }
+        let written = tokio::time::timeout(RECORDS_TIMEOUT, self.router.flush_records());
+        if written.await.is_err() {
+            tracing::warn!(target: "c2s", "could not store the sessions of sleeping phones in time");
         }
     }
 
@@ -47,10 +63,6 @@ impl Server {
         self.streams.close();
         if timeout_at(deadline, self.streams.wait()).await.is_err() {
             tracing::info!(target: "c2s", streams = self.streams.len(), "some clients did not resume on another server");
-        }
-        // Stanzas for the moved sessions may still be on their way.
-        while self.router.has_pending_transfers() && Instant::now() < deadline {
-            sleep(BATCH_INTERVAL).await;
         }
     }
 

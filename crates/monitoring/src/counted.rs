@@ -59,6 +59,10 @@ declare! {
     C2S_STREAM_ERRORS: LabelledCounter = Counter "hearth_c2s_stream_errors_total" [STREAM_ERROR];
     /// Streams of other servers of the cluster that clients have resumed on this one.
     C2S_STREAMS_MOVED: Counter = Counter "hearth_c2s_streams_moved_total";
+    /// Sessions on this server that sleep: their devices have push, and no connection.
+    SESSIONS_SLEEPING: Gauge = Gauge "hearth_sessions_sleeping";
+    /// Sleeping sessions that this server has taken over from one that has stopped or failed, itself included.
+    SESSIONS_ADOPTED: Counter = Counter "hearth_sessions_adopted_total";
     /// Stanzas from and to clients.
     C2S_STANZAS: LabelledCounter = Counter "hearth_c2s_stanzas_total" [DIRECTION];
     /// Bytes from and to clients with a session, without the overhead of TLS.

@@ -63,6 +63,9 @@ impl Router {
                 Some(before) => feature.presence_changed(&cx, session, before),
             }
         }
+        if before.is_none() && session.has_push() {
+            Box::pin(self.send_kept(session)).await;
+        }
         if before.is_none() && self.may_have_held(&session.account) {
             self.review_held(&session.account).await;
         }

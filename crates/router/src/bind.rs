@@ -86,6 +86,20 @@ impl Router {
         ))
     }
 
+    /// Binds a session that this node adopts. Its account has had it before, so no limit applies.
+    ///
+    /// # Errors
+    /// `conflict` if another session has its full JID, and those of [`Self::bind`].
+    pub(crate) async fn bind_adopted(self: &Arc<Self>, session: &Arc<Session>) -> Result<(), StanzaError> {
+        let mut binding = Binding::new(self, session.clone());
+        match binding.reserve(usize::MAX).await {
+            Ok(()) => binding.is_bound = true,
+            Err(BindFailure::Refused(error)) => return Err(error),
+            Err(BindFailure::Holder(_) | BindFailure::TooMany) => return Err(Condition::Conflict.into()),
+        }
+        Ok(())
+    }
+
     /// Refuses a session whose login is no longer valid.
     async fn check_login(&self, session: &Session) -> Result<(), StanzaError> {
         match self
@@ -163,11 +177,20 @@ impl<'a> Binding<'a> {
             .count()
     }
 
-    /// Reserves the resource on this node, then on all nodes.
+    /// Reserves the resource, and informs the features.
     async fn attempt(&mut self) -> Result<(), BindFailure> {
+        let max = self.router.settings().sessions_per_account;
+        self.reserve(max.saturating_sub(self.count_elsewhere())).await?;
+        let cx = self.router.context();
+        for feature in self.router.features().iter() {
+            feature.session_bound(&cx, &self.session).await;
+        }
+        Ok(())
+    }
+
+    /// Reserves the resource on this node, then on all nodes. The account may have `max` sessions on this node.
+    async fn reserve(&mut self, max: usize) -> Result<(), BindFailure> {
         let (router, session) = (self.router, &self.session);
-        let max = router.settings().sessions_per_account;
-        let max = max.saturating_sub(self.count_elsewhere());
         match router.directory().insert(session, max) {
             Ok(()) => self.is_reserved = true,
             Err(InsertError::TooMany) => return Err(BindFailure::TooMany),
@@ -195,10 +218,6 @@ impl<'a> Binding<'a> {
                 Ok(other) => BindFailure::Holder(Holder::Remote(Box::new(other))),
                 Err(error) => BindFailure::Refused(error),
             });
-        }
-        let cx = router.context();
-        for feature in router.features().iter() {
-            feature.session_bound(&cx, session).await;
         }
         Ok(())
     }
@@ -238,6 +257,8 @@ impl Drop for Binding<'_> {
 pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<bool, StanzaError> {
     let is_kicked = match policy {
         ConflictPolicy::Kick => true,
+        // The phone itself is back, and could not resume its stream.
+        _ if other.is_asleep() => true,
         ConflictPolicy::Refuse => false,
         ConflictPolicy::KickAfter(refusals) => other.count_conflict() > refusals,
     };

@@ -67,6 +67,12 @@ impl<T> Outbox<T> {
         self.received
     }
 
+    /// Number of sent stanzas that the peer has acknowledged, modulo 2³².
+    #[must_use]
+    pub fn acked(&self) -> u32 {
+        self.acked
+    }
+
     /// Number of received stanzas.
     #[must_use]
     pub fn received(&self) -> u32 {

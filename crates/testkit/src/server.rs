@@ -279,6 +279,12 @@ impl Server {
     pub async fn stop(&self) {
         self.clients.stop(Duration::from_secs(10)).await;
     }
+
+    /// Stops the server, and starts one with default settings on its database.
+    pub async fn restart(&self) -> Self {
+        self.stop().await;
+        Self::open(&self.database, 1, Setup::default(), false).await
+    }
 }
 
 /// The database for stories: SQLite, or the one named by `HEARTH_STORY_DATABASE`.

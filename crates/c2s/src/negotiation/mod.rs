@@ -57,6 +57,8 @@ pub(crate) struct Negotiation {
     /// The account of an authenticated client. It tells when the stream must end.
     account: Option<Arc<Account>>,
     user_agent: UserAgent,
+    /// Resource of the sleeping session whose stream the client could not resume.
+    former_resource: Option<String>,
     sasl_failures: u32,
     has_requested_form: bool,
     has_registered: bool,
@@ -94,6 +96,7 @@ impl Negotiation {
             authenticated: None,
             account: None,
             user_agent: UserAgent::default(),
+            former_resource: None,
             sasl_failures: 0,
             has_requested_form: false,
             has_registered: false,

@@ -202,6 +202,10 @@ impl Negotiation {
                     return Ok((replies, Inline::Resumed(Box::new(resumed.bound))));
                 }
                 Err(ResumeError::Failed(failed)) => replies.push(failed),
+                Err(ResumeError::Asleep { failed, resource }) => {
+                    self.former_resource = Some(resource);
+                    replies.push(failed);
+                }
                 Err(ResumeError::Stream(error)) => return Err(error.into()),
             }
         }

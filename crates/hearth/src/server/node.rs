@@ -42,6 +42,7 @@ impl Node {
         let waits = Arc::<Waits>::default();
         let metrics = NodeMetrics::new(&xmpp.router, &host, limiter, &waits);
         let options = cluster::options(config, &store.data_dir)?;
+        xmpp.router.set_server_key(&options.server_key);
         let history = History::new(store.storage.clone(), options.server_key.clone());
         let services = cluster::services(
             &host,

@@ -37,6 +37,8 @@ pub(super) struct Held {
     is_asked: bool,
     /// The client has no connection, so the session asks for nothing.
     is_away: bool,
+    /// The session sleeps. New messages do not wait for the remaining rows: they would fill the inbox for days.
+    is_asleep: bool,
 }
 
 /// Whether a stanza keeps its place among the messages.
@@ -51,7 +53,7 @@ impl Held {
             Remaining::Rows(_) => true,
             Remaining::Unknown => !self.is_overdue,
         };
-        self.holders > 0 || is_awaited
+        self.holders > 0 || is_awaited && !self.is_asleep
     }
 
     /// Whether this stanza must wait.
@@ -142,6 +144,13 @@ impl Inbox {
         let waker = state.waker.take();
         drop(state);
         wake(waker);
+    }
+
+    /// Sets whether the session sleeps.
+    pub(crate) fn set_asleep(&self, is_asleep: bool) {
+        let mut state = self.state.lock();
+        state.held.is_asleep = is_asleep;
+        self.release_held(state);
     }
 
     /// Whether a message would not reach the client at once.

@@ -35,10 +35,10 @@ impl SessionEntry {
     }
 }
 
-fn write<S: Serializer>(jid: &Jid, serializer: S) -> Result<S::Ok, S::Error> {
+pub(crate) fn write<S: Serializer>(jid: &Jid, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(jid.as_str())
 }
 
-fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Jid, D::Error> {
+pub(crate) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Jid, D::Error> {
     String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
 }

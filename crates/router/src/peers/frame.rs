@@ -172,6 +172,12 @@ pub(crate) enum Request<'a> {
     /// Asks for the session of a bare JID that has been without a connection for longest. Answered with
     /// `Option<SuspendedSession>`.
     LongestSuspended { account: &'a str },
+    /// Asks the node to take over a sleeping session, because its own node stops. `session` is a
+    /// [`TransferReply`](super::transfer::TransferReply). Answered with whether the node has taken it.
+    TakeSleeping {
+        #[serde(serialize_with = "write")]
+        session: &'a [u8],
+    },
 }
 
 /// Result of a request to end a session.

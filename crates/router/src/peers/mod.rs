@@ -41,7 +41,7 @@ mod claim;
 mod cluster_state;
 mod complete_log;
 mod deliver;
-mod entry;
+pub(crate) mod entry;
 mod flush_status;
 pub(crate) mod frame;
 mod in_flight_query;
@@ -74,7 +74,7 @@ pub use entry::SessionEntry;
 pub use flush_status::FlushStatus;
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub use services::SERVICE_MESSAGE_MAX;
-pub(crate) use transfer::SessionSnapshot;
+pub(crate) use transfer::{SessionSnapshot, TransferredSession};
 pub use transfer::{DetachResult, DetachedStream, Streams, TransferError};
 
 /// Services of the cluster that the router needs. A value belongs to one membership of this process: after joining

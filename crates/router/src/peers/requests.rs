@@ -11,6 +11,7 @@ use super::{
     AskError, PublishError, SessionEntry,
     frame::{self, DisplaceReply, Policy, Request},
     membership::PUBLISH_RETRY_DELAY,
+    transfer::TransferReply,
 };
 use crate::{
     ConflictPolicy, Router, Session,
@@ -48,6 +49,10 @@ impl Router {
                 request: asked,
             } => self.on_service_request(node, service, request.slice_ref(asked)).await?,
             Request::LongestSuspended { account } => frame::encode(&self.name_suspended(account)),
+            Request::TakeSleeping { session } => frame::encode(&match frame::decode(node, session)? {
+                TransferReply::Session(transferred) => Box::pin(self.take_sleeping(*transferred)).await,
+                TransferReply::Unknown | TransferReply::Refused(_) => false,
+            }),
         })
     }
 

@@ -34,10 +34,10 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::SessionEntry;
-use crate::{BoxFuture, Delivery, Router, Session};
+use crate::{BoxFuture, Delivery, Router, Session, sleep::EnteredRooms};
 
 /// Client streams of this node that can be resumed. Implemented by the crate that owns the streams.
 pub trait Streams: Send + Sync + 'static {
@@ -92,6 +92,14 @@ pub(crate) struct TransferredSession {
     pub(crate) is_replay_due: bool,
     /// Encoded state that the next stream of the session needs.
     pub(crate) state: Vec<u8>,
+    /// Rooms of the session. They must stay the last field: a node of version 0.1.0 does not send them.
+    #[serde(deserialize_with = "or_default")]
+    pub(crate) rooms: EnteredRooms,
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "serde needs this signature")]
+fn or_default<'de, D: Deserializer<'de>>(deserializer: D) -> Result<EnteredRooms, D::Error> {
+    Ok(EnteredRooms::deserialize(deserializer).unwrap_or_default())
 }
 
 /// State of a session that only its own node has.

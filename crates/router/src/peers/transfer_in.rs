@@ -77,7 +77,7 @@ impl Router {
     }
 
     /// Creates the transferred session on this node and publishes it here.
-    async fn install_transferred(
+    pub(crate) async fn install_transferred(
         self: &Arc<Self>,
         account: &Arc<Account>,
         client: ClientInfo,
@@ -88,6 +88,7 @@ impl Router {
             snapshot,
             is_replay_due,
             state,
+            rooms,
         } = transferred;
         // The old node has checked this already. A session of another account is never accepted.
         if (entry.jid.bare_str(), entry.account) != (account.jid.as_str(), account.id.get()) {
@@ -120,6 +121,7 @@ impl Router {
             self.cluster_state().clone(),
         );
         session.restore(&entry, snapshot);
+        session.restore_rooms(rooms);
         self.note_rooms(&session);
         // No limit here: the account had this session already.
         if self.directory().insert(&session, usize::MAX).is_err() {

@@ -111,6 +111,15 @@ pub(super) static ROWS: &[Property] = &[
         StaticText("Time that a session waits for its client to resume it; 0 means not at all."),
     ),
     live(
+        "sm.sleep_secs",
+        number(0..=30 * DAY),
+        |s| &mut s.c2s.sleep_secs,
+        StaticText(
+            "Time that the session of a device with push notifications lasts without a connection. It stays in its \
+             rooms, and their messages wake the device. With 0 it ends like any other session.",
+        ),
+    ),
+    live(
         "sm.max_unacked",
         number(10..=100_000),
         |s| &mut s.c2s.unacked_stanzas,

@@ -1,0 +1,60 @@
+//! Streams of devices with push that have lost their connection. The router lets their sessions sleep for days. This
+//! module keeps the stream as long as its client can resume it.
+
+use std::{sync::Arc, time::Duration};
+
+use router::{LostStream, SleepEvent, Sleeper};
+
+use crate::{
+    Server,
+    bound_stream::{BoundStream, end},
+    stream_management::StreamManagement,
+};
+
+/// Timeout for commits in progress. After them the number of handled stanzas is final.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Keeps a stream until its client resumes it, its session gives up resumption, or the time is over.
+pub(crate) async fn keep(server: Arc<Server>, mut bound: BoundStream) {
+    let Some(mut sleeper) = Box::pin(fall_asleep(&server, &mut bound)).await else {
+        return Box::pin(end(&server, bound)).await;
+    };
+    loop {
+        let management = bound.management.as_ref().filter(|_| sleeper.is_resumable());
+        if let Some(claim) = management.and_then(StreamManagement::take_claim) {
+            bound.keep_all(sleeper.wake());
+            return claim.send(bound);
+        }
+        match sleeper.next().await {
+            SleepEvent::Handled => {}
+            SleepEvent::Unresumable => break,
+            SleepEvent::End => {
+                bound.keep_all(sleeper.into_backlog());
+                return Box::pin(end(&server, bound)).await;
+            }
+        }
+    }
+    if let Some(management) = &bound.management {
+        server.resumptions.forget(management);
+        // A client that waits for the stream logs in anew.
+        drop(management.take_claim());
+    }
+    let (_, unacked) = bound.into_parts();
+    tokio::spawn(sleeper.run(unacked));
+}
+
+/// Tells the router what the client of a stream may have got. Returns `None` without stream management.
+pub(crate) async fn fall_asleep(server: &Server, bound: &mut BoundStream) -> Option<Sleeper> {
+    let held = bound.client_state.take();
+    bound.keep_all(held);
+    let (session, outbox) = (&bound.session, &mut bound.management.as_mut()?.outbox);
+    outbox.shrink();
+    let _ = tokio::time::timeout(COMMIT_TIMEOUT, session.pending_acks.all_settled()).await;
+    let stream = LostStream {
+        handled: session.pending_acks.count(outbox.received()),
+        acked: outbox.acked(),
+        unacked: outbox.unacked().collect(),
+        resume_time: Duration::from_secs(server.settings().resume_secs.into()),
+    };
+    Some(server.router.fall_asleep(session, stream).await)
+}

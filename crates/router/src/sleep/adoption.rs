@@ -1,0 +1,295 @@
+//! Sleeping sessions whose node stops or fails.
+
+use std::{
+    collections::VecDeque,
+    hash::{DefaultHasher, Hash, Hasher},
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use protocol::{Condition, Jid, StreamCondition, StreamError};
+use storage::{Clock, NodeStatus, Server, SleepingSession, StorageError, SystemClock};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, timeout},
+};
+
+use super::{Lost, Sleeper, Stream, record::Record};
+use crate::{Account, Inbox, Router, Session, SessionEntry, peers::TransferredSession};
+
+/// Time between two searches for sessions without a node. A change of the cluster starts one at once.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(30);
+/// Time for which each node adopts only its share of the sessions. A node of an earlier version adopts none.
+const SHARE_TIME: Duration = Duration::from_secs(2);
+/// Time without a heartbeat after which a server outside of this cluster has failed, in milliseconds.
+const SILENCE_MAX_MILLIS: i64 = 30_000;
+/// Time before the failure of its node up to which a client with a connection is taken to have got everything, in
+/// microseconds. It is longer than the cluster needs to notice a failure.
+const CONNECTED_GAP_MICROS: i64 = 30_000_000;
+/// Time after which kept messages are deleted, in microseconds: 30 days.
+const KEEP_MICROS: i64 = 30 * 24 * 60 * 60 * 1_000_000;
+const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+/// Sessions that are adopted at the same time. Each needs the database.
+const CONCURRENT_ADOPTIONS: usize = 16;
+/// Sessions that move at the same time. They fill one batch of the cluster's log.
+const CONCURRENT_MOVES: usize = 256;
+
+/// Sessions that a search adopts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    OwnShare,
+    All,
+}
+
+/// The server that has had a record.
+#[derive(Clone, Copy)]
+struct Former<'a> {
+    key: &'a str,
+    /// Time up to which it has woken devices for room messages, in microseconds since 1970.
+    progress: Option<i64>,
+}
+
+impl Router {
+    /// Sets the key that this server has in the registry, before it serves clients. Its records get that key.
+    pub fn set_server_key(&self, key: &str) {
+        self.sleep.server.get_or_init(|| key.to_owned());
+    }
+
+    /// Adopts the sessions that have lost their node, as long as the server runs.
+    pub async fn adopt_sessions(self: Arc<Self>) {
+        let (mut scope, mut clean_up_at) = (Scope::OwnShare, Instant::now() + SEARCH_INTERVAL);
+        while !self.sleep.is_stopping() {
+            self.until_active().await;
+            let mut result = self.search(scope).await;
+            if result.is_ok() && Instant::now() >= clean_up_at {
+                clean_up_at += CLEAN_UP_INTERVAL;
+                let sleeping = self.storage().sleeping();
+                result = sleeping.delete_older(SystemClock.now_micros() - KEEP_MICROS).await;
+            }
+            if let Err(error) = &result {
+                tracing::warn!(target: "router", %error, "could not read sleeping sessions; retrying in 2 s");
+            }
+            let is_complete = result.is_ok() && scope == Scope::All;
+            let pause = if is_complete { SEARCH_INTERVAL } else { SHARE_TIME };
+            scope = match timeout(pause, self.sleep.nodes_changed.notified()).await {
+                Ok(()) => Scope::OwnShare,
+                Err(_) => Scope::All,
+            };
+        }
+    }
+
+    async fn search(self: &Arc<Self>, scope: Scope) -> Result<(), StorageError> {
+        let sleeping = self.storage().sleeping();
+        let keys = sleeping.servers().await?;
+        let servers = match keys.iter().all(|key| key == self.sleep.server()) {
+            true => Vec::new(),
+            false => self.storage().cluster().servers().await?,
+        };
+        for key in &keys {
+            let server = servers.iter().find(|server| server.server_key == *key);
+            let is_own = key == self.sleep.server();
+            if !is_own && server.is_some_and(|server| self.is_serving(server)) {
+                continue;
+            }
+            let mut sessions = sleeping.sessions(key).await?;
+            sessions.retain(|session| is_own || scope == Scope::All || self.is_own_share(session));
+            sessions.retain(|session| !self.has_recorded(session));
+            if sessions.is_empty() {
+                continue;
+            }
+            // The record of a session that has just ended here must be gone.
+            self.flush_records().await;
+            let progress = sleeping.progress(key).await?;
+            let former = Former { key, progress };
+            let adoptions = stream::iter(sessions).map(Ok);
+            let adopt = |session| async move { self.adopt(&session, former).await };
+            adoptions.try_for_each_concurrent(CONCURRENT_ADOPTIONS, adopt).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether another server may still have its sessions.
+    fn is_serving(&self, server: &Server) -> bool {
+        let peers = self.cluster_state().peers();
+        let is_member = matches!(
+            server.state.node_status,
+            NodeStatus::Member | NodeStatus::Draining | NodeStatus::Fenced
+        );
+        match is_member && !peers.is_standalone() {
+            true => peers.nodes().contains(&server.id),
+            false => server.silent_millis < SILENCE_MAX_MILLIS,
+        }
+    }
+
+    fn is_own_share(&self, session: &SleepingSession) -> bool {
+        let peers = self.cluster_state().peers();
+        let (me, others) = (peers.me(), peers.nodes());
+        let mut hasher = DefaultHasher::new();
+        session.jid.hash(&mut hasher);
+        hasher.finish() % (others.len() as u64 + 1) == others.iter().filter(|other| **other < me).count() as u64
+    }
+
+    /// Whether a session of this node has the record, or is about to replace it.
+    fn has_recorded(&self, record: &SleepingSession) -> bool {
+        let session = record.jid.parse().ok().and_then(|jid| self.directory().find(&jid));
+        session.is_some_and(|session| session.sleep.0.lock().is_recorded)
+    }
+
+    /// Creates a session from its record, unless its device has another one by now.
+    async fn adopt(self: &Arc<Self>, stored: &SleepingSession, former: Former<'_>) -> Result<(), StorageError> {
+        let (sleeping, me) = (self.storage().sleeping(), self.sleep.server());
+        let Ok(jid) = stored.jid.parse::<Jid>() else {
+            return sleeping.delete(stored, former.key).await;
+        };
+        let elsewhere = self.cluster_state().remote_sessions.find(&jid);
+        let is_lost = |entry: &SessionEntry| !self.cluster_state().peers().nodes().contains(&entry.node);
+        if self.sleep.is_stopping() || self.has_recorded(stored) || elsewhere.as_deref().is_some_and(is_lost) {
+            return Ok(());
+        }
+        if self.is_bound(&jid) {
+            return sleeping.delete(stored, former.key).await;
+        }
+        if former.key != me && !sleeping.claim(stored, former.key, me).await? {
+            return Ok(());
+        }
+        let record = sleeping.record(stored.account, &stored.stream).await?;
+        let Some(record) = record.as_deref().and_then(Record::decode) else {
+            return Ok(());
+        };
+        let account = self.accounts().find(&jid.to_bare()).await?;
+        let Some(account) = account.filter(|account| account.id == stored.account) else {
+            return sleeping.delete(stored, me).await;
+        };
+        account.profile(self.storage()).await?;
+        match self.revive(&account, record, former.progress).await {
+            // The password has changed, or the account is locked.
+            Err(Condition::NotAuthorized) => sleeping.delete(stored, me).await,
+            // The next search tries again, or finds a new session.
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Binds the session of a record, and starts its task. A session whose time is over ends there, and so leaves its rooms.
+    async fn revive(
+        self: &Arc<Self>,
+        account: &Arc<Account>,
+        mut record: Record,
+        progress: Option<i64>,
+    ) -> Result<(), Condition> {
+        let now = SystemClock.now_micros();
+        let had_connection = record.stream.lost.is_none().then_some(now - CONNECTED_GAP_MICROS);
+        let complete_until = progress.max(had_connection).unwrap_or(0).max(record.written_at);
+        let inbox = Inbox::new(self.settings().inbox_stanzas);
+        let (jid, state) = (record.entry.jid.clone(), self.cluster_state().clone());
+        let session = Session::new(
+            self.next_generation(),
+            jid,
+            account.clone(),
+            record.client(),
+            inbox,
+            state,
+        );
+        session.restore(&record.entry, record.snapshot);
+        session.restore_rooms(record.rooms);
+        session.stats.set_connected(false);
+        let since = session.restore_stream(&mut record.stream, now);
+        self.bind_adopted(&session).await.map_err(|error| error.condition)?;
+        self.on_disconnected(&session);
+        let cx = self.context();
+        for feature in self.features().iter() {
+            feature.session_moved(&cx, &session).await;
+        }
+        let mut sleeper = Sleeper::new(self, &session, since, complete_until);
+        sleeper.note_absence();
+        self.start_adopted(&session, sleeper);
+        Ok(())
+    }
+
+    fn start_adopted(self: &Arc<Self>, session: &Arc<Session>, sleeper: Sleeper) {
+        monitoring::SESSIONS_ADOPTED.increment();
+        self.update_record(session);
+        tokio::spawn(sleeper.run(VecDeque::new()));
+    }
+
+    /// Lets the sessions that sleep now leave this node, because it stops: they move to other nodes, or wait in the
+    /// database. From now on no session with a record ends for good.
+    pub async fn send_sleepers_away(&self) {
+        self.sleep.is_stopping.store(true, Ordering::Release);
+        let sleeping = stream::iter(self.directory().all());
+        let leaving = sleeping.for_each_concurrent(CONCURRENT_MOVES, |session| async move {
+            let (leave, left) = oneshot::channel();
+            {
+                let mut state = session.sleep.0.lock();
+                if !state.is_asleep() {
+                    return;
+                }
+                state.leave = Some(leave);
+            }
+            session.inbox.notify();
+            tokio::select! {
+                _ = left => {}
+                () = session.ended() => {}
+            }
+        });
+        leaving.await;
+    }
+
+    /// Moves a sleeping session to another node. Returns false if it is still here.
+    pub(super) async fn move_sleeping(self: &Arc<Self>, session: &Arc<Session>) -> bool {
+        let nodes = self.cluster_state().peers().nodes();
+        let turn = usize::try_from(session.generation).unwrap_or(0);
+        let node = turn.checked_rem(nodes.len()).map(|place| nodes[place]);
+        match node.filter(|_| self.is_active()).zip(Record::encode(session)) {
+            Some((node, record)) => self.offer_session(node, session, record).await,
+            None => false,
+        }
+    }
+
+    /// Takes over a sleeping session from a node that stops. Returns whether it is here now.
+    pub(crate) async fn take_sleeping(self: &Arc<Self>, transferred: TransferredSession) -> bool {
+        let record = Record::decode(&transferred.state).filter(|_| self.is_active() && !self.sleep.is_stopping());
+        let Some(mut record) = record else { return false };
+        let Ok(Some(account)) = self.accounts().find(&record.entry.jid.to_bare()).await else {
+            return false;
+        };
+        if account.profile(self.storage()).await.is_err() {
+            return false;
+        }
+        let Ok((session, _)) = self.install_transferred(&account, record.client(), transferred).await else {
+            return false;
+        };
+        let now = SystemClock.now_micros();
+        let since = session.restore_stream(&mut record.stream, now);
+        self.on_disconnected(&session);
+        self.start_adopted(&session, Sleeper::new(self, &session, since, now));
+        true
+    }
+
+    /// Ends a session without a word, because another node has adopted it while this one was cut off. Returns false if
+    /// `other` is a new session with the same full JID.
+    pub(crate) fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool {
+        let mut state = session.sleep.0.lock();
+        state.is_adopted_elsewhere = state.is_recorded && other.bound_at_micros == session.client.bound_at_micros;
+        if state.is_adopted_elsewhere {
+            let text = "the server was cut off from its cluster";
+            session.close(StreamError::with_text(StreamCondition::SystemShutdown, text));
+        }
+        state.is_adopted_elsewhere
+    }
+}
+
+impl Session {
+    /// Gives an adopted session its stream. Returns the time since which it sleeps, in microseconds since 1970.
+    fn restore_stream(&self, stream: &mut Stream, now: i64) -> i64 {
+        let unknown = Lost {
+            at: now,
+            handled: None,
+            unacked: Vec::new(),
+        };
+        let since = stream.lost.get_or_insert(unknown).at;
+        let mut state = self.sleep.0.lock();
+        (state.stream, state.is_recorded) = (Some(Box::new(stream.clone())), true);
+        since
+    }
+}

@@ -1,0 +1,301 @@
+//! The record of a session in the database: all that another node needs to adopt it.
+
+use std::{
+    mem,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use limits::{Batches, Bound, Limit, Permit, Unit};
+use serde::{Deserialize, Serialize};
+use storage::{Clock, LogId, SleepChange, SleepingSession, StorageError, SystemClock};
+use tokio::{
+    sync::oneshot,
+    time::{sleep, timeout},
+};
+
+use super::{EnteredRooms, Stream};
+use crate::{
+    Account, ClientInfo, Router, Session, SessionEntry,
+    peers::{SessionSnapshot, frame},
+};
+
+pub(super) const UNWRITTEN_MAX: usize = 1_000_000;
+/// Changes in one commit.
+const COMMIT_CHANGES: usize = 100;
+/// Pause after each write, in which the changes of a session add up. A client enters all its rooms at once.
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Time that a login waits for the database because of a sleeping session.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) const UNWRITTEN: Limit = Limit {
+    name: "sleep_unwritten",
+    subject: "Changes of sessions with push that wait for the database",
+    unit: Unit::Count,
+    bounds: &[("server", Bound::Fixed(UNWRITTEN_MAX))],
+    excess: "The change is not stored. It is missing if the server fails before the next change of the session.",
+};
+
+/// A record. Servers of two versions share the database: a change of its form needs a new variant.
+#[derive(Serialize, Deserialize)]
+enum Versioned {
+    First(Record),
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) entry: SessionEntry,
+    pub(super) snapshot: SessionSnapshot,
+    pub(super) stream: Stream,
+    pub(super) rooms: EnteredRooms,
+    /// Time in microseconds since 1970.
+    pub(super) written_at: i64,
+    address: SocketAddr,
+    is_encrypted: bool,
+    client_id: Box<str>,
+    software: Option<Box<str>>,
+    device: Option<Box<str>>,
+    credentials_version: i64,
+}
+
+impl Record {
+    /// Encodes the record of a session; `None` if it has no resumable stream.
+    pub(super) fn encode(session: &Session) -> Option<Vec<u8>> {
+        let stream = session.sleep.0.lock().stream.clone()?;
+        let client = &session.client;
+        let record = Self {
+            entry: session.entry(),
+            snapshot: session.snapshot(),
+            stream: *stream,
+            rooms: session.entered_rooms(),
+            written_at: SystemClock.now_micros(),
+            address: session.address(),
+            is_encrypted: client.is_encrypted,
+            client_id: client.id.clone(),
+            software: client.software.clone(),
+            device: client.device.clone(),
+            credentials_version: session.credentials_version(),
+        };
+        Some(frame::encode(&Versioned::First(record)).into())
+    }
+
+    /// Decodes a record; `None` if a later version has written it.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        postcard::from_bytes(bytes).ok().map(|Versioned::First(record)| record)
+    }
+
+    pub(super) fn client(&self) -> ClientInfo {
+        ClientInfo {
+            address: self.address,
+            is_encrypted: self.is_encrypted,
+            tls: None,
+            page_origin: None,
+            mechanism: "",
+            id: self.client_id.clone(),
+            software: self.software.clone(),
+            device: self.device.clone(),
+            bound_at_micros: self.entry.bound_at_micros,
+            credentials_version: self.credentials_version,
+        }
+    }
+}
+
+/// Work for the task that writes.
+pub(super) enum Write {
+    /// The record of a session, as the session is when its turn comes.
+    Save(Arc<Session>),
+    /// The last record of a session that has left this node, or any other change with the memory that it takes.
+    Change(
+        SleepChange,
+        #[expect(dead_code, reason = "it is only dropped")] Option<Permit<()>>,
+    ),
+    /// The time of its turn, as the progress of this server.
+    Progress,
+    /// Dropped when everything before it is written.
+    Flush(#[expect(dead_code, reason = "it is only dropped")] oneshot::Sender<()>),
+}
+
+/// A stream that cannot be resumed, although its session sleeps.
+#[derive(Debug)]
+pub struct SleepingStream {
+    /// Resourcepart of the session.
+    pub resource: String,
+    /// Number of the client's stanzas that were handled, if that is known.
+    pub handled: Option<u32>,
+}
+
+fn identify(session: &Session) -> Option<SleepingSession> {
+    Some(SleepingSession {
+        account: session.account.id,
+        resource: session.resource().to_owned(),
+        jid: session.jid.to_string(),
+        stream: session.sleep.0.lock().stream.as_ref()?.id.clone(),
+    })
+}
+
+impl Router {
+    /// Writes the record of a session soon, after a change. Deletes it if the session cannot sleep any more.
+    pub(crate) fn update_record(self: &Arc<Self>, session: &Arc<Session>) {
+        if !session.can_sleep() {
+            return self.delete_record(session);
+        }
+        let mut state = session.sleep.0.lock();
+        state.is_recorded = true;
+        if !mem::replace(&mut state.is_queued, true) {
+            drop(state);
+            self.write(Write::Save(session.clone()));
+        }
+    }
+
+    fn delete_record(self: &Arc<Self>, session: &Session) {
+        let was_recorded = mem::take(&mut session.sleep.0.lock().is_recorded);
+        if let Some(session) = was_recorded.then(|| identify(session)).flatten() {
+            self.write_change(SleepChange::Delete(session), None);
+        }
+    }
+
+    /// Handles the end of a session on this node. Returns whether the session goes on, from its record. Then nobody must
+    /// learn of its end.
+    pub(crate) fn end_or_keep_record(self: &Arc<Self>, session: &Session) -> bool {
+        if session.sleep.0.lock().is_adopted_elsewhere {
+            return true;
+        }
+        let goes_on = self.sleep.is_stopping() && session.can_sleep();
+        match goes_on
+            .then(|| identify(session).zip(Record::encode(session)))
+            .flatten()
+        {
+            Some((session, record)) => self.write_change(SleepChange::Save(session, record), None),
+            None => self.delete_record(session),
+        }
+        goes_on
+    }
+
+    /// Looks for the sleeping session of a stream that a client could not resume. The client has got `h` stanzas of it, so
+    /// its next session does not get these messages again.
+    pub async fn find_sleeping(self: &Arc<Self>, account: &Account, id: &str, h: u32) -> Option<SleepingStream> {
+        if account.loaded().is_some_and(|profile| profile.push().is_empty()) {
+            return None;
+        }
+        let record = self.read_for_login(self.storage().sleeping().record(account.id, id));
+        let record = record.await??;
+        let Record { entry, stream, .. } = Record::decode(&record)?;
+        let unacked = stream.lost.iter().flat_map(|lost| &lost.unacked);
+        // The numbers wrap around (XEP-0198 §4).
+        let received = unacked.filter(|(number, _)| h.wrapping_sub(*number) < u32::MAX / 2);
+        let received: Vec<LogId> = received.map(|(_, id)| LogId::from_raw(*id)).collect();
+        if !received.is_empty() {
+            self.storage().log().acknowledge(account.id, received.iter().copied());
+            self.write_change(SleepChange::Discard(account.id, received), None);
+        }
+        Some(SleepingStream {
+            resource: entry.jid.resource()?.to_owned(),
+            handled: stream.lost.and_then(|lost| lost.handled),
+        })
+    }
+
+    /// Reads what the last session of a device has left, which may have been just now. Returns `None` if the database does
+    /// not answer in time.
+    pub(super) async fn read_for_login<T>(
+        self: &Arc<Self>,
+        read: impl Future<Output = Result<T, StorageError>>,
+    ) -> Option<T> {
+        let read = timeout(LOGIN_TIMEOUT, async {
+            self.flush_records().await;
+            read.await
+        });
+        let result = read.await.ok().and_then(Result::ok);
+        if result.is_none() {
+            tracing::warn!(target: "router", "could not read what a sleeping session has left; the login goes on");
+        }
+        result
+    }
+
+    pub(super) fn write_change(self: &Arc<Self>, change: SleepChange, memory: Option<Permit<()>>) {
+        self.write(Write::Change(change, memory));
+    }
+
+    /// Stores that devices were woken for the room messages up to now. If this server fails, their sessions ask the rooms
+    /// for the later ones. All messages and sessions share one write.
+    pub(super) fn note_progress(self: &Arc<Self>) {
+        if !self.sleep.is_progress_queued.swap(true, Ordering::AcqRel) {
+            self.write(Write::Progress);
+        }
+    }
+
+    /// Waits until the records and kept messages are written that wait now.
+    pub async fn flush_records(self: &Arc<Self>) {
+        let (done, written) = oneshot::channel();
+        self.write(Write::Flush(done));
+        let _ = written.await;
+    }
+
+    fn write(self: &Arc<Self>, write: Write) {
+        if let Some(batches) = self.sleep.writes.add(write, 1) {
+            tokio::spawn(self.clone().write_batches(batches));
+        }
+    }
+
+    async fn write_batches(self: Arc<Self>, batches: Batches<Write>) {
+        for batch in batches {
+            let has_work = batch.iter().any(|write| !matches!(write, Write::Flush(_)));
+            for writes in batch.chunks(COMMIT_CHANGES).filter(|_| has_work) {
+                self.commit(writes).await;
+            }
+            drop(batch);
+            if has_work {
+                sleep(WRITE_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Writes changes in one commit. Tries again while the database does not answer.
+    async fn commit(self: &Arc<Self>, writes: &[Write]) {
+        loop {
+            let (mut changes, mut saved) = (Vec::new(), Vec::new());
+            for write in writes {
+                match write {
+                    Write::Save(session) => {
+                        let save = self.save_of(session);
+                        saved.extend(save.is_some().then_some(session));
+                        changes.extend(save);
+                    }
+                    Write::Change(change, _) => changes.push(change.clone()),
+                    Write::Progress => {
+                        self.sleep.is_progress_queued.store(false, Ordering::Release);
+                        changes.push(SleepChange::Progress(SystemClock.now_micros()));
+                    }
+                    Write::Flush(_) => {}
+                }
+            }
+            let Err(error) = self.storage().sleeping().apply(self.sleep.server(), &changes).await else {
+                let cx = self.context();
+                for session in saved {
+                    for feature in self.features().iter() {
+                        feature.session_recorded(&cx, session).await;
+                    }
+                }
+                return;
+            };
+            tracing::warn!(target: "router", %error, "could not store the sessions of devices with push");
+            if !matches!(error, StorageError::Unavailable(_)) {
+                return;
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// The record of a session as it is now; `None` if the session has ended or moved meanwhile.
+    fn save_of(&self, session: &Arc<Session>) -> Option<SleepChange> {
+        let is_recorded = {
+            let mut state = session.sleep.0.lock();
+            state.is_queued = false;
+            state.is_recorded
+        };
+        let here = self.directory().find(&session.jid).filter(|_| self.is_active());
+        here.filter(|here| is_recorded && Arc::ptr_eq(here, session) && !session.inbox.is_closed())?;
+        Some(SleepChange::Save(identify(session)?, Record::encode(session)?))
+    }
+}

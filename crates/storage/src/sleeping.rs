@@ -1,0 +1,206 @@
+//! Sessions of devices with push, which outlive their server, and the room messages that are kept for these devices.
+
+use std::collections::BTreeSet;
+
+use crate::db::{Db, Sql, Transaction, args};
+use crate::{AccountId, LogId, StorageError};
+
+/// A session with its record. The account and the resource identify it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SleepingSession {
+    /// The account.
+    pub account: AccountId,
+    /// Resourcepart of the session.
+    pub resource: String,
+    /// Full JID.
+    pub jid: String,
+    /// ID with which its client resumes the stream (XEP-0198 §5).
+    pub stream: String,
+}
+
+/// A change of the records or of the kept messages.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SleepChange {
+    /// Stores the record of a session. It replaces one with the same resource.
+    Save(SleepingSession, Vec<u8>),
+    /// Deletes the record of a session, unless a later stream has replaced it.
+    Delete(SleepingSession),
+    /// Keeps a message for the device with this resource. The ID is a new one of the message log.
+    Keep(AccountId, String, LogId, Vec<u8>),
+    /// Deletes kept messages.
+    Discard(AccountId, Vec<LogId>),
+    /// Deletes all messages that are kept for the device with this resource.
+    DiscardAll(AccountId, String),
+    /// Stores the time up to which the server has woken devices for room messages, in microseconds since 1970.
+    Progress(i64),
+}
+
+/// Records of sessions and kept messages. A record belongs to a server, which is known by its key.
+#[derive(Clone)]
+pub struct Sleeping {
+    db: Db,
+}
+
+impl Sleeping {
+    /// Maximum number of kept messages that are read at once.
+    pub const KEPT_MAX: i64 = 2048;
+
+    pub(crate) fn new(db: Db) -> Self {
+        Self { db }
+    }
+
+    /// Applies the changes of a server in one transaction, in their order. Those of deleted accounts are left out.
+    #[crate::boxed]
+    pub async fn apply(&self, server: &str, changes: &[SleepChange]) -> Result<(), StorageError> {
+        const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
+        let mut tx = self.db.begin().await?;
+        let mut existing = BTreeSet::new();
+        // All nodes lock accounts in the same order.
+        for account in changes.iter().filter_map(SleepChange::account).collect::<BTreeSet<_>>() {
+            if tx.row(LOCK, args![account]).await?.is_some() {
+                existing.insert(account);
+            }
+        }
+        for change in changes {
+            if change.account().is_none_or(|account| existing.contains(&account)) {
+                change.apply(&mut tx, server).await?;
+            }
+        }
+        tx.commit().await
+    }
+
+    /// Reads the keys of the servers that have records.
+    #[crate::boxed]
+    pub async fn servers(&self) -> Result<Vec<String>, StorageError> {
+        const SERVERS: &str = "SELECT DISTINCT server_key FROM sleeping_sessions";
+        let rows = self.db.rows(SERVERS, args![]).await?;
+        rows.iter().map(|row| row.text(0)).collect()
+    }
+
+    /// Reads the sessions of which a server has records.
+    #[crate::boxed]
+    pub async fn sessions(&self, server: &str) -> Result<Vec<SleepingSession>, StorageError> {
+        const LIST: &str = "SELECT account_id, resource, jid, stream_id FROM sleeping_sessions WHERE server_key = ?";
+        let rows = self.db.rows(LIST, args![server]).await?;
+        let sessions = rows.iter().map(|row| {
+            Ok(SleepingSession {
+                account: row.account(0)?,
+                resource: row.text(1)?,
+                jid: row.text(2)?,
+                stream: row.text(3)?,
+            })
+        });
+        sessions.collect()
+    }
+
+    /// Reads the time of a server's last [`SleepChange::Progress`].
+    #[crate::boxed]
+    pub async fn progress(&self, server: &str) -> Result<Option<i64>, StorageError> {
+        const READ: &str = "SELECT woken_until FROM sleeping_progress WHERE server_key = ?";
+        let row = self.db.row(READ, args![server]).await?;
+        row.map(|row| row.int(0)).transpose()
+    }
+
+    /// Reads the record of an account's stream.
+    #[crate::boxed]
+    pub async fn record(&self, account: AccountId, stream: &str) -> Result<Option<Vec<u8>>, StorageError> {
+        const READ: &str = "SELECT record FROM sleeping_sessions WHERE account_id = ? AND stream_id = ?";
+        let row = self.db.row(READ, args![account, stream]).await?;
+        row.map(|row| row.bytes(0)).transpose()
+    }
+
+    /// Gives the record of a session to another server. Returns false if the server `from` does not have it any more.
+    #[crate::boxed]
+    pub async fn claim(&self, session: &SleepingSession, from: &str, to: &str) -> Result<bool, StorageError> {
+        const CLAIM: &str = "UPDATE sleeping_sessions SET server_key = ? \
+                             WHERE account_id = ? AND stream_id = ? AND server_key = ?";
+        let values = args![to, session.account, session.stream.as_str(), from];
+        Ok(self.db.execute(CLAIM, values).await? > 0)
+    }
+
+    /// Deletes the record of a session, if this server still has it.
+    #[crate::boxed]
+    pub async fn delete(&self, session: &SleepingSession, server: &str) -> Result<(), StorageError> {
+        const DELETE: &str = "DELETE FROM sleeping_sessions WHERE account_id = ? AND stream_id = ? AND server_key = ?";
+        let values = args![session.account, session.stream.as_str(), server];
+        self.db.execute(DELETE, values).await.map(|_| ())
+    }
+
+    /// Reads the oldest messages that are kept for a device: for its resource, and for resources that have lost their
+    /// push registration, because the device has changed its resource.
+    #[crate::boxed]
+    pub async fn kept(&self, account: AccountId, resource: &str) -> Result<Vec<(LogId, Vec<u8>)>, StorageError> {
+        const KEPT: &str = "SELECT id, stanza FROM sleeping_messages WHERE account_id = ? AND (resource = ? \
+                            OR resource NOT IN (SELECT resource FROM push_services WHERE account_id = ?)) \
+                            ORDER BY id LIMIT ?";
+        let values = args![account, resource, account, Self::KEPT_MAX];
+        let rows = self.db.rows(KEPT, values).await?;
+        rows.iter().map(|row| Ok((row.log_id(0)?, row.bytes(1)?))).collect()
+    }
+
+    /// Deletes the kept messages and the progress of servers from before this time, in microseconds since 1970.
+    #[crate::boxed]
+    pub async fn delete_older(&self, time: i64) -> Result<(), StorageError> {
+        const MESSAGES: &str = "DELETE FROM sleeping_messages WHERE id < ?";
+        const PROGRESS: &str = "DELETE FROM sleeping_progress WHERE woken_until < ?";
+        self.db.execute(MESSAGES, args![LogId::first_at(time)]).await?;
+        self.db.execute(PROGRESS, args![time]).await.map(|_| ())
+    }
+}
+
+impl SleepChange {
+    fn account(&self) -> Option<AccountId> {
+        match self {
+            Self::Save(session, _) | Self::Delete(session) => Some(session.account),
+            Self::Keep(account, ..) | Self::Discard(account, _) | Self::DiscardAll(account, _) => Some(*account),
+            Self::Progress(_) => None,
+        }
+    }
+
+    /// Each change can be repeated: a commit that has failed may have been made.
+    async fn apply(&self, tx: &mut Transaction, server: &str) -> Result<(), StorageError> {
+        const SAVE: Sql = Sql::differing(
+            "INSERT INTO sleeping_sessions (account_id, resource, jid, stream_id, server_key, record) \
+             VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (account_id, resource) DO UPDATE \
+             SET stream_id = excluded.stream_id, server_key = excluded.server_key, record = excluded.record",
+            "INSERT INTO sleeping_sessions (account_id, resource, jid, stream_id, server_key, record) \
+             VALUES (?, ?, ?, ?, ?, ?) ON DUPLICATE KEY UPDATE \
+             stream_id = VALUES(stream_id), server_key = VALUES(server_key), record = VALUES(record)",
+        );
+        const KEEP: Sql = Sql::differing(
+            "INSERT INTO sleeping_messages (account_id, resource, id, stanza) VALUES (?, ?, ?, ?) \
+             ON CONFLICT (account_id, id) DO NOTHING",
+            "INSERT INTO sleeping_messages (account_id, resource, id, stanza) VALUES (?, ?, ?, ?) \
+             ON DUPLICATE KEY UPDATE id = id",
+        );
+        const PROGRESS: Sql = Sql::differing(
+            "INSERT INTO sleeping_progress (server_key, woken_until) VALUES (?, ?) \
+             ON CONFLICT (server_key) DO UPDATE SET woken_until = excluded.woken_until",
+            "INSERT INTO sleeping_progress (server_key, woken_until) VALUES (?, ?) \
+             ON DUPLICATE KEY UPDATE woken_until = VALUES(woken_until)",
+        );
+        const DELETE: &str = "DELETE FROM sleeping_sessions WHERE account_id = ? AND stream_id = ?";
+        const DISCARD: &str = "DELETE FROM sleeping_messages WHERE account_id = ? AND id = ?";
+        const DISCARD_ALL: &str = "DELETE FROM sleeping_messages WHERE account_id = ? AND resource = ?";
+        match self {
+            Self::Save(session, record) => {
+                let (resource, jid, stream) = (&*session.resource, &*session.jid, &*session.stream);
+                let values = args![session.account, resource, jid, stream, server, record.as_slice()];
+                tx.execute(SAVE, values).await?;
+            }
+            Self::Delete(session) => _ = tx.execute(DELETE, args![session.account, &*session.stream]).await?,
+            Self::Keep(account, resource, id, stanza) => {
+                let values = args![*account, resource.as_str(), *id, stanza.as_slice()];
+                tx.execute(KEEP, values).await?;
+            }
+            Self::Discard(account, ids) => {
+                for id in ids {
+                    tx.execute(DISCARD, args![*account, *id]).await?;
+                }
+            }
+            Self::DiscardAll(account, resource) => _ = tx.execute(DISCARD_ALL, args![*account, &**resource]).await?,
+            Self::Progress(time) => _ = tx.execute(PROGRESS, args![server, *time]).await?,
+        }
+        Ok(())
+    }
+}

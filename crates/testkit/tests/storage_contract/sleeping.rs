@@ -1,0 +1,83 @@
+//! Sessions that outlive their server, and the room messages that are kept for their devices.
+
+use storage::{AccountId, LogId, PushDevice, SleepChange, SleepingSession};
+
+use crate::Fixture;
+
+on_every_database!(
+    a_record_belongs_to_one_stream_and_one_server,
+    a_device_gets_the_messages_of_its_resource_and_of_those_without_push,
+);
+
+fn session(account: AccountId, stream: &str) -> SleepingSession {
+    let resource = "r".repeat(1023);
+    SleepingSession {
+        account,
+        jid: format!("juliet@example.org/{resource}"),
+        resource,
+        stream: stream.to_owned(),
+    }
+}
+
+async fn a_record_belongs_to_one_stream_and_one_server(g: Fixture) {
+    let (juliet, sleeping) = (g.account("juliet").await, g.storage.sleeping());
+    let (old, new) = (session(juliet, "old"), session(juliet, "new"));
+    let changes = [
+        SleepChange::Save(session(AccountId::new(juliet.get() + 1000), "gone"), vec![0]),
+        SleepChange::Save(old.clone(), vec![1]),
+        SleepChange::Save(new.clone(), vec![2]),
+        SleepChange::Delete(old),
+        SleepChange::Progress(5),
+        SleepChange::Progress(7),
+    ];
+    sleeping.apply("a", &changes).await.unwrap();
+    assert_eq!(sleeping.sessions("a").await.unwrap(), std::slice::from_ref(&new));
+    assert_eq!(sleeping.record(juliet, "new").await.unwrap(), Some(vec![2]));
+    assert_eq!(sleeping.progress("a").await.unwrap(), Some(7));
+
+    assert!(sleeping.claim(&new, "a", "b").await.unwrap());
+    assert!(!sleeping.claim(&new, "a", "c").await.unwrap());
+    sleeping.delete(&new, "a").await.unwrap();
+    assert_eq!(sleeping.servers().await.unwrap(), ["b"]);
+    sleeping.delete(&new, "b").await.unwrap();
+    assert!(sleeping.servers().await.unwrap().is_empty());
+    sleeping.delete_older(8).await.unwrap();
+    assert_eq!(sleeping.progress("a").await.unwrap(), None);
+}
+
+async fn a_device_gets_the_messages_of_its_resource_and_of_those_without_push(g: Fixture) {
+    let (juliet, sleeping) = (g.account("juliet").await, g.storage.sleeping());
+    for resource in ["phone", "tablet"] {
+        let (device, services) = (PushDevice { resource, client: "" }, g.storage.push_services());
+        services
+            .enable(juliet, "push.example", resource, &device, None)
+            .await
+            .unwrap();
+    }
+    let id = |number: u8| LogId::first_at(i64::from(number) * 1_000_000 + 1_800_000_000_000_000);
+    let keep =
+        |(resource, number): (&str, u8)| SleepChange::Keep(juliet, resource.to_owned(), id(number), vec![number]);
+    let changes = [
+        ("phone", 1),
+        ("tablet", 2),
+        ("former", 3),
+        ("phone", 4),
+        ("phone", 4),
+        ("phone", 5),
+    ]
+    .map(keep);
+    let kept = async |resource| {
+        let messages = sleeping.kept(juliet, resource).await.unwrap().into_iter();
+        messages.map(|(_, stanza)| stanza[0]).collect::<Vec<u8>>()
+    };
+    sleeping.apply("a", &changes).await.unwrap();
+    assert_eq!(kept("phone").await, [1, 3, 4, 5]);
+
+    let changes = [
+        SleepChange::Discard(juliet, vec![id(3), id(5)]),
+        SleepChange::DiscardAll(juliet, "tablet".to_owned()),
+    ];
+    sleeping.apply("a", &changes).await.unwrap();
+    sleeping.delete_older(id(2).timestamp()).await.unwrap();
+    assert_eq!([kept("phone").await, kept("tablet").await], [vec![4], vec![]]);
+}

@@ -1,0 +1,319 @@
+//! Juliet's phone sleeps in a room here and in two at Prosody, while her desktop is online and its server is drained,
+//! restarted and killed. Prosody is also her push service, and tells Romeo of each notification.
+//!
+//! Other sessions end after a second without a connection, so each step takes as long as hours do. `HEARTH_SLEEP_STATES`
+//! is the number of chat states in each step (500).
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use protocol::{Element, Jid, ns};
+use testkit::{
+    client::{Client, Connect},
+    databases::{self, Kind},
+    sm_client::{Lost, SmClient},
+    test_rooms::join,
+};
+use tests::support::{
+    ports,
+    process::{DOMAIN, Home, Server},
+};
+use tokio::task::block_in_place;
+
+use crate::{
+    occupants::{Proxy, create_room, federating, s2s_port, wait_for_members},
+    people::{PASSWORD, online},
+    prosody::{Prosody, VERONA},
+};
+
+/// Chat states that Romeo sends before he reads their echoes.
+const STATES_AT_ONCE: usize = 100;
+
+/// Those who are awake, and what they have written.
+struct Story {
+    /// At Prosody.
+    romeo: Client,
+    /// Here, like the desktop.
+    nurse: Client,
+    desktop: Client,
+    local: String,
+    archived: String,
+    unarchived: String,
+    /// Each text, with the room or the account that it went to.
+    written: Vec<(String, String)>,
+    slowest: Duration,
+    _prosody: Prosody,
+}
+
+fn configured(home: Home, prosody_port: u16) -> Home {
+    federating(home, prosody_port)
+        .with("HEARTH_PROPERTIES__SM__RESUME_SECS", "1")
+        // The text shows which message has caused a notification.
+        .with("HEARTH_PROPERTIES__PUSH__MESSAGE_TEXT", "full")
+}
+
+fn connect(server: &Server) -> Connect {
+    Connect::DirectTls(server.addresses().c2s_tls)
+}
+
+fn juliet() -> Jid {
+    format!("juliet@{DOMAIN}").parse().unwrap()
+}
+
+fn text_of(message: &Element) -> Option<String> {
+    message.find("body", ns::CLIENT).map(Element::own_text)
+}
+
+fn is_from(element: &Element, sender: &str) -> bool {
+    element.get("from").is_some_and(|from| from.starts_with(sender))
+}
+
+/// Enters a room, and returns the messages of its history.
+async fn enter(client: &mut Client, room: &str) -> Vec<Element> {
+    client
+        .send(join(&format!("{room}/{}", client.jid.local().unwrap())))
+        .await;
+    let mut history = Vec::new();
+    loop {
+        let message = client.receive(|it| it.name == "message" && is_from(it, room)).await;
+        match message.find("subject", ns::CLIENT) {
+            Some(_) => return history,
+            None => history.push(message),
+        }
+    }
+}
+
+impl Story {
+    /// The phone falls asleep at `server`. The others are at `awake_at`.
+    async fn begin(server: &Server, awake_at: &Server, prosody: Prosody) -> Result<(Self, Lost)> {
+        for name in ["juliet", "nurse"] {
+            block_in_place(|| server.home().add_account(name, PASSWORD))?;
+        }
+        let mut story = Self {
+            romeo: online(Connect::Plain(prosody.clients), &format!("romeo@{VERONA}")).await,
+            nurse: online(connect(awake_at), &format!("nurse@{DOMAIN}")).await,
+            desktop: online(connect(awake_at), juliet().as_str()).await,
+            local: create_room(server, "garden")?,
+            archived: format!("hall@archived.{VERONA}"),
+            unarchived: format!("street@rooms.{VERONA}"),
+            written: Vec::new(),
+            slowest: Duration::ZERO,
+            _prosody: prosody,
+        };
+        enter(&mut story.nurse, &story.local).await;
+        enter(&mut story.desktop, &story.local).await;
+        enter(&mut story.romeo, &story.archived).await;
+        enter(&mut story.romeo, &story.unarchived).await;
+
+        let mut phone = connect(server)
+            .log_in(&juliet(), PASSWORD)
+            .await
+            .unwrap()
+            .bind("phone")
+            .await
+            .unwrap();
+        let enable = format!("<enable xmlns='{}' jid='push.{VERONA}' node='phone'/>", ns::PUSH);
+        assert_eq!(phone.ask("set", None, &enable).await.get("type"), Some("result"));
+        phone.available().await;
+        for room in [&story.local, &story.archived, &story.unarchived] {
+            enter(&mut phone, room).await;
+        }
+        let mut phone = SmClient::enable(phone).await;
+        phone.all().await;
+        phone.acknowledge().await;
+        Ok((story, phone.cut()))
+    }
+
+    /// The nurse and the desktop log in again. The desktop sees that the phone is online.
+    async fn return_to(&mut self, server: &Server) {
+        self.nurse = online(connect(server), &format!("nurse@{DOMAIN}")).await;
+        self.desktop = online(connect(server), juliet().as_str()).await;
+        self.desktop
+            .receive(|it| is_from(it, &format!("{}/phone", juliet())))
+            .await;
+        enter(&mut self.nurse, &self.local).await;
+        enter(&mut self.desktop, &self.local).await;
+    }
+
+    /// Writes to a room or to Juliet, and waits for the room's echo.
+    async fn write(&mut self, to: &str, when: &str) -> String {
+        let text = format!("{when}, to {to}");
+        let (kind, author) = match to {
+            _ if to == juliet().as_str() => ("chat", &mut self.nurse),
+            _ if to == self.local => ("groupchat", &mut self.nurse),
+            _ => ("groupchat", &mut self.romeo),
+        };
+        let id = self.written.len();
+        (author.send(format!(
+            "<message to='{to}' id='m{id}' type='{kind}'><body>{text}</body></message>"
+        )))
+        .await;
+        if kind == "groupchat" {
+            author
+                .receive(|it| is_from(it, to) && text_of(it).as_ref() == Some(&text))
+                .await;
+        }
+        self.written.push((to.to_owned(), text.clone()));
+        text
+    }
+
+    /// Asserts that the next notification is for this text.
+    async fn expect_push(&mut self, text: &str) {
+        let notification = self.romeo.receive(|it| is_from(it, &format!("push.{VERONA}"))).await;
+        assert_eq!(text_of(&notification).as_deref(), Some(text));
+    }
+
+    /// Waits for the notification for a message from a crash. The last message before the crash may be announced again:
+    /// Prosody knows the times of its history only to the second.
+    async fn expect_late_push(&mut self, text: &str) {
+        loop {
+            let notification = self.romeo.receive(|it| is_from(it, &format!("push.{VERONA}"))).await;
+            match text_of(&notification) {
+                Some(announced) if announced == text => return,
+                other => assert!(self.written.iter().any(|(_, earlier)| Some(earlier) == other.as_ref())),
+            }
+        }
+    }
+
+    /// People type, and write in each room and to Juliet. Each message wakes the phone, and nothing else does.
+    async fn step(&mut self, when: &str) {
+        let typing = |room| {
+            format!(
+                "<message to='{room}' type='groupchat'><composing xmlns='{}'/></message>",
+                ns::CHAT_STATES
+            )
+        };
+        let states = std::env::var("HEARTH_SLEEP_STATES").map_or(500, |count| count.parse::<usize>().unwrap());
+        for _ in 0..states / STATES_AT_ONCE {
+            self.romeo.send(typing(&self.archived).repeat(STATES_AT_ONCE)).await;
+            for _ in 0..STATES_AT_ONCE {
+                self.romeo
+                    .receive(|it| it.find("composing", ns::CHAT_STATES).is_some())
+                    .await;
+            }
+        }
+        self.nurse.send(typing(&self.local).repeat(10)).await;
+        for to in [&self.archived, &self.unarchived, &self.local, juliet().as_str()].map(str::to_owned) {
+            let began = Instant::now();
+            let text = self.write(&to, when).await;
+            self.expect_push(&text).await;
+            self.slowest = self.slowest.max(began.elapsed());
+        }
+        // The nurse gets no acknowledgements. Her message is safe from a crash once the archive has it.
+        let query = format!("<query xmlns='{}'/>", ns::MAM);
+        self.desktop.ask("set", None, &query).await;
+    }
+
+    /// Asserts that nobody in the room here has seen Juliet leave.
+    async fn expect_still_in_room(&mut self) {
+        let occupant = format!("{}/juliet", self.local);
+        let received = self.nurse.all().await;
+        let left = received
+            .iter()
+            .find(|it| it.get("type") == Some("unavailable") && is_from(it, &occupant));
+        assert!(left.is_none(), "{left:?}");
+    }
+
+    /// The phone cannot resume its stream, and logs in anew. It finds each message once.
+    async fn wake(self, server: &Server, lost: Lost) {
+        let mut unbound = connect(server).log_in(&juliet(), PASSWORD).await.unwrap();
+        let failed = lost.ask_on(&mut unbound.wire).await;
+        assert_eq!(
+            (failed.name.as_str(), failed.get("h")),
+            ("failed", Some(&*lost.sent.to_string()))
+        );
+        let mut phone = unbound.bind("phone").await.unwrap();
+        phone.available().await;
+        // Like a real client, it takes the history only of the room without an archive.
+        let mut found = enter(&mut phone, &self.unarchived).await;
+        for archive in [None, Some(&self.local), Some(&self.archived)] {
+            if let Some(room) = archive {
+                enter(&mut phone, room).await;
+            }
+            let query = format!("<query xmlns='{}'/>", ns::MAM);
+            let answer = phone.ask("set", archive.map(String::as_str), &query).await;
+            assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+        }
+        found.extend(phone.all().await);
+        let unwrap = |message: &Element| {
+            let forwarded = message
+                .find("result", ns::MAM)
+                .and_then(|result| result.elements().next());
+            text_of(
+                forwarded
+                    .and_then(|it| it.find("message", ns::CLIENT))
+                    .unwrap_or(message),
+            )
+        };
+        let mut found: Vec<String> = found.iter().filter_map(unwrap).collect();
+        let mut written: Vec<String> = self.written.into_iter().map(|(_, text)| text).collect();
+        found.sort();
+        written.sort();
+        assert_eq!(found, written);
+        println!("the slowest notification took {:.1?}", self.slowest);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_phone_sleeps_while_the_only_server_is_restarted_and_killed() -> Result<()> {
+    let (port, prosody_port) = (ports::free()?, ports::free()?);
+    let home = Home::new()?.with("HEARTH_S2S__LISTEN", &format!("127.0.0.1:{port}"));
+    let server = configured(home, prosody_port).start()?;
+    let prosody = Prosody::start(port, prosody_port).await?;
+    let (mut story, lost) = Story::begin(&server, &server, prosody).await?;
+    story.step("at first").await;
+
+    let server = block_in_place(|| server.stop()?.0.start())?;
+    story.return_to(&server).await;
+    story.step("after the restart").await;
+
+    // Prosody removes an occupant that it cannot reach.
+    let home = server.kill();
+    let (room, occupant) = (story.unarchived.clone(), format!("{}/juliet", story.unarchived));
+    let missed = story.write(&room, "meanwhile").await;
+    story
+        .romeo
+        .receive(|it| it.get("type") == Some("unavailable") && is_from(it, &occupant))
+        .await;
+    let server = block_in_place(|| home.start())?;
+    story.expect_late_push(&missed).await;
+    story.return_to(&server).await;
+    story.step("after the crash").await;
+    story.wake(&server, lost).await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_phone_sleeps_while_its_nodes_are_drained_restarted_and_killed() -> Result<()> {
+    let (database, prosody_port) = (databases::fresh(Kind::Postgres).await?, ports::free()?);
+    let start = |number| block_in_place(|| configured(Home::in_cluster(number, database.url())?, prosody_port).start());
+    let (first, second) = (start(1)?, start(2)?);
+    block_in_place(|| first.home().hearth(&["cluster", "enable"], ""))?;
+    for server in [&first, &second] {
+        wait_for_members(server, 2).await?;
+    }
+    let incoming = Proxy::to(s2s_port(&second)).await?;
+    let prosody = Prosody::start(incoming.port, prosody_port).await?;
+    let (mut story, lost) = Story::begin(&first, &second, prosody).await?;
+    story.step("at first").await;
+
+    block_in_place(|| second.home().hearth(&["cluster", "drain", "n1"], ""))?;
+    let (home, _) = block_in_place(|| first.wait())?;
+    story.step("after the drain").await;
+    let first = block_in_place(|| home.start())?;
+    wait_for_members(&first, 2).await?;
+    story.expect_still_in_room().await;
+    story.return_to(&first).await;
+    story.step("after the restart").await;
+
+    story.nurse.all().await;
+    incoming.choose(Some(s2s_port(&first)));
+    second.kill();
+    let room = story.local.clone();
+    let missed = story.write(&room, "meanwhile").await;
+    story.expect_late_push(&missed).await;
+    story.step("after the crash").await;
+    story.expect_still_in_room().await;
+    story.wake(&first, lost).await;
+    Ok(())
+}

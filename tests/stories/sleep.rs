@@ -1,0 +1,466 @@
+//! Sessions of devices with push that have lost their connection. The test plays the remote rooms and the push service.
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use protocol::{Element, Jid, Stanza, ns};
+use router::{ConflictPolicy, Session};
+use testkit::{
+    client::{Client, Connect},
+    other_servers::{OtherServers, enable_push},
+    server::{PASSWORD, Server, Setup},
+    sm_client::{Lost, SmClient, bodies, chat},
+    test_rooms::join,
+    wire::DEADLINE,
+};
+use tokio::time::{Instant, advance, pause, resume, sleep};
+
+const ROOM: &str = "team@muc.example";
+const OCCUPANT: &str = "team@muc.example/ben";
+const HOUR: Duration = Duration::from_secs(60 * 60);
+const TYPING: &str = "<composing xmlns='http://jabber.org/protocol/chatstates'/>";
+
+/// Ben's phone, its server, and the other servers.
+struct World {
+    server: Server,
+    others: OtherServers,
+    phone: Jid,
+    /// Stanzas for the room that the test has not read yet.
+    unread: VecDeque<Stanza>,
+    /// Messages that the push service has been told of, and that the test has not expected yet.
+    pushed: u32,
+    /// Whether the room says that it has an archive.
+    has_archive: bool,
+}
+
+async fn until(mut condition: impl AsyncFnMut() -> bool) {
+    let began = Instant::now();
+    while !condition().await {
+        assert!(began.elapsed() < DEADLINE, "it has not happened");
+        sleep(Duration::from_millis(1)).await;
+    }
+}
+
+impl World {
+    /// The phone has push, and is in the room.
+    async fn open(setup: Setup) -> (Self, SmClient) {
+        let server = Server::with(setup).await;
+        let phone = server.account("ben").await.with_resource("phone").unwrap();
+        let mut world = Self {
+            others: OtherServers::of(&server.router),
+            server,
+            phone,
+            unread: VecDeque::new(),
+            pushed: 0,
+            has_archive: true,
+        };
+        let mut phone = world.log_in("phone").await;
+        phone.send(enable_push("phone")).await;
+        phone.available().await;
+        phone.send(join(OCCUPANT)).await;
+        world.expect("presence").await;
+        world.self_presence("", "").await;
+        (world, SmClient::enable(phone).await)
+    }
+
+    async fn asleep() -> (Self, Lost) {
+        let (world, phone) = Self::open(Setup::default()).await;
+        let lost = world.cut(phone).await;
+        (world, lost)
+    }
+
+    async fn cut(&self, phone: SmClient) -> Lost {
+        let lost = phone.cut();
+        until(async || self.session().is_some_and(|session| session.is_asleep())).await;
+        lost
+    }
+
+    fn session(&self) -> Option<Arc<Session>> {
+        self.server.router.directory().find(&self.phone)
+    }
+
+    async fn log_in(&self, resource: &str) -> Client {
+        self.server.client(&self.phone.to_bare(), resource).await
+    }
+
+    /// The phone fails to resume its stream, and binds this resource.
+    async fn log_in_anew(&mut self, lost: &Lost, resource: &str) -> Client {
+        let login = Connect::DirectTls(self.server.direct_tls);
+        let mut unbound = login.log_in(&self.phone.to_bare(), PASSWORD).await.unwrap();
+        let failed = lost.ask_on(&mut unbound.wire).await;
+        assert_eq!(
+            (&*failed.name, failed.get("h")),
+            ("failed", Some(&*lost.sent.to_string()))
+        );
+        let mut phone = unbound.bind(resource).await.unwrap();
+        self.phone = phone.jid.clone();
+        phone.available().await;
+        phone
+    }
+
+    /// Stops the server, and starts another one with its database.
+    async fn restart(&mut self) {
+        self.server = self.server.restart().await;
+        self.read().await;
+        self.others = OtherServers::of(&self.server.router);
+        tokio::spawn(self.server.router.clone().adopt_sessions());
+    }
+
+    async fn route(&self, xml: &str) {
+        let stanza = Stanza::parse(xml.as_bytes()).unwrap();
+        self.server.router.route(stanza.to(self.phone.clone())).await;
+    }
+
+    async fn self_presence(&self, attribute: &str, code: &str) {
+        let x = format!(
+            "<x xmlns='{}'><status code='110'/><status code='{code}'/></x>",
+            ns::MUC_USER
+        );
+        self.route(&format!("<presence from='{OCCUPANT}' {attribute}>{x}</presence>"))
+            .await;
+    }
+
+    async fn room_sends(&self, inside: &str) {
+        self.route(&format!(
+            "<message from='{ROOM}/ann' type='groupchat'>{inside}</message>"
+        ))
+        .await;
+    }
+
+    /// Ann writes a number to the room, which adds `more`.
+    async fn ann_writes(&self, number: u32, more: &str) {
+        let attributes = format!("from='{ROOM}/ann' type='groupchat' id='m{number}'");
+        self.route(&format!("<message {attributes}><body>{number}</body>{more}</message>"))
+            .await;
+    }
+
+    /// Like [`Self::ann_writes`], in a room that gives messages an ID.
+    async fn ann_writes_with_id(&self, number: u32) {
+        let id = format!("<stanza-id xmlns='{}' by='{ROOM}' id='{number}'/>", ns::STANZA_IDS);
+        self.ann_writes(number, &id).await;
+    }
+
+    /// Answers the notifications and the requests for the room's features.
+    async fn read(&mut self) {
+        for stanza in self.others.take() {
+            if let Some(notification) = stanza.find("pubsub", ns::PUBSUB) {
+                let xml = notification.to_element().to_xml();
+                let count = xml
+                    .split("message-count")
+                    .nth(1)
+                    .and_then(|rest| rest.split(['<', '>']).nth(3));
+                self.pushed += count.unwrap().parse::<u32>().unwrap();
+                self.server.router.route(stanza.result(None)).await;
+            } else if stanza.has("query", ns::DISCO_INFO) {
+                let feature = Element::new("feature", ns::DISCO_INFO).attr("var", ns::MAM);
+                let query = Element::new("query", ns::DISCO_INFO).children_from(self.has_archive.then_some(feature));
+                self.server.router.route(stanza.result(Some(&query))).await;
+            } else {
+                self.unread.push_back(stanza);
+            }
+        }
+    }
+
+    /// The next stanza for the room. Its XML must contain this text.
+    async fn expect(&mut self, text: &str) -> Stanza {
+        until(async || {
+            self.read().await;
+            !self.unread.is_empty()
+        })
+        .await;
+        let stanza = self.unread.pop_front().unwrap();
+        assert!(stanza.to_xml().contains(text), "{text}: {}", stanza.to_xml());
+        stanza
+    }
+
+    /// Waits until the phone is woken for exactly this number of messages.
+    async fn expect_pushes(&mut self, count: u32) {
+        until(async || {
+            self.read().await;
+            self.pushed >= count
+        })
+        .await;
+        assert_eq!(std::mem::take(&mut self.pushed), count);
+    }
+
+    /// Waits until the sleeping session has handled all that was sent before: it answers a ping of its room.
+    async fn settle(&mut self) {
+        let ping = format!(
+            "<iq from='{OCCUPANT}' type='get' id='settle'><ping xmlns='{}'/></iq>",
+            ns::PING
+        );
+        self.route(&ping).await;
+        self.expect("id='settle'").await;
+    }
+
+    /// Sends more presence than a session keeps.
+    async fn fill_backlog(&mut self) {
+        let status = "x".repeat(10_000);
+        for number in 0..120 {
+            let presence = format!("<presence from='{ROOM}/n{number}'><status>{status}</status></presence>");
+            self.route(&presence).await;
+            self.settle().await;
+        }
+    }
+
+    async fn kept(&self) -> usize {
+        let (router, account) = (&self.server.router, self.session().unwrap().account.id);
+        router.flush_records().await;
+        router.storage().sleeping().kept(account, "phone").await.unwrap().len()
+    }
+}
+
+/// Lets time pass. No client may be connected meanwhile.
+async fn pass(time: Duration) {
+    pause();
+    advance(time).await;
+    resume();
+}
+
+#[tokio::test]
+async fn a_phone_stays_in_its_room_for_three_days_and_only_messages_wake_it() {
+    let (mut world, _) = World::asleep().await;
+    for hour in 1..72 {
+        pass(HOUR).await;
+        let ping = world.expect("urn:xmpp:ping").await;
+        world.server.router.route(ping.result(None)).await;
+        for _ in 0..1410 {
+            world.room_sends(TYPING).await;
+        }
+        world.ann_writes_with_id(hour).await;
+        world.expect_pushes(1).await;
+        world.settle().await;
+    }
+    assert_eq!(world.kept().await, 0, "the archive of the room has them");
+    pass(HOUR).await;
+    world.expect("type='unavailable'").await;
+    until(async || world.session().is_none()).await;
+    world.server.router.flush_records().await;
+    assert!(
+        world
+            .server
+            .router
+            .storage()
+            .sleeping()
+            .servers()
+            .await
+            .unwrap()
+            .is_empty()
+    );
+}
+
+#[tokio::test]
+async fn a_phone_resumes_after_hours_and_gets_only_what_is_still_of_use() {
+    let (mut world, lost) = World::asleep().await;
+    pass(5 * HOUR).await;
+    world.expect("urn:xmpp:ping").await;
+    for number in 0..1200 {
+        world.room_sends(TYPING).await;
+        let marker = format!("<displayed xmlns='{}' id='{number}'/>", ns::MARKERS);
+        world.room_sends(&marker).await;
+        let presence = format!("<presence from='{ROOM}/cleo'><status>{number}</status></presence>");
+        world.route(&presence).await;
+        if number % 100 == 0 {
+            world.settle().await;
+        }
+    }
+    world.ann_writes(1, "").await;
+    world.server.user("ann").await.send(chat(&world.phone, 2)).await;
+    world.expect_pushes(2).await;
+    assert_eq!(world.kept().await, 1);
+
+    let mut phone = lost.resume(&world.server).await;
+    let received = phone.all().await;
+    let xml: Vec<String> = received.iter().map(Element::to_xml).collect();
+    assert!(
+        xml.len() == 4 && xml[0].contains("id='1199'") && xml[1].contains(">1199<"),
+        "{xml:#?}"
+    );
+    assert_eq!(bodies(&received), [1, 2]);
+    assert_eq!(world.kept().await, 0, "a later login must not get it again");
+}
+
+#[tokio::test]
+async fn a_phone_that_has_missed_too_much_is_still_woken_and_its_next_login_gets_each_message_once() {
+    let (mut world, mut phone) = World::open(Setup::default()).await;
+    let mut ann = world.server.user("ann").await;
+    // The phone gets these, and does not acknowledge them.
+    ann.send(chat(&world.phone, 1)).await;
+    assert_eq!(phone.bodies(1).await, [1]);
+    world.ann_writes(2, "").await;
+    assert_eq!(phone.bodies(1).await, [2]);
+    let lost = world.cut(phone).await;
+    world.expect_pushes(2).await;
+    world.ann_writes(3, "").await;
+    world.fill_backlog().await;
+    world.ann_writes(4, "").await;
+    ann.send(chat(&world.phone, 5)).await;
+    world.expect_pushes(3).await;
+
+    let mut phone = world.log_in_anew(&lost, "phone").await;
+    world.expect("type='unavailable'").await;
+    phone.send(join(OCCUPANT)).await;
+    world.expect("presence").await;
+    let delay = format!(
+        "<delay xmlns='{}' from='{ROOM}' stamp='2026-01-01T00:00:00Z'/>",
+        ns::DELAY
+    );
+    for number in [4, 6] {
+        world.ann_writes(number, &delay).await;
+    }
+    let mut received = phone.all().await;
+    received.retain(|stanza| stanza.find("delay", ns::DELAY).is_some());
+    assert_eq!(bodies(&received), [5, 3, 4, 6], "each with its time");
+    assert_eq!(world.kept().await, 0);
+}
+
+#[tokio::test]
+async fn messages_with_an_id_are_kept_if_their_room_says_that_it_has_no_archive() {
+    let (mut world, _) = World::asleep().await;
+    world.has_archive = false;
+    for number in 1..=3 {
+        world.ann_writes_with_id(number).await;
+        world.expect_pushes(1).await;
+        world.settle().await;
+    }
+    // Nothing is kept of a room that the user has never entered.
+    (world.route("<message from='spam@junk.example/x' type='groupchat'><body>buy</body></message>")).await;
+    world.settle().await;
+    assert_eq!(world.kept().await, 3);
+}
+
+#[tokio::test]
+async fn a_phone_returns_to_a_room_that_has_dropped_it_but_not_after_a_kick() {
+    let (mut world, lost) = World::asleep().await;
+    world.self_presence("type='unavailable'", "333").await;
+    world.expect("<history since=").await;
+    world.self_presence("", "").await;
+    let delay = format!(
+        "<delay xmlns='{}' from='{ROOM}' stamp='2026-01-01T00:00:00Z'/>",
+        ns::DELAY
+    );
+    world.ann_writes(1, &delay).await;
+    world.expect_pushes(1).await;
+
+    world.self_presence("type='unavailable'", "307").await;
+    pass(2 * HOUR).await;
+    assert_eq!(bodies(&world.log_in_anew(&lost, "phone").await.all().await), [1]);
+    world.expect("type='unavailable'").await;
+}
+
+#[tokio::test]
+async fn a_phone_that_comes_back_replaces_its_sleeping_session_under_any_resource() {
+    for resource in ["phone", "other"] {
+        let mut setup = Setup::default();
+        setup.c2s.conflict_policy = ConflictPolicy::Refuse;
+        let (mut world, phone) = World::open(setup).await;
+        let lost = world.cut(phone).await;
+        world.fill_backlog().await;
+        world.ann_writes(1, "").await;
+        world.settle().await;
+        let mut phone = world.log_in_anew(&lost, resource).await;
+        let left = world.expect("type='unavailable'").await;
+        assert_eq!(left.from, Some(lost.jid));
+        assert_eq!(bodies([&phone.message().await]), [1]);
+        assert!(world.session().unwrap().has_push());
+    }
+}
+
+#[tokio::test]
+async fn a_desktop_without_carbons_does_not_wait_for_the_end_of_the_sleep() {
+    let (mut world, lost) = World::asleep().await;
+    let mut desktop = world.log_in("desktop").await;
+    desktop.available().await;
+    let mut ann = world.server.user("ann").await;
+    for number in 1..=2 {
+        ann.send(chat(&world.phone, number)).await;
+        assert_eq!(bodies([&desktop.message().await]), [number]);
+        world.expect_pushes(1).await;
+    }
+    world.settle().await;
+    assert_eq!(bodies(&lost.resume(&world.server).await.all().await), [1, 2]);
+    assert_eq!(bodies(&desktop.all().await), [0; 0]);
+}
+
+#[tokio::test]
+async fn chat_states_do_not_push_a_phone_out_of_its_room_while_its_dead_connection_is_open() {
+    let (mut world, phone) = World::open(Setup::default()).await;
+    for _ in 0..6000 {
+        world.room_sends(TYPING).await;
+        tokio::task::yield_now().await;
+    }
+    world.ann_writes_with_id(1).await;
+    let lost = world.cut(phone).await;
+    world.expect_pushes(1).await;
+    world.settle().await;
+    let mut phone = lost.resume(&world.server).await;
+    assert_eq!(phone.bodies(1).await, [1]);
+}
+
+#[tokio::test]
+async fn a_sleeping_phone_does_not_count_as_a_connection() {
+    let mut setup = Setup::default();
+    setup.connections.connections = 1;
+    let (world, phone) = World::open(setup).await;
+    world.cut(phone).await.resume(&world.server).await;
+}
+
+#[tokio::test]
+async fn a_phone_sleeps_on_after_a_restart_also_if_it_had_a_connection() {
+    for has_connection in [false, true] {
+        let (mut world, mut phone) = World::open(Setup::default()).await;
+        phone.all().await;
+        let lost = if has_connection {
+            world.restart().await;
+            phone.cut()
+        } else {
+            let lost = world.cut(phone).await;
+            world.restart().await;
+            lost
+        };
+        // The room has not been told anything, but has forgotten the occupant.
+        let ping = world.expect("urn:xmpp:ping").await;
+        let refusal = ping.bounce(&protocol::Condition::NotAcceptable.into());
+        world.server.router.route(refusal.unwrap()).await;
+        world.expect("<history since=").await;
+        world.self_presence("", "").await;
+        world.ann_writes(1, "").await;
+        world.expect_pushes(1).await;
+        world.settle().await;
+        assert_eq!(bodies(&world.log_in_anew(&lost, "phone").await.all().await), [1]);
+    }
+}
+
+#[tokio::test]
+async fn a_session_is_not_adopted_after_its_account_was_locked() {
+    let (mut world, _) = World::asleep().await;
+    let account = world.session().unwrap().account.id;
+    world.server = world.server.restart().await;
+    let storage = world.server.router.storage().clone();
+    assert_eq!(storage.sleeping().servers().await.unwrap().len(), 1);
+    let lock = storage::Lock {
+        reason: None,
+        until: None,
+    };
+    storage.accounts().set_lock(account, Some(&lock)).await.unwrap();
+    tokio::spawn(world.server.router.clone().adopt_sessions());
+    until(async || storage.sleeping().servers().await.unwrap().is_empty()).await;
+    assert!(world.session().is_none());
+}
+
+#[tokio::test]
+async fn without_push_or_with_sleep_switched_off_a_session_ends_after_minutes() {
+    for sleep_secs in [0, 100_000] {
+        let mut setup = Setup::default();
+        setup.c2s.sleep_secs = sleep_secs;
+        let (mut world, mut phone) = World::open(setup).await;
+        if sleep_secs > 0 {
+            let disable = format!("<disable xmlns='{}' jid='push.example'/>", ns::PUSH);
+            phone.send(&format!("<iq type='set' id='d'>{disable}</iq>")).await;
+            phone.stanza().await;
+        }
+        phone.cut();
+        until(async || !world.session().unwrap().stats.is_connected()).await;
+        pass(HOUR / 10).await;
+        world.expect("type='unavailable'").await;
+    }
+}
