@@ -8,6 +8,7 @@
 //! | the baseline, Hearth and other servers in one table | [`compare`] |
 //! | one server and a cluster in one table | [`cluster`] |
 //! | the cost of pages from a large archive | [`archive`] |
+//! | the cost of phones that sleep | [`sleep`] |
 //! | response times of the console's pages | [`console`] |
 
 pub mod archive;
@@ -29,4 +30,5 @@ pub mod report;
 pub mod scan;
 pub mod scenario;
 pub mod scram;
+pub mod sleep;
 pub mod wire;

@@ -8,6 +8,7 @@ use crate::archive::Archive;
 use crate::cluster::Cluster;
 use crate::compare::Compare;
 use crate::console::Console;
+use crate::sleep::Sleep;
 use clap::{Parser, Subcommand};
 
 /// Benchmarks of XMPP servers.
@@ -35,6 +36,8 @@ enum Subcommands {
     Archive(Archive),
     /// Measure response times of the console with many accounts and sessions.
     Console(Console),
+    /// Measure the memory and the writes for phones that sleep in rooms.
+    Sleep(Sleep),
     #[command(hide = true)]
     Under(under::Under),
 }
@@ -49,6 +52,7 @@ impl Command {
             Subcommands::Cluster(cluster) => cluster.execute(),
             Subcommands::Archive(archive) => archive.execute(),
             Subcommands::Console(console) => console.execute(),
+            Subcommands::Sleep(sleep) => sleep.execute(),
             Subcommands::Under(under) => under.execute(),
         }
     }
