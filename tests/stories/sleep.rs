@@ -1,5 +1,7 @@
 //! Sessions of devices with push that have lost their connection. The test plays the remote rooms and the push service.
 
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use protocol::{Element, Jid, Stanza, ns};

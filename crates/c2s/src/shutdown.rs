@@ -15,14 +15,15 @@ const BATCH_SIZE: usize = 50;
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 /// Timeout for forwarding the last stanzas to sessions that have moved.
 const TRANSFERS_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for writing the records of sessions that go on after the stop.
-const RECORDS_TIMEOUT: Duration = Duration::from_secs(3);
+/// A tenth of the time is left for writing the records of sessions that go on after the stop.
+const RECORDS_PART: u32 = 10;
 
 impl Server {
     /// Stops accepting, closes all streams with `system-shutdown`, and waits until they have ended, for `timeout` at
     /// most. If there are other nodes, clients first get some time to resume their streams there.
     pub async fn stop(&self, timeout: Duration) {
-        let deadline = Instant::now() + timeout;
+        let end = Instant::now() + timeout;
+        let deadline = end - timeout / RECORDS_PART;
         let hand_over_secs = if self.router.has_other_nodes() {
             self.settings().hand_over_secs
         } else {
@@ -48,8 +49,7 @@ impl Server {
         if timeout_at(deadline, self.streams.wait()).await.is_err() {
             tracing::warn!(target: "c2s", streams = self.streams.len(), "some streams did not close in time");
         }
-        let written = tokio::time::timeout(RECORDS_TIMEOUT, self.router.flush_records());
-        if written.await.is_err() {
+        if timeout_at(end, self.router.flush_records()).await.is_err() {
             tracing::warn!(target: "c2s", "could not store the sessions of sleeping phones in time");
         }
     }

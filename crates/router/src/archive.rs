@@ -136,7 +136,8 @@ impl Archive<'_> {
         let log = cx.storage().log();
         let selection = self.select(cx, &query).await?;
         if selection.max == 0 {
-            return self.count(log, &query, &selection).await.map_err(unavailable);
+            let count = self.count(log, &query, &selection).await.map_err(unavailable)?;
+            return Ok(self.page(&query, &[], count == Some(0), false, count));
         }
         let (mut rows, is_complete) = match (query.ids.is_empty(), &query.text) {
             (false, _) => self.read_ids(cx, &query, &selection).await?,
@@ -150,7 +151,13 @@ impl Archive<'_> {
             rows.reverse();
         }
         let is_first = selection.is_first && (is_complete || selection.end == PageEnd::Oldest);
-        Ok(self.page(&query, &rows, is_complete, is_first))
+        // Clients read the number from the page with which they begin. Counting would slow all others down.
+        let count = match (selection.is_first, is_complete) {
+            (true, true) => u32::try_from(rows.len()).ok(),
+            (true, false) => self.count(log, &query, &selection).await.map_err(unavailable)?,
+            (false, _) => None,
+        };
+        Ok(self.page(&query, &rows, is_complete, is_first, count))
     }
 
     /// IDs of the first and the last message; `None` if the archive is empty.
@@ -299,32 +306,24 @@ impl Archive<'_> {
         Ok((page.rows, is_complete))
     }
 
-    /// Answers a query for the number of messages (XEP-0059 §2.7). Large numbers are left out, because counting takes
-    /// long.
-    async fn count(&self, log: &Log, query: &Query, selection: &Selection) -> Result<ArchivePage, StorageError> {
-        let mut count = None;
-        if query.text.is_none() && query.ids.is_empty() {
-            let counted = log
-                .count_archived(self.owner, &selection.filter, COUNTED_MAX + 1)
-                .await?;
-            count = Some(counted).filter(|counted| *counted <= COUNTED_MAX);
+    /// Counts the messages of a query (XEP-0059 §2.7). Large numbers and searches are left out, because that takes long.
+    async fn count(&self, log: &Log, query: &Query, selection: &Selection) -> Result<Option<u32>, StorageError> {
+        if query.text.is_some() || !query.ids.is_empty() {
+            return Ok(None);
         }
-        let end = End {
-            is_complete: count == Some(0),
-            page: PageInfo {
-                count,
-                ..PageInfo::default()
-            },
-        };
-        Ok(ArchivePage {
-            results: Vec::new(),
-            undelivered: Vec::new(),
-            end: end.to_element(),
-        })
+        let counted = log.count_archived(self.owner, &selection.filter, COUNTED_MAX + 1);
+        Ok(Some(counted.await?).filter(|counted| *counted <= COUNTED_MAX))
     }
 
     /// Makes the answer from the messages of a page, oldest first. `is_first`: no matching message is before them.
-    fn page(&self, query: &Query, rows: &[LogRow], is_complete: bool, is_first: bool) -> ArchivePage {
+    fn page(
+        &self,
+        query: &Query,
+        rows: &[LogRow],
+        is_complete: bool,
+        is_first: bool,
+        count: Option<u32>,
+    ) -> ArchivePage {
         let result = |row: &LogRow| {
             let message = (self.message_of)(row)?;
             let mut stanza = Stanza::message(MessageType::Normal);
@@ -338,7 +337,6 @@ impl Archive<'_> {
         if query.is_flipped {
             results.reverse();
         }
-        let count = u32::try_from(rows.len()).ok().filter(|_| is_complete && is_first);
         let end = End {
             is_complete,
             page: PageInfo {

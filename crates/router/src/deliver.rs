@@ -227,7 +227,14 @@ async fn store_undelivered(
         if row.is_some() {
             if flow.unreached.is_none() && flow.hops == 0 {
                 let has_none = account.push_devices(|_| true).is_empty();
-                router.trace_flow(flow, if has_none { Step::NoPushService } else { Step::NoPushForKind });
+                router.trace_flow(
+                    flow,
+                    if has_none {
+                        Step::NoPushService
+                    } else {
+                        Step::NoPushForKind
+                    },
+                );
             }
             router.wake_unreached(flow, &account);
         }

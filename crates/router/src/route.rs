@@ -6,7 +6,8 @@ use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, 
 use storage::LogDirection;
 
 use crate::{
-    FilterResult, Flow, Router, Session, Side, Step, deliver, message_store, panics::catch_panic, pending_acks::StanzaNumber,
+    FilterResult, Flow, Router, Session, Side, Step, deliver, message_store, panics::catch_panic,
+    pending_acks::StanzaNumber,
 };
 
 impl Router {

@@ -159,9 +159,9 @@ pub use registrations::{NewRegistration, Registration, RegistrationFilter, Regis
 pub use reported_warnings::ReportedWarnings;
 pub use reports::{Report, Reports, SentReport};
 pub use rooms::{
-    DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange, RoomAffiliation,
-    RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant, RoomOrder, RoomVisit,
-    RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter, VisitorsChange,
+    DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange,
+    RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
+    RoomOrder, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter, VisitorsChange,
 };
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};

@@ -43,7 +43,7 @@ pub struct Sleeping {
 
 impl Sleeping {
     /// Maximum number of kept messages that are read at once.
-    pub const KEPT_MAX: i64 = 2048;
+    pub const KEPT_MAX: u16 = 2048;
 
     pub(crate) fn new(db: Db) -> Self {
         Self { db }
@@ -133,7 +133,7 @@ impl Sleeping {
         const KEPT: &str = "SELECT id, stanza FROM sleeping_messages WHERE account_id = ? AND (resource = ? \
                             OR resource NOT IN (SELECT resource FROM push_services WHERE account_id = ?)) \
                             ORDER BY id LIMIT ?";
-        let values = args![account, resource, account, Self::KEPT_MAX];
+        let values = args![account, resource, account, i64::from(Self::KEPT_MAX)];
         let rows = self.db.rows(KEPT, values).await?;
         rows.iter().map(|row| Ok((row.log_id(0)?, row.bytes(1)?))).collect()
     }

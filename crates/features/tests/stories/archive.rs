@@ -174,7 +174,7 @@ async fn pages_put_together_are_the_whole_conversation_in_order() {
             .expect("a page");
         assert_eq!((page.results.len(), page.is_complete()), (count, is_complete), "{max}");
         let total = page.rsm("count");
-        assert_eq!(total.as_deref(), if max == 1 { None } else { Some("50") }, "{max}");
+        assert_eq!(total.as_deref(), Some("50"), "{max}");
     }
     let flipped = ask(
         &mut romeo,

@@ -119,7 +119,7 @@ async fn one_field_finds_the_account_name_the_full_name_and_the_email_address() 
     .await;
     harness.account("ben@localhost").await;
     let mut romeo = harness.client(ROMEO).await;
-    let cases: [(&[(&str, &str)], &[&str]); 12] = [
+    let cases: [(&[_], &[&str]); 12] = [
         (&[("search", "cleo marsh")], &["cm"]),
         (&[("search", "c*sh")], &["cm"]),
         (&[("search", "sales@")], &["cm"]),

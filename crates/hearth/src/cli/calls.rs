@@ -105,7 +105,7 @@ impl Setup {
             Some(path) => path.clone(),
             None => coturn::default_path()?,
         };
-        let file = ConfigFile::read(path)?;
+        let file = ConfigFile::read(&path)?;
         ensure!(
             self.replace || !file.is_foreign(),
             "{} has settings that somebody else has written: add --replace to replace them, or print the new ones \

@@ -52,17 +52,17 @@ pub(crate) fn default_path() -> anyhow::Result<PathBuf> {
 
 impl ConfigFile {
     /// Reads the file. It may be missing.
-    pub(crate) fn read(path: PathBuf) -> anyhow::Result<Self> {
-        if fs::metadata(&path).is_ok_and(|found| !found.is_file()) {
+    pub(crate) fn read(path: &Path) -> anyhow::Result<Self> {
+        if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
             bail!("{} is not a file; --output - prints the configuration", path.display());
         }
-        let text = match fs::read_to_string(&path) {
+        let text = match fs::read_to_string(path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             Err(error) => bail!("{} cannot be read; try sudo: {error}", path.display()),
         };
         // A symbolic link stays one.
-        let path = fs::canonicalize(&path).or_else(|_| std::path::absolute(&path))?;
+        let path = fs::canonicalize(path).or_else(|_| std::path::absolute(path))?;
         Ok(Self { path, text })
     }
 

@@ -50,7 +50,7 @@ fn summary(stanza: &Stanza) -> String {
         return format!("{nick}: {}", body.own_text());
     }
     let user = element.find("x", ns::MUC_USER).into_iter();
-    let codes = user.flat_map(|user| user.elements()).filter_map(|it| it.get("code"));
+    let codes = user.flat_map(protocol::Element::elements).filter_map(|it| it.get("code"));
     let words = [nick, element.get("type").unwrap_or("available")].into_iter();
     words.chain(codes).collect::<Vec<_>>().join(" ")
 }

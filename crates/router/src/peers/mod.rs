@@ -74,8 +74,8 @@ pub use entry::SessionEntry;
 pub use flush_status::FlushStatus;
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub use services::SERVICE_MESSAGE_MAX;
-pub(crate) use transfer::{SessionSnapshot, TransferredSession};
 pub use transfer::{DetachResult, DetachedStream, Streams, TransferError};
+pub(crate) use transfer::{SessionSnapshot, TransferredSession};
 
 /// Services of the cluster that the router needs. A value belongs to one membership of this process: after joining
 /// again the node has another ID.

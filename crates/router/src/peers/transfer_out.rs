@@ -124,8 +124,14 @@ impl Router {
             return true;
         };
         let request = frame::encode(&frame::Request::TakeSleeping { session: &offer });
-        let answers = self.cluster_state().peers().ask(vec![node], request, OFFER_TIMEOUT).await;
-        let mut answers = answers.into_iter().filter_map(|(node, answer)| frame::decode(node, &answer.ok()?));
+        let answers = self
+            .cluster_state()
+            .peers()
+            .ask(vec![node], request, OFFER_TIMEOUT)
+            .await;
+        let mut answers = answers
+            .into_iter()
+            .filter_map(|(node, answer)| frame::decode(node, &answer.ok()?));
         answers.next() == Some(true) || self.cluster_state().outgoing_transfers.cancel(session).is_none()
     }
 

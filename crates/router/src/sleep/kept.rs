@@ -154,18 +154,19 @@ pub(super) struct Shown {
     replayed: HashSet<u64>,
 }
 
+/// How far a session is with getting its kept messages.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Step {
     #[default]
-    BeforeKept,
-    SendingKept,
-    AfterKept,
+    Before,
+    Sending,
+    After,
 }
 
 impl Shown {
     pub(super) fn after_kept() -> Self {
         Self {
-            step: Step::AfterKept,
+            step: Step::After,
             ..Self::default()
         }
     }
@@ -174,7 +175,7 @@ impl Shown {
     fn add(&mut self, message: u64) -> bool {
         match self.step {
             // A client that enters the room again later gets the whole history.
-            Step::AfterKept => !self.messages.remove(&message),
+            Step::After => !self.messages.remove(&message),
             _ => self.messages.len() >= SHOWN_MAX || self.messages.insert(message),
         }
     }
@@ -222,10 +223,10 @@ impl Router {
     pub(crate) async fn send_kept(self: &Arc<Self>, session: &Arc<Session>) {
         {
             let shown = &mut session.sleep.0.lock().shown;
-            if shown.step != Step::BeforeKept {
+            if shown.step != Step::Before {
                 return;
             }
-            shown.step = Step::SendingKept;
+            shown.step = Step::Sending;
         }
         let account = session.account.id;
         let kept = self.read_for_login(self.storage().sleeping().kept(account, session.resource()));
@@ -250,9 +251,9 @@ impl Router {
         }
         if sent.is_empty() {
             let shown = &mut session.sleep.0.lock().shown;
-            (shown.step, shown.messages) = (Step::AfterKept, HashSet::new());
+            (shown.step, shown.messages) = (Step::After, HashSet::new());
         } else {
-            session.sleep.0.lock().shown.step = Step::AfterKept;
+            session.sleep.0.lock().shown.step = Step::After;
             self.write_change(SleepChange::Discard(account, sent), None);
         }
     }

@@ -15,7 +15,11 @@ pub(super) const FOR_CLIENTS: &[u16] = &[85, 106, 184, 249, 380];
 
 /// XEPs that are not supported completely, or need an explanation.
 pub(super) const NOTES: &[(u16, Status, &str)] = &[
-    (16, Status::Partial, "Two lists: the block list of XEP-0191, and one that makes a client invisible."),
+    (
+        16,
+        Status::Partial,
+        "Two lists: the block list of XEP-0191, and one that makes a client invisible.",
+    ),
     (175, Status::Complete, "Off by default."),
     (390, Status::Partial, "Read in the presence of clients."),
     (431, Status::Complete, "Off by default."),
@@ -93,6 +97,7 @@ pub(super) const NAMES: &[(u16, &str)] = &[
     (292, "vCard4 Over XMPP"),
     (297, "Stanza Forwarding"),
     (300, "Use of Cryptographic Hash Functions in XMPP"),
+    (307, "Unique Room Names for Multi-User Chat"),
     (308, "Last Message Correction"),
     (313, "Message Archive Management"),
     (317, "Hats"),
