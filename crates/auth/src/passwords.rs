@@ -2,7 +2,7 @@
 
 use protocol::sasl::saslprep;
 use protocol::sasl::scram::Hash;
-use storage::{AccountId, Credentials};
+use storage::{AccountId, Credentials, PushDevice};
 
 use crate::account_lookup::FoundAccount;
 use crate::authenticator::{Authenticator, Inner};
@@ -64,7 +64,7 @@ impl Authenticator {
     }
 
     /// Changes the password of a client that has logged in with this version of the account's credentials. Returns the
-    /// new version.
+    /// new version. Only the client's `device` keeps its push registrations.
     ///
     /// # Errors
     /// As [`change_password`](Self::change_password), and if the password was changed since that login.
@@ -73,12 +73,13 @@ impl Authenticator {
         &self,
         account: AccountId,
         credentials_version: i64,
+        device: &PushDevice<'_>,
         password: &str,
     ) -> Result<i64, PasswordError> {
         self.require_own_password(account).await?;
         let credentials = self.make_credentials(password).await?;
         let accounts = self.inner.storage.accounts();
-        let changed = accounts.change_own_credentials(account, credentials_version, &credentials);
+        let changed = accounts.change_own_credentials(account, credentials_version, device, &credentials);
         changed.await?.ok_or(PasswordError::OutdatedLogin)
     }
 }

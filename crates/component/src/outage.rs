@@ -51,7 +51,9 @@ impl Server {
             }
             self.tasks.spawn(Arc::clone(self).wait_for(domain.to_owned()));
         }
-        outages.entry(domain.to_owned()).or_default().keep(stanza, retry_time)
+        outages.entry(domain.to_owned()).or_default().keep(stanza, retry_time)?;
+        self.router.trace_outgoing(stanza, router::Step::QueuedForComponent);
+        Ok(())
     }
 
     /// Handles a stanza that was on its way to a connection or a node that has ended.

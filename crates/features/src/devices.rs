@@ -176,7 +176,8 @@ fn full_jid(account: &Account, device: &Device) -> Option<Jid> {
     account.jid.with_resource(&device.resource).ok()
 }
 
-/// Takes a client's token, and ends its session. A client that knows the password could log in again.
+/// Takes a client's token and push registrations, and ends its session. A client that knows the password could log in
+/// again.
 async fn revoke(request: &Request, account: &Account) -> Answer {
     let cx = &request.cx;
     let failed = |error| cx.unavailable("logging a device out", &error);
@@ -191,6 +192,7 @@ async fn revoke(request: &Request, account: &Account) -> Answer {
         return Err(error.with_application(password_reset_required()));
     }
     devices.revoke(account.id, id).await.map_err(failed)?;
+    cx.reload_profile(account);
     if let Some(full) = full_jid(account, &device) {
         let reason = StreamError::with_text(StreamCondition::NotAuthorized, "this device was logged out");
         // The client that asks gets the answer. It can leave by itself.

@@ -7,7 +7,7 @@ use protocol::{Condition, Element, IqType, Kind, ns};
 use router::{Account, Answer, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait};
 
 use crate::{
-    contact::audience::{is_available, may_see},
+    contact::audience::{is_shown, may_see},
     errors,
 };
 
@@ -78,7 +78,7 @@ async fn account(request: &Request) -> Answer {
         Some(_) if request.is_set() && request.is_own() => return Err(errors::wrong_type()),
         _ => return Err(errors::hidden_account(request)),
     };
-    if request.is_own() || is_available(&request.cx, &account.jid) {
+    if request.is_own() || is_shown(&request.cx, &account.jid) {
         return Ok(Some(seconds(0)));
     }
     last_logout(request, account).await

@@ -8,8 +8,8 @@ use protocol::{Child, Condition, Jid, Kind, PresenceType, Stanza, StanzaError, n
 use router::{Account, Context, Feature, FilterResult, Flow, Phase, Session, SessionEntry, Side, async_trait};
 
 use crate::contact::audience::{
-    self, PRESENCE, addressed, available, broadcast, copies_cost, fetch_presence, is_available, may_see, probe,
-    send_to_session, show, show_local, unavailable,
+    self, PRESENCE, addressed, available, broadcast, copies_cost, fetch_presence, is_shown, is_shown_to, may_see,
+    probe, send_to_session, show, show_local, unavailable,
 };
 use node_loss::RemoteDirected;
 
@@ -227,6 +227,8 @@ async fn sent_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Re
     if was_available {
         // The session itself gets it too, although it is no longer available.
         send_to_session(session, addressed(&stanza, &session.account.jid));
+    }
+    if was_available && !session.is_invisible() {
         let status = stanza.find("status", ns::CLIENT).map(Child::text);
         record_last_logout(cx, &session.account, &status.unwrap_or_default());
     }
@@ -237,7 +239,7 @@ async fn sent_unavailable(cx: &Context, session: &Session, stanza: Stanza) -> Re
 async fn ended(cx: &Context, session: &Session) {
     let was_available = session.set_unavailable();
     broadcast_unavailable(cx, session, &unavailable(&session.jid), was_available).await;
-    if was_available || !session.has_been_available() {
+    if (was_available || !session.has_been_available()) && !session.is_invisible() {
         record_last_logout(cx, &session.account, "");
     }
 }
@@ -261,9 +263,10 @@ async fn broadcast_unavailable(cx: &Context, session: &Session, stanza: &Stanza,
     }
 }
 
-/// Stores the time and status of the last logout, if the account has no other available session.
-fn record_last_logout(cx: &Context, account: &Account, status: &str) {
-    if account.is_anonymous || is_available(cx, &account.jid) {
+/// Stores the time and status of the last logout, if the account has no other session that its contacts see. For
+/// them a session ends when it becomes invisible.
+pub(crate) fn record_last_logout(cx: &Context, account: &Account, status: &str) {
+    if account.is_anonymous || is_shown(cx, &account.jid) {
         return;
     }
     let end = status.floor_char_boundary(STATUS_BYTES_MAX);
@@ -285,7 +288,7 @@ async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> 
                 answer_stranger(cx, account, &from, &to).await;
             }
         }
-        Some(account) if !is_available(cx, &account.jid) => {
+        Some(account) if !is_shown_to(cx, &account.jid, &from) => {
             let unavailable = Stanza::presence(PresenceType::Unavailable);
             cx.send(unavailable.from(to.to_bare()).to(from)).await;
         }
@@ -299,10 +302,10 @@ async fn probed(cx: &Context, account: Option<&Arc<Account>>, probe: Stanza) -> 
 /// as rooms, the session that sent it is available, without details.
 async fn answer_stranger(cx: &Context, account: &Account, from: &Jid, to: &Jid) {
     let sessions = cx.sessions(&account.jid);
-    let is_shown = sessions
+    let is_directed = sessions
         .iter()
         .any(|session| session.jid == *to && session.has_directed(from));
-    let answer = if is_shown {
+    let answer = if is_directed {
         let available = Stanza::presence(PresenceType::Available);
         available.from(to.clone()).to(from.clone())
     } else {

@@ -9,6 +9,7 @@ use protocol::{
     xep::register::{Register, SubmittedForm, registration_form},
 };
 use router::{Answer, Feature, IqPayload, Request, Session, To, Xep, async_trait};
+use storage::PushDevice;
 
 use crate::{LiveSettings, contact::audience::send_to_session, errors};
 
@@ -109,11 +110,16 @@ impl Registration {
             .check_new_password(name, &filled.password, role.is_some())
             .map_err(|error| refusal(request, &error))?;
         let version = session.credentials_version();
+        let device = PushDevice {
+            resource: session.resource(),
+            client: &session.client.id,
+        };
         let changed = self
             .authenticator
-            .change_own_password(session.account.id, version, &filled.password);
+            .change_own_password(id, version, &device, &filled.password);
         let version = changed.await.map_err(|error| refusal(request, &error))?;
         session.set_credentials_version(version);
+        request.cx.reload_profile(&session.account);
         // Other sessions may have logged in with a stolen password.
         close_others(request, session);
         Ok(None)

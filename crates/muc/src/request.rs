@@ -37,7 +37,7 @@ pub(crate) enum Request {
     Ignore,
     /// A stanza of the room did not reach this client.
     Undelivered,
-    /// The policy of this client's user has refused a message from the occupant with this nickname.
+    /// The policy or the quota of this client's user has refused a message from the occupant with this nickname.
     Refusal(String),
     Presence(PresenceRequest),
     Message(MessageRequest),
@@ -163,8 +163,12 @@ impl Request {
             Kind::Presence(PresenceType::Available) => Self::Presence(available(stanza, nick, room)?),
             Kind::Presence(PresenceType::Unavailable) => Self::Presence(PresenceRequest::Leave),
             Kind::Presence(PresenceType::Error) => Self::Undelivered,
-            Kind::Message(MessageType::Error) => match (nick, StanzaError::of(stanza).map(|error| error.condition)) {
-                (Some(nick), Some(Condition::PolicyViolation)) => Self::Refusal(nick.to_owned()),
+            Kind::Message(MessageType::Error) => match (nick, StanzaError::of(stanza)) {
+                (Some(nick), Some(error))
+                    if error.condition == Condition::PolicyViolation || router::is_over_quota(&error) =>
+                {
+                    Self::Refusal(nick.to_owned())
+                }
                 _ => Self::Undelivered,
             },
             Kind::Presence(_) => Self::Ignore,

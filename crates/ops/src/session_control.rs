@@ -54,8 +54,8 @@ pub trait SessionControl: Send + Sync {
     /// Contacts that shared groups add to the roster of an account.
     fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)>;
 
-    /// Makes all nodes read an account's policy for strangers again.
-    fn stranger_policy_changed(&self, _account: &Jid) {}
+    /// Makes all nodes read an account's policy for strangers and its push registrations again.
+    fn profile_changed(&self, _account: &Jid) {}
 
     /// Delivers the messages that an account holds: those of one bare JID, or all.
     fn release_held<'a>(&'a self, _account: &'a Jid, _id: AccountId, _peer: Option<&'a str>) -> Change<'a, Released> {
@@ -265,7 +265,7 @@ impl SessionControl for LocalSessions {
         self.0.sharing().view(account).contacts.into_iter().collect()
     }
 
-    fn stranger_policy_changed(&self, account: &Jid) {
+    fn profile_changed(&self, account: &Jid) {
         self.0.reload_profile(account.bare_str());
     }
 

@@ -101,6 +101,8 @@ pub enum TraceOutcome {
     PassedOn,
     /// It waits for a device, or for another server.
     Waiting,
+    /// A sleeping device finds it after its next login, on this server or in its room.
+    LeftForLogin,
     /// It is held as a message of a stranger.
     Held,
     /// It was refused or dropped.
@@ -201,11 +203,13 @@ impl TraceOutcome {
                 | Step::SentAsCarbon
                 | Step::SentToServer
                 | Step::WrittenToServer
-                | Step::SentToComponent => Self::PassedOn,
+                | Step::SentToComponent
+                | Step::PassedOnByRoom => Self::PassedOn,
                 Step::Distributed if outcome == Self::Unknown => Self::PassedOn,
                 // An error may be faster than the acknowledgement.
                 Step::AcknowledgedByServer if outcome != Self::NotDelivered => Self::PassedOn,
-                Step::StoredOffline | Step::Waiting | Step::QueuedForServer => Self::Waiting,
+                Step::StoredOffline | Step::Waiting | Step::QueuedForServer | Step::QueuedForComponent => Self::Waiting,
+                Step::LeftForLogin if outcome != Self::NotDelivered => Self::LeftForLogin,
                 Step::Archived | Step::Stored if outcome == Self::Unknown => Self::Waiting,
                 Step::NotAcknowledged if is_stored => Self::Waiting,
                 Step::NotAcknowledged | Step::Released => Self::Unknown,
@@ -224,6 +228,7 @@ impl TraceOutcome {
             Self::Delivered => "delivered",
             Self::PassedOn => "passed-on",
             Self::Waiting => "waiting",
+            Self::LeftForLogin => "left-for-login",
             Self::Held => "held",
             Self::NotDelivered => "not-delivered",
             Self::Unknown => "unknown",
@@ -237,6 +242,7 @@ impl TraceOutcome {
             Self::Delivered => text!("a device of the recipient has it"),
             Self::PassedOn => text!("this server has passed it on"),
             Self::Waiting => text!("it waits on this server"),
+            Self::LeftForLogin => text!("a sleeping device finds it after its next login"),
             Self::Held => text!("it is held until the recipient accepts the sender"),
             Self::NotDelivered => text!("it was not delivered"),
             Self::Unknown => text!("the record does not say where it is"),
@@ -248,7 +254,7 @@ impl TraceOutcome {
     pub fn severity(self) -> Severity {
         match self {
             Self::Delivered | Self::PassedOn => Severity::Good,
-            Self::Waiting | Self::Held | Self::Unknown => Severity::Warn,
+            Self::Waiting | Self::LeftForLogin | Self::Held | Self::Unknown => Severity::Warn,
             Self::NotDelivered => Severity::Bad,
         }
     }
@@ -289,11 +295,16 @@ fn describe(found: &FoundStep) -> Text {
         Step::NotAcknowledged => text!("the session has ended or given up waiting, without an acknowledgement"),
         Step::Fetched if found.is_of_sender => text!("fetched from the archive by a device of the sender"),
         Step::Fetched => text!("fetched from the archive by a device"),
+        Step::LeftForLogin => text!("left for the next login of the sleeping device, which cannot resume its session"),
         Step::QueuedForServer => text!("waits for the connection to the recipient's server"),
         Step::SentToServer => text!("sent to the recipient's server"),
         Step::WrittenToServer => text!("sent to the recipient's server, which sends no acknowledgements"),
         Step::AcknowledgedByServer => text!("acknowledged by the recipient's server"),
         Step::SentToComponent => text!("handed to the component"),
+        Step::QueuedForComponent => text!("waits for the connection of the component"),
+        Step::PassedOnByRoom => {
+            text!("passed on by the room; search for the room and the recipient to see its further way")
+        }
         Step::Distributed => text!("sent by the room to all who were in it (occupants: {detail})"),
         Step::StoredInRoom => text!("stored in the history of the room"),
         Step::Pushed => text!("push notification sent to {detail}"),
@@ -363,6 +374,33 @@ impl GapInfo {
             until: gap.until,
             name,
             text,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_outcome_follows_from_the_steps() {
+        let found = |step: &Step| FoundStep {
+            at: 0,
+            step: *step,
+            is_of_sender: false,
+            resource: String::new(),
+            software: String::new(),
+            detail: String::new(),
+        };
+        for (steps, expected) in [
+            (&[Step::Waiting, Step::LeftForLogin][..], TraceOutcome::LeftForLogin),
+            (&[Step::QuotaFull, Step::LeftForLogin], TraceOutcome::NotDelivered),
+            (&[Step::LeftForLogin, Step::Fetched], TraceOutcome::Delivered),
+            (&[Step::FromClient, Step::PassedOnByRoom], TraceOutcome::PassedOn),
+            (&[Step::FromService, Step::QueuedForComponent], TraceOutcome::Waiting),
+        ] {
+            let outcome = TraceOutcome::of(&steps.iter().map(found).collect::<Vec<_>>());
+            assert_eq!(outcome, expected, "{steps:?}");
         }
     }
 }

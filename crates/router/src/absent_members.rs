@@ -17,8 +17,9 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use protocol::{
-    Child, Condition, Element, Jid, Stanza, StanzaError, ns,
+    Child, Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns,
     xep::{
         data_forms::Form,
         hints::Hint,
@@ -29,7 +30,8 @@ use protocol::{
 use storage::{AccountId, Storage, StorageError};
 
 use crate::{
-    Account, Context, Flow, Router, Step, UndeliveredMessage, deliver::filter_received, must_see, push::is_history,
+    Account, Context, Flow, Router, Session, Step, UndeliveredMessage, deliver::filter_received, must_see,
+    push::is_history, recent_recipients::RecentRecipients,
 };
 
 /// Rooms of other servers and of components with which an account has registered.
@@ -37,6 +39,8 @@ use crate::{
 pub(crate) struct RegisteredRooms {
     /// The user's nickname, by the bare JID of the room.
     nicks: ArcSwap<HashMap<String, String>>,
+    /// Rooms whose registration form a client on this node waits for.
+    asked: Mutex<RecentRecipients>,
     /// Hash of the last message for an occupant that has woken devices. Each device in the room gets the message.
     last_message: AtomicU64,
     hasher: RandomState,
@@ -74,11 +78,20 @@ impl RegisteredRooms {
 
 /// Registrations.
 impl Router {
-    /// Notes that a client asks a room for its messages while absent, or takes that back.
+    /// Notes that a client asks a room for its messages while absent, or takes that back, or asks for the form.
     pub(crate) async fn note_room_registration(&self, flow: &Flow<'_>) -> Result<(), StanzaError> {
         let (Some(sender), Some(room)) = (flow.sender, &flow.stanza.to) else {
             return Ok(());
         };
+        let asked = &sender.account.registered_rooms.asked;
+        if flow.stanza.kind == Kind::Iq(IqType::Get) {
+            if sender.is_in_room_of(room) {
+                asked.lock().add(room);
+            }
+            return Ok(());
+        }
+        // A late form must not undo this request.
+        asked.lock().remove(room);
         let Some(nick) = self.registration_in(&flow.stanza, room) else {
             return Ok(());
         };
@@ -90,11 +103,15 @@ impl Router {
     }
 
     /// Notes a room's answer that the user gets its messages already. Snikket's rooms send them without a request, so
-    /// the app makes none. The user must have entered the room.
-    pub(crate) async fn note_registration_form(&self, account: &Account, answer: &Stanza) {
+    /// the app makes none. The session must be in the room, and must have asked for the form.
+    pub(crate) async fn note_registration_form(&self, session: &Session, answer: &Stanza) {
+        let (account, asked) = (&session.account, &session.account.registered_rooms.asked);
         let Some(room) = &answer.from else { return };
+        if !session.is_in_room_of(room) || !session.has_asked_for(answer) || !asked.lock().contains(room) {
+            return;
+        }
+        asked.lock().remove(room);
         if let Some(Some(nick)) = self.registration_in(answer, room)
-            && account.correspondents.contains(room.as_str())
             && !account.registered_rooms.contains(room.as_str())
             && let Err(error) = self.set_registration(account, room, Some(&nick)).await
         {
@@ -199,6 +216,11 @@ impl Router {
         feature.store_message(&self.context(), Some(account), message).await?;
         Ok(())
     }
+}
+
+/// Whether a stanza may be the registration form of a room.
+pub(crate) fn is_registration_form(stanza: &Stanza) -> bool {
+    stanza.kind == Kind::Iq(IqType::Result) && stanza.has("query", ns::REGISTER)
 }
 
 /// Whether the archive of its room is known to have a message. Prosody may send it before it has given it an ID.

@@ -239,6 +239,11 @@ impl Context {
         self.router.close_sessions(account, reason, spared);
     }
 
+    /// Makes all nodes read the profile of an account again: [`Router::reload_profile`].
+    pub fn reload_profile(&self, account: &Account) {
+        self.router.reload_profile(account.jid.as_str());
+    }
+
     /// Prepares the deletion of an account: features clean up, and its sessions are closed.
     pub async fn prepare_account_deletion(&self, account: &Arc<Account>) {
         self.router.prepare_account_deletion(account).await;

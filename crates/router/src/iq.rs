@@ -3,10 +3,11 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError, ns};
+use protocol::{Condition, Element, IqType, Jid, Kind, Stanza, StanzaError};
 
 use crate::{
     Account, Answer, Delivery, FilterResult, Flow, IqSenders, Request, Router, Session, SessionEntry, To, Trust,
+    absent_members::is_registration_form,
     deliver,
     peers::frame::{self, Frame, Target},
 };
@@ -69,11 +70,10 @@ async fn to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Resul
     {
         return Ok(());
     }
-    if let Some(account) = &account
-        && flow.stanza.kind == Kind::Iq(IqType::Result)
-        && flow.stanza.has("query", ns::REGISTER)
+    if is_registration_form(&flow.stanza)
+        && let Some(session) = router.directory().find(to)
     {
-        Box::pin(router.note_registration_form(account, &flow.stanza)).await;
+        Box::pin(router.note_registration_form(&session, &flow.stanza)).await;
     }
     let is_stranger = is_request_of_stranger(router, flow, account.as_deref(), to);
     if is_stranger && router.trust_settings.load().iq_senders == IqSenders::Contacts {

@@ -44,7 +44,7 @@ impl Router {
         if self.send_copies(flow).await? {
             return Ok(());
         }
-        if flow.stanza.kind == Kind::Iq(IqType::Set) && flow.stanza.has("query", ns::REGISTER) {
+        if matches!(flow.stanza.kind, Kind::Iq(IqType::Get | IqType::Set)) && flow.stanza.has("query", ns::REGISTER) {
             Box::pin(self.note_room_registration(flow)).await?;
         }
         self.note_correspondent(flow);

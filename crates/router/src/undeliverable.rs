@@ -8,6 +8,8 @@ use crate::Router;
 
 /// Name and namespace of the application-specific condition of [`in_doubt`].
 const IN_DOUBT: (&str, &str) = ("unconfirmed", "urn:hearth:errors");
+/// Name and namespace of the application-specific condition of [`over_quota`].
+const OVER_QUOTA: (&str, &str) = ("over-quota", "urn:hearth:errors");
 /// Time for which the stanzas of a room wait for an occupant who cannot be reached. A restart of a server takes less.
 pub const ROOM_RETRY_TIME: Duration = Duration::from_secs(5 * 60);
 /// Time for which the presence waits that tells an occupant of the removal from a room.
@@ -35,7 +37,10 @@ impl Router {
         for stanza in stanzas {
             if self.retry_time(&stanza) != ROOM_RETRY_TIME {
                 self.return_to_sender(&stanza, error).await;
-            } else if let Some(answer) = stanza.bounce(error)
+                continue;
+            }
+            self.trace_refusal(&stanza, error);
+            if let Some(answer) = stanza.bounce(error)
                 && reported.insert((stanza.from.as_ref().map(Jid::to_bare), stanza.to))
             {
                 monitoring::STANZAS_RETURNED.with(error.condition.as_str()).increment();
@@ -84,6 +89,21 @@ pub fn in_doubt() -> StanzaError {
 #[must_use]
 pub fn is_in_doubt(error: &StanzaError) -> bool {
     (error.application.as_ref()).is_some_and(|condition| condition.is(IN_DOUBT.0, IN_DOUBT.1))
+}
+
+/// Error for a private message of a room for which the recipient's quota has no space. A room of this server passes it on
+/// to the writer, unlike the errors for what it has sent to all.
+#[must_use]
+pub fn over_quota() -> StanzaError {
+    let text = "too many messages wait for this occupant; try again later";
+    StanzaError::with_text(Condition::ResourceConstraint, text)
+        .with_application(Element::new(OVER_QUOTA.0, OVER_QUOTA.1))
+}
+
+/// Whether an error is that of [`over_quota`].
+#[must_use]
+pub fn is_over_quota(error: &StanzaError) -> bool {
+    (error.application.as_ref()).is_some_and(|condition| condition.is(OVER_QUOTA.0, OVER_QUOTA.1))
 }
 
 /// Whether the sender learns that a stanza was not delivered. A headline is for now or never. Presence goes to many

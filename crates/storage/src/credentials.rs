@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::db::{Row, Sql, Transaction, Value, args};
-use crate::{AccountId, Accounts, StorageError};
+use crate::{AccountId, Accounts, PushDevice, StorageError};
 
 /// The SCRAM keys of an account, one set per hash function.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -84,16 +84,16 @@ impl ScramKeys {
 
 /// Condition for a new password.
 enum Condition<'a> {
-    /// The credentials still have this version.
-    Version(i64),
+    /// The credentials still have the version with which this device has logged in.
+    Version(i64, PushDevice<'a>),
     /// The account has a link for a new password whose token has this hash.
     Link(&'a [u8]),
 }
 
 impl Accounts {
     /// Stores the credentials of a new password. In the same transaction it revokes all tokens and all links for a new
-    /// password, and ends all console sessions: somebody who had access before must not keep it. Returns `false` if the
-    /// account does not exist.
+    /// password, ends all console sessions and deletes all push registrations: somebody who had access before must not
+    /// keep it. Returns `false` if the account does not exist.
     #[crate::boxed]
     pub async fn change_credentials(&self, account: AccountId, to: &Credentials) -> Result<bool, StorageError> {
         let change = self.replace_credentials(account, None, to);
@@ -102,16 +102,18 @@ impl Accounts {
     }
 
     /// Stores the new password of a client that has logged in with this version of the credentials, with the same
-    /// effects as [`change_credentials`](Self::change_credentials). Returns the new version. Returns
-    /// `None` and changes nothing if the password was changed since that login, or the account was deleted.
+    /// effects as [`change_credentials`](Self::change_credentials). Its `device` keeps its push registrations. Returns
+    /// the new version. Returns `None` and changes nothing if the password was changed since that login, or the account
+    /// was deleted.
     #[crate::boxed]
     pub async fn change_own_credentials(
         &self,
         account: AccountId,
         version: i64,
+        device: &PushDevice<'_>,
         to: &Credentials,
     ) -> Result<Option<i64>, StorageError> {
-        let change = self.replace_credentials(account, Some(Condition::Version(version)), to);
+        let change = self.replace_credentials(account, Some(Condition::Version(version, *device)), to);
         self.logins.changing(Some(account), change).await
     }
 
@@ -141,23 +143,24 @@ impl Accounts {
         let Some(current) = tx.lock_credentials(account).await? else {
             return Ok(None);
         };
-        let is_met = match condition {
-            None => true,
-            Some(Condition::Version(version)) => version == current,
-            Some(Condition::Link(token_hash)) => tx.use_password_link(account, token_hash).await?,
+        let (is_met, spared) = match condition {
+            None => (true, None),
+            Some(Condition::Version(version, device)) => (version == current, Some(device)),
+            Some(Condition::Link(token_hash)) => (tx.use_password_link(account, token_hash).await?, None),
         };
         if !is_met {
             return Ok(None);
         }
         put_credentials(&mut tx, account, to).await?;
         tx.execute(SET_VERSION, args![current + 1, account]).await?;
+        tx.end_push(account, spared).await?;
         tx.end_logins(account).await?;
         tx.commit().await?;
         Ok(Some(current + 1))
     }
 
-    /// Notes that the directory of the host knows the account. Revokes all tokens and ends all console sessions, because
-    /// somebody else may have logged in with a password that is stored here.
+    /// Notes that the directory of the host knows the account. Revokes all tokens, ends all console sessions and deletes
+    /// all push registrations, because somebody else may have logged in with a password that is stored here.
     #[crate::boxed]
     pub async fn mark_in_directory(&self, account: AccountId) -> Result<(), StorageError> {
         let change = self.move_to_directory(account);
@@ -171,6 +174,7 @@ impl Accounts {
             return Ok(());
         };
         tx.execute(MOVE, args![version + 1, account]).await?;
+        tx.end_push(account, None).await?;
         tx.end_logins(account).await?;
         tx.commit().await
     }

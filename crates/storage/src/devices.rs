@@ -110,19 +110,23 @@ impl Devices {
         row.as_ref().map(Device::read).transpose()
     }
 
-    /// Deletes the login tokens of a device. A device that knows the password stays in the list, because it can log in
-    /// again. Returns the device as it was; `None` if the account has no such device.
+    /// Deletes the login tokens and the push registrations of a device. A device that knows the password stays in the
+    /// list, because it can log in again. Returns the device as it was; `None` if the account has no such device.
     #[crate::boxed]
     pub async fn revoke(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
         const DELETE_TOKENS: &str = "DELETE FROM tokens WHERE account_id = ? AND client = ?";
+        // Clients without an id differ only in their resources.
+        const DELETE_PUSH: &str = "DELETE FROM push_services \
+                                   WHERE account_id = ? AND (resource = ? OR (client = ? AND client <> ''))";
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         let row = tx.row(GET, args![self.clock.now_micros(), account, id.0]).await?;
         let Some(device) = row.as_ref().map(Device::read).transpose()? else {
             return Ok(None);
         };
-        tx.execute(DELETE_TOKENS, args![account, device.client.as_str()])
-            .await?;
+        let (resource, client) = (device.resource.as_str(), device.client.as_str());
+        tx.execute(DELETE_TOKENS, args![account, client]).await?;
+        tx.execute(DELETE_PUSH, args![account, resource, client]).await?;
         if !device.knows_password {
             tx.execute(DELETE, args![id.0]).await?;
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use text::StaticText;
 
-use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, args, key};
+use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Transaction, args, key};
 use crate::{AccountId, Clock, StorageError};
 
 /// ID of a client's registration at a push service. Each registration gets a new one.
@@ -123,6 +123,13 @@ impl PushServices {
         disabled.map(|_| ())
     }
 
+    /// Deletes all registrations of an account. Returns whether it had any.
+    #[crate::boxed]
+    pub async fn disable_all(&self, account: AccountId) -> Result<bool, StorageError> {
+        // Most accounts have none. A read then costs less than a write.
+        Ok(!self.list(account).await?.is_empty() && self.db.execute(DISABLE_ALL, args![account]).await? > 0)
+    }
+
     /// Reads the account's registrations, the oldest first.
     #[crate::boxed]
     pub async fn list(&self, account: AccountId) -> Result<Vec<PushService>, StorageError> {
@@ -163,6 +170,26 @@ impl PushServices {
     }
 }
 
+impl Transaction {
+    /// Deletes the registrations of an account, except those of one device.
+    pub(crate) async fn end_push(
+        &mut self,
+        account: AccountId,
+        spared: Option<PushDevice<'_>>,
+    ) -> Result<(), StorageError> {
+        const DISABLE_OTHERS: &str =
+            "DELETE FROM push_services WHERE account_id = ? AND (resource <> ? OR client <> ?)";
+        match spared {
+            Some(PushDevice { resource, client }) => {
+                self.execute(DISABLE_OTHERS, args![account, resource, client]).await?
+            }
+            None => self.execute(DISABLE_ALL, args![account]).await?,
+        };
+        Ok(())
+    }
+}
+
+const DISABLE_ALL: &str = "DELETE FROM push_services WHERE account_id = ?";
 const DISABLE_NODE: &str = "DELETE FROM push_services WHERE account_id = ? AND service = ? AND node = ?";
 
 impl PushService {

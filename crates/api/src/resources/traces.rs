@@ -54,7 +54,7 @@ pub struct MessageTrace {
     pub id: Option<String>,
     /// Whether other messages have the same `id`, or none. Their steps may then be mixed up.
     pub is_ambiguous: bool,
-    /// Where it is now: `delivered`, `passed-on`, `waiting`, `held`, `not-delivered` or `unknown`.
+    /// Where it is now: `delivered`, `passed-on`, `waiting`, `left-for-login`, `held`, `not-delivered` or `unknown`.
     pub outcome: String,
     /// The outcome in words.
     pub text: String,

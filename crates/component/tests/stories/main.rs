@@ -339,9 +339,14 @@ async fn a_user_of_a_gateway_stays_in_a_room_while_it_connects_again() {
     let message = |id| format!("<message type='groupchat' to='{ROOM}' id='{id}'><body>hi</body></message>");
     ann.sends(&message("one")).await;
     ann.sends(&message("two")).await;
+    let private = format!("<message type='chat' to='{ROOM}/remy' id='private'><body>hi</body></message>");
+    ann.sends(&private).await;
     let mut gateway = server.connect(GATEWAY, SECRET).await.unwrap();
     ann.sends(&message("three")).await;
-    for id in ["one", "two", "three"] {
+    for id in ["one", "two", "private", "three"] {
         assert_eq!(gateway.stanza().await.id.as_deref(), Some(id));
     }
+    let ways = testkit::traces::ways(&server.harness.router, ROOM, &format!("remy@{GATEWAY}")).await;
+    let expected = "from-service queued-for-component sent-to-component".to_owned();
+    assert!(ways.contains(&expected), "{ways:?}");
 }

@@ -86,6 +86,9 @@ async fn set_invisible(request: &Request, is_invisible: bool) -> Answer {
     {
         let gone = unavailable(&session.jid);
         broadcast(&request.cx, session, if is_invisible { &gone } else { &presence }).await;
+        if is_invisible {
+            crate::presence::record_last_logout(&request.cx, &session.account, "");
+        }
     }
     Ok(None)
 }

@@ -37,9 +37,16 @@ pub(crate) fn available(cx: &Context, account: &Jid) -> Vec<Arc<Session>> {
         .collect()
 }
 
-/// Whether the account has an available session, on any node.
-pub(crate) fn is_available(cx: &Context, account: &Jid) -> bool {
-    !available(cx, account).is_empty() || cx.remote_sessions(account).iter().any(|entry| entry.priority.is_some())
+/// Whether other accounts see an available session of the account. Of a session on another node it is not known whether
+/// it is invisible.
+pub(crate) fn is_shown(cx: &Context, account: &Jid) -> bool {
+    available(cx, account).iter().any(|session| !session.is_invisible())
+        || cx.remote_sessions(account).iter().any(|entry| entry.priority.is_some())
+}
+
+/// Like [`is_shown`], for one viewer. An account sees its own invisible sessions.
+pub(crate) fn is_shown_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
+    is_shown(cx, account) || viewer.bare_str() == account.bare_str() && !available(cx, account).is_empty()
 }
 
 /// Sends a session's presence to the contacts who may see it (RFC 6121 §4.2.2), each by its bare JID.

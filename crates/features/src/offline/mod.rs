@@ -185,7 +185,10 @@ fn bounce() -> StanzaError {
 /// Like [`bounce`], for a message that finds no room. A chat room would remove an occupant for the usual error.
 fn quota_full(message: &Stanza) -> StanzaError {
     monitoring::OFFLINE_MESSAGES_BOUNCED.increment();
+    let is_of_occupant = message.from.as_ref().is_some_and(|from| !from.is_bare());
+    let is_private = is_of_occupant && message.kind != Kind::Message(MessageType::Groupchat);
     let condition = match message.has("x", ns::MUC_USER) {
+        true if is_private => return router::over_quota(),
         true => Condition::ResourceConstraint,
         false => Condition::ServiceUnavailable,
     };

@@ -30,6 +30,8 @@ impl Notifier {
         let (account, id) = (self.account.id, self.device.id);
         let (mut next, mut traces) = (Some(first), Vec::new());
         while let Some(summary) = next {
+            // The device may just have been logged out. A profile that is loaded already does not fail.
+            let _ = self.account.profile(self.cx.storage()).await;
             if self.registration().is_none() {
                 return jobs.stop(account, &id);
             }

@@ -58,6 +58,7 @@ async fn a_client_with_a_token_is_logged_out() {
     let harness = Harness::open().await;
     let mut juliet = harness.client(JULIET).await;
     let mut phone = harness.client("juliet@localhost/phone").await;
+    crate::push::enables(&mut phone, "phone", "").await;
     let account = harness.account("juliet@localhost").await;
     let storage = harness.router.storage();
     let token = NewToken {
@@ -91,6 +92,8 @@ async fn a_client_with_a_token_is_logged_out() {
         .await;
     let reason = phone.close_error().expect("its stream is closed");
     assert_eq!(reason.condition, StreamCondition::NotAuthorized);
+    let profile = account.profile(storage).await.expect("the database answers");
+    assert!(profile.push().is_empty());
     let left = storage.tokens().find(account.id, "agent").await;
     assert!(left.expect("the database answers").is_empty());
     assert_eq!(refused(&mut juliet, &revoke).await, Condition::ItemNotFound);

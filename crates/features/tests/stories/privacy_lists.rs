@@ -239,3 +239,31 @@ async fn only_the_server_can_push_changes_of_privacy_lists() {
     );
     juliet.receives_nothing();
 }
+
+#[tokio::test]
+async fn neither_a_probe_nor_last_activity_shows_an_invisible_client() {
+    let harness = Harness::open().await;
+    harness.make_contacts("romeo@localhost", "juliet@localhost").await;
+    let mut romeo = harness.online("romeo@localhost/orchard").await;
+    let mut desk = harness.online("juliet@localhost/desk").await;
+    let mut juliet = harness.online(JULIET).await;
+    sets(&mut juliet, "<active name='invisible'/>").await;
+    let leave = |status| format!("<presence type='unavailable'><status>{status}</status></presence>");
+    desk.sends(&leave("Good night")).await;
+    for _ in 0..2 {
+        romeo.skips();
+        let answer = "<presence type='unavailable' from='juliet@localhost' to='*'/>";
+        romeo
+            .asks("<presence type='probe' to='juliet@localhost'/>", answer)
+            .await;
+        romeo
+            .sends("<iq type='get' id='l' to='juliet@localhost'><query xmlns='jabber:iq:last'/></iq>")
+            .await;
+        let answer = romeo.next_stanza().expect("an answer");
+        assert_eq!(
+            answer.find("query", "jabber:iq:last").expect("a result").text(),
+            "Good night"
+        );
+        juliet.sends(&leave("I was here")).await;
+    }
+}

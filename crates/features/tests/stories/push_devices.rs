@@ -6,12 +6,13 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use protocol::Stanza;
-use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Feature};
+use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, Feature, LostStream};
 use storage::PushService;
 use testkit::{
     other_servers::OtherServers,
     test_rooms::join,
     test_router::{Client, Harness, jid},
+    traces::ways,
 };
 
 use crate::{offline::ROMEO, push::enables};
@@ -408,4 +409,41 @@ async fn a_blocked_sender_wakes_nobody() {
     phone.drop_connection().await;
     story.chat(JULIET).await;
     assert_eq!(story.woken(), [""; 0]);
+}
+
+#[tokio::test]
+async fn after_a_new_password_only_the_device_that_has_set_it_is_woken() {
+    let (mut story, phone) = Story::open().await;
+    phone.leaves().await;
+    let mut desk = story.harness.client(DESK).await;
+    enables(&mut desk, "desk", "").await;
+    let query =
+        "<query xmlns='jabber:iq:register'><username>juliet</username><password>deny thy father</password></query>";
+    desk.sends(&format!("<iq type='set' id='r'>{query}</iq>")).await;
+    desk.leaves().await;
+    story.chat(JULIET).await;
+    assert_eq!(story.woken(), ["desk"]);
+}
+
+#[tokio::test]
+async fn the_trace_of_a_missed_message_says_that_the_sleeping_phone_will_find_it() {
+    let (story, mut phone) = Story::open().await;
+    let router = &story.harness.router;
+    story.enter(&mut phone, "juliet").await;
+    story.disconnect(&phone);
+    let delay = format!("<delay xmlns='urn:xmpp:delay' from='{ROOM}' stamp='2026-01-01T00:00:00Z'/>");
+    story.groupchat("/romeo", &format!("{BODY}{delay}")).await;
+    let message = std::iter::from_fn(|| phone.next_stanza()).last().unwrap();
+    let stream = LostStream {
+        handled: 0,
+        acked: 0,
+        unacked: Vec::new(),
+        resume_time: Duration::ZERO,
+    };
+    let sleeper = router.fall_asleep(&phone.session, stream).await;
+    sleeper.run([Delivery::new(message)].into()).await;
+    assert_eq!(
+        ways(router, ROOM, JULIET).await,
+        ["from-server waiting(phone) left-for-login(phone)"]
+    );
 }

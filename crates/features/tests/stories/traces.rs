@@ -337,3 +337,16 @@ async fn a_trace_has_each_push_notification_with_the_answer_of_its_service() {
         assert_eq!(way, format!("{before} {answer}"));
     }
 }
+
+#[tokio::test]
+async fn the_gap_of_a_crash_ends_with_the_next_start() {
+    let site = Site::open().await;
+    found(&site.start(1 << 30).await, ROMEO).await;
+    let restart = START + 2_000_000;
+    site.time.0.store(restart, Ordering::SeqCst);
+    let router = site.start(1 << 30).await;
+    site.set_minute(5);
+    let gaps = find_since(&router, [ROMEO, JULIET], START).await.gaps;
+    let gaps: Vec<_> = gaps.iter().map(|it| (it.cause, it.since, it.until)).collect();
+    assert_eq!(gaps, [(GapCause::Crash, START, restart)]);
+}

@@ -39,8 +39,8 @@ pub(super) fn send(act: &mut Act<'_>, nick: &str) -> Result<(), StanzaError> {
     Ok(())
 }
 
-/// Tells the occupant with this nickname that the sender's policy for strangers has refused a private message. The room
-/// writes the error itself: a client could forge one to get a text through.
+/// Tells the occupant with this nickname that the sender's policy for strangers or quota has refused a private message.
+/// The room writes the error itself: a client could forge one to get a text through.
 pub(super) fn return_refusal(act: &mut Act<'_>, nick: &str) {
     let occupants = &act.room.occupants;
     let (Some(refuser), Some(writer)) = (occupants.of(act.sender).cloned(), occupants.named(nick).cloned()) else {
@@ -52,7 +52,10 @@ pub(super) fn return_refusal(act: &mut Act<'_>, nick: &str) {
         return;
     }
     let text = "this occupant takes private messages only from those to whom they have written first";
-    let error = StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Cancel);
+    let error = match StanzaError::of(act.stanza).is_some_and(|error| router::is_over_quota(&error)) {
+        true => router::over_quota(),
+        false => StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Cancel),
+    };
     let mut answer = Stanza::message(MessageType::Error).from(refuser.address.clone());
     answer.id.clone_from(&act.stanza.id);
     act.tell_occupant(&writer, answer.child(&error.to_element()));

@@ -107,7 +107,7 @@ impl Room {
         let mut facts = lookups::facts(&self.cx, &self.shared, (&self.state, self.number), sender, &request).await?;
         (facts.node, facts.origin) = (node, Some(origin));
         match (&request, self.number) {
-            // Only this server is known to refuse private messages, and no messages for everybody, with that error.
+            // Only this server is known to refuse private messages, and no messages for everybody, with these errors.
             (Request::Refusal(_), _) if cx.hosts().contains(sender.domain()) => {}
             (Request::Undelivered | Request::Refusal(_), _) => {
                 self.check_ghost(sender, stanza, (node, origin.number)).await;
@@ -175,11 +175,14 @@ impl Room {
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
         };
         let (is_public, is_stored) = (output.public.is_some(), output.message.is_some());
+        let is_passed_on = output.notices.iter().any(|notice| notice.initiator.is_some());
         self.commit(after, act, output, Some((node, origin.number))).await?;
         if is_public {
             cx.trace_distribution(stanza, self.state.occupants.len(), is_stored);
         } else if facts.is_blocked {
             cx.trace(stanza, router::Step::BlockedByRecipient);
+        } else if is_passed_on {
+            cx.trace(stanza, router::Step::PassedOnByRoom);
         }
         Ok(())
     }

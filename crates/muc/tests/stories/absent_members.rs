@@ -297,20 +297,29 @@ async fn a_phone_is_woken_once_for_what_desktops_get_in_a_room_of_another_server
 
 /// The rooms of Snikket send their messages unasked. The app sees that in the form, and submits nothing.
 #[tokio::test]
-async fn the_form_of_a_room_counts_as_a_registration_if_the_user_has_entered_it() {
-    let (story, mut phone) = Story::open().await;
-    phone.sends(&join(&format!("{FAR_ROOM}/hag"))).await;
-    let rooms = [(FAR_ROOM, 1), ("spam@rooms.example", 0)];
-    for (room, _) in rooms {
+async fn the_form_of_a_room_counts_as_a_registration_if_an_occupant_has_asked_for_it() {
+    let (enter, remove) = (join(&format!("{FAR_ROOM}/hag")), unregister(FAR_ROOM));
+    let ask = format!("<iq type='get' id='r' to='{FAR_ROOM}'><query xmlns='jabber:iq:register'/></iq>");
+    let chat = format!("<message type='chat' to='{FAR_ROOM}'>{BODY}</message>");
+    for (sent, expected) in [
+        (&[&enter, &ask][..], 1),
+        (&[&enter], 0),
+        (&[&chat, &ask], 0),
+        (&[&enter, &ask, &remove], 0),
+    ] {
+        let (story, mut phone) = Story::open().await;
+        for stanza in sent {
+            phone.sends(stanza).await;
+        }
         let field = format!("<field var='{OFFLINE}' type='boolean'><value>1</value></field>");
         let form = format!("<registered/><username>hag</username><x xmlns='jabber:x:data' type='result'>{field}</x>");
         let query = format!("<query xmlns='jabber:iq:register'>{form}</query>");
-        let answer = format!("<iq type='result' id='r' from='{room}' to='{PHONE}'>{query}</iq>");
+        let answer = format!("<iq type='result' id='r' from='{FAR_ROOM}' to='{PHONE}'>{query}</iq>");
         story.server.harness.arrives(&answer).await;
-    }
-    phone.leaves().await;
-    for (room, expected) in rooms {
-        let woken = story.arrives(&format!("{room}/macbeth"), "hag66@localhost", BODY).await;
-        assert_eq!(woken.len(), expected, "{room}");
+        phone.leaves().await;
+        let woken = story
+            .arrives(&format!("{FAR_ROOM}/macbeth"), "hag66@localhost", BODY)
+            .await;
+        assert_eq!(woken.len(), expected, "{sent:?}");
     }
 }

@@ -180,3 +180,22 @@ async fn copies_from_another_server_are_one_message_whoever_is_online() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_sender_learns_that_a_quota_has_refused_a_private_message() {
+    let (server, mut crone, mut wicca, _hag) = coven().await;
+    let mut settings = (**server.harness.settings.load()).clone();
+    settings.offline.max_messages = 0;
+    server.harness.settings.store(settings.into());
+    assert_eq!(refused(&mut wicca, &chat(THIRD)).await, Condition::ResourceConstraint);
+    // Nobody has left the room.
+    crone.receives_nothing();
+}
+
+#[tokio::test]
+async fn the_trace_of_a_private_message_says_that_the_room_has_passed_it_on() {
+    let (server, _crone, mut wicca, _hag) = coven().await;
+    wicca.sends(&chat(THIRD)).await;
+    let ways = testkit::traces::ways(&server.harness.router, WICCA, crate::support::ROOM).await;
+    assert!(ways.iter().any(|way| way.ends_with(" passed-on-by-room")), "{ways:?}");
+}

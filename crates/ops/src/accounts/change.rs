@@ -68,8 +68,8 @@ impl Accounts {
         login.await.is_ok()
     }
 
-    /// Changes the password of an account and ends its sessions and tokens, which were based on the old one. Returns
-    /// the number of sessions.
+    /// Changes the password of an account and ends its sessions, tokens and push registrations, which were based on the
+    /// old one. Returns the number of sessions.
     ///
     /// # Errors
     /// If there is no such account or the password cannot be used.
@@ -86,13 +86,14 @@ impl Accounts {
                 PasswordError::NoAccount => OpsError::NoAccount(found.jid.clone()),
                 error => error.into(),
             })?;
+            self.live.profile_changed(&found.jid);
             Ok(self.live.close(&found.jid, &CloseReason::PasswordChanged))
         };
         let action = AuditAction::new("account.password", address);
         self.change(actor, action, change).await
     }
 
-    /// Locks an account: nobody can log in, and its sessions end. Returns the number of sessions.
+    /// Locks an account: nobody can log in, and its sessions and push registrations end. Returns the number of sessions.
     ///
     /// # Errors
     /// If there is no such account.
@@ -203,11 +204,13 @@ impl Accounts {
     async fn set_lock(&self, found: Found, lock: Option<&Lock>) -> Result<(), OpsError> {
         let lock = lock.map(Lock::to_stored);
         let accounts = self.storage.accounts();
-        if accounts.set_lock(found.account.id, lock.as_ref()).await? {
-            Ok(())
-        } else {
-            Err(OpsError::NoAccount(found.jid))
+        if !accounts.set_lock(found.account.id, lock.as_ref()).await? {
+            return Err(OpsError::NoAccount(found.jid));
         }
+        if lock.is_some() && self.storage.push_services().disable_all(found.account.id).await? {
+            self.live.profile_changed(&found.jid);
+        }
+        Ok(())
     }
 
     /// Changes an existing account, if the actor may do that. The audit log records it.

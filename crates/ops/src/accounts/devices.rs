@@ -46,8 +46,8 @@ impl Accounts {
         Ok(relevant.map(|(_, info)| info).collect())
     }
 
-    /// Logs a device out: deletes its token, and ends its session. Returns whether it knows the password, so that it can
-    /// log in again.
+    /// Logs a device out: deletes its token and its push registrations, and ends its session. Returns whether it knows
+    /// the password, so that it can log in again.
     ///
     /// # Errors
     /// If there is no such account or device.
@@ -60,6 +60,7 @@ impl Accounts {
                 .revoke(found.account.id, DeviceId::new(id))
                 .await?;
             let device = revoked.ok_or(OpsError::NoDevice)?;
+            self.live.profile_changed(&found.jid);
             if let Ok(full) = found.jid.with_resource(&device.resource) {
                 self.live.close(&full, &CloseReason::LoggedOut);
             }

@@ -152,7 +152,7 @@ impl Held<'_> {
     pub async fn set_policy(&self, policy: Option<StrangerPolicy>) -> Result<(), OpsError> {
         let policies = self.accounts.storage.stranger_policies();
         policies.set_for_account(self.id, policy).await?;
-        self.accounts.live.stranger_policy_changed(&self.jid);
+        self.accounts.live.profile_changed(&self.jid);
         Ok(())
     }
 

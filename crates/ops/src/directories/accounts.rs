@@ -32,8 +32,8 @@ impl Directories {
         }
     }
 
-    /// Ends the sessions and tokens of somebody who has left the directory, or who has logged in before it was there with
-    /// a password that is stored here.
+    /// Ends the sessions, tokens and push registrations of somebody who has left the directory, or who has logged in
+    /// before it was there with a password that is stored here.
     async fn apply_difference(&self, account: &Account, directory: &Directory, is_known: bool) -> Result<(), OpsError> {
         let (accounts, name) = (self.storage.accounts(), &account.localpart);
         let Ok(jid) = Jid::from_parts(Some(name), directory.host(), None) else {
@@ -42,11 +42,15 @@ impl Directories {
         let is_online = self.live.is_online(&jid);
         if is_known {
             accounts.mark_in_directory(account.id).await?;
+            self.live.profile_changed(&jid);
         } else if is_online && is_accepted(directory, name).await? {
             // The directory has got somebody new since its people were read.
             return Ok(());
         } else {
             accounts.end_logins(account.id).await?;
+            if self.storage.push_services().disable_all(account.id).await? {
+                self.live.profile_changed(&jid);
+            }
         }
         if !is_online {
             return Ok(());

@@ -96,6 +96,7 @@ impl Invitations {
             return Err(OpsError::NoInvitation);
         }
         if let Ok(jid) = address.parse::<Jid>() {
+            self.live.profile_changed(&jid);
             self.live.close(&jid, &CloseReason::PasswordChanged);
         }
         tracing::info!(account = address, "a user set a new password with a link");

@@ -1,5 +1,5 @@
-use ops::{CloseReason, OpsError};
-use storage::DeviceUse;
+use ops::{CloseReason, Lock, OpsError, Password};
+use storage::{DeviceUse, PushDevice};
 
 use crate::{fixture, local};
 
@@ -36,4 +36,46 @@ async fn a_device_is_logged_out() {
     assert_eq!(closed, [("a@one.example/x".to_owned(), CloseReason::LoggedOut)]);
     let unknown = accounts.revoke_device(&local(), address, i64::MAX).await;
     assert!(matches!(unknown, Err(OpsError::NoDevice)), "{unknown:?}");
+}
+
+#[tokio::test]
+async fn a_phone_that_loses_its_access_gets_no_push_notifications() {
+    let fixture = fixture().await;
+    let (accounts, storage, address) = (&fixture.accounts, &fixture.storage, "a@one.example");
+    fixture.add(address).await;
+    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
+    let account = storage.accounts().find(host, "a").await.unwrap().unwrap().id;
+    let used = DeviceUse {
+        client: String::new(),
+        resource: "x".to_owned(),
+        software: None,
+        name: None,
+        credentials_version: None,
+        at: 1,
+    };
+    storage.devices().record(&[(account, used)]).await.unwrap();
+    let id = accounts.devices(&local(), address).await.unwrap()[0].id;
+    let (services, phone) = (
+        storage.push_services(),
+        PushDevice {
+            resource: "x",
+            client: "",
+        },
+    );
+    let (actor, password) = (local(), Password::new("deny thy father".to_owned()));
+    for operation in ["revoke", "password", "lock"] {
+        services
+            .enable(account, "push.example", "n", &phone, None)
+            .await
+            .unwrap();
+        match operation {
+            "revoke" => accounts.revoke_device(&actor, address, id).await.map(|_| ()),
+            "password" => accounts.set_password(&actor, address, &password).await.map(|_| ()),
+            _ => accounts.lock(&actor, address, &Lock::default()).await.map(|_| ()),
+        }
+        .unwrap();
+        assert_eq!(services.list(account).await.unwrap(), [], "{operation}");
+        let reloaded = std::mem::take(&mut *fixture.live.reloaded.lock().unwrap());
+        assert_eq!(reloaded, [address], "{operation}");
+    }
 }

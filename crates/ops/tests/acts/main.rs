@@ -59,6 +59,7 @@ struct FakeSessions {
     closed: Mutex<Vec<(String, CloseReason)>>,
     left: Mutex<Vec<String>>,
     forgotten: Mutex<Vec<String>>,
+    reloaded: Mutex<Vec<String>>,
     sharing_changes: Mutex<usize>,
     /// Database for reading the audit log while groups change.
     storage: OnceLock<Storage>,
@@ -95,6 +96,10 @@ impl SessionControl for FakeSessions {
     fn announce_host_deletion<'a>(&'a self, _: HostId, domain: &'a str) -> Notified<'a> {
         self.left.lock().unwrap().push(domain.to_owned());
         Box::pin(std::future::ready(()))
+    }
+
+    fn profile_changed(&self, account: &Jid) {
+        self.reloaded.lock().unwrap().push(account.to_string());
     }
 
     fn forget(&self, account: &Jid) {

@@ -57,6 +57,9 @@ impl Router {
                 refusal = refusal.or((!is_copy).then_some(decision));
                 continue;
             }
+            if crate::absent_members::is_registration_form(stanza) {
+                Box::pin(self.note_registration_form(&session, stanza)).await;
+            }
             let own = if is_copy {
                 let copy = copy.get_or_insert_with(|| Carbon::Received.of(stanza, &session.account.jid));
                 copy.clone().to(jid)

@@ -50,11 +50,15 @@ impl Router {
         delivery: Delivery,
         put: impl FnOnce(Delivery) -> Result<(), Refused>,
     ) -> Result<(), Refused> {
-        let is_watched = session.has_push() && !is_history(&delivery.stanza);
-        let alert = is_watched.then(|| self.alert(&session.account, Some(session), &delivery.stanza));
+        let has_push = session.has_push();
+        // A sleeping session decides itself whether it has missed a message of a history.
+        if has_push && is_history(&delivery.stanza) {
+            return put(delivery);
+        }
+        let alert = has_push.then(|| self.alert(&session.account, Some(session), &delivery.stanza));
         let Some(alert) = alert.flatten() else {
             if !session.stats.is_connected() {
-                let step = if session.has_push() {
+                let step = if has_push {
                     Step::NoPushForKind
                 } else {
                     Step::NoPushService

@@ -317,7 +317,7 @@ impl Sleeper {
     async fn let_go(&self, stanzas: VecDeque<Delivery>) {
         let account = &self.session.account;
         for delivery in &stanzas {
-            (self.router).trace_delivery(&self.session, delivery, crate::Step::NotAcknowledged);
+            self.router.trace_let_go(&self.session, delivery);
         }
         let (rows, others): (Vec<_>, Vec<_>) = stanzas.into_iter().partition(|delivery| delivery.log_id.is_some());
         if !rows.is_empty() {

@@ -70,7 +70,7 @@ impl Router {
     ) -> Result<Vec<TraceGap>, StorageError> {
         let notes = |kind| self.storage().traces().notes(kind, since - FAILED_WITHIN_MICROS);
         let (all, ended) = (notes(TraceNoteKind::Run).await?, notes(TraceNoteKind::RunEnded).await?);
-        let mut gaps = gaps_of_runs(&all, &ended, runs, since);
+        let mut gaps = gaps_of_runs(&all, &ended, runs, since, self.cluster_state().is_standalone());
         if runs.contains(&None) {
             gaps.push(TraceGap::new(GapCause::SilentNode, since, until));
         }
@@ -121,9 +121,15 @@ impl Router {
 }
 
 /// The ends of runs that have failed, and the times since `since` without any run. `all` is sorted by start.
-fn gaps_of_runs(all: &[TraceNote], ended: &[TraceNote], present: &[Option<i64>], since: i64) -> Vec<TraceGap> {
+fn gaps_of_runs(
+    all: &[TraceNote],
+    ended: &[TraceNote],
+    present: &[Option<i64>],
+    since: i64,
+    is_standalone: bool,
+) -> Vec<TraceGap> {
     let (mut gaps, mut covered) = (Vec::new(), since);
-    for run in all {
+    for (index, run) in all.iter().enumerate() {
         if run.first_at > covered {
             gaps.push(TraceGap::new(GapCause::NotRecorded, covered, run.first_at));
         }
@@ -132,7 +138,11 @@ fn gaps_of_runs(all: &[TraceNote], ended: &[TraceNote], present: &[Option<i64>],
         } else if ended.iter().any(|end| end.subject == run.subject) {
             run.last_at
         } else {
-            let end = run.last_at + FAILED_WITHIN_MICROS;
+            // In a cluster, the next start may be that of another node.
+            let next = all
+                .get(index + 1)
+                .filter(|next| is_standalone && next.first_at >= run.last_at);
+            let end = (run.last_at + FAILED_WITHIN_MICROS).min(next.map_or(i64::MAX, |next| next.first_at));
             gaps.push(TraceGap::new(GapCause::Crash, run.last_at, end));
             end
         };

@@ -150,6 +150,18 @@ impl Router {
         self.trace_device(self.trace_of_delivery(session, delivery), step, session.resource(), "");
     }
 
+    /// Records that a sleeping session drops a stanza, because its client cannot resume the stream.
+    pub(crate) fn trace_let_go(&self, session: &Session, delivery: &Delivery) {
+        let stanza = &delivery.stanza;
+        let is_of_room = stanza.kind == Kind::Message(MessageType::Groupchat)
+            && stanza.from.as_ref().is_some_and(|from| session.is_in_room_of(from));
+        let step = match delivery.log_id.is_some() || is_of_room && crate::must_see(stanza) {
+            true => Step::LeftForLogin,
+            false => Step::NotAcknowledged,
+        };
+        self.trace_delivery(session, delivery, step);
+    }
+
     /// Records that a room has sent a message to its occupants. `message` is the one that the room got.
     fn trace_distribution(&self, message: &Stanza, occupants: usize, is_stored: bool) {
         let Some(key) = self.trace_of(message).0 else { return };

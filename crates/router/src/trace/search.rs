@@ -243,7 +243,14 @@ fn without_addressed_device(mut first: FoundStep) -> FoundStep {
 /// Whether an earlier message waits for this step. Devices and servers get messages in order.
 fn is_next(message: &FoundMessage, next: &FoundStep) -> bool {
     let awaited = match next.step {
-        Step::Sent | Step::SentAsCarbon => &[Step::StoredOffline, Step::Waiting, Step::NotAcknowledged][..],
+        Step::Sent | Step::SentAsCarbon => &[
+            Step::StoredOffline,
+            Step::Waiting,
+            Step::NotAcknowledged,
+            Step::LeftForLogin,
+        ][..],
+        Step::LeftForLogin => &[Step::Waiting, Step::Sent],
+        Step::SentToComponent => &[Step::QueuedForComponent],
         Step::Acknowledged | Step::Written | Step::NotAcknowledged => &[Step::Sent, Step::SentAsCarbon],
         Step::SentToServer | Step::WrittenToServer => &[Step::QueuedForServer],
         Step::AcknowledgedByServer => &[Step::SentToServer],

@@ -78,6 +78,8 @@ steps! {
     NotAcknowledged = 25 "not-acknowledged",
     /// A client has fetched it from the archive.
     Fetched = 26 "fetched",
+    /// A sleeping session has dropped it. The device finds it in the log or in its room after its next login.
+    LeftForLogin = 27 "left-for-login",
     /// It waits for the stream to another server.
     QueuedForServer = 30 "queued-for-server",
     /// It is written to a stream with acknowledgements.
@@ -88,10 +90,14 @@ steps! {
     AcknowledgedByServer = 33 "acknowledged-by-server",
     /// It is handed to the connection of a component.
     SentToComponent = 34 "sent-to-component",
+    /// It waits for a component that is not connected.
+    QueuedForComponent = 35 "queued-for-component",
     /// A room has sent it to all occupants. The detail is their number.
     Distributed = 40 "distributed",
     /// It is in the history or the archive of a room.
     StoredInRoom = 41 "stored-in-room",
+    /// A room has passed it on to single recipients, under an address of its own.
+    PassedOnByRoom = 42 "passed-on-by-room",
     /// A notification is due. The detail is the push service.
     Pushed = 50 "pushed",
     /// The push service has accepted the notification. The detail is the service.

@@ -195,13 +195,16 @@ async fn a_client_changes_its_password_only_if_nobody_else_has(g: Fixture) {
     let id = g.account("juliet").await;
     let is_valid = async |version| accounts.is_login_valid(g.host, "juliet", id, version).await.unwrap();
     assert!(is_valid(0).await);
-    let own = accounts.change_own_credentials(id, 0, &credentials(1)).await.unwrap();
+    let own = accounts
+        .change_own_credentials(id, 0, &storage::PushDevice::default(), &credentials(1))
+        .await
+        .unwrap();
     assert_eq!(own, Some(1));
     assert!(!is_valid(0).await && is_valid(1).await);
     assert!(accounts.change_credentials(id, &credentials(2)).await.unwrap());
     for version in [0, 1] {
         let late = accounts
-            .change_own_credentials(id, version, &credentials(3))
+            .change_own_credentials(id, version, &storage::PushDevice::default(), &credentials(3))
             .await
             .unwrap();
         assert_eq!(late, None, "{version}");

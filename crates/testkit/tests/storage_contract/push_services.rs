@@ -1,6 +1,6 @@
 //! Push services (XEP-0357).
 
-use storage::{AccountId, PushDevice, PushService, PushServices, StorageError};
+use storage::{AccountId, Credentials, DeviceUse, PushDevice, PushService, PushServices, StorageError};
 
 use crate::Fixture;
 
@@ -9,6 +9,7 @@ on_every_database!(
     registrations_are_deleted_by_node_or_by_service,
     a_registration_ends_after_many_refusals_or_a_week_of_failures,
     the_number_and_size_of_registrations_are_limited,
+    registrations_end_with_the_access_of_their_device,
 );
 
 const SERVICE: &str = "push.example";
@@ -132,4 +133,56 @@ async fn the_number_and_size_of_registrations_are_limited(g: Fixture) {
         let refused = services.enable(juliet, SERVICE, node, &device("phone"), options).await;
         assert!(matches!(refused, Err(StorageError::TooLarge { .. })), "{refused:?}");
     }
+}
+
+async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
+    let (services, accounts, devices) = (g.storage.push_services(), g.storage.accounts(), g.storage.devices());
+    let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
+    let all = [
+        ("phone", "p"),
+        ("former", "p"),
+        ("old", ""),
+        ("older", ""),
+        ("desk", "d"),
+        ("desk", "thief"),
+    ];
+    for account in [juliet, romeo] {
+        for (node, (resource, client)) in all.into_iter().enumerate() {
+            let (node, device) = (node.to_string(), PushDevice { resource, client });
+            services.enable(account, SERVICE, &node, &device, None).await.unwrap();
+        }
+    }
+    let left = async || list(&g, juliet).await.into_iter().map(|it| it.node).collect::<String>();
+    for ((resource, client), expected) in [(all[0], "2345"), (all[2], "345")] {
+        let used = DeviceUse {
+            client: client.to_owned(),
+            resource: resource.to_owned(),
+            software: None,
+            name: None,
+            credentials_version: None,
+            at: 1,
+        };
+        devices.record(&[(juliet, used)]).await.unwrap();
+        let id = devices.list(juliet).await.unwrap()[0].id;
+        devices.revoke(juliet, id).await.unwrap();
+        assert_eq!(left().await, expected);
+    }
+    let keys = accounts.credentials(juliet).await.unwrap().unwrap();
+    assert!(accounts.upgrade_credentials(juliet, &keys, &keys).await.unwrap());
+    assert_eq!(left().await, "345");
+    let (keys, desk) = (
+        Credentials::default(),
+        PushDevice {
+            resource: "desk",
+            client: "d",
+        },
+    );
+    accounts.change_own_credentials(juliet, 0, &desk, &keys).await.unwrap();
+    assert_eq!(left().await, "4");
+    accounts.change_credentials(juliet, &keys).await.unwrap();
+    assert_eq!(left().await, "");
+    assert!(!services.disable_all(juliet).await.unwrap());
+    assert_eq!(list(&g, romeo).await.len(), all.len());
+    assert!(services.disable_all(romeo).await.unwrap());
+    assert_eq!(list(&g, romeo).await, []);
 }
