@@ -2,14 +2,15 @@
 //! the users of a gateway stay in their rooms while it connects again, to whatever node.
 
 use std::{
+    borrow::Borrow,
     collections::{HashMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
 
 use parking_lot::Mutex;
-use protocol::{Condition, Jid, Stanza, StanzaError};
-use router::ROOM_RETRY_TIME;
+use protocol::{Condition, Jid, Kind, MessageType, Stanza, StanzaError};
+use router::{ROOM_RETRY_TIME, drop_former_visit};
 use tokio::time::{Instant, sleep};
 
 use crate::{
@@ -23,6 +24,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Messages and ordinary presence may use this part of the limits: half. The rest is for telling occupants of their
 /// removal.
 const MESSAGES_DIVISOR: usize = 2;
+/// Private messages and answers wait only while less than this part is in use: a quarter. Otherwise one user could
+/// remove all occupants of a gateway.
+const PRIVATE_DIVISOR: usize = 4;
 
 /// Waiting stanzas by the domain of their component. Each entry has a task.
 #[derive(Default)]
@@ -30,9 +34,31 @@ pub(crate) struct Outages(Mutex<HashMap<String, Outage>>);
 
 #[derive(Default)]
 struct Outage {
-    /// Oldest first, each with the time at which it returns.
-    stanzas: VecDeque<(Stanza, Instant)>,
+    /// Oldest first.
+    stanzas: VecDeque<Waiting>,
     bytes: usize,
+}
+
+struct Waiting {
+    stanza: Stanza,
+    /// Time at which it returns.
+    until: Instant,
+}
+
+impl Borrow<Stanza> for Waiting {
+    fn borrow(&self) -> &Stanza {
+        &self.stanza
+    }
+}
+
+impl Outages {
+    /// See [`router::Service::withdraw_removal`].
+    pub(crate) fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
+        if let Some(outage) = self.0.lock().get_mut(occupant.domain()) {
+            drop_former_visit(&mut outage.stanzas, room, occupant);
+            outage.bytes = outage.stanzas.iter().map(|waiting| waiting.stanza.size()).sum();
+        }
+    }
 }
 
 impl Server {
@@ -84,23 +110,37 @@ impl Server {
 
 impl Outage {
     fn keep(&mut self, stanza: &Stanza, retry_time: Duration) -> Result<(), StanzaError> {
-        let divisor = if retry_time > ROOM_RETRY_TIME {
-            1
-        } else {
-            MESSAGES_DIVISOR
+        let divisor = match stanza.kind {
+            _ if retry_time > ROOM_RETRY_TIME => 1,
+            Kind::Presence(_) | Kind::Message(MessageType::Groupchat) => MESSAGES_DIVISOR,
+            Kind::Message(_) | Kind::Iq(_) => PRIVATE_DIVISOR,
         };
         if self.stanzas.len() >= QUEUE.stanzas / divisor || self.bytes + stanza.size() > QUEUE.bytes / divisor {
             WAITING.count_refusal();
-            return Err(not_connected());
+            // With this error, the recipient stays in the room.
+            let full = || {
+                StanzaError::with_text(
+                    Condition::ResourceConstraint,
+                    "too many stanzas wait for this component",
+                )
+            };
+            return Err(if divisor == PRIVATE_DIVISOR {
+                full()
+            } else {
+                not_connected()
+            });
         }
         self.bytes += stanza.size();
-        self.stanzas.push_back((stanza.clone(), Instant::now() + retry_time));
+        self.stanzas.push_back(Waiting {
+            stanza: stanza.clone(),
+            until: Instant::now() + retry_time,
+        });
         Ok(())
     }
 
     /// Drops the oldest stanzas, as long as they are sent.
     fn take_while(&mut self, send: impl Fn(&Stanza) -> bool) {
-        while let Some((stanza, _)) = self.stanzas.front().filter(|(stanza, _)| send(stanza)) {
+        while let Some(Waiting { stanza, .. }) = self.stanzas.front().filter(|it| send(&it.stanza)) {
             self.bytes -= stanza.size();
             self.stanzas.pop_front();
         }
@@ -108,7 +148,7 @@ impl Outage {
 
     fn take_expired(&mut self, is_all: bool) -> Vec<Stanza> {
         let (now, mut expired) = (Instant::now(), Vec::new());
-        self.stanzas.retain(|(stanza, until)| {
+        self.stanzas.retain(|Waiting { stanza, until }| {
             let is_expired = is_all || *until <= now;
             if is_expired {
                 self.bytes -= stanza.size();
@@ -117,5 +157,20 @@ impl Outage {
             !is_expired
         });
         expired
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn private_messages_leave_space_for_those_to_everybody() {
+        let (mut outage, private) = (Outage::default(), Stanza::message(MessageType::Chat));
+        let refusal = std::iter::repeat_with(|| outage.keep(&private, ROOM_RETRY_TIME)).find_map(Result::err);
+        assert_eq!(refusal.unwrap().condition, Condition::ResourceConstraint);
+        let public = Stanza::message(MessageType::Groupchat);
+        assert!(outage.keep(&public, ROOM_RETRY_TIME).is_ok());
     }
 }

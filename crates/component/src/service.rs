@@ -64,6 +64,12 @@ impl Service for ComponentService {
             .is_some_and(|server| server.node_of(to.domain()).is_some())
     }
 
+    fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
+        if let Some(server) = self.0.upgrade() {
+            server.outages.withdraw_removal(room, occupant);
+        }
+    }
+
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
         let is_of_host = domain.strip_suffix(host).is_some_and(|rest| rest.ends_with('.'));
         let is_connected = self.0.upgrade()?.node_of(domain).is_some();

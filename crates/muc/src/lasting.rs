@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use protocol::{Children, Jid, PresenceType, Stanza, xep::muc::Affiliation};
+use protocol::{Children, Jid, PresenceType, Stanza, sasl::scram::Hash, xep::muc::Affiliation};
 use router::Context;
 use storage::{OccupantsChange, RoomNumber, RoomOccupant};
 use tokio::{sync::oneshot, time::Instant};
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Time for which a session that was lost with its node stays in the room. Another node adopts it within seconds.
-const ADOPTION_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const ADOPTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval for storing the presence of remote occupants whose nickname and role are as they were.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -47,6 +47,8 @@ pub(crate) struct Lasting {
     compared: Option<Arc<Occupants>>,
     /// Time from which the presence of remote occupants is compared, too. `None`: at once.
     presence_due: Option<Instant>,
+    /// Password of the room when the occupants were last compared with the rows.
+    password: Option<String>,
 }
 
 /// Content of a row.
@@ -71,6 +73,14 @@ pub(crate) struct StoredDevice {
 /// Whether an occupant is at another server or at a component.
 pub(crate) fn is_remote(cx: &Context, device: &Jid) -> bool {
     !cx.hosts().contains(device.domain())
+}
+
+/// Digest of the password that a room asks for. It is the ID of the presence in each row, so that a row admits its device
+/// only while the password is the same.
+pub(crate) fn password_digest(state: &RoomState) -> Option<String> {
+    let password = state.config.required_password()?;
+    let digest = Hash::Sha256.hmac(password.as_bytes(), &[state.address.as_str().as_bytes()]);
+    Some(data_encoding::HEXLOWER.encode(&digest[..]))
 }
 
 impl Lasting {
@@ -125,6 +135,11 @@ impl Lasting {
         if self.number.replace(room) != Some(room) {
             (self.rows, self.writing) = (BTreeMap::new(), None);
         }
+        let password = state.config.required_password();
+        if self.writing.is_none() && self.password.as_deref() != password {
+            (self.password, self.compared) = (password.map(str::to_owned), None);
+            self.rows.values_mut().for_each(|row| *row = None);
+        }
         let is_due = self.presence_due.is_none_or(|due| due <= Instant::now());
         let is_compared = (self.compared.as_ref()).is_some_and(|compared| Arc::ptr_eq(compared, &state.occupants));
         if self.writing.is_some() || is_compared && !is_due {
@@ -143,11 +158,11 @@ impl Lasting {
         if rows.is_empty() {
             return;
         }
-        let (mut put, mut removed) = (Vec::new(), Vec::new());
+        let (mut put, mut removed, password) = (Vec::new(), Vec::new(), password_digest(state));
         for (jid, row) in &rows {
             self.rows.insert(jid.clone(), None);
             match row {
-                Some(row) => put.push(row.encode(jid)),
+                Some(row) => put.push(row.encode(jid, password.as_deref())),
                 None => removed.push(jid.to_string()),
             }
         }
@@ -225,8 +240,9 @@ impl Row {
         device.filter(|_| self.is_lasting).map(|device| &device.presence)
     }
 
-    fn encode(&self, jid: &Jid) -> RoomOccupant {
+    fn encode(&self, jid: &Jid, password_digest: Option<&str>) -> RoomOccupant {
         let presence = self.presence(jid).map(|children| Stanza {
+            id: password_digest.map(Into::into),
             children: children.clone(),
             ..Stanza::presence(PresenceType::Available)
         });

@@ -3,7 +3,11 @@
 //! The relay keeps each stanza until the owner has handled it, and sends it again to the next owner. It delivers the
 //! room's stanzas to the clients here, and keeps the [`Record`] from which the next owner builds the room anew.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use protocol::{Jid, Stanza};
 use router::{AckGuard, Context, FilterResult, WorkGuard, should_store};
@@ -14,7 +18,7 @@ use tokio::{
 
 use crate::{
     arrival::{ARRIVAL_MAX, Arrivals, departure},
-    lasting::is_remote,
+    lasting::{ADOPTION_TIMEOUT, is_remote},
     logged::Origin,
     ownership::Claimed,
     queues::Reserved,
@@ -25,7 +29,7 @@ use crate::{
     service::Shared,
     slow_readers::{self, SlowReaders},
     standing::counts_by_domain,
-    wire::{Content, Delivery, Request, Update},
+    wire::{Content, Delivery, DeviceRecord, Request, Update},
 };
 
 /// Time after which a relay without work ends.
@@ -61,6 +65,9 @@ pub(crate) struct Relay {
     arrivals: Arrivals,
     /// Held while this node stops and still serves remote occupants.
     handing_over: Option<watch::Receiver<()>>,
+    /// Local devices that had no session in the room at the last check.
+    abandoned: BTreeSet<Jid>,
+    next_check: Instant,
 }
 
 /// Node that runs the room.
@@ -98,12 +105,17 @@ impl Relay {
             slow_readers: SlowReaders::default(),
             arrivals: Arrivals::default(),
             handing_over: None,
+            abandoned: BTreeSet::new(),
+            next_check: Instant::now() + ADOPTION_TIMEOUT,
         }
     }
 
     /// Handles events until nobody here uses the room.
     pub(crate) async fn run(mut self) {
         loop {
+            if Instant::now() >= self.next_check {
+                self.remove_abandoned().await;
+            }
             let search_at = self.search.as_ref().map(|(at, _)| *at);
             let wake_at = search_at.unwrap_or_else(|| Instant::now() + IDLE_MAX);
             match timeout_at(wake_at, self.events.recv()).await {
@@ -119,6 +131,33 @@ impl Relay {
                 Err(_) if self.is_unused() && self.shared.relays.end(&self.room, &self.events) => return,
                 Err(_) => {}
             }
+        }
+    }
+
+    /// Removes the local devices that have no session here, or one that has not entered the room. That happens if a
+    /// session is lost, and its client binds the same resource again. Nobody would tell the room of its end.
+    ///
+    /// A device has to fail two checks. So a session has time to be adopted, to move, or to leave by itself.
+    async fn remove_abandoned(&mut self) {
+        self.next_check = Instant::now() + ADOPTION_TIMEOUT;
+        let is_here = |device: &DeviceRecord| {
+            let sessions = self.cx.sessions(&device.jid);
+            let Some(session) = sessions.iter().find(|session| session.jid == device.jid) else {
+                return false;
+            };
+            // The room may have assigned another nickname.
+            (self.room.with_resource(&device.nick)).is_ok_and(|occupant| session.has_directed(&occupant))
+                || session.directed().iter().any(|to| to.bare_str() == self.room.as_str())
+        };
+        let devices = self.record.devices.values();
+        let abandoned =
+            devices.filter(|it| !self.shared.is_stopping() && !is_remote(&self.cx, &it.jid) && !is_here(it));
+        let abandoned: BTreeSet<Jid> = abandoned.map(|device| device.jid.clone()).collect();
+        let overdue = &abandoned & &self.abandoned;
+        self.abandoned = &abandoned - &overdue;
+        for device in overdue {
+            self.forward(ClientStanza::of_server(slow_readers::removal(&device, &self.room)))
+                .await;
         }
     }
 

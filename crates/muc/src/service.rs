@@ -21,7 +21,10 @@ use tokio::{
 };
 
 use crate::{
-    absent, directory,
+    absent,
+    arrival::is_arrival,
+    directory,
+    lasting::is_remote,
     lookups::RoomArchive,
     message_memory::MessageMemory,
     occupant_counts::CountTable,
@@ -351,6 +354,16 @@ impl Shared {
     }
 }
 
+/// A remote device enters a room. Any node may have served it before, and may still try to tell it of its removal.
+fn withdraw_removal(cx: &Context, room: Jid, device: Jid) {
+    cx.withdraw_removal(&room, &device);
+    let message = Message::Entering { room, device }.encode();
+    for node in cx.nodes() {
+        // A node that does not get it is dead, or will be soon.
+        let _ = cx.send_to_service(node, NAME, &message);
+    }
+}
+
 #[async_trait]
 impl Service for Rooms {
     fn is_relay(&self) -> bool {
@@ -366,6 +379,11 @@ impl Service for Rooms {
             return directory::receive(cx, shared, flow).await;
         }
         if absent::is_bounce(&flow.stanza) {
+            return Ok(());
+        }
+        // A room answers no probes. It believes those of this server, which say where a session is.
+        let is_from_outside = || flow.sender.is_some() || flow.stanza.from.as_ref().is_some_and(|it| is_remote(cx, it));
+        if is_arrival(&flow.stanza) && is_from_outside() {
             return Ok(());
         }
         let room = to.to_bare();
@@ -387,7 +405,11 @@ impl Service for Rooms {
             shared.rates.of_start(cx.origin(from)).pay(cx, from)?;
         }
         let is_from_room = from.local().is_some() && self.has_domain(from.domain());
+        let entering = (is_join && is_remote(cx, from)).then(|| from.clone());
         let reserved = queues::reserve(cx, (&shared.queue, queue.as_ref()), &mut flow.stanza, is_from_room).await?;
+        if let Some(device) = entering {
+            withdraw_removal(cx, room.clone(), device);
+        }
         shared.relays.send_stanza(cx, shared, &room, flow, reserved);
         Ok(())
     }
@@ -419,6 +441,7 @@ impl Service for Rooms {
                     .relays
                     .notify_all(cx, || RelayEvent::Forget(address.clone()));
             }
+            Some(Message::Entering { room, device }) => cx.withdraw_removal(&room, &device),
             None => {}
         }
     }

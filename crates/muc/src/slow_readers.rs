@@ -72,7 +72,7 @@ pub(crate) fn is_slow(cx: &Context, client: &Jid) -> bool {
     })
 }
 
-/// The stanza with which a relay asks the room to remove a slow reader.
+/// The stanza with which a relay asks the room to remove a local client, such as a slow reader.
 pub(crate) fn removal(client: &Jid, room: &Jid) -> Stanza {
     let error = StanzaError::from(Condition::ResourceConstraint).to_element();
     let presence = Stanza::presence(PresenceType::Error).from(client.clone());

@@ -29,6 +29,13 @@ pub(crate) enum Message {
     Room(Packet),
     /// An account or a domain is deleted, so it has no affiliations any more.
     Forget(#[serde(with = "jid")] Jid),
+    /// A device at another server or at a component asks to enter a room. Earlier versions ignore this.
+    Entering {
+        #[serde(with = "jid")]
+        room: Jid,
+        #[serde(with = "jid")]
+        device: Jid,
+    },
 }
 
 /// A message about a room. On one node, owner and relay pass the content directly.

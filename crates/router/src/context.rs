@@ -72,6 +72,13 @@ impl Context {
         }
     }
 
+    /// Calls [`Service::withdraw_removal`] of the occupant's service on this node.
+    pub fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
+        if let Some(service) = self.router.services().find(occupant.domain()) {
+            service.withdraw_removal(room, occupant);
+        }
+    }
+
     /// Connects a service with the same service on other nodes: [`Services::connect`](crate::Services::connect).
     ///
     /// # Panics

@@ -159,7 +159,9 @@ pub use stanza_capture::{
 };
 pub use trace::{FoundMessage, FoundStep, FoundTraces, GapCause, Step, Trace, TraceGap, TraceQuery, TraceSettings};
 pub use trust::{Sender, Trust};
-pub use undeliverable::{ROOM_RETRY_TIME, expects_answer, in_doubt, is_in_doubt, is_over_quota, over_quota};
+pub use undeliverable::{
+    ROOM_RETRY_TIME, drop_former_visit, expects_answer, in_doubt, is_in_doubt, is_over_quota, over_quota,
+};
 pub use young::YoungLimits;
 
 /// Limits that this crate enforces.

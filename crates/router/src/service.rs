@@ -43,6 +43,10 @@ pub trait Service: Send + Sync + 'static {
         true
     }
 
+    /// An occupant at a domain of this service enters a room again. The presence about an earlier removal may still wait
+    /// on this node because of an outage. It must not arrive any more: the client would take it for a new removal.
+    fn withdraw_removal(&self, _room: &Jid, _occupant: &Jid) {}
+
     /// Whether the service sends accounts what others have written, as chat rooms do. Accounts then do not
     /// [trust](crate::Trust) it.
     fn is_relay(&self) -> bool {

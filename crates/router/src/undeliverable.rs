@@ -1,6 +1,11 @@
 //! Stanzas that another server or a component does not get.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    borrow::Borrow,
+    collections::{HashSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use protocol::{Condition, Element, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 
@@ -68,6 +73,22 @@ impl Router {
             monitoring::STANZAS_RETURNED.with(error.condition.as_str()).increment();
             self.route_bounce(answer).await;
         }
+    }
+}
+
+/// Drops the waiting presence that tells an occupant of the removal from a room, and that room's earlier stanzas for the
+/// occupant. Without such presence nothing is dropped. See [`Service::withdraw_removal`](crate::Service::withdraw_removal).
+pub fn drop_former_visit<T: Borrow<Stanza>>(waiting: &mut VecDeque<T>, room: &Jid, occupant: &Jid) {
+    let is_of_visit = |stanza: &Stanza| {
+        stanza.to.as_ref() == Some(occupant) && stanza.from.as_ref().map(Jid::bare_str) == Some(room.as_str())
+    };
+    let is_removal = |stanza: &Stanza| {
+        stanza.kind == Kind::Presence(PresenceType::Unavailable) && is_of_visit(stanza) && is_self_presence(stanza)
+    };
+    if let Some(last) = waiting.iter().rposition(|it| is_removal(it.borrow())) {
+        let mut later = waiting.split_off(last + 1);
+        waiting.retain(|it| !is_of_visit(it.borrow()));
+        waiting.append(&mut later);
     }
 }
 

@@ -4,18 +4,26 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use protocol::{Condition, Jid, Kind, Stanza, StanzaError};
-use router::{AnswerPermit, Context, Flow, Service, async_trait, expects_answer};
+use router::{AnswerPermit, Context, Flow, ROOM_RETRY_TIME, Service, async_trait, expects_answer};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     Server,
     failure::Failure,
-    links::{Pair, Waiting},
+    links::{Link, Pair, Refusal, Waiting},
     outgoing,
     shares::Party,
 };
 
 /// Name of the service among all that talk to other nodes.
 pub(crate) const NAME: &str = "s2s";
+
+/// Message to the same service of another node. Earlier versions ignore all of them.
+#[derive(Serialize, Deserialize)]
+enum Message<'a> {
+    /// The server of this domain has connected, so it may be reachable again.
+    Retry(&'a str),
+}
 
 /// Receives the stanzas for other servers. The router has it as long as it runs.
 pub(crate) struct RemoteService(pub(crate) Weak<Server>);
@@ -53,8 +61,20 @@ impl Service for RemoteService {
         }
     }
 
+    fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
+        if let Some(server) = self.0.upgrade() {
+            server.links.withdraw_removal(room, occupant);
+        }
+    }
+
     fn name(&self) -> &'static str {
         NAME
+    }
+
+    async fn node_message(&self, _cx: &Context, _node: u64, message: Bytes) {
+        if let (Some(server), Ok(Message::Retry(remote))) = (self.0.upgrade(), postcard::from_bytes(&message)) {
+            server.links.retry(remote);
+        }
     }
 
     async fn node_request(&self, _cx: &Context, _node: u64, request: Bytes) -> Option<Bytes> {
@@ -69,6 +89,16 @@ impl Service for RemoteService {
 }
 
 impl Server {
+    /// Ends the pause of the links to a domain on all nodes, because its server is back.
+    pub(crate) fn retry_everywhere(&self, remote: &str) {
+        self.links.retry(remote);
+        let message = postcard::to_allocvec(&Message::Retry(remote)).expect("it has texts only");
+        for node in self.router.context().nodes() {
+            // A node that does not get it tries again after its pause.
+            let _ = self.router.send_to_service(node, NAME, &message);
+        }
+    }
+
     /// Sends a stanza to the server of its recipient. If that fails later, the sender gets an error then.
     /// `initiator`: see [`Flow::initiator`].
     fn send(self: &Arc<Self>, stanza: &Stanza, initiator: Option<&Jid>) -> Result<(), StanzaError> {
@@ -92,19 +122,18 @@ impl Server {
         self.router.trace_outgoing(stanza, router::Step::QueuedForServer);
         let cause = initiator.unwrap_or(to);
         let retry_time = self.router.retry_time(stanza);
-        let (waiting, party) = (Waiting::new(stanza.clone(), retry_time), Party::of(&self.router, cause));
-        let pushed = self.links.push(pair, waiting, party, &settings);
-        if pushed.is_err()
-            && !retry_time.is_zero()
-            && let Some((mut returned, error)) = self.links.take_overflow(&Pair::of(from, to))
-        {
-            // The occupants have missed too much. Their rooms remove them, and there is room to tell them so.
-            returned.push(stanza.clone());
-            let router = self.router.clone();
-            self.tasks
-                .spawn(async move { router.return_all(returned, &error).await });
-            return Ok(());
-        }
+        let push = || {
+            let mut waiting = Waiting::new(stanza.clone(), retry_time);
+            waiting.has_initiator = initiator.is_some();
+            self.links
+                .push(pair.clone(), waiting, Party::of(&self.router, cause), &settings)
+        };
+        let pushed = match push() {
+            Err(refusal) if initiator.is_none() && !retry_time.is_zero() => {
+                self.make_space(&pair, stanza, refusal, push)
+            }
+            pushed => pushed,
+        };
         let started = pushed.map_err(|refusal| {
             // A domain is not to blame for presence and messages that wait because its server is slow.
             if let Some(limit) = refusal.limit
@@ -118,6 +147,41 @@ impl Server {
             self.tasks.spawn(outgoing::run(self.clone(), link));
         }
         Ok(())
+    }
+
+    /// A room's own stanza was refused. In an outage, others give way to it, and `push` tries again.
+    fn make_space(
+        &self,
+        pair: &Pair,
+        stanza: &Stanza,
+        refusal: Refusal,
+        push: impl Fn() -> Result<Option<Arc<Link>>, Refusal>,
+    ) -> Result<Option<Arc<Link>>, Refusal> {
+        // Otherwise one user's private messages could remove all occupants of a domain.
+        let initiated = self.links.take_initiated(pair);
+        if !initiated.is_empty() {
+            let (router, error) = (self.router.clone(), refusal.error.clone());
+            self.tasks.spawn(async move {
+                for stanza in initiated {
+                    router.return_to_sender(&stanza, &error).await;
+                }
+            });
+            if let Ok(started) = push() {
+                return Ok(started);
+            }
+        }
+        // The occupants have missed too much. Their rooms remove them, and there is space to tell them so.
+        let (mut returned, error) = self.links.take_overflow(pair).ok_or(refusal)?;
+        let pushed = if self.router.retry_time(stanza) > ROOM_RETRY_TIME {
+            push()
+        } else {
+            returned.push(stanza.clone());
+            Ok(None)
+        };
+        let router = self.router.clone();
+        self.tasks
+            .spawn(async move { router.return_all(returned, &error).await });
+        pushed
     }
 }
 

@@ -100,5 +100,5 @@ async fn a_service_learns_that_a_node_has_died_and_what_it_has_missed() {
         );
     }
     cluster.kill(2).await;
-    assert_eq!(notes.take(), ["1 sees []", "not at 2: one two"]);
+    assert_eq!(notes.take(), ["not at 2: one two", "1 sees []"]);
 }

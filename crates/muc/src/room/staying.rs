@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Room;
 use crate::{
-    lasting::{Lasting, is_remote},
+    lasting::{Lasting, is_remote, password_digest},
     merge::add_device,
     notice::{Announcement, Cause, Notice, status},
     occupants::Occupant,
@@ -58,7 +58,7 @@ impl Room {
             Some(record) => (record.visible.clone(), record.last_act),
             None => (visible.clone(), 0),
         };
-        let mut unreported = Vec::new();
+        let (mut unreported, password) = (Vec::new(), password_digest(&self.state));
         for mut device in stored.into_iter().filter(|it| it.is_lasting).map(|it| it.device) {
             let is_reported = self.state.occupants.of(&device.jid).is_some();
             if !is_reported || self.shared.is_gone(&self.cx, &device.jid) {
@@ -70,7 +70,9 @@ impl Room {
             let version = seen.get(&device.nick).copied();
             let has_left = version.is_none() && last_act > device.version && visible.contains_key(&device.nick);
             device.version = device.version.max(version.unwrap_or_default());
-            if !has_left {
+            // An owner of an earlier version leaves the rows as they are, whoever leaves and whatever password is set.
+            let is_locked_out = password.is_some() && device.presence.id.as_deref() != password.as_deref();
+            if !has_left && !is_locked_out && device.role != Role::None.as_str() {
                 add_device(&mut self.state, me, &device, &self.shared.key);
             }
             unreported.push((device.jid.clone(), device));
@@ -130,8 +132,8 @@ impl Room {
         notices.collect()
     }
 
-    /// The last node stops, so the remote occupants leave (XEP-0045 §11.2). Those who cannot be told so stay, and are in
-    /// the room after the next start.
+    /// The last node stops, so the remote occupants leave (XEP-0045 §11.2). Those who cannot be told so lose what waits for
+    /// them. They are stored without a role, and are told after the next start.
     pub(super) async fn dismiss_remote(&mut self) {
         let (cause, before) = (Cause::code(status::SHUTDOWN), Arc::clone(&self.state.occupants));
         let remote = before.iter().filter(|occupant| is_remote(&self.cx, &occupant.user));
@@ -150,8 +152,15 @@ impl Room {
         let deadline = Instant::now() + FAREWELL_TIMEOUT;
         for occupant in remote {
             let sending = self.cx.wait_until_sent(&self.state.address, &occupant.user);
-            if timeout_at(deadline, sending).await == Ok(true) {
-                Arc::make_mut(&mut self.state.occupants).remove(occupant.nick.as_str());
+            let is_told = timeout_at(deadline, sending).await == Ok(true);
+            let occupants = Arc::make_mut(&mut self.state.occupants);
+            if is_told {
+                occupants.remove(occupant.nick.as_str());
+            } else {
+                occupants.put(Occupant {
+                    role: Role::None,
+                    ..Occupant::clone(occupant)
+                });
             }
         }
         self.delete_if_abandoned().await;

@@ -5,9 +5,10 @@
 use std::{sync::Arc, time::Duration};
 
 use muc::{RoomAccounts, Rooms, Settings};
+use parking_lot::Mutex;
 use protocol::{Condition, Jid, Stanza, StanzaError, ns};
 use router::{Context, Feature, Flow, Service, async_trait};
-use storage::{RoomAffiliation, RoomNumber};
+use storage::{OccupantsChange, RoomAffiliation, RoomNumber};
 use testkit::{
     other_servers::OtherServers,
     test_cluster::ClusterHarness,
@@ -50,7 +51,9 @@ fn summary(stanza: &Stanza) -> String {
         return format!("{nick}: {}", body.own_text());
     }
     let user = element.find("x", ns::MUC_USER).into_iter();
-    let codes = user.flat_map(protocol::Element::elements).filter_map(|it| it.get("code"));
+    let codes = user
+        .flat_map(protocol::Element::elements)
+        .filter_map(|it| it.get("code"));
     let words = [nick, element.get("type").unwrap_or("available")].into_iter();
     words.chain(codes).collect::<Vec<_>>().join(" ")
 }
@@ -193,22 +196,24 @@ async fn the_last_node_tells_remote_occupants_that_the_service_stops() {
 }
 
 #[tokio::test]
-async fn a_remote_occupant_who_cannot_be_told_of_a_stop_is_there_after_the_start() {
+async fn a_remote_occupant_who_cannot_be_told_of_a_stop_is_told_after_the_start() {
     let (cluster, rooms, _alice) = single_server().await;
     // The first node has no way to other servers.
     let far = Far(vec![OtherServers::of(&cluster.harness(2).router)]);
     let router = &cluster.harness(1).router;
-    router.services().set_remote(Arc::new(Unreachable));
+    router.services().set_remote(Arc::new(Unreachable::default()));
     far.enter(&cluster, 1).await;
     rooms[0].stop(&router.context());
     rooms[0].stopped(router).await;
     restart(&cluster).await;
-    sends(&cluster, 2, &message("hi")).await;
-    assert_eq!(far.take(), ["alice unavailable 333", "remy: hi"]);
+    rooms[1].clean_up(&cluster.harness(2).router.context()).await.unwrap();
+    cluster.settle().await;
+    assert_eq!(far.take(), ["remy unavailable 110 333"]);
 }
 
-/// A server for which all stanzas wait.
-struct Unreachable;
+/// A server for which all stanzas wait. It notes the occupants whose removal is withdrawn, with their rooms.
+#[derive(Default)]
+struct Unreachable(Mutex<Vec<String>>);
 
 #[async_trait]
 impl Service for Unreachable {
@@ -218,6 +223,111 @@ impl Service for Unreachable {
 
     async fn wait_until_sent(&self, _from: &Jid, _to: &Jid) -> bool {
         false
+    }
+
+    fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
+        self.0.lock().push(format!("{room} {occupant}"));
+    }
+}
+
+#[tokio::test]
+async fn no_node_tells_a_remote_occupant_of_a_removal_after_he_has_entered_again() {
+    let Coven { cluster, .. } = Coven::open().await;
+    let servers = [1, 2, 3].map(|node| {
+        let server = Arc::new(Unreachable::default());
+        cluster.harness(node).router.services().set_remote(server.clone());
+        server
+    });
+    sends(&cluster, 2, &join(&format!("{ROOM}/remy"))).await;
+    sends(&cluster, 2, &message("hi")).await;
+    for server in servers {
+        assert_eq!(*server.0.lock(), [format!("{ROOM} {REMY}")]);
+    }
+}
+
+#[tokio::test]
+async fn nobody_outside_can_say_which_node_serves_him_or_that_he_has_a_record() {
+    let Coven {
+        cluster,
+        mut alice,
+        mut carol,
+        ..
+    } = Coven::open().await;
+    let far = Far::of(&cluster);
+    far.enter(&cluster, 2).await;
+    let probe = |name| format!("<presence type='probe' to='{ROOM}'><{name} xmlns='urn:hearth:room'/></presence>");
+    sends(&cluster, 2, &probe("departing")).await;
+    carol.sends(&probe("recorded")).await;
+    cluster.settle().await;
+    alice.skips();
+    cluster.kill(3).await;
+    cluster.settle().await;
+    assert_eq!(summary(&alice.next_stanza().unwrap()), "carol unavailable 333");
+    assert_eq!(far.0[1].take().len(), 1);
+}
+
+#[tokio::test]
+async fn an_occupant_leaves_whose_jid_belongs_to_a_session_that_has_not_entered() {
+    let Coven {
+        cluster,
+        rooms,
+        mut alice,
+        carol,
+        ..
+    } = Coven::open().await;
+    record(&cluster, &rooms[2], 3, &carol).await;
+    // Now the session is like a new one with the same resource.
+    let _ = carol.session.take_directed();
+    for _ in 0..2 {
+        alice.receives_nothing();
+        time::pause();
+        time::advance(Duration::from_secs(61)).await;
+        time::resume();
+        sleep(Duration::from_millis(10)).await;
+        cluster.settle().await;
+    }
+    alice.waits().await;
+    assert_eq!(summary(&alice.next_stanza().unwrap()), "carol unavailable 333");
+    cluster.settle().await;
+    alice.receives_nothing();
+}
+
+#[tokio::test]
+async fn a_row_from_before_the_password_of_its_room_lets_nobody_in() {
+    for (is_stale, expected) in [(false, "remy: hi"), (true, "remy unavailable 110 333")] {
+        let (cluster, _rooms, mut alice) = single_server().await;
+        let far = Far::of(&cluster);
+        far.enter(&cluster, 1).await;
+        let (rooms, room) = stored_room(&cluster).await;
+        let put = rooms.occupants(room).await.unwrap();
+        alice
+            .sends(&format!(
+                "<iq type='set' id='c' to='{ROOM}'><query xmlns='http://jabber.org/protocol/muc#owner'>\
+                 <x xmlns='jabber:x:data' type='submit'>\
+                 <field var='muc#roomconfig_passwordprotectedroom'><value>1</value></field>\
+                 <field var='muc#roomconfig_roomsecret'><value>cauldron</value></field></x></query></iq>"
+            ))
+            .await;
+        cluster.settle().await;
+        let rewriting = async {
+            while rooms.occupants(room).await.unwrap() == put {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), rewriting).await.unwrap();
+        restart(&cluster).await;
+        if is_stale {
+            // An earlier version does not know these rows, and leaves them as they are.
+            let removed = Vec::new();
+            rooms
+                .change_occupants(&[OccupantsChange { room, put, removed }])
+                .await
+                .unwrap();
+        }
+        far.take();
+        sends(&cluster, 2, &message("hi")).await;
+        let got = far.take();
+        assert!(got.iter().any(|it| it == expected), "{got:?}");
     }
 }
 

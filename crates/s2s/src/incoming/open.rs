@@ -370,7 +370,7 @@ impl IncomingStream {
         }
         monitoring::S2S_STREAMS_ACCEPTED.with(proof.as_str()).increment();
         tracing::info!(target: "s2s", remote, local, proof = proof.as_str(), "another server has proved its domain");
-        self.server.links.retry(&remote);
+        self.server.retry_everywhere(&remote);
         self.peer.add_domain(ProvedDomain { remote, local, proof });
         let limits = self.server.settings.load().limits();
         self.stream.connection().set_limits(limits);

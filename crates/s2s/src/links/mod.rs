@@ -67,6 +67,8 @@ pub(crate) struct Waiting {
     retry_time: Duration,
     /// Whether it was written to a stream that broke.
     is_repeated: bool,
+    /// See [`router::Flow::initiator`].
+    pub(crate) has_initiator: bool,
     memory: Option<Permit<String>>,
 }
 
@@ -77,6 +79,7 @@ impl Waiting {
             since: Instant::now(),
             retry_time,
             is_repeated: false,
+            has_initiator: false,
             memory: None,
         }
     }

@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use protocol::{Stanza, StanzaError};
-use router::ROOM_RETRY_TIME;
+use protocol::{Jid, Stanza, StanzaError};
+use router::{ROOM_RETRY_TIME, drop_former_visit};
 use tokio::time::{Instant, timeout};
 
 use super::{Link, Links, Pair, Waiting};
@@ -33,6 +33,29 @@ impl Links {
         let links = self.links.lock();
         for link in links.values().filter(|link| link.pair.remote == remote) {
             link.end_pause(&link.state.lock());
+        }
+    }
+
+    /// See [`router::Service::withdraw_removal`].
+    pub(crate) fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
+        let Some(link) = self.get(&Pair::of(room, occupant)) else {
+            return;
+        };
+        let state = link.state.lock();
+        if state.outage.is_some() {
+            let mut waiting = link.queue.take_all();
+            drop_former_visit(&mut waiting, room, occupant);
+            link.queue.put_back(waiting.into());
+        }
+    }
+
+    /// Takes the stanzas of individual users from a link in an outage, such as private messages.
+    pub(crate) fn take_initiated(&self, pair: &Pair) -> Vec<Stanza> {
+        let Some(link) = self.get(pair) else { return Vec::new() };
+        let state = link.state.lock();
+        match state.outage {
+            Some(_) => link.keep_only(|waiting| !waiting.has_initiator),
+            None => Vec::new(),
         }
     }
 

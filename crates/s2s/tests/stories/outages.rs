@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use protocol::{Condition, Stanza, StanzaError, StreamCondition, ns, stream::Frame};
+use protocol::{Condition, Kind, PresenceType, Stanza, StanzaError, StreamCondition, ns, stream::Frame};
 use s2s::Settings;
 use stream::QueueLimits;
 use testkit::{
@@ -96,8 +96,8 @@ async fn a_message_of_a_room_that_a_broken_stream_has_not_confirmed_is_sent_agai
     receives(&mut Peer::accept_stream(&listener, ACKS).await, &["next"]).await;
 }
 
-#[tokio::test]
-async fn an_occupant_who_has_missed_too_much_is_removed_and_told_when_his_server_is_back() {
+/// The room in an outage, with the message "first" in a queue that takes four. The attempt lasts until it is dropped.
+async fn outage() -> (TestServer, Client, TcpListener, Peer) {
     let settings = Settings {
         queue: QueueLimits {
             stanzas: 8,
@@ -105,11 +105,66 @@ async fn an_occupant_who_has_missed_too_much_is_removed_and_told_when_his_server
         },
         ..plain()
     };
-    let (_server, mut ann, listener) = room(&settings).await;
+    let (server, mut ann, listener) = room(&settings).await;
     writes(&mut ann, "first").await;
     fail_attempt(&listener).await;
     // The second attempt shows that the first one has ended.
     let attempt = Peer::accept(&listener).await;
+    (server, ann, listener, attempt)
+}
+
+async fn kicks(ann: &mut Client) {
+    let query = "<query xmlns='http://jabber.org/protocol/muc#admin'><item nick='remy' role='none'/></query>";
+    ann.sends(&format!("<iq type='set' id='k' to='{ROOM}'>{query}</iq>"))
+        .await;
+}
+
+#[tokio::test]
+async fn private_messages_in_an_outage_remove_nobody() {
+    let (_server, mut ann, listener, attempt) = outage().await;
+    for _ in 0..10 {
+        ann.sends(&format!(
+            "<message type='chat' to='{ROOM}/remy'><body>psst</body></message>"
+        ))
+        .await;
+    }
+    ann.skips();
+    writes(&mut ann, "second").await;
+    drop(attempt);
+    receives(&mut Peer::accept_stream(&listener, ACKS).await, &["first", "second"]).await;
+}
+
+#[tokio::test]
+async fn an_occupant_is_told_of_a_removal_that_finds_the_queue_full() {
+    let (_server, mut ann, listener, attempt) = outage().await;
+    for id in ["a", "b", "c"] {
+        writes(&mut ann, id).await;
+    }
+    kicks(&mut ann).await;
+    drop(attempt);
+    let told = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await).await;
+    assert!(told.to_xml().contains("code='307'"), "{}", told.to_xml());
+}
+
+#[tokio::test]
+async fn an_occupant_who_enters_again_gets_nothing_of_his_former_visit() {
+    let (server, mut ann, listener, attempt) = outage().await;
+    kicks(&mut ann).await;
+    let enters = format!(
+        "<presence from='{REMY}' to='{ROOM}/remy'>\
+         <x xmlns='http://jabber.org/protocol/muc'><history maxstanzas='0'/></x></presence>"
+    );
+    server.harness.arrives(&enters).await;
+    server.harness.router.settled().await;
+    drop(attempt);
+    let first = next_stanza(&mut Peer::accept_stream(&listener, ACKS).await).await;
+    assert_eq!(first.from.unwrap().resource(), Some("ann"));
+    assert_eq!(first.kind, Kind::Presence(PresenceType::Available));
+}
+
+#[tokio::test]
+async fn an_occupant_who_has_missed_too_much_is_removed_and_told_when_his_server_is_back() {
+    let (_server, mut ann, listener, attempt) = outage().await;
     for id in ["a", "b", "c", "too many"] {
         writes(&mut ann, id).await;
     }
