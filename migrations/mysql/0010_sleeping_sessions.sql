@@ -13,9 +13,11 @@ CREATE TABLE IF NOT EXISTS sleeping_sessions (
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 
 -- For each server, the time up to which it has woken devices for room messages, in microseconds since 1970.
+-- recent: hashes of the last of these messages, 8 bytes each.
 CREATE TABLE IF NOT EXISTS sleeping_progress (
     server_key varbinary(255) NOT NULL PRIMARY KEY,
-    woken_until bigint NOT NULL
+    woken_until bigint NOT NULL,
+    recent mediumblob NOT NULL
 ) ENGINE = InnoDB ROW_FORMAT = DYNAMIC;
 
 -- Messages of rooms without an archive, for the next login of a sleeping device. id: also the time, as in message_log.

@@ -12,9 +12,11 @@ CREATE TABLE sleeping_sessions (
 CREATE INDEX sleeping_sessions_by_server ON sleeping_sessions (server_key);
 
 -- For each server, the time up to which it has woken devices for room messages, in microseconds since 1970.
+-- recent: hashes of the last of these messages, 8 bytes each.
 CREATE TABLE sleeping_progress (
     server_key text COLLATE "C" NOT NULL PRIMARY KEY,
-    woken_until bigint NOT NULL
+    woken_until bigint NOT NULL,
+    recent bytea NOT NULL
 );
 
 -- Messages of rooms without an archive, for the next login of a sleeping device. id: also the time, as in message_log.

@@ -132,6 +132,7 @@ Component "rooms.{VERONA}" "muc"
 Component "archived.{VERONA}" "muc"
     ssl = {{ certificate = "{chain}"; key = "{key}" }}
     muc_room_locking = false
+    muc_room_default_persistent = true
     modules_enabled = {{ "muc_mam" }}
 Component "push.{VERONA}" "hearth_push"
     ssl = {{ certificate = "{chain}"; key = "{key}" }}

@@ -4,7 +4,10 @@
 //! Other sessions end after a second without a connection, so each step takes as long as hours do. `HEARTH_SLEEP_STATES`
 //! is the number of chat states in each step (500).
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashSet,
+    time::{Duration, Instant},
+};
 
 use anyhow::Result;
 use protocol::{Element, Jid, ns};
@@ -39,8 +42,9 @@ struct Story {
     local: String,
     archived: String,
     unarchived: String,
-    /// Each text, with the room or the account that it went to.
-    written: Vec<(String, String)>,
+    written: Vec<String>,
+    /// Texts that may wake the phone once more.
+    may_repeat: HashSet<String>,
     slowest: Duration,
     _prosody: Prosody,
 }
@@ -97,6 +101,7 @@ impl Story {
             archived: format!("hall@archived.{VERONA}"),
             unarchived: format!("street@rooms.{VERONA}"),
             written: Vec::new(),
+            may_repeat: HashSet::new(),
             slowest: Duration::ZERO,
             _prosody: prosody,
         };
@@ -153,26 +158,24 @@ impl Story {
                 .receive(|it| is_from(it, to) && text_of(it).as_ref() == Some(&text))
                 .await;
         }
-        self.written.push((to.to_owned(), text.clone()));
+        self.written.push(text.clone());
         text
     }
 
     /// Asserts that the next notification is for this text.
     async fn expect_push(&mut self, text: &str) {
-        let notification = self.romeo.receive(|it| is_from(it, &format!("push.{VERONA}"))).await;
-        assert_eq!(text_of(&notification).as_deref(), Some(text));
-    }
-
-    /// Waits for the notification for a message from a crash. The last message before the crash may be announced again:
-    /// Prosody knows the times of its history only to the second.
-    async fn expect_late_push(&mut self, text: &str) {
         loop {
             let notification = self.romeo.receive(|it| is_from(it, &format!("push.{VERONA}"))).await;
-            match text_of(&notification) {
-                Some(announced) if announced == text => return,
-                other => assert!(self.written.iter().any(|(_, earlier)| Some(earlier) == other.as_ref())),
+            let announced = text_of(&notification).unwrap();
+            if !self.may_repeat.remove(&announced) {
+                return assert_eq!(announced, text);
             }
         }
+    }
+
+    /// Notes that a server is killed. It may not have stored yet that it has woken the phone for the last step.
+    fn note_crash(&mut self) {
+        self.may_repeat = self.written.iter().rev().take(4).cloned().collect();
     }
 
     /// People type, and write in each room and to Juliet. Each message wakes the phone, and nothing else does.
@@ -246,7 +249,7 @@ impl Story {
             )
         };
         let mut found: Vec<String> = found.iter().filter_map(unwrap).collect();
-        let mut written: Vec<String> = self.written.into_iter().map(|(_, text)| text).collect();
+        let mut written = self.written;
         found.sort();
         written.sort();
         assert_eq!(found, written);
@@ -267,16 +270,13 @@ async fn a_phone_sleeps_while_the_only_server_is_restarted_and_killed() -> Resul
     story.return_to(&server).await;
     story.step("after the restart").await;
 
-    // Prosody removes an occupant that it cannot reach.
+    // Prosody removes the occupant, or writes the message into the dead connection.
+    story.note_crash();
     let home = server.kill();
-    let (room, occupant) = (story.unarchived.clone(), format!("{}/juliet", story.unarchived));
+    let room = story.unarchived.clone();
     let missed = story.write(&room, "meanwhile").await;
-    story
-        .romeo
-        .receive(|it| it.get("type") == Some("unavailable") && is_from(it, &occupant))
-        .await;
     let server = block_in_place(|| home.start())?;
-    story.expect_late_push(&missed).await;
+    story.expect_push(&missed).await;
     story.return_to(&server).await;
     story.step("after the crash").await;
     story.wake(&server, lost).await;
@@ -308,10 +308,11 @@ async fn a_phone_sleeps_while_its_nodes_are_drained_restarted_and_killed() -> Re
 
     story.nurse.all().await;
     incoming.choose(Some(s2s_port(&first)));
+    story.note_crash();
     second.kill();
     let room = story.local.clone();
     let missed = story.write(&room, "meanwhile").await;
-    story.expect_late_push(&missed).await;
+    story.expect_push(&missed).await;
     story.step("after the crash").await;
     story.expect_still_in_room().await;
     story.wake(&first, lost).await;

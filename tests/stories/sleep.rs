@@ -30,8 +30,8 @@ struct World {
     unread: VecDeque<Stanza>,
     /// Messages that the push service has been told of, and that the test has not expected yet.
     pushed: u32,
-    /// Whether the room says that it has an archive.
-    has_archive: bool,
+    /// Features of the room.
+    features: &'static [&'static str],
 }
 
 async fn until(mut condition: impl AsyncFnMut() -> bool) {
@@ -53,7 +53,7 @@ impl World {
             phone,
             unread: VecDeque::new(),
             pushed: 0,
-            has_archive: true,
+            features: &[ns::MAM],
         };
         let mut phone = world.log_in("phone").await;
         phone.send(enable_push("phone")).await;
@@ -107,6 +107,21 @@ impl World {
         tokio::spawn(self.server.router.clone().adopt_sessions());
     }
 
+    /// Restarts the server, and tells the adopted session that it is still in the room.
+    async fn expect_return_after_restart(&mut self) {
+        self.restart().await;
+        let ping = self.expect("urn:xmpp:ping").await;
+        self.server.router.route(ping.result(None)).await;
+    }
+
+    /// The sleeping session leaves the room, and the new one enters it.
+    async fn enter(&mut self, phone: &mut Client, lost: &Lost) {
+        assert_eq!(self.expect("type='unavailable'").await.from.as_ref(), Some(&lost.jid));
+        phone.send(join(OCCUPANT)).await;
+        self.expect(ns::MUC).await;
+        self.self_presence("", "").await;
+    }
+
     async fn route(&self, xml: &str) {
         let stanza = Stanza::parse(xml.as_bytes()).unwrap();
         self.server.router.route(stanza.to(self.phone.clone())).await;
@@ -153,8 +168,8 @@ impl World {
                 self.pushed += count.unwrap().parse::<u32>().unwrap();
                 self.server.router.route(stanza.result(None)).await;
             } else if stanza.has("query", ns::DISCO_INFO) {
-                let feature = Element::new("feature", ns::DISCO_INFO).attr("var", ns::MAM);
-                let query = Element::new("query", ns::DISCO_INFO).children_from(self.has_archive.then_some(feature));
+                let feature = |var: &&str| Element::new("feature", ns::DISCO_INFO).attr("var", var);
+                let query = Element::new("query", ns::DISCO_INFO).children_from(self.features.iter().map(feature));
                 self.server.router.route(stanza.result(Some(&query))).await;
             } else {
                 self.unread.push_back(stanza);
@@ -299,9 +314,7 @@ async fn a_phone_that_has_missed_too_much_is_still_woken_and_its_next_login_gets
     world.expect_pushes(3).await;
 
     let mut phone = world.log_in_anew(&lost, "phone").await;
-    world.expect("type='unavailable'").await;
-    phone.send(join(OCCUPANT)).await;
-    world.expect("presence").await;
+    world.enter(&mut phone, &lost).await;
     let delay = format!(
         "<delay xmlns='{}' from='{ROOM}' stamp='2026-01-01T00:00:00Z'/>",
         ns::DELAY
@@ -316,18 +329,60 @@ async fn a_phone_that_has_missed_too_much_is_still_woken_and_its_next_login_gets
 }
 
 #[tokio::test]
-async fn messages_with_an_id_are_kept_if_their_room_says_that_it_has_no_archive() {
-    let (mut world, _) = World::asleep().await;
-    world.has_archive = false;
-    for number in 1..=3 {
-        world.ann_writes_with_id(number).await;
-        world.expect_pushes(1).await;
+async fn messages_with_an_id_are_kept_if_their_room_has_no_archive_that_lasts() {
+    for features in [&[][..], &[ns::MAM, "muc_temporary"]] {
+        let (mut world, _) = World::asleep().await;
+        world.features = features;
+        for number in 1..=3 {
+            world.ann_writes_with_id(number).await;
+            world.expect_pushes(1).await;
+            world.settle().await;
+        }
+        world
+            .room_sends(&format!("<retract xmlns='{}' id='3'/>", ns::RETRACT))
+            .await;
+        // Nothing is kept of a room that the user has never entered, not even of one of the same service.
+        let other = "<message from='other@muc.example/x' type='groupchat'><body>buy</body></message>";
+        world.route(other).await;
         world.settle().await;
+        assert_eq!(world.kept().await, 4);
     }
-    // Nothing is kept of a room that the user has never entered.
-    (world.route("<message from='spam@junk.example/x' type='groupchat'><body>buy</body></message>")).await;
+}
+
+#[tokio::test]
+async fn kept_messages_outlast_a_login_that_does_not_enter_or_does_not_acknowledge() {
+    let (mut world, _) = World::asleep().await;
+    world.ann_writes(1, "").await;
     world.settle().await;
-    assert_eq!(world.kept().await, 3);
+    for enters in [false, true, true] {
+        let mut phone = SmClient::enable(world.log_in("phone").await).await;
+        phone.send("<presence/>").await;
+        phone.stanza().await;
+        world.read().await;
+        world.unread.clear();
+        if enters {
+            phone.send(&join(OCCUPANT)).await;
+            world.expect("presence").await;
+            world.self_presence("", "").await;
+        }
+        assert_eq!(bodies(&phone.all().await), [1].repeat(enters.into()));
+        world.cut(phone).await;
+        assert_eq!(world.kept().await, 1);
+    }
+}
+
+#[tokio::test]
+async fn an_account_gets_no_more_room_by_falling_asleep_again() {
+    let (mut world, _) = World::asleep().await;
+    let text = "x".repeat(100_000);
+    for _ in 0..10 {
+        world.expect_return_after_restart().await;
+        for _ in 0..10 {
+            world.room_sends(&format!("<body>{text}</body>")).await;
+            world.settle().await;
+        }
+    }
+    assert_eq!(world.kept().await, (8 << 20) / 100_200);
 }
 
 #[tokio::test]
@@ -345,8 +400,9 @@ async fn a_phone_returns_to_a_room_that_has_dropped_it_but_not_after_a_kick() {
 
     world.self_presence("type='unavailable'", "307").await;
     pass(2 * HOUR).await;
-    assert_eq!(bodies(&world.log_in_anew(&lost, "phone").await.all().await), [1]);
-    world.expect("type='unavailable'").await;
+    let mut phone = world.log_in_anew(&lost, "phone").await;
+    world.enter(&mut phone, &lost).await;
+    assert_eq!(bodies(&phone.all().await), [1]);
 }
 
 #[tokio::test]
@@ -360,8 +416,7 @@ async fn a_phone_that_comes_back_replaces_its_sleeping_session_under_any_resourc
         world.ann_writes(1, "").await;
         world.settle().await;
         let mut phone = world.log_in_anew(&lost, resource).await;
-        let left = world.expect("type='unavailable'").await;
-        assert_eq!(left.from, Some(lost.jid));
+        world.enter(&mut phone, &lost).await;
         assert_eq!(bodies([&phone.message().await]), [1]);
         assert!(world.session().unwrap().has_push());
     }
@@ -428,8 +483,20 @@ async fn a_phone_sleeps_on_after_a_restart_also_if_it_had_a_connection() {
         world.ann_writes(1, "").await;
         world.expect_pushes(1).await;
         world.settle().await;
-        assert_eq!(bodies(&world.log_in_anew(&lost, "phone").await.all().await), [1]);
+        let mut phone = world.log_in_anew(&lost, "phone").await;
+        world.enter(&mut phone, &lost).await;
+        assert_eq!(bodies(&phone.all().await), [1]);
     }
+}
+
+#[tokio::test]
+async fn the_gap_of_a_room_that_has_dropped_the_phone_outlasts_a_restart() {
+    let (mut world, _) = World::asleep().await;
+    world.self_presence("type='unavailable'", "332").await;
+    let entry = world.expect("<history since=").await;
+    world.restart().await;
+    world.unread.clear();
+    assert_eq!(world.expect("<history since=").await.to_xml(), entry.to_xml());
 }
 
 #[tokio::test]

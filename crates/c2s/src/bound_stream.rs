@@ -5,7 +5,7 @@ use std::{collections::VecDeque, mem, sync::Arc, thread};
 use router::{Acks, Delivery, Session};
 use tokio::runtime::Handle;
 
-use crate::{Server, client_state::ClientState, resume, sleep, stream_management::StreamManagement};
+use crate::{Server, client_state::ClientState, resume, stream_management::StreamManagement};
 
 /// State of a stream with a bound resource. On resumption it moves to another connection.
 ///
@@ -153,11 +153,7 @@ impl Drop for BoundStream {
 
 /// Ends the session. The router decides about stanzas that the client did not receive. The caller must not be
 /// cancelled.
-pub(crate) async fn end(server: &Server, mut bound: BoundStream) {
-    if server.stopping.is_cancelled() && bound.session.can_sleep() && !bound.session.is_asleep() {
-        // The session goes on from its record.
-        Box::pin(sleep::fall_asleep(server, &mut bound)).await;
-    }
+pub(crate) async fn end(server: &Server, bound: BoundStream) {
     if let Some(management) = &bound.management {
         server.resumptions.forget(management);
     }

@@ -151,6 +151,7 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
     }
     match wait(server, &mut bound).await {
         Some(claim) => claim.send(bound),
+        None if !server.can_resume() => sleep::end_with_server(server, bound).await,
         None => end(server, bound).await,
     }
 }

@@ -32,6 +32,7 @@ use crate::{
     bound_stream::{BoundStream, end},
     close, fence,
     resume::{self, Claim},
+    sleep,
 };
 use answers::WaitingAnswers;
 use postponed::{PostponedFrames, can_be_postponed};
@@ -98,6 +99,9 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
         ..
     } = *stream;
     match reason {
+        Disconnect::Closed(Some(error)) if error.condition == StreamCondition::SystemShutdown => {
+            tokio::join!(sleep::end_with_server(&server, bound), close(connection, Some(&error)));
+        }
         Disconnect::Closed(error) => {
             // The end comes first: once the client sees the closed stream, it can no longer resume it.
             tokio::join!(end(&server, bound), close(connection, error.as_ref()));

@@ -43,8 +43,19 @@ pub(crate) async fn keep(server: Arc<Server>, mut bound: BoundStream) {
     tokio::spawn(sleeper.run(unacked));
 }
 
+/// Ends a session that the stop of the server has disconnected. If its device has push, it goes on from its record.
+pub(crate) async fn end_with_server(server: &Server, mut bound: BoundStream) {
+    if server.stopping.is_cancelled()
+        && bound.session.can_sleep()
+        && let Some(sleeper) = Box::pin(fall_asleep(server, &mut bound)).await
+    {
+        sleeper.outlast_node();
+    }
+    end(server, bound).await;
+}
+
 /// Tells the router what the client of a stream may have got. Returns `None` without stream management.
-pub(crate) async fn fall_asleep(server: &Server, bound: &mut BoundStream) -> Option<Sleeper> {
+async fn fall_asleep(server: &Server, bound: &mut BoundStream) -> Option<Sleeper> {
     let held = bound.client_state.take();
     bound.keep_all(held);
     let (session, outbox) = (&bound.session, &mut bound.management.as_mut()?.outbox);

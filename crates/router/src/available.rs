@@ -64,7 +64,7 @@ impl Router {
             }
         }
         if before.is_none() && session.has_push() {
-            Box::pin(self.send_kept(session)).await;
+            Box::pin(self.read_kept(session)).await;
         }
         if before.is_none() && self.may_have_held(&session.account) {
             self.review_held(&session.account).await;

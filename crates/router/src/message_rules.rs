@@ -176,7 +176,7 @@ mod tests {
             ("normal", String::new(), ""),
             ("chat", TYPING.to_owned(), "sr"),
             ("normal", TYPING.to_owned(), "sr"),
-            ("normal", "<subject>x</subject>".to_owned(), ""),
+            ("normal", "<subject>x</subject>".to_owned(), "wasr"),
             ("normal", "<event xmlns='urn:x'/>".to_owned(), "w"),
             ("chat", "<origin-id xmlns='urn:xmpp:sid:0' id='1'/>".to_owned(), "sr"),
             // XEP-0184, XEP-0333, XEP-0444, XEP-0424, XEP-0308, XEP-0380, XEP-0353.
@@ -275,7 +275,8 @@ mod tests {
             ("chat", TYPING.to_owned(), true),
             ("chat", BODY.to_owned(), false),
             ("chat", format!("{BODY}{}", hint("no-store")), false),
-            ("groupchat", TYPING.to_owned(), false),
+            ("groupchat", TYPING.to_owned(), true),
+            ("groupchat", "<subject/>".to_owned(), false),
             ("chat", copy(TYPING), true),
             ("chat", copy(BODY), false),
             (

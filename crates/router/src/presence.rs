@@ -46,12 +46,13 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     }
     for session in &sessions {
         let is_meant = session.jid == *to || (to.is_bare() && session.priority().is_some());
-        if session.jid == *to {
-            router.note_room_presence(session, &flow.stanza);
-        }
+        let has_entered = session.jid == *to && router.note_room_presence(session, &flow.stanza);
         if is_meant && router.admit(session, &flow.stanza).is_continue() {
             router.note_room_viewers(session, &flow.stanza);
             deliver::send_to_session(router, session, flow.stanza.clone());
+        }
+        if has_entered {
+            router.send_kept(session);
         }
     }
     Ok(())

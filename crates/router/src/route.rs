@@ -98,7 +98,10 @@ impl Router {
                 let cx = self.context_for(flow.initiator().cloned());
                 self.note_sent_presence(sender, &flow.stanza);
                 let outcome = feature.presence_sent(&cx, sender, flow.stanza.clone()).await;
-                self.update_record(sender);
+                match outcome {
+                    Ok(()) => self.update_record(sender),
+                    Err(_) => self.note_refused_presence(sender, &flow.stanza),
+                }
                 outcome
             }
             _ if flow.stanza.to.is_none() => Ok(()),

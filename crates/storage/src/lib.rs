@@ -167,7 +167,7 @@ pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, Ros
 pub use second_factors::{SecondFactor, SecondFactors};
 pub use secrets::Secrets;
 pub use shared_blocklists::{JidHash, SharedBlocklist, SharedListState};
-pub use sleeping::{SleepChange, Sleeping, SleepingSession};
+pub use sleeping::{SleepChange, Sleeping, SleepingSession, WakeProgress};
 pub use statistics::{DayStatistics, Statistics};
 pub use storage::Storage;
 pub use stranger_policies::{StrangerPolicies, StrangerPolicy};

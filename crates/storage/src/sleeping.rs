@@ -29,10 +29,17 @@ pub enum SleepChange {
     Keep(AccountId, String, LogId, Vec<u8>),
     /// Deletes kept messages.
     Discard(AccountId, Vec<LogId>),
-    /// Deletes all messages that are kept for the device with this resource.
-    DiscardAll(AccountId, String),
-    /// Stores the time up to which the server has woken devices for room messages, in microseconds since 1970.
-    Progress(i64),
+    /// Stores the progress of the server.
+    Progress(WakeProgress),
+}
+
+/// How far a server has woken devices for the messages of rooms.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct WakeProgress {
+    /// Time in microseconds since 1970.
+    pub until: i64,
+    /// Hashes of the last messages before that time.
+    pub recent: Vec<u64>,
 }
 
 /// Records of sessions and kept messages. A record belongs to a server, which is known by its key.
@@ -93,12 +100,18 @@ impl Sleeping {
         sessions.collect()
     }
 
-    /// Reads the time of a server's last [`SleepChange::Progress`].
+    /// Reads the last progress of a server. The default stands for none.
     #[crate::boxed]
-    pub async fn progress(&self, server: &str) -> Result<Option<i64>, StorageError> {
-        const READ: &str = "SELECT woken_until FROM sleeping_progress WHERE server_key = ?";
-        let row = self.db.row(READ, args![server]).await?;
-        row.map(|row| row.int(0)).transpose()
+    pub async fn progress(&self, server: &str) -> Result<WakeProgress, StorageError> {
+        const READ: &str = "SELECT woken_until, recent FROM sleeping_progress WHERE server_key = ?";
+        let Some(row) = self.db.row(READ, args![server]).await? else {
+            return Ok(WakeProgress::default());
+        };
+        let recent = row.bytes(1)?;
+        Ok(WakeProgress {
+            until: row.int(0)?,
+            recent: recent.as_chunks().0.iter().copied().map(u64::from_be_bytes).collect(),
+        })
     }
 
     /// Reads the record of an account's stream.
@@ -138,6 +151,22 @@ impl Sleeping {
         rows.iter().map(|row| Ok((row.log_id(0)?, row.bytes(1)?))).collect()
     }
 
+    /// Reads the number of an account's kept messages, and their size in bytes.
+    #[crate::boxed]
+    pub async fn usage(&self, account: AccountId) -> Result<(usize, usize), StorageError> {
+        const USAGE: Sql = Sql::differing(
+            "SELECT COUNT(*), CAST(COALESCE(SUM(LENGTH(stanza)), 0) AS bigint) FROM sleeping_messages \
+             WHERE account_id = ?",
+            "SELECT COUNT(*), CAST(COALESCE(SUM(LENGTH(stanza)), 0) AS SIGNED) FROM sleeping_messages \
+             WHERE account_id = ?",
+        );
+        let Some(row) = self.db.row(USAGE, args![account]).await? else {
+            return Ok((0, 0));
+        };
+        let number = |column| row.int(column).map(|number| usize::try_from(number).unwrap_or(0));
+        Ok((number(0)?, number(1)?))
+    }
+
     /// Deletes the kept messages and the progress of servers from before this time, in microseconds since 1970.
     #[crate::boxed]
     pub async fn delete_older(&self, time: i64) -> Result<(), StorageError> {
@@ -152,7 +181,7 @@ impl SleepChange {
     fn account(&self) -> Option<AccountId> {
         match self {
             Self::Save(session, _) | Self::Delete(session) => Some(session.account),
-            Self::Keep(account, ..) | Self::Discard(account, _) | Self::DiscardAll(account, _) => Some(*account),
+            Self::Keep(account, ..) | Self::Discard(account, _) => Some(*account),
             Self::Progress(_) => None,
         }
     }
@@ -174,14 +203,13 @@ impl SleepChange {
              ON DUPLICATE KEY UPDATE id = id",
         );
         const PROGRESS: Sql = Sql::differing(
-            "INSERT INTO sleeping_progress (server_key, woken_until) VALUES (?, ?) \
-             ON CONFLICT (server_key) DO UPDATE SET woken_until = excluded.woken_until",
-            "INSERT INTO sleeping_progress (server_key, woken_until) VALUES (?, ?) \
-             ON DUPLICATE KEY UPDATE woken_until = VALUES(woken_until)",
+            "INSERT INTO sleeping_progress (server_key, woken_until, recent) VALUES (?, ?, ?) \
+             ON CONFLICT (server_key) DO UPDATE SET woken_until = excluded.woken_until, recent = excluded.recent",
+            "INSERT INTO sleeping_progress (server_key, woken_until, recent) VALUES (?, ?, ?) \
+             ON DUPLICATE KEY UPDATE woken_until = VALUES(woken_until), recent = VALUES(recent)",
         );
         const DELETE: &str = "DELETE FROM sleeping_sessions WHERE account_id = ? AND stream_id = ?";
         const DISCARD: &str = "DELETE FROM sleeping_messages WHERE account_id = ? AND id = ?";
-        const DISCARD_ALL: &str = "DELETE FROM sleeping_messages WHERE account_id = ? AND resource = ?";
         match self {
             Self::Save(session, record) => {
                 let (resource, jid, stream) = (&*session.resource, &*session.jid, &*session.stream);
@@ -198,8 +226,11 @@ impl SleepChange {
                     tx.execute(DISCARD, args![*account, *id]).await?;
                 }
             }
-            Self::DiscardAll(account, resource) => _ = tx.execute(DISCARD_ALL, args![*account, &**resource]).await?,
-            Self::Progress(time) => _ = tx.execute(PROGRESS, args![server, *time]).await?,
+            Self::Progress(progress) => {
+                let recent: Vec<u8> = progress.recent.iter().flat_map(|hash| hash.to_be_bytes()).collect();
+                tx.execute(PROGRESS, args![server, progress.until, recent.as_slice()])
+                    .await?;
+            }
         }
         Ok(())
     }

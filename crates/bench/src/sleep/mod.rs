@@ -23,8 +23,9 @@ const GROUP: usize = 10;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Time for the server to write what waits, and to free its buffers.
 const SETTLE: Duration = Duration::from_secs(2);
-const SUBMIT: &str =
-    "<query xmlns='http://jabber.org/protocol/muc#owner'><x xmlns='jabber:x:data' type='submit'/></query>";
+/// Makes a new room persistent.
+const SUBMIT: &str = "<query xmlns='http://jabber.org/protocol/muc#owner'><x xmlns='jabber:x:data' type='submit'>\
+                      <field var='muc#roomconfig_persistentroom'><value>1</value></field></x></query>";
 
 /// Options of `bench sleep`.
 #[derive(Debug, clap::Args)]

@@ -7,15 +7,15 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use protocol::{Condition, Jid, StreamCondition, StreamError};
-use storage::{Clock, NodeStatus, Server, SleepingSession, StorageError, SystemClock};
+use storage::{Clock, NodeStatus, Server, SleepingSession, StorageError, SystemClock, WakeProgress};
 use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
 };
 
-use super::{Lost, Sleeper, Stream, record::Record};
+use super::{Ending, Lost, Sleeper, Stream, record::Record};
 use crate::{Account, Inbox, Router, Session, SessionEntry, peers::TransferredSession};
 
 /// Time between two searches for sessions without a node. A change of the cluster starts one at once.
@@ -46,8 +46,7 @@ enum Scope {
 #[derive(Clone, Copy)]
 struct Former<'a> {
     key: &'a str,
-    /// Time up to which it has woken devices for room messages, in microseconds since 1970.
-    progress: Option<i64>,
+    progress: &'a Arc<WakeProgress>,
 }
 
 impl Router {
@@ -100,11 +99,14 @@ impl Router {
             }
             // The record of a session that has just ended here must be gone.
             self.flush_records().await;
-            let progress = sleeping.progress(key).await?;
+            let progress = &Arc::new(sleeping.progress(key).await?);
             let former = Former { key, progress };
-            let adoptions = stream::iter(sessions).map(Ok);
             let adopt = |session| async move { self.adopt(&session, former).await };
-            adoptions.try_for_each_concurrent(CONCURRENT_ADOPTIONS, adopt).await?;
+            // After an error the others go on: one that is cancelled would leave a session without a task.
+            let adoptions = stream::iter(sessions).map(adopt).buffer_unordered(CONCURRENT_ADOPTIONS);
+            adoptions
+                .fold(Ok(()), |all, one| std::future::ready(all.and(one)))
+                .await?;
         }
         Ok(())
     }
@@ -150,13 +152,14 @@ impl Router {
         if self.is_bound(&jid) {
             return sleeping.delete(stored, former.key).await;
         }
-        if former.key != me && !sleeping.claim(stored, former.key, me).await? {
-            return Ok(());
-        }
+        // A record that a later version has written is left to its nodes.
         let record = sleeping.record(stored.account, &stored.stream).await?;
         let Some(record) = record.as_deref().and_then(Record::decode) else {
             return Ok(());
         };
+        if former.key != me && !sleeping.claim(stored, former.key, me).await? {
+            return Ok(());
+        }
         let account = self.accounts().find(&jid.to_bare()).await?;
         let Some(account) = account.filter(|account| account.id == stored.account) else {
             return sleeping.delete(stored, me).await;
@@ -175,11 +178,11 @@ impl Router {
         self: &Arc<Self>,
         account: &Arc<Account>,
         mut record: Record,
-        progress: Option<i64>,
+        progress: &Arc<WakeProgress>,
     ) -> Result<(), Condition> {
         let now = SystemClock.now_micros();
         let had_connection = record.stream.lost.is_none().then_some(now - CONNECTED_GAP_MICROS);
-        let complete_until = progress.max(had_connection).unwrap_or(0).max(record.written_at);
+        let complete_until = had_connection.unwrap_or(0).max(progress.until).max(record.written_at);
         let inbox = Inbox::new(self.settings().inbox_stanzas);
         let (jid, state) = (record.entry.jid.clone(), self.cluster_state().clone());
         let session = Session::new(
@@ -201,7 +204,7 @@ impl Router {
             feature.session_moved(&cx, &session).await;
         }
         let mut sleeper = Sleeper::new(self, &session, since, complete_until);
-        sleeper.note_absence();
+        sleeper.note_absence(record.is_last, progress);
         self.start_adopted(&session, sleeper);
         Ok(())
     }
@@ -213,7 +216,7 @@ impl Router {
     }
 
     /// Lets the sessions that sleep now leave this node, because it stops: they move to other nodes, or wait in the
-    /// database. From now on no session with a record ends for good.
+    /// database.
     pub async fn send_sleepers_away(&self) {
         self.sleep.is_stopping.store(true, Ordering::Release);
         let sleeping = stream::iter(self.directory().all());
@@ -269,13 +272,14 @@ impl Router {
     /// Ends a session without a word, because another node has adopted it while this one was cut off. Returns false if
     /// `other` is a new session with the same full JID.
     pub(crate) fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool {
-        let mut state = session.sleep.0.lock();
-        state.is_adopted_elsewhere = state.is_recorded && other.bound_at_micros == session.client.bound_at_micros;
-        if state.is_adopted_elsewhere {
+        let is_recorded = session.sleep.0.lock().is_recorded;
+        let is_adopted = is_recorded && other.bound_at_micros == session.client.bound_at_micros;
+        if is_adopted {
+            session.sleep.0.lock().ending = Ending::AdoptedElsewhere;
             let text = "the server was cut off from its cluster";
             session.close(StreamError::with_text(StreamCondition::SystemShutdown, text));
         }
-        state.is_adopted_elsewhere
+        is_adopted
     }
 }
 

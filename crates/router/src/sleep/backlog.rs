@@ -43,15 +43,20 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Creates the backlog behind the stanzas that a stream keeps. Returns `None` if the node has no room for these.
+    /// Creates the backlog behind the stanzas that a stream keeps. Returns `None` if there is no room for these.
     pub(super) fn after(unacked: &[&Delivery], budget: &Budget<()>) -> Option<Self> {
-        let bytes = unacked.iter().copied().map(size).sum();
+        let bytes: usize = unacked.iter().copied().map(size).sum();
+        // A client that resumes and acknowledges nothing must not get more room each time.
+        let bytes_max = bytes.min(SESSION_BYTES_MAX) + SESSION_BYTES_MAX;
+        if bytes > bytes_max {
+            return None;
+        }
         Some(Self {
             stanzas: BTreeMap::new(),
             replaceable: HashMap::new(),
             next_place: 0,
             memory: budget.try_take((), bytes).ok()?,
-            bytes_max: bytes + SESSION_BYTES_MAX,
+            bytes_max,
         })
     }
 

@@ -1,5 +1,8 @@
 //! Messages of rooms without an archive. A client that cannot resume its stream would find only the last ones, in the
-//! room's history. So a sleeping session writes them to the database, and the next session of its device gets them.
+//! room's history. So a sleeping session writes them to the database, and the next session of its device gets them when
+//! it enters the room.
+//!
+//! The archive of a temporary room does not count. It ends with the last occupant, which may be the sleeping session.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -12,15 +15,16 @@ use limits::{Bound, Limit, Unit};
 use protocol::{Child, Element, IqType, Jid, Kind, MessageType, Stanza, ns, xep::stanza_id::StanzaId};
 use storage::{LogId, SleepChange, Sleeping};
 
-use crate::{Delivery, Router, Session, peers::frame};
+use crate::{Delivery, Router, Session, must_see, peers::frame};
 
 const SESSION_BYTES_MAX: usize = 2 << 20;
-const ROOM_BYTES_MAX: usize = SESSION_BYTES_MAX / 2;
+const SOURCE_BYTES_MAX: usize = SESSION_BYTES_MAX / 2;
+const ACCOUNT_BYTES_MAX: usize = 4 * SESSION_BYTES_MAX;
 /// Size with which the smallest message counts, in bytes. So a login can read all messages at once.
 const MESSAGE_BYTES_MIN: usize = SESSION_BYTES_MAX / Sleeping::KEPT_MAX as usize;
 pub(super) const UNWRITTEN_BYTES_MAX: usize = 32 << 20;
-/// Messages that may wait until their rooms have said whether they have an archive.
-const UNDECIDED_MAX: usize = 100;
+/// Messages that may wait until their rooms have said whether they have an archive. Further ones are kept.
+const UNDECIDED_MAX: usize = 20;
 /// Messages of the rooms' histories that a new session remembers.
 const SHOWN_MAX: usize = 10_000;
 /// ID of the requests for the features of a room. Their answers are not for the client.
@@ -28,162 +32,193 @@ pub(super) const DISCO_ID: &str = "sleep-disco";
 
 pub(crate) const KEPT: Limit = Limit {
     name: "sleep_room_messages",
-    subject: "Messages of rooms without an archive that are stored for a sleeping phone",
+    subject: "Messages of temporary rooms, and of rooms without an archive, that are stored for a sleeping phone",
     unit: Unit::Bytes,
     bounds: &[
         (
             "server, while they wait for the database",
             Bound::Fixed(UNWRITTEN_BYTES_MAX),
         ),
+        ("account", Bound::Fixed(ACCOUNT_BYTES_MAX)),
         ("session", Bound::Fixed(SESSION_BYTES_MAX)),
-        ("room", Bound::Fixed(ROOM_BYTES_MAX)),
+        ("local room or remote domain", Bound::Fixed(SOURCE_BYTES_MAX)),
     ],
     excess: "The phone is still woken. Of the further messages it finds only those in the history of the room. A message \
              counts as 1 KiB at least.",
 };
 
 /// Keeps the messages for one sleeping session.
-#[derive(Default)]
 pub(super) struct Keeper {
-    /// Size of the kept messages, by room.
-    bytes: HashMap<Jid, usize>,
+    router: Arc<Router>,
+    session: Arc<Session>,
+    ids: Vec<LogId>,
+    /// Size of the kept messages, by local room or remote domain.
+    bytes: HashMap<String, usize>,
+    /// Size of the messages that the account had before. It is read when the first message arrives.
+    earlier_bytes: Option<usize>,
     /// Messages of rooms that have not said yet whether they have an archive.
     undecided: Vec<(LogId, Stanza)>,
 }
 
+/// Whether a stanza is a part of a room's conversation: a message for the user, or one that changes an earlier one.
+fn is_conversation(stanza: &Stanza) -> bool {
+    let is_change = |child: &Child| [ns::RETRACT, ns::FASTEN, ns::REACTIONS].contains(&child.ns());
+    stanza.kind == Kind::Message(MessageType::Groupchat) && (must_see(stanza) || stanza.children.iter().any(is_change))
+}
+
 impl Keeper {
-    /// Keeps a room's message, unless an archive has it. `id` is a new ID of the message log. Returns a request for the
-    /// room if that is not known yet.
-    pub(super) fn offer(
-        &mut self,
-        router: &Arc<Router>,
-        session: &Session,
-        id: LogId,
-        message: &Delivery,
-    ) -> Option<Stanza> {
-        let room = message.stanza.from.as_ref()?.to_bare();
-        let known = session.sleep.0.lock().rooms.find(&room).map(|room| room.has_archive);
-        if known.is_none() && router.trust(&session.account, &room).is_stranger() {
-            return None;
+    pub(super) fn new(router: &Arc<Router>, session: &Arc<Session>) -> Self {
+        Self {
+            router: router.clone(),
+            session: session.clone(),
+            ids: Vec::new(),
+            bytes: HashMap::new(),
+            earlier_bytes: None,
+            undecided: Vec::new(),
         }
+    }
+
+    /// Keeps a message of one of the session's rooms, unless an archive has it. Returns its ID if it may be kept.
+    pub(super) async fn offer(&mut self, delivery: &Delivery) -> Option<LogId> {
+        let from = delivery.stanza.from.as_ref();
+        let room = from.filter(|_| is_conversation(&delivery.stanza))?.to_bare();
+        let has_archive = self.session.sleep.0.lock().rooms.find(&room)?.has_archive;
         // Most rooms give IDs only to messages that they archive. Those of Hearth give one to each message.
-        let has_id = StanzaId::find(&message.stanza, &room).is_some();
-        if has_id && matches!(known, None | Some(Some(true))) {
+        let has_id = StanzaId::find(&delivery.stanza, &room).is_some();
+        if has_id && has_archive == Some(true) {
             return None;
         }
-        let mut message = Delivery::storable((*message.stanza).clone(), message.sent_id);
+        let mut message = Delivery::storable((*delivery.stanza).clone(), delivery.sent_id);
         if !message.stanza.has("delay", ns::DELAY) {
             message.add_delay();
         }
-        if !has_id || known == Some(Some(false)) {
-            self.keep(router, session, id, &message.stanza);
-            return None;
+        let id = self.router.storage().log().next_id();
+        if !has_id || has_archive.is_some() || self.undecided.len() >= UNDECIDED_MAX {
+            self.read_earlier().await;
+            self.keep(id, &message.stanza);
+            return Some(id);
         }
         let is_asked = self.undecided.iter().any(|(_, other)| is_from(other, &room));
-        if self.undecided.len() < UNDECIDED_MAX {
-            self.undecided.push((id, *message.stanza));
+        self.undecided.push((id, *message.stanza));
+        if !is_asked {
+            let request = Stanza::iq(IqType::Get).id(DISCO_ID).from(self.session.jid.clone());
+            let query = Element::new("query", ns::DISCO_INFO);
+            self.router.route(request.to(room).child(&query)).await;
         }
-        let request = Stanza::iq(IqType::Get).id(DISCO_ID).to(room);
-        (!is_asked && self.undecided.len() < UNDECIDED_MAX)
-            .then(|| request.child(&Element::new("query", ns::DISCO_INFO)))
+        Some(id)
     }
 
-    /// Handles the answer of a room about its features. After an error the IDs of its messages are believed.
-    pub(super) fn decide(&mut self, router: &Arc<Router>, session: &Session, answer: &Stanza) {
+    /// Handles the answer of a room about its features. After an error its messages are kept, and it is asked again.
+    pub(super) async fn decide(&mut self, answer: &Stanza) {
         let Some(room) = answer.from.as_ref().filter(|from| from.is_bare()) else {
             return;
         };
-        let is_archive = |feature: &Element| feature.get("var").is_some_and(|var| var.starts_with(ns::MAM_PREFIX));
         let features = answer.find("query", ns::DISCO_INFO).filter(|_| !answer.kind.is_error());
-        let has_archive = features.is_none_or(|features| features.to_element().elements().any(is_archive));
-        if let Some(room) = session.sleep.0.lock().rooms.find(room) {
-            room.has_archive = Some(has_archive);
+        let has_archive = features.map(Child::to_element).map(|features| {
+            let has = |prefix| (features.elements().filter_map(|it| it.get("var"))).any(|var| var.starts_with(prefix));
+            has(ns::MAM_PREFIX) && !has("muc_temporary")
+        });
+        if let Some(room) = self.session.sleep.0.lock().rooms.find(room) {
+            room.has_archive = has_archive;
         }
         let undecided = mem::take(&mut self.undecided).into_iter();
         let decided: Vec<_>;
         (decided, self.undecided) = undecided.partition(|(_, message)| is_from(message, room));
-        for (id, message) in decided.iter().filter(|_| !has_archive) {
-            self.keep(router, session, *id, message);
+        for (id, message) in decided.iter().filter(|_| has_archive != Some(true)) {
+            self.read_earlier().await;
+            self.keep(*id, message);
         }
     }
 
-    fn keep(&mut self, router: &Arc<Router>, session: &Session, id: LogId, message: &Stanza) {
-        let Some(room) = message.from.as_ref().map(Jid::to_bare) else {
-            return;
+    async fn read_earlier(&mut self) {
+        if self.earlier_bytes.is_none() {
+            let usage = self.router.storage().sleeping().usage(self.session.account.id);
+            let (count, bytes) = self.router.read_in_time(usage).await.unwrap_or_default();
+            self.earlier_bytes = Some(bytes.max(count * MESSAGE_BYTES_MIN));
+        }
+    }
+
+    fn keep(&mut self, id: LogId, message: &Stanza) {
+        let (router, session) = (&self.router, &self.session);
+        let Some(from) = &message.from else { return };
+        let source = match router.is_relay(from) {
+            true => from.bare_str(),
+            false => from.registrable_domain(),
         };
         let size = message.size().max(MESSAGE_BYTES_MIN);
-        let of_all: usize = self.bytes.values().sum();
-        let of_room = self.bytes.get(&room).copied().unwrap_or(0);
-        if of_all + size > SESSION_BYTES_MAX || of_room + size > ROOM_BYTES_MAX {
+        let of_source = self.bytes.get(source).unwrap_or(&0) + size;
+        let of_session = self.bytes.values().sum::<usize>() + size;
+        let of_account = self.earlier_bytes.unwrap_or(0) + of_session;
+        if of_source > SOURCE_BYTES_MAX || of_session > SESSION_BYTES_MAX || of_account > ACCOUNT_BYTES_MAX {
             router.trace_session(session, message, crate::Step::QuotaFull);
             return KEPT.count_refusal();
         }
         if let Ok(memory) = router.sleep.unwritten.try_take((), message.size()) {
             router.trace_session(session, message, crate::Step::Stored);
-            self.bytes.insert(room, of_room + size);
+            self.bytes.insert(source.to_owned(), of_source);
+            self.ids.push(id);
             let resource = session.resource().to_owned();
             let change = SleepChange::Keep(session.account.id, resource, id, frame::bytes(message));
             router.write_change(change, Some(memory));
         }
     }
 
+    /// Keeps the messages of rooms that have not answered, because the session ends here.
+    pub(super) fn finish(&mut self) {
+        for (id, message) in mem::take(&mut self.undecided) {
+            self.keep(id, &message);
+        }
+    }
+
     /// Deletes the kept messages, because the client gets them from the backlog.
-    pub(super) fn discard(&mut self, router: &Arc<Router>, session: &Session) {
-        if !mem::take(&mut self.bytes).is_empty() {
-            let resource = session.resource().to_owned();
-            router.write_change(SleepChange::DiscardAll(session.account.id, resource), None);
+    pub(super) fn discard(&mut self) {
+        self.undecided.clear();
+        if !self.ids.is_empty() {
+            let change = SleepChange::Discard(self.session.account.id, mem::take(&mut self.ids));
+            self.router.write_change(change, None);
         }
     }
 }
 
 fn is_from(message: &Stanza, room: &Jid) -> bool {
-    message
-        .from
-        .as_ref()
-        .is_some_and(|from| from.bare_str() == room.as_str())
+    (message.from.as_ref()).is_some_and(|from| from.bare_str() == room.bare_str())
 }
 
-/// Delayed room messages that a new session has got. It must not get one both as a kept message and from the history of
-/// its room, whichever comes first.
+/// The kept messages of a new session. It must not get a message both as a kept one and from the history of its room,
+/// whichever comes first.
 #[derive(Debug, Default)]
 pub(super) struct Shown {
     step: Step,
-    /// Hashes of the senders and IDs.
-    messages: HashSet<u64>,
-    /// The same for messages that were stored for the account as an absent member.
+    /// Kept messages of rooms that the client has not entered yet.
+    waiting: Vec<(LogId, Stanza)>,
+    /// Fingerprints of the messages from histories that the session has got while the kept ones were not read yet.
+    history: HashSet<u64>,
+    /// Fingerprints of the messages that it has got from the database.
     replayed: HashSet<u64>,
 }
 
-/// How far a session is with getting its kept messages.
+/// How far a session is with reading its kept messages.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Step {
     #[default]
     Before,
-    Sending,
+    Reading,
     After,
 }
 
 impl Shown {
+    /// For a session that gets no more kept messages. Those that it has not got stay in the database.
     pub(super) fn after_kept() -> Self {
         Self {
             step: Step::After,
             ..Self::default()
         }
     }
-
-    /// Notes a message. Returns false if the session has got it already.
-    fn add(&mut self, message: u64) -> bool {
-        match self.step {
-            // A client that enters the room again later gets the whole history.
-            Step::After => !self.messages.remove(&message),
-            _ => self.messages.len() >= SHOWN_MAX || self.messages.insert(message),
-        }
-    }
 }
 
 impl Session {
-    /// Notes that the session is about to get a stanza. Returns false for a room's message that it has got already, as a
-    /// kept message or from the room's history.
+    /// Notes that the session is about to get a stanza. Returns false for a message from a room's history that it has got
+    /// from the database. A client that enters the room again later gets the whole history.
     pub(crate) fn note_history(&self, stanza: &Stanza) -> bool {
         if stanza.kind != Kind::Message(MessageType::Groupchat) || !stanza.has("delay", ns::DELAY) {
             return true;
@@ -193,7 +228,10 @@ impl Session {
         };
         let has_push = self.has_push();
         let shown = &mut self.sleep.0.lock().shown;
-        !shown.replayed.remove(&message) && (!has_push || shown.add(message))
+        if has_push && shown.step != Step::After && shown.history.len() < SHOWN_MAX {
+            shown.history.insert(message);
+        }
+        !shown.replayed.remove(&message)
     }
 
     /// Notes that the session gets a message from the log. If it is one of a room, the room's history does not repeat it.
@@ -207,7 +245,7 @@ impl Session {
     }
 }
 
-/// Hash of the sender, the ID and the text of a room's message; `None` if it has no ID.
+/// Hash of the sender, the ID and the text of a room's message; `None` if it has no ID. It is the same on all nodes.
 pub(super) fn fingerprint(message: &Stanza) -> Option<u64> {
     let room = message.from.as_ref()?.to_bare();
     let id = message.id.as_deref().map(str::to_owned);
@@ -219,42 +257,58 @@ pub(super) fn fingerprint(message: &Stanza) -> Option<u64> {
 }
 
 impl Router {
-    /// Sends a new session the messages that were kept for its device, once it is available and has push.
-    pub(crate) async fn send_kept(self: &Arc<Self>, session: &Arc<Session>) {
+    /// Reads the messages that were kept for the device of a new session, once it is available and has push.
+    pub(crate) async fn read_kept(self: &Arc<Self>, session: &Arc<Session>) {
         {
             let shown = &mut session.sleep.0.lock().shown;
             if shown.step != Step::Before {
                 return;
             }
-            shown.step = Step::Sending;
+            shown.step = Step::Reading;
         }
-        let account = session.account.id;
-        let kept = self.read_for_login(self.storage().sleeping().kept(account, session.resource()));
+        let kept = self.storage().sleeping().kept(session.account.id, session.resource());
         // After a failure they wait for the next login.
-        let kept = kept.await.unwrap_or_default();
-        let mut sent = Vec::new();
-        for (id, bytes) in kept {
-            session.inbox.until_half_empty().await;
-            // The sender may be blocked by now. The stream checks the block list of the server.
-            let is_blocked = |from: &Jid| session.account.loaded().is_some_and(|it| it.blocked().matches(from));
-            if let Ok(message) = Stanza::parse(&bytes)
-                && !message.from.as_ref().is_some_and(is_blocked)
-                && session.note_history(&message)
-                && session
-                    .inbox
-                    .push(Delivery::new(message.to(session.jid.clone())))
-                    .is_err()
-            {
-                break;
+        let kept = self.read_in_time(kept).await.unwrap_or_default().into_iter();
+        let waiting = kept.filter_map(|(id, bytes)| Some((id, Stanza::parse(&bytes).ok()?)));
+        let waiting = waiting.collect();
+        {
+            let shown = &mut session.sleep.0.lock().shown;
+            (shown.step, shown.waiting) = (Step::After, waiting);
+        }
+        self.send_kept(session);
+    }
+
+    /// Sends a session the kept messages of the rooms that it has entered. Clients ignore those of other rooms. If it
+    /// falls asleep before it has acknowledged them, they are kept again.
+    pub(crate) fn send_kept(self: &Arc<Self>, session: &Session) {
+        let (due, history): (Vec<_>, _) = {
+            let state = &mut *session.sleep.0.lock();
+            if state.shown.step != Step::After {
+                return;
+            }
+            let rooms = &state.rooms;
+            let is_due =
+                |(_, message): &mut (LogId, Stanza)| message.from.as_ref().is_some_and(|it| rooms.is_occupant(it));
+            let due = state.shown.waiting.extract_if(.., is_due).collect();
+            state.shown.waiting.shrink_to_fit();
+            (due, mem::take(&mut state.shown.history))
+        };
+        // The sender may be blocked by now. The stream checks the block list of the server.
+        let is_blocked = |from: &Jid| session.account.loaded().is_some_and(|it| it.blocked().matches(from));
+        let (mut seen, mut sent): (HashSet<u64>, _) = (history, Vec::new());
+        for (id, message) in due {
+            let is_new = fingerprint(&message).is_none_or(|message| seen.insert(message));
+            if is_new && !message.from.as_ref().is_some_and(is_blocked) {
+                session.note_replayed(&message);
+                let delivery = Delivery::new(message.to(session.jid.clone()));
+                if !self.admit(session, &delivery.stanza).is_continue() || session.inbox.push(delivery).is_err() {
+                    break;
+                }
             }
             sent.push(id);
         }
-        if sent.is_empty() {
-            let shown = &mut session.sleep.0.lock().shown;
-            (shown.step, shown.messages) = (Step::After, HashSet::new());
-        } else {
-            session.sleep.0.lock().shown.step = Step::After;
-            self.write_change(SleepChange::Discard(account, sent), None);
+        if !sent.is_empty() {
+            self.write_change(SleepChange::Discard(session.account.id, sent), None);
         }
     }
 }

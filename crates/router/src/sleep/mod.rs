@@ -63,8 +63,7 @@ pub(crate) struct Sleep {
     unwritten: Budget<()>,
     /// Notified when sessions may have lost their node.
     nodes_changed: Notify,
-    /// Whether the progress of this server waits for the database.
-    is_progress_queued: AtomicBool,
+    progress: Mutex<record::Progress>,
     is_stopping: AtomicBool,
     /// Start of this node, in microseconds since 1970.
     started_at: i64,
@@ -78,7 +77,7 @@ impl Default for Sleep {
             backlogs: Budget::new(&BACKLOG, backlog::NODE_BYTES_MAX, backlog::NODE_BYTES_MAX),
             unwritten: Budget::new(&KEPT, kept::UNWRITTEN_BYTES_MAX, kept::UNWRITTEN_BYTES_MAX),
             nodes_changed: Notify::new(),
-            is_progress_queued: AtomicBool::new(false),
+            progress: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             started_at: SystemClock.now_micros(),
         }
@@ -114,10 +113,20 @@ struct State {
     is_recorded: bool,
     /// Whether the record waits for the database.
     is_queued: bool,
-    /// Whether another node has adopted the session while this one was cut off.
-    is_adopted_elsewhere: bool,
+    ending: Ending,
     /// Asks the sleeping session to leave this node. It is dropped when the session has left.
     leave: Option<oneshot::Sender<()>>,
+}
+
+/// What becomes of a session when it ends on this node.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Ending {
+    #[default]
+    Final,
+    /// The node stops, and the session goes on from its record.
+    GoesOn,
+    /// Another node has adopted the session while this one was cut off.
+    AdoptedElsewhere,
 }
 
 impl State {
@@ -195,7 +204,7 @@ impl Router {
         }
         if session.has_push() && session.priority().is_some() {
             let (router, session) = (self.clone(), session.clone());
-            (self.cluster_state()).spawn(async move { router.send_kept(&session).await });
+            (self.cluster_state()).spawn(async move { router.read_kept(&session).await });
         }
         session.inbox.notify();
     }

@@ -1,21 +1,16 @@
 //! The record of a session in the database: all that another node needs to adopt it.
 
-use std::{
-    mem,
-    net::SocketAddr,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::VecDeque, mem, net::SocketAddr, sync::Arc, time::Duration};
 
 use limits::{Batches, Bound, Limit, Permit, Unit};
 use serde::{Deserialize, Serialize};
-use storage::{Clock, LogId, SleepChange, SleepingSession, StorageError, SystemClock};
+use storage::{Clock, LogId, SleepChange, SleepingSession, StorageError, SystemClock, WakeProgress};
 use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
 };
 
-use super::{EnteredRooms, Stream};
+use super::{Ending, EnteredRooms, Stream};
 use crate::{
     Account, ClientInfo, Router, Session, SessionEntry,
     peers::{SessionSnapshot, frame},
@@ -27,8 +22,12 @@ const COMMIT_CHANGES: usize = 100;
 /// Pause after each write, in which the changes of a session add up. A client enters all its rooms at once.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Time that a login waits for the database because of a sleeping session.
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for which the progress names a message, in microseconds. Some rooms know the times of their history only to the
+/// second, and their clocks differ from ours.
+const RECENT_MICROS: i64 = 5_000_000;
+const RECENT_MAX: usize = 256;
+/// Time that a login or a sleeping session waits for the database.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) const UNWRITTEN: Limit = Limit {
     name: "sleep_unwritten",
@@ -52,6 +51,8 @@ pub(super) struct Record {
     pub(super) rooms: EnteredRooms,
     /// Time in microseconds since 1970.
     pub(super) written_at: i64,
+    /// Whether its node has stopped in order. Otherwise stanzas may have been lost on their way there.
+    pub(super) is_last: bool,
     address: SocketAddr,
     is_encrypted: bool,
     client_id: Box<str>,
@@ -64,13 +65,18 @@ impl Record {
     /// Encodes the record of a session; `None` if it has no resumable stream.
     pub(super) fn encode(session: &Session) -> Option<Vec<u8>> {
         let stream = session.sleep.0.lock().stream.clone()?;
-        let client = &session.client;
+        let (client, is_last) = (&session.client, session.sleep.0.lock().ending == Ending::GoesOn);
         let record = Self {
             entry: session.entry(),
-            snapshot: session.snapshot(),
+            snapshot: SessionSnapshot {
+                // They are many, and only let strangers send requests.
+                recipients: Vec::new(),
+                ..session.snapshot()
+            },
             stream: *stream,
             rooms: session.entered_rooms(),
             written_at: SystemClock.now_micros(),
+            is_last,
             address: session.address(),
             is_encrypted: client.is_encrypted,
             client_id: client.id.clone(),
@@ -99,6 +105,24 @@ impl Record {
             bound_at_micros: self.entry.bound_at_micros,
             credentials_version: self.credentials_version,
         }
+    }
+}
+
+/// The last room messages for which this node has woken devices.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// Their times in microseconds since 1970, and their fingerprints. The newest is first.
+    recent: VecDeque<(i64, u64)>,
+    is_queued: bool,
+}
+
+impl Progress {
+    fn take(&mut self) -> WakeProgress {
+        let until = SystemClock.now_micros();
+        self.is_queued = false;
+        self.recent.retain(|(at, _)| until - at < RECENT_MICROS);
+        let recent = self.recent.iter().map(|(_, message)| *message).collect();
+        WakeProgress { until, recent }
     }
 }
 
@@ -159,10 +183,11 @@ impl Router {
     /// Handles the end of a session on this node. Returns whether the session goes on, from its record. Then nobody must
     /// learn of its end.
     pub(crate) fn end_or_keep_record(self: &Arc<Self>, session: &Session) -> bool {
-        if session.sleep.0.lock().is_adopted_elsewhere {
+        let ending = session.sleep.0.lock().ending;
+        if ending == Ending::AdoptedElsewhere {
             return true;
         }
-        let goes_on = self.sleep.is_stopping() && session.can_sleep();
+        let goes_on = ending == Ending::GoesOn && session.can_sleep();
         match goes_on
             .then(|| identify(session).zip(Record::encode(session)))
             .flatten()
@@ -179,7 +204,7 @@ impl Router {
         if account.loaded().is_some_and(|profile| profile.push().is_empty()) {
             return None;
         }
-        let record = self.read_for_login(self.storage().sleeping().record(account.id, id));
+        let record = self.read_in_time(self.storage().sleeping().record(account.id, id));
         let record = record.await??;
         let Record { entry, stream, .. } = Record::decode(&record)?;
         let unacked = stream.lost.iter().flat_map(|lost| &lost.unacked);
@@ -198,17 +223,17 @@ impl Router {
 
     /// Reads what the last session of a device has left, which may have been just now. Returns `None` if the database does
     /// not answer in time.
-    pub(super) async fn read_for_login<T>(
+    pub(super) async fn read_in_time<T>(
         self: &Arc<Self>,
         read: impl Future<Output = Result<T, StorageError>>,
     ) -> Option<T> {
-        let read = timeout(LOGIN_TIMEOUT, async {
+        let read = timeout(READ_TIMEOUT, async {
             self.flush_records().await;
             read.await
         });
         let result = read.await.ok().and_then(Result::ok);
         if result.is_none() {
-            tracing::warn!(target: "router", "could not read what a sleeping session has left; the login goes on");
+            tracing::warn!(target: "router", "could not read what a sleeping session has left in the database");
         }
         result
     }
@@ -219,8 +244,14 @@ impl Router {
 
     /// Stores that devices were woken for the room messages up to now. If this server fails, their sessions ask the rooms
     /// for the later ones. All messages and sessions share one write.
-    pub(super) fn note_progress(self: &Arc<Self>) {
-        if !self.sleep.is_progress_queued.swap(true, Ordering::AcqRel) {
+    pub(super) fn note_progress(self: &Arc<Self>, fingerprint: Option<u64>) {
+        let mut progress = self.sleep.progress.lock();
+        if let Some(message) = fingerprint.filter(|new| progress.recent.iter().all(|(_, known)| known != new)) {
+            progress.recent.truncate(RECENT_MAX - 1);
+            progress.recent.push_front((SystemClock.now_micros(), message));
+        }
+        if !mem::replace(&mut progress.is_queued, true) {
+            drop(progress);
             self.write(Write::Progress);
         }
     }
@@ -263,10 +294,7 @@ impl Router {
                         changes.extend(save);
                     }
                     Write::Change(change, _) => changes.push(change.clone()),
-                    Write::Progress => {
-                        self.sleep.is_progress_queued.store(false, Ordering::Release);
-                        changes.push(SleepChange::Progress(SystemClock.now_micros()));
-                    }
+                    Write::Progress => changes.push(SleepChange::Progress(self.sleep.progress.lock().take())),
                     Write::Flush(_) => {}
                 }
             }
@@ -296,6 +324,30 @@ impl Router {
         };
         let here = self.directory().find(&session.jid).filter(|_| self.is_active());
         here.filter(|here| is_recorded && Arc::ptr_eq(here, session) && !session.inbox.is_closed())?;
-        Some(SleepChange::Save(identify(session)?, Record::encode(session)?))
+        let record = Record::encode(session)?;
+        // Each presence of the client causes a write.
+        session.add_cost(record.len());
+        Some(SleepChange::Save(identify(session)?, record))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    /// A record of the first form, with a room and an unacknowledged message.
+    const FIRST: &[u8] = b"\0\x05b@h/p\x01\x02\x06\x01\0\x01\x01\x01\x0a\
+        \x01\x0b<presence/>\x01\x05r@c/b\0\0\x01\x01f\
+        \x01s\x3c\x01\x0c\x01\x07\x01\x08\x12\
+        \x01\x05r@c/b\x01\x04<x/>\x01\0\x01\x01\0\x02\
+        \x0e\x01\0\x7f\0\0\x01\x50\x01\x01i\x01\x01w\0\x04";
+
+    #[test]
+    fn records_in_the_database_stay_readable() {
+        let record = Record::decode(FIRST).expect("a new field needs a new variant of `Versioned`");
+        assert_eq!((record.entry.jid.as_str(), record.stream.sleep_secs), ("b@h/p", 60));
+        assert_eq!((record.written_at, record.client().address.port()), (7, 80));
+        assert_eq!(frame::encode(&Versioned::First(record)), FIRST);
     }
 }

@@ -5,6 +5,7 @@
 
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    mem,
     num::NonZeroU64,
     sync::Arc,
     time::Duration,
@@ -15,6 +16,7 @@ use protocol::{
     Child, Condition, Element, ErrorType, IqType, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::datetime,
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use storage::{Clock, SystemClock};
 use tokio::time::Instant;
 
 use crate::{Router, Session, peers::entry};
@@ -47,7 +49,7 @@ pub(super) struct EnteredRoom {
     standing: Standing,
     /// Hash of the user's occupant ID (XEP-0421), if the room has such IDs.
     occupant_id: Option<NonZeroU64>,
-    /// Whether the room has an archive (XEP-0313), if it has been asked.
+    /// Whether the room has an archive (XEP-0313) that lasts, if it has been asked.
     pub(super) has_archive: Option<bool>,
     /// Whether everybody in the room sees the real JIDs of all others.
     pub(super) is_non_anonymous: bool,
@@ -55,7 +57,6 @@ pub(super) struct EnteredRoom {
     #[serde(skip)]
     pub(super) strangers: Box<[Jid]>,
     /// Time up to which the session has the room's messages, in microseconds since 1970.
-    #[serde(skip)]
     pub(super) complete_until: i64,
     /// Time of the next ping or entry, while the session sleeps.
     #[serde(skip)]
@@ -63,6 +64,9 @@ pub(super) struct EnteredRoom {
     /// Pings or entries since the room has confirmed that the session is in it.
     #[serde(skip)]
     attempts: u8,
+    /// Whether the session has entered again, and the room has not answered yet.
+    #[serde(skip)]
+    is_entry_open: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +130,12 @@ impl EnteredRooms {
         rooms.find(|room| room.occupant.bare_str() == address.bare_str())
     }
 
+    /// Whether the room of this address has confirmed that the session is in it.
+    pub(super) fn is_occupant(&self, address: &Jid) -> bool {
+        let mut rooms = self.0.iter();
+        rooms.any(|room| room.occupant.bare_str() == address.bare_str() && room.standing == Standing::Occupant)
+    }
+
     fn remove(&mut self, address: &Jid) {
         self.0.retain(|room| room.occupant.bare_str() != address.bare_str());
     }
@@ -164,7 +174,12 @@ impl EnteredRooms {
                 (room.occupant, room.standing) = (from.clone(), Standing::Occupant);
                 room.due = Some(Instant::now() + PING_INTERVAL);
             }
-            (News::Dropped, _) => room.set_dropped(),
+            (News::Dropped, standing) => {
+                if !is_asleep && standing != Standing::Dropped {
+                    room.complete_until = SystemClock.now_micros();
+                }
+                room.set_dropped();
+            }
             // An occupant may have asked for a nickname that it cannot have.
             (News::Refused, Standing::Occupant) | (News::Entered | News::Created, _) => {}
             (News::Left | News::Refused, _) => self.remove(from),
@@ -197,21 +212,24 @@ impl EnteredRooms {
     /// Begins to watch the rooms. The session has their messages up to this time, in microseconds since 1970.
     pub(super) fn watch(&mut self, complete_until: i64) {
         for room in &mut self.0 {
-            (room.attempts, room.complete_until) = (0, complete_until);
-            room.due = Some(Instant::now() + PING_INTERVAL);
-            if room.standing == Standing::Dropped {
-                room.set_dropped();
+            (room.attempts, room.due) = (0, Some(Instant::now() + PING_INTERVAL));
+            match room.standing {
+                Standing::Dropped => room.set_dropped(),
+                Standing::Occupant | Standing::Entering => room.complete_until = complete_until,
             }
         }
     }
 
-    /// Notes that the session was on no node for a while. Rooms of this server do not know what it has missed. They have
-    /// had no messages before `local_since`, in microseconds since 1970.
-    pub(super) fn note_absence(&mut self, is_local: impl Fn(&Jid) -> bool, local_since: i64) {
-        for room in self.0.iter_mut().filter(|room| room.standing != Standing::Entering) {
+    /// Notes that the session was on no node for a while. It enters its rooms again, to get what it has missed. After an
+    /// orderly stop a ping is enough for a remote room: that has removed the session if it had something for it. The rooms
+    /// of this server have had no messages before `local_since`, in microseconds since 1970.
+    pub(super) fn note_absence(&mut self, was_orderly: bool, is_local: impl Fn(&Jid) -> bool, local_since: i64) {
+        for room in self.0.iter_mut().filter(|room| room.standing == Standing::Occupant) {
             room.due = Some(Instant::now());
             if is_local(&room.occupant) {
                 room.complete_until = room.complete_until.max(local_since);
+            }
+            if !was_orderly || is_local(&room.occupant) {
                 room.set_dropped();
             }
         }
@@ -239,6 +257,7 @@ impl EnteredRooms {
                 Standing::Occupant if !is_local(&room.occupant) => room.ping(),
                 Standing::Occupant | Standing::Entering => continue,
             });
+            room.is_entry_open = room.standing == Standing::Dropped;
             room.attempts = room.attempts.saturating_add(1);
             room.due = Some(now + room.retry_delay());
         }
@@ -259,6 +278,7 @@ impl EnteredRoom {
             complete_until: 0,
             due: None,
             attempts: 0,
+            is_entry_open: false,
         }
     }
 
@@ -306,10 +326,19 @@ impl Router {
         session.sleep.0.lock().rooms.note_sent(presence);
     }
 
-    /// Notes presence for the full JID of a session. A room may tell it that it has entered or left.
-    pub(crate) fn note_room_presence(self: &Arc<Self>, session: &Arc<Session>, presence: &Stanza) {
+    /// Forgets a room that a client has asked to enter, because its presence was refused.
+    pub(crate) fn note_refused_presence(&self, session: &Session, presence: &Stanza) {
+        let rooms = &mut session.sleep.0.lock().rooms;
+        if let Some(to) = presence.to.as_ref().filter(|to| !rooms.is_occupant(to)) {
+            rooms.remove(to);
+        }
+    }
+
+    /// Notes presence for the full JID of a session. A room may tell it that it has entered or left. Returns whether its
+    /// client has entered.
+    pub(crate) fn note_room_presence(self: &Arc<Self>, session: &Arc<Session>, presence: &Stanza) -> bool {
         let (Some(from), Some(news)) = (&presence.from, News::of(presence)) else {
-            return;
+            return false;
         };
         let is_asleep = session.is_asleep();
         let mut state = session.sleep.0.lock();
@@ -323,17 +352,29 @@ impl Router {
         {
             room.occupant_id = occupant_id(presence);
         }
-        let has_changed = state.rooms.find(from).map(describe) != before;
+        let is_first_attempt = state.rooms.find(from).is_some_and(|room| room.attempts == 0);
+        let is_answer = (state.rooms.find(from)).is_some_and(|room| mem::take(&mut room.is_entry_open));
+        let after = state.rooms.find(from).map(describe);
         drop(state);
+        // A room must not be able to cause one write after another.
+        let (has_entered, must_write) = match (&before, &after) {
+            _ if before == after => (false, false),
+            (_, None) | (None, _) => (false, true),
+            (Some((_, Standing::Entering)), Some((_, standing))) => (*standing == Standing::Occupant, true),
+            (_, Some((_, Standing::Dropped))) => (false, is_asleep && is_first_attempt),
+            (Some((_, Standing::Dropped)), _) => (false, is_answer),
+            (_, Some((occupant, _))) => (false, session.has_directed(occupant)),
+        };
         if let Some(occupant) = created {
             session.remove_directed(&occupant);
             let leaving = Stanza::presence(PresenceType::Unavailable).from(session.jid.clone());
             let router = self.clone();
             (self.cluster_state()).spawn(async move { router.route(leaving.to(occupant)).await });
         }
-        if has_changed {
+        if must_write {
             self.update_record(session);
         }
+        has_entered
     }
 }
 

@@ -2,14 +2,14 @@
 
 use std::{collections::VecDeque, future::poll_fn, sync::Arc, time::Duration};
 
-use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, ns};
-use storage::{Clock, LogId, SystemClock};
+use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StreamCondition, ns};
+use storage::{Clock, SystemClock, WakeProgress};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
-    Lost,
+    Ending, Lost,
     backlog::Backlog,
-    kept::{DISCO_ID, Keeper, fingerprint},
+    kept::{DISCO_ID, Keeper, Shown, fingerprint},
     rooms::PING_ID,
 };
 use crate::{Delivery, InboxEvent, Router, Session, must_see, peers::frame::RowOutcome};
@@ -53,6 +53,8 @@ pub struct Sleeper {
     keeper: Keeper,
     /// Fingerprints of the last room messages, once the session has given up resumption.
     recent: VecDeque<u64>,
+    /// Progress of the server that had the session before.
+    former: Option<Arc<WakeProgress>>,
     /// End of the session while its device has push.
     end: Instant,
     /// End of the session if its device loses push.
@@ -71,7 +73,7 @@ impl Router {
         sleeper.end_without_push += stream.resume_time;
         let mut unacked = Vec::new();
         for (delivery, count) in stream.unacked.into_iter().zip(1..) {
-            let id = delivery.log_id.or(sleeper.keep(delivery).await);
+            let id = delivery.log_id.or(sleeper.keeper.offer(delivery).await);
             unacked.extend(id.map(|id| (stream.acked.wrapping_add(count), id.raw())));
         }
         sleeper.set_lost(Some(Lost {
@@ -89,6 +91,7 @@ impl Sleeper {
     pub(super) fn new(router: &Arc<Router>, session: &Arc<Session>, since: i64, complete_until: i64) -> Self {
         let mut state = session.sleep.0.lock();
         state.rooms.watch(complete_until);
+        state.shown = Shown::after_kept();
         let total = Duration::from_secs(state.stream.as_ref().map_or(0, |stream| stream.sleep_secs).into());
         drop(state);
         let passed = Duration::from_micros(u64::try_from(SystemClock.now_micros() - since).unwrap_or(0));
@@ -99,8 +102,9 @@ impl Sleeper {
             session: session.clone(),
             has_stream: false,
             backlog: None,
-            keeper: Keeper::default(),
+            keeper: Keeper::new(router, session),
             recent: VecDeque::new(),
+            former: None,
             end: Instant::now() + total.saturating_sub(passed),
             end_without_push: Instant::now(),
             presence_due: None,
@@ -108,13 +112,16 @@ impl Sleeper {
     }
 
     /// Returns to the rooms and the contacts, after the session was on no node for a while.
-    pub(super) fn note_absence(&mut self) {
+    pub(super) fn note_absence(&mut self, was_orderly: bool, former: &Arc<WakeProgress>) {
+        self.former = Some(former.clone());
         let router = &self.router;
         // The rooms of a single server were away, too.
         let is_alone = router.cluster_state().is_standalone();
         let local_since = if is_alone { router.sleep.started_at } else { 0 };
         let mut state = self.session.sleep.0.lock();
-        state.rooms.note_absence(|room| router.is_relay(room), local_since);
+        state
+            .rooms
+            .note_absence(was_orderly, |room| router.is_relay(room), local_since);
         self.presence_due = Some(Instant::now() + PRESENCE_DELAY);
     }
 
@@ -150,11 +157,24 @@ impl Sleeper {
         match event {
             Some(InboxEvent::Stanzas) => Box::pin(self.take_all(taken)).await,
             Some(InboxEvent::Rows) => self.router.read_overflow(&self.session),
-            Some(InboxEvent::Close(_)) => return SleepEvent::End,
+            Some(InboxEvent::Close(reason)) => {
+                if reason.condition == StreamCondition::SystemShutdown && self.router.sleep.is_stopping() {
+                    self.outlast_node();
+                }
+                return SleepEvent::End;
+            }
             None if Instant::now() >= end => return SleepEvent::End,
             None => Box::pin(self.send_due()).await,
         }
         SleepEvent::Handled
+    }
+
+    /// Lets the session go on from its record when it ends here, because the node stops.
+    pub fn outlast_node(&self) {
+        let ending = &mut self.session.sleep.0.lock().ending;
+        if *ending == Ending::Final {
+            *ending = Ending::GoesOn;
+        }
     }
 
     /// Whether the client would get everything if it resumed its stream now.
@@ -166,7 +186,7 @@ impl Sleeper {
     /// Ends the sleep, because the client resumes its stream. Returns the stanzas for it.
     #[must_use]
     pub fn wake(mut self) -> VecDeque<Delivery> {
-        self.keeper.discard(&self.router, &self.session);
+        self.keeper.discard();
         self.session.inbox.set_asleep(false);
         self.set_lost(None);
         self.session.sleep.0.lock().leave = None;
@@ -198,6 +218,9 @@ impl Sleeper {
                 event => break event,
             }
         };
+        if event == SleepEvent::Unresumable {
+            self.outlast_node();
+        }
         let (router, session) = (self.router.clone(), self.session.clone());
         drop(self);
         Box::pin(async move {
@@ -220,7 +243,7 @@ impl Sleeper {
             }
             self.router.store_delivery(&self.session, &mut delivery).await;
             self.note_room_message(&delivery.stanza);
-            self.keep(&delivery).await;
+            self.keeper.offer(&delivery).await;
             let refused = match &mut self.backlog {
                 Some(backlog) => backlog.push(delivery).err(),
                 None => Some(delivery),
@@ -246,7 +269,7 @@ impl Sleeper {
                 self.session.sleep.0.lock().rooms.note_ping_answer(stanza);
             }
             (Kind::Iq(IqType::Result | IqType::Error), Some(DISCO_ID)) => {
-                self.keeper.decide(&self.router, &self.session, stanza);
+                self.keeper.decide(stanza).await;
             }
             // Other clients with the same nickname ping themselves, too, and would enter again without an answer.
             (Kind::Iq(IqType::Get), _) if stanza.has("ping", ns::PING) && self.is_from_room(stanza) => {
@@ -270,7 +293,7 @@ impl Sleeper {
         let Some(message) = (is_of_room && must_see(stanza)).then(|| fingerprint(stanza)).flatten() else {
             return true;
         };
-        if self.recent.contains(&message) {
+        if self.recent.contains(&message) || self.former.iter().any(|former| former.recent.contains(&message)) {
             return !stanza.has("delay", ns::DELAY);
         }
         self.recent.truncate(RECENT_MAX - 1);
@@ -296,21 +319,8 @@ impl Sleeper {
         }
         // The rooms of a single server fail with it, so the session cannot miss their messages.
         if !self.router.cluster_state().is_standalone() || !self.router.is_relay(from) {
-            self.router.note_progress();
+            self.router.note_progress(fingerprint(message));
         }
-    }
-
-    /// Keeps a room's message for the next login, if no archive has it. Returns the ID that it then has.
-    async fn keep(&mut self, delivery: &Delivery) -> Option<LogId> {
-        let message = &delivery.stanza;
-        if message.kind != Kind::Message(MessageType::Groupchat) || !must_see(message) {
-            return None;
-        }
-        let id = self.router.storage().log().next_id();
-        if let Some(request) = self.keeper.offer(&self.router, &self.session, id, delivery) {
-            self.router.route(request.from(self.session.jid.clone())).await;
-        }
-        Some(id)
     }
 
     /// Drops stanzas that the client will not get. Their rows stay in the log, and requests get an error.
@@ -375,5 +385,9 @@ impl Sleeper {
 impl Drop for Sleeper {
     fn drop(&mut self) {
         monitoring::SESSIONS_SLEEPING.decrement();
+        // Nothing can be written when the runtime has ended.
+        if tokio::runtime::Handle::try_current().is_ok() {
+            self.keeper.finish();
+        }
     }
 }

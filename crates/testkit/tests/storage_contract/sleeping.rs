@@ -1,6 +1,6 @@
 //! Sessions that outlive their server, and the room messages that are kept for their devices.
 
-use storage::{AccountId, LogId, PushDevice, SleepChange, SleepingSession};
+use storage::{AccountId, LogId, PushDevice, SleepChange, SleepingSession, WakeProgress};
 
 use crate::Fixture;
 
@@ -22,18 +22,22 @@ fn session(account: AccountId, stream: &str) -> SleepingSession {
 async fn a_record_belongs_to_one_stream_and_one_server(g: Fixture) {
     let (juliet, sleeping) = (g.account("juliet").await, g.storage.sleeping());
     let (old, new) = (session(juliet, "old"), session(juliet, "new"));
+    let progress = WakeProgress {
+        until: 7,
+        recent: vec![1, u64::MAX],
+    };
     let changes = [
         SleepChange::Save(session(AccountId::new(juliet.get() + 1000), "gone"), vec![0]),
         SleepChange::Save(old.clone(), vec![1]),
         SleepChange::Save(new.clone(), vec![2]),
         SleepChange::Delete(old),
-        SleepChange::Progress(5),
-        SleepChange::Progress(7),
+        SleepChange::Progress(WakeProgress::default()),
+        SleepChange::Progress(progress.clone()),
     ];
     sleeping.apply("a", &changes).await.unwrap();
     assert_eq!(sleeping.sessions("a").await.unwrap(), std::slice::from_ref(&new));
     assert_eq!(sleeping.record(juliet, "new").await.unwrap(), Some(vec![2]));
-    assert_eq!(sleeping.progress("a").await.unwrap(), Some(7));
+    assert_eq!(sleeping.progress("a").await.unwrap(), progress);
 
     assert!(sleeping.claim(&new, "a", "b").await.unwrap());
     assert!(!sleeping.claim(&new, "a", "c").await.unwrap());
@@ -42,7 +46,7 @@ async fn a_record_belongs_to_one_stream_and_one_server(g: Fixture) {
     sleeping.delete(&new, "b").await.unwrap();
     assert!(sleeping.servers().await.unwrap().is_empty());
     sleeping.delete_older(8).await.unwrap();
-    assert_eq!(sleeping.progress("a").await.unwrap(), None);
+    assert_eq!(sleeping.progress("a").await.unwrap(), WakeProgress::default());
 }
 
 async fn a_device_gets_the_messages_of_its_resource_and_of_those_without_push(g: Fixture) {
@@ -73,10 +77,8 @@ async fn a_device_gets_the_messages_of_its_resource_and_of_those_without_push(g:
     sleeping.apply("a", &changes).await.unwrap();
     assert_eq!(kept("phone").await, [1, 3, 4, 5]);
 
-    let changes = [
-        SleepChange::Discard(juliet, vec![id(3), id(5)]),
-        SleepChange::DiscardAll(juliet, "tablet".to_owned()),
-    ];
+    assert_eq!(sleeping.usage(juliet).await.unwrap(), (5, 5));
+    let changes = [SleepChange::Discard(juliet, vec![id(2), id(3), id(5)])];
     sleeping.apply("a", &changes).await.unwrap();
     sleeping.delete_older(id(2).timestamp()).await.unwrap();
     assert_eq!([kept("phone").await, kept("tablet").await], [vec![4], vec![]]);
