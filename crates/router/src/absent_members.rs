@@ -76,6 +76,21 @@ impl RegisteredRooms {
     }
 }
 
+/// Whether a member wants the messages of a room while absent.
+enum Registration {
+    WithMessages { nick: String },
+    WithoutMessages,
+}
+
+impl Registration {
+    fn nick(&self) -> Option<&str> {
+        match self {
+            Self::WithMessages { nick } => Some(nick),
+            Self::WithoutMessages => None,
+        }
+    }
+}
+
 /// Registrations.
 impl Router {
     /// Notes that a client asks a room for its messages while absent, or takes that back, or asks for the form.
@@ -92,10 +107,10 @@ impl Router {
         }
         // A late form must not undo this request.
         asked.lock().remove(room);
-        let Some(nick) = self.registration_in(&flow.stanza, room) else {
+        let Some(registration) = self.registration_in(&flow.stanza, room) else {
             return Ok(());
         };
-        let stored = self.set_registration(&sender.account, room, nick.as_deref()).await;
+        let stored = self.set_registration(&sender.account, room, registration.nick()).await;
         stored.map_err(|error| match error {
             StorageError::TooLarge { .. } => StanzaError::with_text(Condition::NotAcceptable, error.to_string()),
             error => self.unavailable("storing a registration with a room", &error),
@@ -111,7 +126,7 @@ impl Router {
             return;
         }
         asked.lock().remove(room);
-        if let Some(Some(nick)) = self.registration_in(answer, room)
+        if let Some(Registration::WithMessages { nick }) = self.registration_in(answer, room)
             && !account.registered_rooms.contains(room.as_str())
             && let Err(error) = self.set_registration(account, room, Some(&nick)).await
         {
@@ -119,22 +134,24 @@ impl Router {
         }
     }
 
-    /// What an IQ says about a registration with a room that is not of this server: the nickname, or `Some(None)` if
-    /// the user wants no messages.
-    #[allow(clippy::option_option, reason = "most IQs say nothing about it")]
-    fn registration_in(&self, iq: &Stanza, room: &Jid) -> Option<Option<String>> {
+    /// What an IQ says about a registration with a room that is not of this server.
+    fn registration_in(&self, iq: &Stanza, room: &Jid) -> Option<Registration> {
         let query = iq.find("query", ns::REGISTER)?;
         if !room.is_bare() || room.local().is_none() || self.hosts().contains(room.domain()) || self.is_relay(room) {
             return None;
         }
         let query = query.to_element();
         if query.find("remove", ns::REGISTER).is_some() {
-            return Some(None);
+            return Some(Registration::WithoutMessages);
         }
         let form = Form::find_in(&query).filter(|form| form.form_type().is_none_or(|name| name == REGISTER_FORM))?;
         let registered = query.find("username", ns::REGISTER).map(Element::own_text);
         let nick = form.get(REGISTER_NICKNAME).map(str::to_owned).or(registered);
-        Some(form.get_bool(REGISTER_OFFLINE)?.then(|| nick.unwrap_or_default()))
+        let nick = nick.unwrap_or_default();
+        Some(match form.get_bool(REGISTER_OFFLINE)? {
+            true => Registration::WithMessages { nick },
+            false => Registration::WithoutMessages,
+        })
     }
 
     async fn set_registration(&self, account: &Account, room: &Jid, nick: Option<&str>) -> Result<(), StorageError> {
