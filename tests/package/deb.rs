@@ -1,5 +1,7 @@
 //! The Debian package and the tarball on a clean system, with the commands of the manual's chapter `install.md`.
 
+mod phone;
+
 use std::process::Command;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
