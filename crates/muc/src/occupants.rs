@@ -169,11 +169,12 @@ impl Occupants {
     }
 
     /// Adds an occupant, or replaces the one with the same nickname. Without devices, the occupant is removed.
-    pub(crate) fn put(&mut self, occupant: Occupant) {
+    pub(crate) fn put(&mut self, mut occupant: Occupant) {
         self.remove(occupant.nick.as_str());
         if occupant.devices.is_empty() {
             return;
         }
+        occupant.devices.shrink_to_fit();
         let occupant = Arc::new(occupant);
         for device in &occupant.devices {
             self.by_device.insert(device.jid.clone(), occupant.clone());

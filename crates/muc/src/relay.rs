@@ -12,7 +12,7 @@ use std::{
 use protocol::{Jid, Stanza};
 use router::{AckGuard, Context, FilterResult, WorkGuard, should_store};
 use tokio::{
-    sync::{mpsc::UnboundedReceiver, watch},
+    sync::watch,
     time::{Instant, sleep, timeout_at},
 };
 
@@ -24,7 +24,7 @@ use crate::{
     queues::Reserved,
     reading_time::ReadingTime,
     record::Record,
-    relays::{ClientStanza, QueuedEvent, RelayEvent},
+    relays::{ClientStanza, Events, RelayEvent},
     room::{Room, RoomEvent, RoomHandle},
     service::Shared,
     slow_readers::{self, SlowReaders},
@@ -49,7 +49,7 @@ pub(crate) struct Relay {
     cx: Context,
     shared: Arc<Shared>,
     room: Jid,
-    events: UnboundedReceiver<QueuedEvent<RelayEvent>>,
+    events: Events<RelayEvent>,
     owner: Owner,
     /// Number of this node when it last reported to the owner.
     me: u64,
@@ -84,12 +84,7 @@ struct Waiting {
 }
 
 impl Relay {
-    pub(crate) fn new(
-        cx: Context,
-        shared: Arc<Shared>,
-        room: Jid,
-        events: UnboundedReceiver<QueuedEvent<RelayEvent>>,
-    ) -> Self {
+    pub(crate) fn new(cx: Context, shared: Arc<Shared>, room: Jid, events: Events<RelayEvent>) -> Self {
         Self {
             me: cx.node(),
             cx,
@@ -110,26 +105,27 @@ impl Relay {
         }
     }
 
-    /// Handles events until nobody here uses the room.
-    pub(crate) async fn run(mut self) {
+    /// Handles events until nobody here uses the room. Most of the time the task waits, so the work is on the heap.
+    pub(crate) async fn run(mut self: Box<Self>) {
         loop {
             if Instant::now() >= self.next_check {
-                self.remove_abandoned().await;
+                Box::pin(self.remove_abandoned()).await;
             }
             let search_at = self.search.as_ref().map(|(at, _)| *at);
             let wake_at = search_at.unwrap_or_else(|| Instant::now() + IDLE_MAX);
             match timeout_at(wake_at, self.events.recv()).await {
-                Ok(Some(QueuedEvent { event, work })) => {
-                    self.handle(event).await;
+                Ok(Some(queued)) => {
+                    let work = queued.work;
+                    Box::pin(self.handle(queued.event)).await;
                     if self.has_no_room() && self.shared.relays.end(&self.room, &self.events) {
                         return;
                     }
                     drop(work);
                 }
                 Ok(None) => return,
-                Err(_) if search_at.is_some() => self.find_owner().await,
+                Err(_) if search_at.is_some() => Box::pin(self.find_owner()).await,
                 Err(_) if self.is_unused() && self.shared.relays.end(&self.room, &self.events) => return,
-                Err(_) => {}
+                Err(_) => self.waiting.shrink_to_fit(),
             }
         }
     }

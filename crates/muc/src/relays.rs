@@ -21,6 +21,18 @@ pub(crate) struct QueuedEvent<T> {
     pub(crate) work: WorkGuard,
 }
 
+/// Events for a task. They are boxed, because a channel keeps room for up to 128 of them.
+pub(crate) type Events<T> = UnboundedReceiver<Box<QueuedEvent<T>>>;
+/// Sender of [`Events`].
+pub(crate) type EventSender<T> = UnboundedSender<Box<QueuedEvent<T>>>;
+
+impl<T> QueuedEvent<T> {
+    pub(crate) fn new(cx: &Context, event: T) -> Box<Self> {
+        let work = cx.begin_work();
+        Box::new(Self { event, work })
+    }
+}
+
 /// Event for a relay.
 pub(crate) enum RelayEvent {
     /// A stanza of a client, or of the server in its name.
@@ -70,7 +82,7 @@ impl ClientStanza {
 pub(crate) struct Relays(Mutex<HashMap<Jid, Entry>>);
 
 struct Entry {
-    events: UnboundedSender<QueuedEvent<RelayEvent>>,
+    events: EventSender<RelayEvent>,
     queue: Queue,
 }
 
@@ -129,7 +141,7 @@ impl Relays {
     }
 
     /// Removes a relay that ends. Returns false if it has got another event in the meantime.
-    pub(crate) fn end(&self, room: &Jid, events: &UnboundedReceiver<QueuedEvent<RelayEvent>>) -> bool {
+    pub(crate) fn end(&self, room: &Jid, events: &Events<RelayEvent>) -> bool {
         let mut relays = self.0.lock();
         let is_unused = events.is_empty();
         if is_unused {
@@ -151,7 +163,7 @@ fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
     // `Queue` bounds the stanzas in the channel, and all other events answer them or are rare.
     let (events, receiver) = unbounded_channel();
     let relay = Relay::new(cx.clone(), Arc::clone(shared), room.clone(), receiver);
-    tokio::spawn(relay.run());
+    tokio::spawn(Box::new(relay).run());
     Entry {
         events,
         queue: Queue::of_room(),
@@ -160,11 +172,7 @@ fn start(cx: &Context, shared: &Arc<Shared>, room: &Jid) -> Entry {
 
 impl Entry {
     fn send(&self, cx: &Context, event: RelayEvent) {
-        let queued = QueuedEvent {
-            event,
-            work: cx.begin_work(),
-        };
         // A relay ends only after it was removed, or by a panic.
-        let _ = self.events.send(queued);
+        let _ = self.events.send(QueuedEvent::new(cx, event));
     }
 }

@@ -32,7 +32,7 @@ use protocol::Jid;
 use router::{Context, WorkGuard};
 use storage::{GroupAffiliations, RoomNumber, StorageError};
 use tokio::{
-    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+    sync::mpsc::{UnboundedSender, unbounded_channel},
     time::{Instant, sleep, sleep_until},
 };
 
@@ -48,7 +48,7 @@ use crate::{
     ownership::RoomClaim,
     persist,
     record::Record,
-    relays::{QueuedEvent, RelayEvent},
+    relays::{EventSender, Events, QueuedEvent, RelayEvent},
     service::Shared,
     state::RoomState,
     visits::Visits,
@@ -85,14 +85,14 @@ pub(crate) enum RoomEvent {
 }
 
 /// Sends events to a room on this node.
-pub(crate) struct RoomHandle(UnboundedSender<QueuedEvent<RoomEvent>>);
+pub(crate) struct RoomHandle(EventSender<RoomEvent>);
 
 /// A room that this node runs.
 pub(crate) struct Room {
     cx: Context,
     shared: Arc<Shared>,
     claim: Box<dyn RoomClaim>,
-    events: UnboundedReceiver<QueuedEvent<RoomEvent>>,
+    events: Events<RoomEvent>,
     state: RoomState,
     /// `None` while the room does not exist.
     number: Option<RoomNumber>,
@@ -132,11 +132,7 @@ pub(crate) struct Room {
 impl RoomHandle {
     /// Returns false if the room has ended.
     pub(crate) fn send(&self, cx: &Context, event: RoomEvent) -> bool {
-        let queued = QueuedEvent {
-            event,
-            work: cx.begin_work(),
-        };
-        self.0.send(queued).is_ok()
+        self.0.send(QueuedEvent::new(cx, event)).is_ok()
     }
 
     /// Whether the task takes no more events.
@@ -176,12 +172,13 @@ impl Room {
             open_at: Instant::now() + LOCKED_MAX,
             is_stopped: false,
         };
-        tokio::spawn(room.run(cx.begin_work()));
+        tokio::spawn(Box::new(room).run(cx.begin_work()));
         RoomHandle(sender)
     }
 
-    async fn run(mut self, starting: WorkGuard) {
-        self.load().await;
+    /// Most of the time the task waits, so the work is on the heap.
+    async fn run(mut self: Box<Self>, starting: WorkGuard) {
+        Box::pin(self.load()).await;
         self.limit_messages();
         // The database may have been unavailable for long.
         if self.may_act().await {
@@ -194,7 +191,7 @@ impl Room {
                 () = self.claim.lost() => {}
                 () = sleep_until(self.next_tick) => {
                     self.next_tick = Instant::now() + TICK;
-                    self.tick().await;
+                    Box::pin(self.tick()).await;
                     if self.is_over() {
                         break;
                     }
@@ -205,15 +202,16 @@ impl Room {
                     }
                 }
                 queued = self.events.recv() => {
-                    let Some(QueuedEvent { event, work }) = queued else { break };
-                    self.handle(event).await;
+                    let Some(queued) = queued else { break };
+                    let work = queued.work;
+                    Box::pin(self.handle(queued.event)).await;
                     if self.is_over() {
-                        return self.end(Some(work)).await;
+                        return Box::pin(self.end(Some(work))).await;
                     }
                 }
             }
         }
-        self.end(None).await;
+        Box::pin(self.end(None)).await;
     }
 
     /// Whether this task has nothing more to do.
@@ -340,7 +338,7 @@ impl Room {
     }
 
     /// Releases the room, and informs all nodes. `_work` ends after that.
-    async fn end(self, _work: Option<WorkGuard>) {
+    async fn end(self: Box<Self>, _work: Option<WorkGuard>) {
         let Self {
             cx,
             shared,
@@ -348,7 +346,7 @@ impl Room {
             events,
             state,
             ..
-        } = self;
+        } = *self;
         // Nodes send the requests again that are still in the queue. So all nodes are informed, not only those that the
         // room knows.
         drop(events);

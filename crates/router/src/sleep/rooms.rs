@@ -43,7 +43,7 @@ pub(super) struct EnteredRoom {
     /// The room, with the nickname.
     #[serde(serialize_with = "entry::write", deserialize_with = "entry::read")]
     occupant: Jid,
-    /// Content of the client's last presence for the room, and the `<x/>` with which it has entered.
+    /// Content of the client's last presence for the room, and the `<x/>` with its password.
     #[serde(serialize_with = "write_children", deserialize_with = "read_children")]
     presence: Box<[Child]>,
     standing: Standing,
@@ -285,7 +285,8 @@ impl EnteredRoom {
     fn set_presence(&mut self, presence: &Stanza) {
         let is_entry = |child: &&Child| child.is("x", ns::MUC);
         let entry = presence.children.iter().chain(&self.presence).find(is_entry);
-        let entry = entry.filter(|entry| entry.bytes().len() <= PRESENCE_BYTES_MAX);
+        let has_password = |entry: &Child| entry.to_element().find("password", ns::MUC).is_some();
+        let entry = entry.filter(|entry| entry.bytes().len() <= PRESENCE_BYTES_MAX && has_password(entry));
         let is_small = presence.size() <= PRESENCE_BYTES_MAX;
         let others = presence.children.iter().filter(|child| is_small && !is_entry(child));
         self.presence = others.chain(entry).cloned().collect();
