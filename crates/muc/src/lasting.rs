@@ -7,6 +7,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
+    mem,
     sync::Arc,
     time::Duration,
 };
@@ -33,6 +34,8 @@ const PRESENCE_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct Lasting {
     /// Sessions of this server among them.
     sessions: BTreeSet<Jid>,
+    /// Those that were added since the last comparison with the rows.
+    added: BTreeSet<Jid>,
     /// Those that no node has now, with the time at which they leave.
     awaited: BTreeMap<Jid, Instant>,
     /// The room that the rows belong to.
@@ -99,7 +102,7 @@ impl Lasting {
     /// Notes that a session in the room has a record.
     pub(crate) fn add_session(&mut self, session: &Jid) {
         if self.sessions.insert(session.clone()) {
-            self.compared = None;
+            self.added.insert(session.clone());
         }
     }
 
@@ -133,7 +136,7 @@ impl Lasting {
     /// Begins to write what has changed, unless a write is under way.
     pub(crate) fn store(&mut self, cx: &Context, store: &OccupantStore, room: RoomNumber, state: &RoomState) {
         if self.number.replace(room) != Some(room) {
-            (self.rows, self.writing) = (BTreeMap::new(), None);
+            (self.rows, self.writing, self.compared) = (BTreeMap::new(), None, None);
         }
         let password = state.config.required_password();
         if self.writing.is_none() && self.password.as_deref() != password {
@@ -142,19 +145,18 @@ impl Lasting {
         }
         let is_due = self.presence_due.is_none_or(|due| due <= Instant::now());
         let is_compared = (self.compared.as_ref()).is_some_and(|compared| Arc::ptr_eq(compared, &state.occupants));
-        if self.writing.is_some() || is_compared && !is_due {
+        if self.writing.is_some() || is_compared && self.added.is_empty() && !is_due {
             return;
         }
         if is_due {
             self.presence_due = Some(Instant::now() + PRESENCE_INTERVAL);
         }
-        self.compared = Some(Arc::clone(&state.occupants));
-        self.sessions.retain(|session| state.occupants.of(session).is_some());
-        self.awaited.retain(|session, _| self.sessions.contains(session));
-        // Otherwise one stranger who comes and goes would have all rows written and deleted each time.
-        let has_remote = state.occupants.iter().any(|occupant| is_remote(cx, &occupant.user));
-        self.has_all_rows = has_remote || self.has_all_rows && !is_due;
-        let rows = self.changed_rows(cx, state, is_due);
+        let devices = self.take_devices_to_compare(cx, &state.occupants, is_due);
+        for left in devices.iter().filter(|device| state.occupants.of(device).is_none()) {
+            self.sessions.remove(left);
+            self.awaited.remove(left);
+        }
+        let rows = self.changed_rows(cx, state, devices, is_due);
         if rows.is_empty() {
             return;
         }
@@ -194,34 +196,57 @@ impl Lasting {
         is_stored
     }
 
-    /// Rows that are not as they should be. `None` for those that have to be deleted.
-    fn changed_rows(&self, cx: &Context, state: &RoomState, with_presence: bool) -> Vec<(Jid, Option<Row>)> {
-        let has_row = |jid: &Jid| self.has_all_rows || self.sessions.contains(jid);
-        let left = self.rows.keys();
-        let left = left.filter(|jid| !has_row(jid) || state.occupants.of(jid).is_none());
-        let mut changed: Vec<_> = left.map(|jid| (jid.clone(), None)).collect();
-        for occupant in state.occupants.iter() {
-            for jid in occupant.devices.iter().map(|it| &it.jid).filter(|jid| has_row(jid)) {
-                let is_session = self.sessions.contains(jid);
-                let is_lasting = is_session || is_remote(cx, jid);
-                let stored = self.rows.get(jid).and_then(Option::as_ref);
-                let stored = stored.filter(|stored| stored.is_lasting == is_lasting);
-                if stored.is_some_and(|stored| Arc::ptr_eq(&stored.occupant, occupant)) {
-                    continue;
+    /// Devices whose rows may be out of date. In a large room these are few, unless a comparison of all is due.
+    fn take_devices_to_compare(&mut self, cx: &Context, occupants: &Arc<Occupants>, is_due: bool) -> BTreeSet<Jid> {
+        let all = || occupants.devices().map(|(_, device)| device.jid.clone());
+        let mut devices = mem::take(&mut self.added);
+        match self.compared.replace(Arc::clone(occupants)).filter(|_| !is_due) {
+            Some(before) => {
+                let changes = occupants.changes_since(&before).into_iter();
+                let changed = changes.flat_map(|(old, new)| old.into_iter().chain(new));
+                devices.extend(changed.flat_map(|occupant| occupant.jids()));
+            }
+            None => devices.extend(all().chain(self.rows.keys().chain(&self.sessions).cloned())),
+        }
+        let has_remote = (devices.iter()).any(|device| is_remote(cx, device) && occupants.of(device).is_some());
+        if has_remote && !self.has_all_rows {
+            devices.extend(all());
+        }
+        // Otherwise one stranger who comes and goes would have all rows written and deleted each time.
+        self.has_all_rows = has_remote || self.has_all_rows && !is_due;
+        devices
+    }
+
+    /// Rows of these devices that are not as they should be. `None` for those that have to be deleted.
+    fn changed_rows(
+        &self,
+        cx: &Context,
+        state: &RoomState,
+        devices: BTreeSet<Jid>,
+        with_presence: bool,
+    ) -> Vec<(Jid, Option<Row>)> {
+        let mut changed = Vec::new();
+        for jid in devices {
+            let is_session = self.sessions.contains(&jid);
+            let Some(occupant) = state.occupants.of(&jid).filter(|_| is_session || self.has_all_rows) else {
+                if self.rows.contains_key(&jid) {
+                    changed.push((jid, None));
                 }
-                let row = Row {
-                    occupant: Arc::clone(occupant),
-                    affiliation: state.affiliations.of(jid),
-                    is_lasting,
-                };
-                // An adopted session enters again with its presence, which must be no news to the others.
-                let is_same = |stored: &Row| {
-                    stored.has_position_of(&row)
-                        && (!is_session && !with_presence || stored.presence(jid) == row.presence(jid))
-                };
-                if !stored.is_some_and(is_same) {
-                    changed.push((jid.clone(), Some(row)));
-                }
+                continue;
+            };
+            let row = Row {
+                occupant: Arc::clone(occupant),
+                affiliation: state.affiliations.of(&jid),
+                is_lasting: is_session || is_remote(cx, &jid),
+            };
+            // An adopted session enters again with its presence, which must be no news to the others.
+            let is_same = |stored: &Row| {
+                stored.is_lasting == row.is_lasting
+                    && stored.has_position_of(&row)
+                    && (!is_session && !with_presence || stored.presence(&jid) == row.presence(&jid))
+            };
+            if !self.rows.get(&jid).and_then(Option::as_ref).is_some_and(is_same) {
+                changed.push((jid, Some(row)));
             }
         }
         changed
