@@ -84,6 +84,7 @@ const PAGES: &[(&str, &str)] = &[
     ("tokens", "/tokens"),
     ("lockouts", "/lockouts"),
     ("database", "/database"),
+    ("jobs", "/jobs"),
     ("logs", "/logs"),
     ("logs-older", "/logs?before=5"),
     ("audit", "/audit"),

@@ -107,3 +107,16 @@ pub(crate) fn setup_token(home: &Home) -> Result<String> {
     let token = log.lines().find_map(|line| Some(line.split_once("/setup?token=")?.1));
     Ok(token.context("the terminal shows no token")?.to_owned())
 }
+
+/// Waits until a condition holds.
+pub(crate) fn eventually(mut condition: impl FnMut() -> bool) -> Result<()> {
+    let began = Instant::now();
+    while !condition() {
+        ensure!(
+            began.elapsed() < TIMEOUT,
+            "the condition was not met within {TIMEOUT:?}"
+        );
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    Ok(())
+}

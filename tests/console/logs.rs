@@ -2,7 +2,6 @@
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::json;
@@ -259,8 +258,10 @@ async fn log_lines_appear_live_and_can_be_paused() -> Result<()> {
     browser.click("[data-pause]").await?;
     browser.until("Continue").await?;
     say("mailto:two@example.org");
-    // Longer than a live line needs to appear.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // A second stream shows when the server has sent the line.
+    let until_sent = "const [done] = arguments, url = document.querySelector('script[data-events]').dataset.events; \
+        new EventSource(url).addEventListener('lines', (event) => event.data.includes('two@example.org') && done());";
+    browser.page.execute_async(until_sent, Vec::new()).await?;
     let shown = browser
         .page
         .execute("return document.querySelector('.log').textContent", Vec::new())

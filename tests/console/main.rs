@@ -73,6 +73,7 @@ mod health_warnings;
 mod hosts;
 mod invitations;
 mod invite_page;
+mod jobs;
 mod keyboard;
 mod languages;
 mod login;

@@ -188,6 +188,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("POST", "/lockouts/clear", OWNER),
     ("GET", "/database", SERVER),
     ("POST", "/database/backup", OWNER),
+    ("GET", "/jobs", SERVER),
     ("GET", "/logs", SERVER),
     ("GET", "/logs/events", SERVER),
     ("GET", "/logs/download", SERVER),

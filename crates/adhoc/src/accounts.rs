@@ -1,6 +1,9 @@
 //! XEP-0133 §4.1, §4.7: adding an account, and changing its password.
 
-use ops::{OpsError, VcardEdit};
+use ops::{
+    OpsError,
+    accounts::{AddAccount, SetPassword, SetVcard, VcardFields},
+};
 use protocol::xep::{
     commands::Note,
     data_forms::{Field, FieldKind, Form},
@@ -46,13 +49,24 @@ pub(super) async fn ask_new(caller: Caller, _: Filled) -> Result<Form, OpsError>
 pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let jid = account_of(&filled)?;
     let password = password_of(last(&filled)?)?;
-    let allows_lookalike = matches!(last(&filled)?.get(LOOKALIKE), Some("1" | "true"));
-    let accounts = caller.services.accounts.allowing_lookalikes(allows_lookalike);
-    accounts.add(&caller.actor, &jid, &password).await?;
+    let allow_lookalike = matches!(last(&filled)?.get(LOOKALIKE), Some("1" | "true"));
+    caller
+        .call(AddAccount {
+            jid: jid.clone(),
+            password,
+            allow_lookalike,
+            is_administrator: false,
+        })
+        .await?;
     let mut report = Report::note(format!("{jid} was created."));
     let card = card_of(last(&filled)?);
-    if card != VcardEdit::default()
-        && let Err(error) = accounts.set_card(&caller.actor, &jid, &card).await
+    if card != VcardFields::default()
+        && let Err(error) = caller
+            .call(SetVcard {
+                jid: jid.clone(),
+                body: card,
+            })
+            .await
     {
         let text = format!("The name and e-mail address were not stored: {error}");
         report.notes.push(Note::error(text));
@@ -61,13 +75,13 @@ pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsErr
 }
 
 /// The vCard with the name and e-mail address in the form.
-fn card_of(form: &Form) -> VcardEdit {
+fn card_of(form: &Form) -> VcardFields {
     let text = |var| form.get(var).unwrap_or_default().trim().to_owned();
     let full_name = format!("{} {}", text("given_name"), text("surname"));
-    VcardEdit {
+    VcardFields {
         full_name: full_name.trim().to_owned(),
         email: text("email"),
-        ..VcardEdit::default()
+        ..VcardFields::default()
     }
 }
 
@@ -87,10 +101,12 @@ pub(super) async fn set_password(caller: Caller, filled: Filled) -> Result<Repor
     let jid = account_of(&filled)?;
     let password = password_of(last(&filled)?)?;
     let closed = caller
-        .services
-        .accounts
-        .set_password(&caller.actor, &jid, &password)
-        .await?;
+        .call(SetPassword {
+            jid: jid.clone(),
+            password,
+        })
+        .await?
+        .closed_sessions;
     Ok(Report::note(format!(
         "The password of {jid} was changed, {}.",
         counted(closed, "session ends", "sessions end")

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use ops::{OpsError, Role};
+use ops::{
+    OpsError,
+    access::{GrantRole, ListAdministrators, RevokeRole, RoleName},
+};
 use protocol::{
     Jid,
     xep::data_forms::{Field, FieldKind, Form},
@@ -34,14 +37,19 @@ pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
         return Err(OpsError::Field(text!("at least one owner must remain")));
     }
     let owners = owners(&caller).await?;
-    let administrators = &caller.services.administrators;
     let mut done = Vec::new();
     for jid in wanted.difference(&owners) {
-        let granted = administrators.grant(&caller.actor, jid, &Role::Owner).await;
+        let granted = caller
+            .call(GrantRole {
+                jid: jid.clone(),
+                role: RoleName::Owner,
+                host: None,
+            })
+            .await;
         done.push((jid.clone(), granted.map(|()| "is now an owner".to_owned())));
     }
     for jid in owners.difference(&wanted) {
-        let revoked = administrators.revoke(&caller.actor, jid).await;
+        let revoked = caller.call(RevokeRole { jid: jid.to_owned() }).await;
         done.push((
             jid.clone(),
             revoked.map(|()| "is no longer an administrator".to_owned()),
@@ -54,9 +62,9 @@ pub(super) async fn edit(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
 }
 
 async fn owners(caller: &Caller) -> Result<BTreeSet<String>, OpsError> {
-    let all = caller.services.administrators.list(&caller.actor).await?.into_iter();
+    let all = caller.call(ListAdministrators {}).await?.administrators.into_iter();
     Ok(all
-        .filter(|administrator| administrator.role == Role::Owner)
+        .filter(|administrator| administrator.role == RoleName::Owner)
         .map(|administrator| administrator.jid)
         .collect())
 }

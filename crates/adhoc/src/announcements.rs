@@ -1,6 +1,6 @@
 //! XEP-0133 §4.23: a message to all users of the host who are online.
 
-use ops::{Announcement, Audience, OpsError};
+use ops::{OpsError, sessions::Announce};
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 use text::counted;
 
@@ -21,13 +21,12 @@ pub(super) async fn ask(_: Caller, _: Vec<Form>) -> Result<Form, OpsError> {
 }
 
 pub(super) async fn send(caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
-    let announcement = Announcement {
-        audience: Audience::Host(caller.host.clone()),
-        is_headline: true,
-        subject: String::new(),
-        body: text_of(last(&filled)?, "announcement"),
+    let announcement = Announce {
+        host: Some(caller.host.clone()),
+        text: text_of(last(&filled)?, "announcement"),
+        ..Announce::default()
     };
-    let reached = caller.services.sessions.announce(&caller.actor, announcement).await?;
+    let reached = caller.call(announcement).await?;
     let sessions = counted(reached.sessions, "session has", "sessions have");
     let mut report = Report::note(format!("{sessions} received the message."));
     report.notes.extend(silent(&reached.silent));

@@ -143,7 +143,7 @@ async fn advance(
             };
             return Ok(Some(response.to_element()));
         }
-        match command.act(caller.clone(), filled).await {
+        match command.run(caller.clone(), filled).await {
             Ok(report) => {
                 let response = Response {
                     notes: report.notes,

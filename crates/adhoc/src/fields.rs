@@ -1,6 +1,6 @@
 //! Form fields of XEP-0133, and reading their values.
 
-use ops::{OpsError, Password};
+use ops::{OpsError, accounts::Password, sessions::Silent};
 use protocol::{
     ns,
     xep::{
@@ -8,7 +8,7 @@ use protocol::{
         data_forms::{Field, FieldKind, Form, FormKind},
     },
 };
-use text::{Text, text};
+use text::text;
 
 use super::table::Report;
 
@@ -79,8 +79,8 @@ pub(super) fn text_of(form: &Form, var: &str) -> String {
 }
 
 /// Notes about servers that did not answer.
-pub(super) fn silent(servers: &[(u64, Text)]) -> impl Iterator<Item = Note> {
-    let note = |(node, why): &(u64, Text)| Note::error(format!("server {node} does not answer: {why}"));
+pub(super) fn silent(servers: &[Silent]) -> impl Iterator<Item = Note> {
+    let note = |Silent { node, reason }: &Silent| Note::error(format!("server {node} does not answer: {reason}"));
     servers.iter().map(note)
 }
 

@@ -1,6 +1,9 @@
 //! XEP-0133 §4.24–4.28: the message of the day, and the welcome message. Both are system properties.
 
-use ops::{OpsError, ValueScope};
+use ops::{
+    OpsError,
+    properties::{SetProperty, ShowProperty, UnsetProperty, ValueScope},
+};
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 use text::text;
 
@@ -71,7 +74,7 @@ fn message(var: &str, present: &str) -> Field {
 }
 
 async fn present(caller: &Caller, name: &str) -> Result<String, OpsError> {
-    let property = caller.services.properties.get(&caller.actor, name).await?;
+    let property = caller.call(ShowProperty { name: name.to_owned() }).await?;
     Ok(property.value.to_string())
 }
 
@@ -79,13 +82,17 @@ async fn set(caller: &Caller, name: &str, text: &str) -> Result<(), OpsError> {
     if text.trim().is_empty() {
         return Err(OpsError::Field(text!("the text is empty: write something")));
     }
-    let properties = &caller.services.properties;
-    properties.set(&caller.actor, ValueScope::Cluster, name, text).await?;
+    caller.call(SetProperty::of(name, text)).await?;
     Ok(())
 }
 
 async fn delete(caller: &Caller, name: &str) -> Result<(), OpsError> {
-    let properties = &caller.services.properties;
-    properties.unset(&caller.actor, ValueScope::Cluster, name).await?;
+    caller
+        .call(UnsetProperty {
+            name: name.to_owned(),
+            scope: ValueScope::Cluster,
+            confirmed: true,
+        })
+        .await?;
     Ok(())
 }

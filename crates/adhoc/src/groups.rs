@@ -1,7 +1,10 @@
 //! Adding and removing group members, by administrators of the server or the group. XEP-0133 has no commands for this;
 //! the nodes and fields are those of Openfire, which clients know.
 
-use ops::{Actor, GroupPage, OpsError, PAGE_MAX, Role};
+use ops::{
+    Actor, OpsError, PAGE_MAX, Page, Role,
+    groups::{AddMembers, ListGroups, RemoveMember},
+};
 use protocol::xep::{
     commands::Note,
     data_forms::{Field, FieldKind, Form},
@@ -34,16 +37,14 @@ pub(super) async fn ask_removed(caller: Caller, _: Filled) -> Result<Form, OpsEr
 pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let (group, members) = (group(&filled)?, members(&filled)?);
     let added = caller
-        .services
-        .groups
-        .add_members(&caller.actor, &caller.host, &group, &members.join("\n"))
+        .call(AddMembers::of_lines(&caller.host, &group, &members.join("\n")))
         .await?;
     let mut notes = vec![Note::info(format!(
         "added: {}; there already: {}",
         added.added, added.already
     ))];
     let refused = added.refused.into_iter();
-    notes.extend(refused.map(|line| Note::error(format!("{}: {}", line.text, line.why))));
+    notes.extend(refused.map(|line| Note::error(format!("{}: {}", line.jid, line.reason))));
     Ok(Report { notes, form: None })
 }
 
@@ -51,8 +52,13 @@ pub(super) async fn remove(caller: Caller, filled: Filled) -> Result<Report, Ops
     let (group, members) = (group(&filled)?, members(&filled)?);
     let mut done = Vec::new();
     for member in members {
-        let groups = &caller.services.groups;
-        let removed = groups.remove_member(&caller.actor, &caller.host, &group, &member).await;
+        let removed = caller
+            .call(RemoveMember {
+                host: caller.host.clone(),
+                group: group.clone(),
+                jid: member.clone(),
+            })
+            .await;
         done.push((member, removed.map(|()| "removed".to_owned())));
     }
     report(done)
@@ -70,21 +76,20 @@ async fn ask(caller: &Caller, title: &str) -> Result<Form, OpsError> {
 
 /// Names of the groups whose members the caller may change.
 async fn names(caller: &Caller) -> Result<Vec<String>, OpsError> {
-    let groups = &caller.services.groups;
     if let Actor::Account {
         jid,
         role: Role::GroupAdmin,
         ..
     } = &caller.actor
     {
-        return groups.administered(jid).await;
+        return caller.services.administered_groups(jid).await;
     }
-    let page = GroupPage {
-        host: caller.host.clone(),
-        limit: PAGE_MAX,
-        ..GroupPage::default()
+    let request = ListGroups {
+        host: Some(caller.host.clone()),
+        text: String::new(),
+        page: Page::first(PAGE_MAX),
     };
-    let (found, _) = groups.list(&caller.actor, &page).await?;
+    let found = caller.call(request).await?.groups;
     Ok(found.into_iter().map(|group| group.name).collect())
 }
 

@@ -1,6 +1,9 @@
 //! XEP-0401: links for new contacts, which every user can make, and for new accounts, which need an administrator.
 
-use ops::{Actor, InvitationLinks, NewInvitation, OpsError};
+use ops::{
+    Actor, OpsError,
+    invitations::{CreateInvitation, CreatedInvitation, InviteContact},
+};
 use protocol::{
     ns,
     xep::{
@@ -19,7 +22,7 @@ const DAYS: u32 = 7;
 
 /// §5.1.
 pub(super) async fn invite(caller: Caller, _: Filled) -> Result<Report, OpsError> {
-    let links = caller.services.invitations.invite_contact(&caller.actor).await?;
+    let links = caller.call(InviteContact).await?;
     Ok(report(links))
 }
 
@@ -36,7 +39,7 @@ pub(super) async fn ask_new(_: Caller, _: Filled) -> Result<Form, OpsError> {
 /// §5.4.
 pub(super) async fn make(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let form = last(&filled)?;
-    let new = NewInvitation {
+    let new = CreateInvitation {
         host: caller.host.clone(),
         name: form.get("username").unwrap_or_default().to_owned(),
         contact: match form.get_bool("roster-subscription") {
@@ -44,10 +47,10 @@ pub(super) async fn make(caller: Caller, filled: Filled) -> Result<Report, OpsEr
             _ => String::new(),
         },
         groups: Vec::new(),
-        uses: 1,
-        days: DAYS,
+        uses: Some(1),
+        days: Some(DAYS),
     };
-    let links = caller.services.invitations.make(&caller.actor, &new).await?;
+    let links = caller.call(new).await?;
     Ok(report(links))
 }
 
@@ -61,12 +64,12 @@ fn contact(caller: &Caller) -> Result<String, OpsError> {
     }
 }
 
-fn report(links: InvitationLinks) -> Report {
+fn report(links: CreatedInvitation) -> Report {
     let field = |name: &str, label: &str| Field::new(name, FieldKind::TextSingle).label(label);
     let form = Form::of_type(FormKind::Result, ns::INVITATION)
         .title("Invitation")
         .field(field("uri", "Address for chat apps").values_from(links.uri))
         .field(field("landing-url", "Link to send").value(links.page))
-        .field(field("expire", "Valid until").value(format_micros(links.expires_at)));
+        .field(field("expire", "Valid until").value(format_micros(links.expires_at.as_microsecond())));
     Report::form(form)
 }

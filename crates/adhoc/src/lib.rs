@@ -1,5 +1,5 @@
 //! XEP-0050: Ad-Hoc Commands, and XEP-0133: Service Administration. Administrators manage the server from their chat
-//! client, with the same functions of `ops` and the same permissions as in the console. Administrators of a group add
+//! client, with the same operations and the same permissions as in the console. Administrators of a group add
 //! and remove its members. All users can invite contacts (XEP-0401), and decide about the messages of strangers.
 //!
 //! | to find | look in |
@@ -32,10 +32,7 @@ mod table;
 
 use std::sync::Arc;
 
-use ops::{
-    Accounts, Actor, Administrators, Blocklist, Clustering, Groups, Invitations, Logins, OpsError, Properties, Role,
-    Rooms, Sessions,
-};
+use ops::{Actor, Operation, OpsError, Role, Services};
 use parking_lot::RwLock;
 use protocol::{
     Condition, Jid, StanzaError, ns,
@@ -47,36 +44,11 @@ use proofs::Proofs;
 use running::Running;
 use table::Command;
 
-/// Functions of `ops` that the commands use.
-#[derive(Clone)]
-pub struct Services {
-    /// Accounts.
-    pub accounts: Accounts,
-    /// Administrators and their roles.
-    pub administrators: Administrators,
-    /// The block list of the server.
-    pub blocklist: Blocklist,
-    /// The cluster, and this server in it.
-    pub clustering: Clustering,
-    /// Groups.
-    pub groups: Groups,
-    /// Invitations.
-    pub invitations: Invitations,
-    /// Allowed networks, and second factors of administrators.
-    pub logins: Logins,
-    /// System properties.
-    pub properties: Properties,
-    /// Chat rooms.
-    pub rooms: Rooms,
-    /// Sessions.
-    pub sessions: Sessions,
-}
-
 /// The feature that runs commands.
 #[derive(Default)]
 pub struct Commands {
     /// Set after the start, because `ops` needs the router, which needs all features first.
-    services: RwLock<Option<Services>>,
+    services: RwLock<Option<Arc<Services>>>,
     running: Running,
     proofs: Proofs,
 }
@@ -84,7 +56,7 @@ pub struct Commands {
 /// The sender of a command, with its permissions.
 #[derive(Clone)]
 struct Caller {
-    services: Services,
+    services: Arc<Services>,
     actor: Actor,
     /// Number of the chat session.
     session: u64,
@@ -94,9 +66,16 @@ struct Caller {
     host: String,
 }
 
+impl Caller {
+    /// Runs an operation for the sender.
+    async fn call<O: Operation>(&self, request: O) -> Result<O::Output, OpsError> {
+        self.services.call(&self.actor, request).await
+    }
+}
+
 impl Commands {
     /// Enables the commands.
-    pub fn serve(&self, services: Services) {
+    pub fn serve(&self, services: Arc<Services>) {
         *self.services.write() = Some(services);
     }
 
@@ -116,7 +95,7 @@ impl Commands {
             return Err(Condition::Forbidden.into());
         }
         let address = session.address().ip();
-        let actor = services.administrators.actor(&session.account.jid, address).await;
+        let actor = services.administrator(&session.account.jid, address).await;
         // RFC 6120 §10.3.3: without a recipient, it is for the sender's own account.
         let at = request.stanza.to.clone().unwrap_or_else(|| session.account.jid.clone());
         let actor = match actor.map_err(|error| failed(&error))? {
@@ -142,8 +121,7 @@ impl Commands {
 async fn user(services: &Services, session: &Session, at: &Jid) -> Result<Actor, StanzaError> {
     let jid = session.account.jid.to_bare();
     let groups = services
-        .groups
-        .administered(&jid)
+        .administered_groups(&jid)
         .await
         .map_err(|error| failed(&error))?;
     let role = match (groups.is_empty(), at.local()) {

@@ -1,7 +1,11 @@
 //! XEP-0133 §4.9, §4.13, §4.14, §4.18, §4.19: data, numbers and lists of accounts. Those of online users are in
 //! `online`.
 
-use ops::{OpsError, Page, cut_page};
+use ops::{
+    OpsError, Page,
+    accounts::{CountAccounts, CountLockedAccounts, ListAccounts, ListLockedAccounts, ShowAccount},
+    cut_page,
+};
 use protocol::xep::{
     commands::Note,
     data_forms::{Field, FieldKind, Form},
@@ -32,8 +36,8 @@ pub(super) async fn ask_last_login(_: Caller, _: Filled) -> Result<Form, OpsErro
 pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let mut rows = Vec::new();
     for jid in accounts_of(&filled)? {
-        let account = caller.services.accounts.get(&caller.actor, &jid).await?;
-        let time = account.last_login.map(format_micros);
+        let account = caller.call(ShowAccount { jid: jid.clone() }).await?;
+        let time = account.last_login.map(|time| format_micros(time.as_microsecond()));
         rows.push((account.jid, time));
     }
     let fields = |jid: &str, time: &Option<String>| {
@@ -70,14 +74,21 @@ pub(super) async fn last_login(caller: Caller, filled: Filled) -> Result<Report,
 
 /// §4.13.
 pub(super) async fn registered_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
-    let count = caller.services.accounts.count(&caller.actor, &caller.host).await?;
+    let count = caller
+        .call(CountAccounts {
+            host: caller.host.clone(),
+        })
+        .await?;
     Ok(number("registeredusersnum", "Users", count))
 }
 
 /// §4.14.
 pub(super) async fn disabled_count(caller: Caller, _: Filled) -> Result<Report, OpsError> {
-    let accounts = &caller.services.accounts;
-    let count = accounts.count_locked(&caller.actor, &caller.host).await?;
+    let count = caller
+        .call(CountLockedAccounts {
+            host: caller.host.clone(),
+        })
+        .await?;
     Ok(number("disabledusersnum", "Locked users", count))
 }
 
@@ -94,21 +105,25 @@ pub(super) async fn ask_length(_: Caller, _: Filled) -> Result<Form, OpsError> {
 
 /// §4.18.
 pub(super) async fn registered(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let page = Page {
+    let request = ListAccounts {
         host: Some(caller.host.clone()),
-        limit: max_items(&filled)?,
-        ..Page::default()
+        page: Page::first(max_items(&filled)?),
+        ..ListAccounts::default()
     };
-    let (found, next) = caller.services.accounts.list_on(&caller.actor, &page).await?;
-    let found = found.into_iter().map(|account| account.jid).collect();
-    Ok(jids("registereduserjids", "Users", found, next.is_some()))
+    let page = caller.call(request).await?;
+    let found = page.accounts.into_iter().map(|account| account.jid).collect();
+    Ok(jids("registereduserjids", "Users", found, page.next.is_some()))
 }
 
 /// §4.19.
 pub(super) async fn disabled(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let most = max_items(&filled)?;
-    let accounts = &caller.services.accounts;
-    let mut found = accounts.locked(&caller.actor, &caller.host, most + 1).await?;
+    let mut found = caller
+        .call(ListLockedAccounts {
+            host: caller.host.clone(),
+            limit: most + 1,
+        })
+        .await?;
     let has_more = cut_page(&mut found, most).is_some();
     Ok(jids("disableduserjids", "Locked users", found, has_more))
 }

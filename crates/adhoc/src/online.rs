@@ -1,11 +1,14 @@
 //! XEP-0133 §4.10, §4.15–4.17, §4.20–4.22: statistics, numbers and lists of online users.
 
-use std::{
-    net::SocketAddr,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::net::SocketAddr;
 
-use ops::{OpsError, PAGE_MAX, SessionFilter, SessionInfo, cut_page};
+use jiff::Timestamp;
+use ops::{
+    OpsError, PAGE_MAX,
+    accounts::{CountContacts, ShowAccount},
+    cut_page,
+    sessions::{FilterSessions, SessionFilter, SessionInfo},
+};
 use protocol::xep::{
     commands::Note,
     data_forms::{Field, FieldKind, Form},
@@ -47,18 +50,17 @@ pub(super) async fn ask_stats(_: Caller, _: Filled) -> Result<Form, OpsError> {
 /// §4.10, without the number of logins per minute, which nobody counts.
 pub(super) async fn stats(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let jid = account_of(&filled)?;
-    let (services, actor) = (&caller.services, &caller.actor);
-    let account = services.accounts.get(actor, &jid).await?.jid;
-    let contacts = services.accounts.count_contacts(actor, &account).await?;
+    let account = caller.call(ShowAccount { jid: jid.clone() }).await?.jid;
+    let contacts = caller.call(CountContacts { jid: account.clone() }).await?;
     let filter = SessionFilter {
         text: format!("{account}/"),
         limit: PAGE_MAX,
         ..SessionFilter::default()
     };
-    let found = services.sessions.everywhere(actor, &filter).await;
-    let own = found.sessions.iter().map(|on| &on.session);
+    let found = caller.call(FilterSessions { node: None, filter }).await?;
+    let own = found.sessions.iter().map(|session| &session.info);
     let own: Vec<&SessionInfo> = own.filter(|session| bare(session) == account).collect();
-    let now = now_micros();
+    let now = Timestamp::now();
     let form = result_form()
         .field(Field::new("accountjid", FieldKind::JidSingle).value(account.clone()))
         .field(
@@ -153,14 +155,19 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
     };
     let (mut found, mut read) = (OnlineUsers::default(), 0);
     loop {
-        let page = caller.services.sessions.everywhere(&caller.actor, &filter).await;
+        let page = caller
+            .call(FilterSessions {
+                node: None,
+                filter: filter.clone(),
+            })
+            .await?;
         found.notes = silent(&page.silent).collect();
         read += page.sessions.len();
-        for on in &page.sessions {
-            found.add(&on.session);
+        for session in &page.sessions {
+            found.add(&session.info);
         }
-        match page.sessions.last().filter(|_| page.has_more) {
-            Some(last) if read < SESSIONS_MAX => filter.after.clone_from(&last.session.jid),
+        match page.sessions.last().filter(|_| page.next.is_some()) {
+            Some(last) if read < SESSIONS_MAX => filter.after.clone_from(&last.info.jid),
             Some(_) => {
                 let text = format!("There are {} sessions. Only the first {read} were read.", page.total);
                 found.notes.push(Note::error(text));
@@ -209,14 +216,8 @@ fn address(session: &SessionInfo) -> String {
 }
 
 /// Stanzas per second from the client since its login.
-fn rate(session: &SessionInfo, now_micros: i64) -> f64 {
-    let micros = now_micros.saturating_sub(session.bound_at).max(1_000_000);
-    session.stanzas_in as f64 * 1_000_000.0 / micros as f64
-}
-
-fn now_micros() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+fn rate(session: &SessionInfo, now: Timestamp) -> f64 {
+    session.stanzas_in as f64 / now.duration_since(session.bound_at).as_secs_f64().max(1.0)
 }
 
 #[cfg(test)]

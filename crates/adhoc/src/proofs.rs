@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use ops::{LoginError, Needs, OpsError, Role};
+use ops::{Needs, OpsError, Role, logins::LoginError};
 use parking_lot::Mutex;
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 

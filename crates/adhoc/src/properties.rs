@@ -1,6 +1,9 @@
 //! Setting a system property, in two steps: the name, then the value.
 
-use ops::{Applies, OpsError, PropertyInfo, ValueScope};
+use ops::{
+    OpsError,
+    properties::{ListProperties, Property, SetProperty, ShowProperty},
+};
 use protocol::xep::data_forms::{Field, FieldKind, Form, FormKind};
 use text::text;
 
@@ -15,7 +18,7 @@ pub(super) async fn ask(caller: Caller, filled: Vec<Form>) -> Result<Form, OpsEr
 
 async fn ask_which(caller: &Caller) -> Result<Form, OpsError> {
     let which = Field::new("name", FieldKind::ListSingle).label("Property").required();
-    let all = caller.services.properties.list(&caller.actor).await?;
+    let all = caller.call(ListProperties::default()).await?.properties;
     let which = all
         .iter()
         .fold(which, |field, property| field.option(&property.name, &property.name));
@@ -23,13 +26,17 @@ async fn ask_which(caller: &Caller) -> Result<Form, OpsError> {
 }
 
 async fn ask_value(caller: &Caller, first: &Form) -> Result<Form, OpsError> {
-    let property = caller.services.properties.get(&caller.actor, name(first)).await?;
+    let property = caller
+        .call(ShowProperty {
+            name: name(first).to_owned(),
+        })
+        .await?;
     let value = Field::new("value", FieldKind::TextSingle)
         .label(&format!("Value: {}", property.allowed))
         .value(property.value.to_string());
     Ok(Form::new(FormKind::Form)
         .title(&property.name)
-        .instruction(&property.doc.to_string())
+        .instruction(&property.description.to_string())
         .field(value))
 }
 
@@ -37,10 +44,7 @@ pub(super) async fn set(caller: Caller, filled: Vec<Form>) -> Result<Report, Ops
     let (Some(first), Some(value)) = (filled.first(), filled.last().and_then(|form| form.get("value"))) else {
         return Err(OpsError::Field(text!("enter a value")));
     };
-    let properties = &caller.services.properties;
-    let set = properties
-        .set(&caller.actor, ValueScope::Cluster, name(first), value)
-        .await?;
+    let set = caller.call(SetProperty::of(name(first), value)).await?;
     Ok(Report::note(confirmation(&set)))
 }
 
@@ -48,10 +52,10 @@ fn name(form: &Form) -> &str {
     form.get("name").unwrap_or_default()
 }
 
-fn confirmation(property: &PropertyInfo) -> String {
-    let when = match property.applies {
-        Applies::Live => "",
-        Applies::Restart => " It takes effect after a restart.",
+fn confirmation(property: &Property) -> String {
+    let when = match property.needs_restart {
+        true => " It takes effect after a restart.",
+        false => "",
     };
     format!("{} is now {}.{when}", property.name, property.value)
 }

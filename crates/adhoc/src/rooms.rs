@@ -1,8 +1,12 @@
 //! Creating and deleting chat rooms. XEP-0133 has no commands for this; the first one has the node and the fields of
 //! Openfire, which clients know.
 
-use ops::{NewRoom, OpsError, RoomChange};
+use ops::{
+    OpsError,
+    rooms::{CreateRoom, DestroyRoom, ListRoomDomains},
+};
 use protocol::xep::data_forms::{Field, FieldKind, Form};
+use std::collections::BTreeMap;
 use text::text;
 
 use super::{
@@ -32,22 +36,26 @@ pub(super) async fn ask_new(_: Caller, _: Filled) -> Result<Form, OpsError> {
 }
 
 pub(super) async fn create(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let (rooms, form) = (&caller.services.rooms, last(&filled)?);
-    let domains = rooms.domains(&caller.actor, Some(&caller.host)).await?;
+    let form = last(&filled)?;
+    let domains = caller
+        .call(ListRoomDomains {
+            host: Some(caller.host.clone()),
+        })
+        .await?;
     let Some(domain) = domains.first() else {
         return Err(OpsError::Field(text!("{host} has no chat rooms", host = caller.host)));
     };
-    let room = NewRoom {
+    let room = CreateRoom {
         jid: format!("{}@{domain}", form.get("roomname").unwrap_or_default().trim()),
         owner: caller.actor.to_string(),
         settings: settings(form)?,
     };
-    rooms.create(&caller.actor, &room).await?;
+    let room = caller.call(room).await?;
     Ok(Report::note(format!("{} was created.", room.jid)))
 }
 
 /// The settings in the form.
-fn settings(form: &Form) -> Result<Vec<RoomChange>, OpsError> {
+fn settings(form: &Form) -> Result<BTreeMap<String, Vec<String>>, OpsError> {
     password_of(form)?;
     let password = form.get("password").filter(|password| !password.is_empty());
     let settings = [
@@ -55,12 +63,7 @@ fn settings(form: &Form) -> Result<Vec<RoomChange>, OpsError> {
         ("muc#roomconfig_passwordprotectedroom", password.map(|_| "1")),
         ("muc#roomconfig_roomsecret", password),
     ];
-    let change = |(name, value): (&str, Option<&str>)| {
-        Some(RoomChange {
-            name: name.to_owned(),
-            values: vec![value?.to_owned()],
-        })
-    };
+    let change = |(name, value): (&str, Option<&str>)| Some((name.to_owned(), vec![value?.to_owned()]));
     Ok(settings.into_iter().filter_map(change).collect())
 }
 
@@ -75,7 +78,12 @@ pub(super) async fn ask_deleted(_: Caller, _: Filled) -> Result<Form, OpsError> 
 pub(super) async fn delete(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
     let form = last(&filled)?;
     let [room, reason, alternate] = ["room", "reason", "alternate"].map(|var| form.get(var).unwrap_or_default());
-    let rooms = &caller.services.rooms;
-    rooms.destroy(&caller.actor, room, reason, alternate).await?;
+    caller
+        .call(DestroyRoom {
+            room: room.to_owned(),
+            reason: reason.to_owned(),
+            alternate: alternate.to_owned(),
+        })
+        .await?;
     Ok(Report::note(format!("{room} was deleted.")))
 }

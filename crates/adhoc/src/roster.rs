@@ -1,6 +1,9 @@
 //! XEP-0133 §4.8: the roster of a user.
 
-use ops::{ContactInfo, ContactPage, OpsError, PAGE_MAX};
+use ops::{
+    OpsError, PAGE_MAX, Page,
+    accounts::{Contact, ContactPage, ListContacts},
+};
 use protocol::{
     Element, ns,
     xep::{
@@ -26,12 +29,12 @@ pub(super) async fn show(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
     let [jid] = jids.as_slice() else {
         return Err(OpsError::Field(text!("enter one address only")));
     };
-    let page = ContactPage {
-        limit: PAGE_MAX,
-        ..ContactPage::default()
+    let request = ListContacts {
+        jid: jid.clone(),
+        text: String::new(),
+        page: Page::first(PAGE_MAX),
     };
-    let accounts = &caller.services.accounts;
-    let (mut contacts, next) = accounts.contacts(&caller.actor, jid, &page).await?;
+    let ContactPage { mut contacts, next } = caller.call(request).await?;
     contacts.retain(|contact| contact.is_listed);
     let form = result_form()
         .field(
@@ -55,7 +58,7 @@ pub(super) async fn show(caller: Caller, filled: Vec<Form>) -> Result<Report, Op
     })
 }
 
-fn line(contact: &ContactInfo) -> String {
+fn line(contact: &Contact) -> String {
     let name = match contact.name.as_str() {
         "" => String::new(),
         name => format!(" ({name})"),
@@ -63,7 +66,7 @@ fn line(contact: &ContactInfo) -> String {
     format!("{}{name}: {}", contact.jid, contact.subscription)
 }
 
-fn item(contact: &ContactInfo) -> Element {
+fn item(contact: &Contact) -> Element {
     let groups = contact.groups.iter().chain(&contact.shared_by);
     Element::new("item", ns::ROSTER)
         .attr("jid", &contact.jid)

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use ops::{AfterDrain, Announcement, Audience, OpsError};
+use ops::{
+    OpsError,
+    cluster::{AfterDrain, DrainNode, RestartNode, ShowCluster},
+    sessions::Announce,
+};
 use protocol::xep::data_forms::{Field, FieldKind, Form};
 use text::text;
 
@@ -59,20 +63,18 @@ async fn end(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report
     let secs = delay_of(form)?;
     let node = own_node(&caller).await?;
     let body = text_of(form, "announcement");
-    let act = match then {
+    let verb = match then {
         AfterDrain::Stop => "stops",
         AfterDrain::Restart => "restarts",
     };
-    let mut report = Report::note(format!("The server {act} in {secs} seconds."));
+    let mut report = Report::note(format!("The server {verb} in {secs} seconds."));
     if !body.trim().is_empty() {
-        let announcement = Announcement {
-            audience: Audience::Server(node),
-            is_headline: true,
-            subject: String::new(),
-            body,
+        let announcement = Announce {
+            node: Some(node),
+            text: body,
+            ..Announce::default()
         };
-        let sessions = &caller.services.sessions;
-        let reached = sessions.announce(&caller.actor, announcement).await?;
+        let reached = caller.call(announcement).await?;
         report.notes.extend(silent(&reached.silent));
     }
     tokio::spawn(async move {
@@ -85,19 +87,18 @@ async fn end(caller: Caller, filled: &[Form], then: AfterDrain) -> Result<Report
 }
 
 async fn end_now(caller: &Caller, then: AfterDrain) -> Result<(), OpsError> {
-    let clustering = &caller.services.clustering;
     // The number may have changed during the delay.
     let node = own_node(caller).await?.to_string();
     match then {
-        AfterDrain::Stop => clustering.drain(&caller.actor, &node).await?,
-        AfterDrain::Restart => clustering.restart(&caller.actor, &node).await?,
+        AfterDrain::Stop => caller.call(DrainNode { node }).await?,
+        AfterDrain::Restart => caller.call(RestartNode { node }).await?,
     };
     Ok(())
 }
 
 /// Node number of this server.
 async fn own_node(caller: &Caller) -> Result<u64, OpsError> {
-    let status = caller.services.clustering.status(&caller.actor).await?;
+    let status = caller.call(ShowCluster {}).await?;
     status.node.ok_or(OpsError::NoServer)
 }
 

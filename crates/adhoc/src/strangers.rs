@@ -1,10 +1,10 @@
 //! Commands of every user: the policy for messages of strangers, and the messages that are held.
 
-use ops::{HeldContent, OpsError, StrangerPolicy, parse_stranger_policy};
-use protocol::xep::{
-    data_forms::{Field, FieldKind, Form, FormKind},
-    datetime::format_micros,
+use ops::{
+    OpsError, StrangerPolicy,
+    accounts::{Held, HeldMessage, parse_stranger_policy},
 };
+use protocol::xep::data_forms::{Field, FieldKind, Form, FormKind};
 use text::{counted, text};
 
 use super::{Caller, fields::last, table::Report};
@@ -19,7 +19,7 @@ const ALL: &str = "all senders";
 const SHOWN_CHARS_MAX: usize = 1_000;
 
 pub(super) async fn ask_policy(caller: Caller, _: Filled) -> Result<Form, OpsError> {
-    let info = caller.services.accounts.own_held(&caller.actor).await?.info().await?;
+    let info = Held::own(&caller.services, &caller.actor).await?.strangers().await?;
     let field = Field::new("policy", FieldKind::ListSingle)
         .label("Messages of people who are not your contacts")
         .required()
@@ -37,23 +37,23 @@ pub(super) async fn set_policy(caller: Caller, filled: Filled) -> Result<Report,
         AS_HOST => None,
         name => Some(parse_stranger_policy(name)?),
     };
-    let held = caller.services.accounts.own_held(&caller.actor).await?;
+    let held = Held::own(&caller.services, &caller.actor).await?;
     held.set_policy(policy).await?;
     Ok(Report::note("Your choice is saved."))
 }
 
 /// Asks for a sender, then shows the sender's messages and asks what to do with them.
 pub(super) async fn ask_held(caller: Caller, filled: Filled) -> Result<Form, OpsError> {
-    let held = caller.services.accounts.own_held(&caller.actor).await?;
+    let held = Held::own(&caller.services, &caller.actor).await?;
     let mut form = Form::new(FormKind::Form).title("Held messages");
     if filled.is_empty() {
-        let senders = held.info().await?.senders;
+        let senders = held.strangers().await?.senders;
         if senders.is_empty() {
             return Err(OpsError::Refused(text!("no messages are held for you")));
         }
         let mut field = Field::new("sender", FieldKind::ListSingle).label("Sender").required();
         for sender in &senders {
-            field = field.option(&format!("{} ({})", sender.peer, sender.messages), &sender.peer);
+            field = field.option(&format!("{} ({})", sender.jid, sender.messages), &sender.jid);
         }
         return Ok(form.field(field.option("All senders, without reading", ALL)));
     }
@@ -73,7 +73,7 @@ pub(super) async fn ask_held(caller: Caller, filled: Filled) -> Result<Form, Ops
 }
 
 pub(super) async fn decide(caller: Caller, filled: Filled) -> Result<Report, OpsError> {
-    let held = caller.services.accounts.own_held(&caller.actor).await?;
+    let held = Held::own(&caller.services, &caller.actor).await?;
     let messages = |count: u64| counted(count, "message", "messages");
     Ok(Report::note(match last(&filled)?.get("action") {
         Some("keep") => "The messages stay held.".to_owned(),
@@ -97,7 +97,7 @@ fn sender(filled: &[Form]) -> Option<&str> {
 }
 
 /// A message in one line, as a fixed field needs it (XEP-0004 §3.3).
-fn line(message: &HeldContent) -> String {
+fn line(message: &HeldMessage) -> String {
     let text = match (&message.room, &message.body) {
         (Some(room), _) => format!("Invitation to the room {room}"),
         (None, Some(body)) => body.clone(),
@@ -106,8 +106,7 @@ fn line(message: &HeldContent) -> String {
     let shown: String = text.chars().take(SHOWN_CHARS_MAX).collect();
     let cut = if shown.len() < text.len() { "…" } else { "" };
     let shown = shown.replace(char::is_control, " ");
-    let time = format_micros(message.at - message.at.rem_euclid(1_000_000));
-    format!("{}: {shown}{cut}", time.replace('T', " ").replace('Z', " UTC"))
+    format!("{}: {shown}{cut}", message.at.strftime("%F %T UTC"))
 }
 
 fn label(policy: StrangerPolicy) -> &'static str {

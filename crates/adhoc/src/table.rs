@@ -2,7 +2,21 @@
 
 use std::pin::Pin;
 
-use ops::{Lock, Needs, OpsError};
+use ops::{
+    Needs, Operation, OpsError,
+    abuse::BlockAll,
+    access::GrantRole,
+    accounts::{
+        AddAccount, CountAccounts, CountLockedAccounts, DeleteAccount, Held, ListAccounts, ListContacts,
+        ListLockedAccounts, LockAccount, SetPassword, ShowAccount, UnlockAccount,
+    },
+    cluster::{DrainNode, RestartNode},
+    groups::{AddMembers, RemoveMember},
+    invitations::{CreateInvitation, InviteContact},
+    properties::{SetProperty, UnsetProperty},
+    rooms::{CreateRoom, DestroyRoom},
+    sessions::{Announce, CloseSessions, FilterSessions},
+};
 use protocol::xep::{commands::Note, data_forms::Form};
 use router::BoxFuture;
 use text::counted;
@@ -19,7 +33,7 @@ pub(super) struct Command {
     pub(super) node: &'static str,
     /// Name shown to users.
     pub(super) name: &'static str,
-    /// Role that is needed to run it.
+    /// Role that is needed to run it: that of its operation.
     pub(super) needs: Needs,
     /// Number of forms to fill in.
     pub(super) steps: usize,
@@ -31,14 +45,14 @@ enum Work {
     /// Functions of its own: for the next form, given the submitted ones, and for the operation.
     Own {
         form: fn(Caller, Vec<Form>) -> BoxFuture<Result<Form, OpsError>>,
-        act: fn(Caller, Vec<Form>) -> BoxFuture<Result<Report, OpsError>>,
+        run: fn(Caller, Vec<Form>) -> BoxFuture<Result<Report, OpsError>>,
     },
     /// One form for several accounts, with this instruction, and an operation for each of them.
-    EachAccount { instruction: &'static str, act: AccountAct },
+    EachAccount { instruction: &'static str, run: ForAccount },
 }
 
 /// An operation for one account. Returns a text about its result.
-type AccountAct =
+type ForAccount =
     for<'a> fn(&'a Caller, &'a str) -> Pin<Box<dyn Future<Output = Result<String, OpsError>> + Send + 'a>>;
 
 impl Command {
@@ -51,14 +65,14 @@ impl Command {
     }
 
     /// Runs the command with all submitted forms.
-    pub(super) async fn act(&self, caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
-        let act = match self.work {
-            Work::Own { act, .. } => return act(caller, filled).await,
-            Work::EachAccount { act, .. } => act,
+    pub(super) async fn run(&self, caller: Caller, filled: Vec<Form>) -> Result<Report, OpsError> {
+        let run = match self.work {
+            Work::Own { run, .. } => return run(caller, filled).await,
+            Work::EachAccount { run, .. } => run,
         };
         let mut done = Vec::new();
         for jid in accounts_of(&filled)? {
-            let result = act(&caller, &jid).await;
+            let result = run(&caller, &jid).await;
             done.push((jid, result));
         }
         report(done)
@@ -99,28 +113,33 @@ pub(super) fn find(node: &str) -> Option<&'static Command> {
 pub(super) const GET_PASSWORD: &str = "http://jabber.org/protocol/admin#get-user-password";
 
 macro_rules! command {
-    ($node:literal, $name:literal, $needs:ident, $steps:literal, $form:path, $act:path) => {
+    ($node:literal, $name:literal, $operation:ident, $steps:literal, $form:path, $run:path) => {
         Command {
             node: $node,
             name: $name,
-            needs: Needs::$needs,
+            needs: $operation::NEEDS,
             steps: $steps,
             work: Work::Own {
                 form: |caller, filled| Box::pin($form(caller, filled)),
-                act: |caller, filled| Box::pin($act(caller, filled)),
+                run: |caller, filled| Box::pin($run(caller, filled)),
             },
         }
     };
 }
 
 /// A command that does the same with each account in its form.
-const fn each_account(node: &'static str, name: &'static str, instruction: &'static str, act: AccountAct) -> Command {
+const fn each_account<O: Operation>(
+    node: &'static str,
+    name: &'static str,
+    instruction: &'static str,
+    run: ForAccount,
+) -> Command {
     Command {
         node,
         name,
-        needs: Needs::Change,
+        needs: O::NEEDS,
         steps: 1,
-        work: Work::EachAccount { instruction, act },
+        work: Work::EachAccount { instruction, run },
     }
 }
 
@@ -131,56 +150,56 @@ const REASON: &str = "closed by an operator";
 /// those of Hearth.
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[Command] = &[
-    command!("http://jabber.org/protocol/admin#add-user", "Add a user", Change, 1, accounts::ask_new, accounts::add),
-    each_account("http://jabber.org/protocol/admin#delete-user", "Delete users", "All their data is deleted too. This cannot be undone.",
-        |by, jid| Box::pin(async move { by.services.accounts.delete(&by.actor, jid).await.map(|_| "deleted".to_owned()) })),
-    each_account("http://jabber.org/protocol/admin#disable-user", "Lock users", "Their sessions end, and they cannot log in until they are unlocked.",
+    command!("http://jabber.org/protocol/admin#add-user", "Add a user", AddAccount, 1, accounts::ask_new, accounts::add),
+    each_account::<DeleteAccount>("http://jabber.org/protocol/admin#delete-user", "Delete users", "All their data is deleted too. This cannot be undone.",
+        |by, jid| Box::pin(async move { by.call(DeleteAccount { jid: jid.to_owned() }).await.map(|_| "deleted".to_owned()) })),
+    each_account::<LockAccount>("http://jabber.org/protocol/admin#disable-user", "Lock users", "Their sessions end, and they cannot log in until they are unlocked.",
         |by, jid| Box::pin(async move {
-            let closed = by.services.accounts.lock(&by.actor, jid, &Lock::default()).await?;
+            let closed = by.call(LockAccount { jid: jid.to_owned(), ..LockAccount::default() }).await?.closed_sessions;
             Ok(format!("locked, {}", counted(closed, "session ends", "sessions end")))
         })),
-    each_account("http://jabber.org/protocol/admin#reenable-user", "Unlock users", "They can log in again.",
-        |by, jid| Box::pin(async move { by.services.accounts.unlock(&by.actor, jid).await.map(|()| "unlocked".to_owned()) })),
-    each_account("http://jabber.org/protocol/admin#end-user-session", "End sessions of users",
+    each_account::<UnlockAccount>("http://jabber.org/protocol/admin#reenable-user", "Unlock users", "They can log in again.",
+        |by, jid| Box::pin(async move { by.call(UnlockAccount { jid: jid.to_owned() }).await.map(|()| "unlocked".to_owned()) })),
+    each_account::<CloseSessions>("http://jabber.org/protocol/admin#end-user-session", "End sessions of users",
         "An address with a resource ends one session, an address without one ends all sessions of the user.",
         |by, jid| Box::pin(async move {
-            let closed = by.services.sessions.close(&by.actor, jid, REASON).await?;
+            let closed = by.call(CloseSessions { jid: jid.to_owned(), reason: REASON.to_owned() }).await?.closed_sessions;
             Ok(counted(closed, "session ends", "sessions end"))
         })),
-    command!("http://jabber.org/protocol/admin#change-user-password", "Change a user's password", Change, 1, accounts::ask_password, accounts::set_password),
-    command!("http://jabber.org/protocol/admin#get-user-roster", "Roster of a user", Login, 1, roster::ask, roster::show),
-    command!("http://jabber.org/protocol/admin#get-user-lastlogin", "Last login of users", Login, 1, lists::ask_last_login, lists::last_login),
-    command!("http://jabber.org/protocol/admin#user-stats", "Sessions of a user", Login, 1, online::ask_stats, online::stats),
-    command!("http://jabber.org/protocol/admin#edit-blacklist", "Block list", Owner, 1, domains::ask_blocked, domains::set_blocked),
-    command!("http://jabber.org/protocol/admin#edit-whitelist", "Allowed domains", Owner, 1, domains::ask_allowed, domains::set_allowed),
-    command!("http://jabber.org/protocol/admin#get-registered-users-num", "Number of users", Login, 0, lists::no_form, lists::registered_count),
-    command!("http://jabber.org/protocol/admin#get-disabled-users-num", "Number of locked users", Login, 0, lists::no_form, lists::disabled_count),
-    command!("http://jabber.org/protocol/admin#get-online-users-num", "Number of online users", Login, 0, lists::no_form, online::online_count),
-    command!("http://jabber.org/protocol/admin#get-active-users-num", "Number of active users", Login, 0, lists::no_form, online::active_count),
-    command!("http://jabber.org/protocol/admin#get-idle-users-num", "Number of idle users", Login, 0, lists::no_form, online::idle_count),
-    command!("http://jabber.org/protocol/admin#get-registered-users-list", "Users", Login, 1, lists::ask_length, lists::registered),
-    command!("http://jabber.org/protocol/admin#get-disabled-users-list", "Locked users", Login, 1, lists::ask_length, lists::disabled),
-    command!("http://jabber.org/protocol/admin#get-online-users-list", "Online users", Login, 1, lists::ask_length, online::online),
-    command!("http://jabber.org/protocol/admin#get-active-users", "Active users", Login, 1, lists::ask_length, online::active),
-    command!("http://jabber.org/protocol/admin#get-idle-users", "Idle users", Login, 1, lists::ask_length, online::idle),
-    command!("http://jabber.org/protocol/admin#announce", "Send an announcement", Change, 1, announcements::ask, announcements::send),
-    command!("http://jabber.org/protocol/admin#set-motd", "Set the message of the day", Owner, 1, greetings::ask_new_motd, greetings::set_motd),
-    command!("http://jabber.org/protocol/admin#edit-motd", "Change the message of the day", Owner, 1, greetings::ask_motd, greetings::set_motd),
-    command!("http://jabber.org/protocol/admin#delete-motd", "Delete the message of the day", Owner, 0, lists::no_form, greetings::delete_motd),
-    command!("http://jabber.org/protocol/admin#set-welcome", "Set the welcome message", Owner, 1, greetings::ask_welcome, greetings::set_welcome),
-    command!("http://jabber.org/protocol/admin#delete-welcome", "Delete the welcome message", Owner, 0, lists::no_form, greetings::delete_welcome),
-    command!("http://jabber.org/protocol/admin#edit-admin", "Owners of this server", Owner, 1, administrators::ask, administrators::edit),
-    command!("http://jabber.org/protocol/admin#restart", "Restart the server", Owner, 1, shutdown::ask_restart, shutdown::restart),
-    command!("http://jabber.org/protocol/admin#shutdown", "Stop the server", Owner, 1, shutdown::ask_stop, shutdown::stop),
-    command!("http://jabber.org/protocol/admin#add-group-members", "Add members to a group", Members, 1, groups::ask_added, groups::add),
-    command!("http://jabber.org/protocol/admin#delete-group-members", "Remove members from a group", Members, 1, groups::ask_removed, groups::remove),
-    command!("http://jabber.org/protocol/admin#create-muc-room", "Create a chat room", Change, 1, rooms::ask_new, rooms::create),
-    command!("urn:xmpp:invite#invite", "Invite a contact", Account, 0, lists::no_form, invitations::invite),
-    command!("urn:xmpp:invite#create-account", "Invite a new user", Change, 1, invitations::ask_new, invitations::make),
-    command!("urn:hearth:commands#strangers", "Messages of strangers", Account, 1, strangers::ask_policy, strangers::set_policy),
-    command!("urn:hearth:commands#held", "Held messages", Account, 2, strangers::ask_held, strangers::decide),
-    command!("urn:hearth:commands#delete-room", "Delete a chat room", Change, 1, rooms::ask_deleted, rooms::delete),
-    command!("urn:hearth:commands#set-property", "Set a system property", Owner, 2, properties::ask, properties::set),
+    command!("http://jabber.org/protocol/admin#change-user-password", "Change a user's password", SetPassword, 1, accounts::ask_password, accounts::set_password),
+    command!("http://jabber.org/protocol/admin#get-user-roster", "Roster of a user", ListContacts, 1, roster::ask, roster::show),
+    command!("http://jabber.org/protocol/admin#get-user-lastlogin", "Last login of users", ShowAccount, 1, lists::ask_last_login, lists::last_login),
+    command!("http://jabber.org/protocol/admin#user-stats", "Sessions of a user", FilterSessions, 1, online::ask_stats, online::stats),
+    command!("http://jabber.org/protocol/admin#edit-blacklist", "Block list", BlockAll, 1, domains::ask_blocked, domains::set_blocked),
+    command!("http://jabber.org/protocol/admin#edit-whitelist", "Allowed domains", SetProperty, 1, domains::ask_allowed, domains::set_allowed),
+    command!("http://jabber.org/protocol/admin#get-registered-users-num", "Number of users", CountAccounts, 0, lists::no_form, lists::registered_count),
+    command!("http://jabber.org/protocol/admin#get-disabled-users-num", "Number of locked users", CountLockedAccounts, 0, lists::no_form, lists::disabled_count),
+    command!("http://jabber.org/protocol/admin#get-online-users-num", "Number of online users", FilterSessions, 0, lists::no_form, online::online_count),
+    command!("http://jabber.org/protocol/admin#get-active-users-num", "Number of active users", FilterSessions, 0, lists::no_form, online::active_count),
+    command!("http://jabber.org/protocol/admin#get-idle-users-num", "Number of idle users", FilterSessions, 0, lists::no_form, online::idle_count),
+    command!("http://jabber.org/protocol/admin#get-registered-users-list", "Users", ListAccounts, 1, lists::ask_length, lists::registered),
+    command!("http://jabber.org/protocol/admin#get-disabled-users-list", "Locked users", ListLockedAccounts, 1, lists::ask_length, lists::disabled),
+    command!("http://jabber.org/protocol/admin#get-online-users-list", "Online users", FilterSessions, 1, lists::ask_length, online::online),
+    command!("http://jabber.org/protocol/admin#get-active-users", "Active users", FilterSessions, 1, lists::ask_length, online::active),
+    command!("http://jabber.org/protocol/admin#get-idle-users", "Idle users", FilterSessions, 1, lists::ask_length, online::idle),
+    command!("http://jabber.org/protocol/admin#announce", "Send an announcement", Announce, 1, announcements::ask, announcements::send),
+    command!("http://jabber.org/protocol/admin#set-motd", "Set the message of the day", SetProperty, 1, greetings::ask_new_motd, greetings::set_motd),
+    command!("http://jabber.org/protocol/admin#edit-motd", "Change the message of the day", SetProperty, 1, greetings::ask_motd, greetings::set_motd),
+    command!("http://jabber.org/protocol/admin#delete-motd", "Delete the message of the day", UnsetProperty, 0, lists::no_form, greetings::delete_motd),
+    command!("http://jabber.org/protocol/admin#set-welcome", "Set the welcome message", SetProperty, 1, greetings::ask_welcome, greetings::set_welcome),
+    command!("http://jabber.org/protocol/admin#delete-welcome", "Delete the welcome message", UnsetProperty, 0, lists::no_form, greetings::delete_welcome),
+    command!("http://jabber.org/protocol/admin#edit-admin", "Owners of this server", GrantRole, 1, administrators::ask, administrators::edit),
+    command!("http://jabber.org/protocol/admin#restart", "Restart the server", RestartNode, 1, shutdown::ask_restart, shutdown::restart),
+    command!("http://jabber.org/protocol/admin#shutdown", "Stop the server", DrainNode, 1, shutdown::ask_stop, shutdown::stop),
+    command!("http://jabber.org/protocol/admin#add-group-members", "Add members to a group", AddMembers, 1, groups::ask_added, groups::add),
+    command!("http://jabber.org/protocol/admin#delete-group-members", "Remove members from a group", RemoveMember, 1, groups::ask_removed, groups::remove),
+    command!("http://jabber.org/protocol/admin#create-muc-room", "Create a chat room", CreateRoom, 1, rooms::ask_new, rooms::create),
+    command!("urn:xmpp:invite#invite", "Invite a contact", InviteContact, 0, lists::no_form, invitations::invite),
+    command!("urn:xmpp:invite#create-account", "Invite a new user", CreateInvitation, 1, invitations::ask_new, invitations::make),
+    command!("urn:hearth:commands#strangers", "Messages of strangers", Held, 1, strangers::ask_policy, strangers::set_policy),
+    command!("urn:hearth:commands#held", "Held messages", Held, 2, strangers::ask_held, strangers::decide),
+    command!("urn:hearth:commands#delete-room", "Delete a chat room", DestroyRoom, 1, rooms::ask_deleted, rooms::delete),
+    command!("urn:hearth:commands#set-property", "Set a system property", SetProperty, 2, properties::ask, properties::set),
 ];
 
 #[cfg(test)]

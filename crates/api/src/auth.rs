@@ -1,4 +1,4 @@
-//! Authentication by bearer token, and the role check of each route. Only the API description and the control socket
+//! Authentication by bearer token. Only the API description and the control socket
 //! need no token. Handlers find the caller as an [`Actor`] in the request.
 
 use axum::{
@@ -9,11 +9,10 @@ use axum::{
         HeaderMap, HeaderValue, Method, StatusCode,
         header::{AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE},
     },
-    middleware::{Next, from_fn, from_fn_with_state},
+    middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
-    routing::MethodRouter,
 };
-use ops::{Actor, Needs, TokenError};
+use ops::{Actor, access::TokenError};
 use tokio_util::task::TaskTracker;
 
 use crate::{Api, ListenerScope, middleware, problem::Problem};
@@ -26,13 +25,6 @@ pub(crate) fn require_caller(routes: Router<Api>, api: &Api) -> Router {
     routes
         .layer(from_fn_with_state(api.clone(), authenticate))
         .with_state(api.clone())
-}
-
-/// Requires a role for a route.
-pub(crate) fn require_role(route: MethodRouter<Api>, needs: Needs) -> MethodRouter<Api> {
-    route.route_layer(from_fn(move |request: Request, next: Next| {
-        check_role(needs, request, next)
-    }))
 }
 
 async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> Response {
@@ -51,7 +43,7 @@ async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> R
             "Send a token: Authorization: Bearer …",
         );
     };
-    match api.services.tokens.find(token, client).await {
+    match api.services.token_actor(token, client).await {
         Ok(actor) => run(&api, actor, request, next).await,
         Err(error @ TokenError::Wrong) => {
             let challenge = HeaderValue::from_static("Bearer realm=\"hearth\", error=\"invalid_token\"");
@@ -101,17 +93,6 @@ async fn run(api: &Api, actor: Actor, mut request: Request, next: Next) -> Respo
 async fn run_change(changes: &TaskTracker, change: impl Future<Output = Response> + Send + 'static) -> Response {
     let done = changes.spawn(change).await;
     done.unwrap_or_else(|_| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR).into_response())
-}
-
-async fn check_role(needs: Needs, request: Request, next: Next) -> Response {
-    match request.extensions().get::<Actor>() {
-        Some(actor) if needs.allows(actor.role()) => next.run(request).await,
-        Some(actor) => {
-            let why = format!("{actor} ({}) may not do this.", actor.role());
-            Problem::new(StatusCode::FORBIDDEN, &why).into_response()
-        }
-        None => Problem::failed(StatusCode::INTERNAL_SERVER_ERROR).into_response(),
-    }
 }
 
 /// Turns an error message into a sentence: capital letter, full stop.

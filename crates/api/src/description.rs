@@ -1,149 +1,210 @@
-//! The OpenAPI 3.1 description, generated from the route table and the doc comments of the handlers.
+//! The OpenAPI 3.1 description, generated from the operations and the comments of their types.
 
-use utoipa::{
-    PartialSchema, ToSchema,
-    openapi::{
-        ComponentsBuilder, ContentBuilder, Info, OpenApi, OpenApiBuilder, Ref, RefOr, ResponseBuilder, ServerBuilder,
-        path::{Operation, PathItem},
-        security::{HttpAuthScheme, HttpBuilder, SecurityRequirement, SecurityScheme},
-    },
+use ops::Success;
+use serde_json::{Map, Value, json};
+use utoipa::PartialSchema as _;
+
+use crate::{
+    endpoint::{Content, Endpoint, Endpoints},
+    fields::Field,
+    problem::{self, Problem},
+    request::WHOLE_BODY,
 };
-
-use crate::{problem, problem::Problem, routes};
 
 const ABOUT: &str = "The functions of the admin console, for programs. Every request needs a token, which an \
                      owner creates: `Authorization: Bearer …`. Every change is in the audit log, as \"token NAME \
                      of ADMINISTRATOR\". Lists have pages: for the next page, send the value of `next` as \
                      `after`. Errors are problem details (RFC 9457).";
 
-/// Builds the description of all routes.
+/// Builds the description of all endpoints.
 #[must_use]
-pub fn description() -> OpenApi {
-    let bearer = HttpBuilder::new().scheme(HttpAuthScheme::Bearer).build();
-    let mut components = ComponentsBuilder::new()
-        .security_scheme("token", SecurityScheme::Http(bearer))
-        .schema(Problem::name(), Problem::schema());
-    let mut info = Info::new("Hearth", env!("CARGO_PKG_VERSION"));
-    info.description = Some(ABOUT.to_owned());
-    let mut api = OpenApiBuilder::new().info(info).build();
-    for route in routes::all() {
-        components = components.schemas_from_iter(route.schemas);
-        for (path, item) in route.paths.paths {
-            match api.paths.paths.get_mut(&path) {
-                Some(known) => known.merge_operations(item),
-                None => {
-                    api.paths.paths.insert(path, item);
-                }
-            }
-        }
-    }
-    for (path, item) in &mut api.paths.paths {
-        for (method, operation) in operations(item) {
-            operation.operation_id = Some(operation_id(method, path));
-            add_problem_response(operation);
-        }
-    }
-    api.components = Some(components.build());
-    api.servers = Some(vec![ServerBuilder::new().url("/api/v1").build()]);
-    api.security = Some(vec![SecurityRequirement::new("token", Vec::<String>::new())]);
-    api
-}
-
-/// The operations of a path, each with its method.
-fn operations(item: &mut PathItem) -> impl Iterator<Item = (&'static str, &mut Operation)> {
-    let methods = [
-        ("get", &mut item.get),
-        ("put", &mut item.put),
-        ("post", &mut item.post),
-        ("delete", &mut item.delete),
-    ];
-    methods
+pub fn description() -> Value {
+    let endpoints = Endpoints::new();
+    let mut schemas: Map<String, Value> = endpoints
+        .schemas
         .into_iter()
-        .filter_map(|(method, operation)| Some((method, operation.as_mut()?)))
+        .map(|(name, schema)| (name, json!(schema)))
+        .collect();
+    schemas.insert("Problem".to_owned(), json!(Problem::schema()));
+    let mut paths = json!({});
+    for endpoint in &endpoints.all {
+        let method = endpoint.route.method.name().to_lowercase();
+        paths[endpoint.route.path][&method] = operation(&method, endpoint);
+        schemas.extend(body_schema(endpoint));
+    }
+    // The types of flattened parts of requests are not in the description.
+    let text = json!([paths, schemas]).to_string();
+    schemas.retain(|name, _| text.contains(&reference(name)["$ref"].to_string()));
+    json!({
+        "openapi": "3.1.0",
+        "info": { "title": "Hearth", "description": ABOUT, "version": env!("CARGO_PKG_VERSION") },
+        "servers": [{ "url": "/api/v1" }],
+        "paths": paths,
+        "components": { "schemas": schemas, "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } } },
+        "security": [{ "token": [] }],
+    })
 }
 
-/// A name such as `get_accounts_jid`. OpenAPI requires unique names, and those of the handlers are not.
+fn operation(method: &str, endpoint: &Endpoint) -> Value {
+    let (route, comment) = (endpoint.route, &endpoint.request.comment);
+    let (summary, more) = comment.split_once("\n\n").unwrap_or((comment, ""));
+    let mut operation = json!({
+        "operationId": operation_id(method, route.path),
+        "summary": summary,
+        "responses": responses(endpoint),
+    });
+    let field = |name| endpoint.request.fields.iter().find(|field| field.name == name);
+    let in_path = route
+        .path_fields()
+        .filter_map(field)
+        .map(|field| parameter(field, "path"));
+    let parameters: Vec<Value> = in_path
+        .chain(endpoint.query_fields().map(|field| parameter(field, "query")))
+        .collect();
+    if !parameters.is_empty() {
+        operation["parameters"] = parameters.into();
+    }
+    let local = if route.is_local && !more.contains(ONLY_LOCAL) {
+        format!("{ONLY_LOCAL}. ")
+    } else {
+        String::new()
+    };
+    if route.is_local || !more.is_empty() {
+        operation["description"] = format!("{local}{more}").trim().into();
+    }
+    if let Some(body) = route.body {
+        let content = json!({ "application/json": { "schema": reference(body.schema) } });
+        operation["requestBody"] = json!({ "content": content, "required": !body.is_optional });
+    }
+    operation
+}
+
+/// The description of a request that is not allowed over the network says this.
+const ONLY_LOCAL: &str = "Only for the command line on the server";
+
+/// A name such as `get_accounts_jid`. OpenAPI requires unique names, and some operations share theirs.
 fn operation_id(method: &str, path: &str) -> String {
     let words = path.split(|sign: char| !sign.is_ascii_alphanumeric());
     let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
     format!("{method}_{}", words.join("_"))
 }
 
-/// Adds the response for errors, which has the same form for all routes.
-fn add_problem_response(operation: &mut Operation) {
-    let content = ContentBuilder::new()
-        .schema(Some(Ref::from_schema_name(Problem::name())))
-        .build();
-    let response = ResponseBuilder::new()
-        .description("The error, and what to do.")
-        .content(problem::MEDIA_TYPE, content)
-        .build();
-    operation
-        .responses
-        .responses
-        .insert("default".to_owned(), RefOr::T(response));
+fn parameter(field: &Field, place: &str) -> Value {
+    let mut schema = field.schema.clone();
+    // A parameter is left out, and never null.
+    if let Some(kind) = field.kind() {
+        schema["type"] = kind.into();
+    }
+    let mut description = take_description(&mut schema);
+    // An enum is wrapped, together with null or with the comment of its field.
+    if let Some(mut parts) = ["allOf", "oneOf"]
+        .iter()
+        .find_map(|key| schema[key].as_array().cloned())
+    {
+        let comments: Vec<_> = parts.iter_mut().filter_map(take_description).collect();
+        description = description.or(comments.into_iter().next_back());
+        schema = parts.into_iter().find(|part| part["type"] != "null").unwrap_or(schema);
+    }
+    let is_required = field.is_required || place == "path";
+    json!({ "name": field.name, "in": place, "description": description, "required": is_required, "schema": schema })
+}
+
+fn take_description(schema: &mut Value) -> Option<Value> {
+    schema.as_object_mut()?.remove("description")
+}
+
+/// Name and schema of a body that consists of fields of the request.
+fn body_schema(endpoint: &Endpoint) -> Option<(String, Value)> {
+    let (name, fields) = (endpoint.route.body?.schema, endpoint.body_fields());
+    if fields.clone().any(|field| field.name == WHOLE_BODY) {
+        return None;
+    }
+    let properties: Map<_, _> = fields
+        .clone()
+        .map(|field| (field.name.clone(), field.schema.clone()))
+        .collect();
+    let mut schema = json!({ "type": "object", "properties": properties, "additionalProperties": false });
+    let required: Vec<&str> = fields
+        .filter(|field| field.is_required)
+        .map(|field| field.name.as_str())
+        .collect();
+    if !required.is_empty() {
+        schema["required"] = required.into();
+    }
+    Some((name.to_owned(), schema))
+}
+
+fn responses(endpoint: &Endpoint) -> Value {
+    let response = |description: &str, media_type: &str, schema: Value| json!({ "description": description, "content": { media_type: { "schema": schema } } });
+    let mut responses =
+        json!({ "default": response("The error, and what to do.", problem::MEDIA_TYPE, reference("Problem")) });
+    let statuses: &[&str] = match (&endpoint.content, endpoint.route.success) {
+        (Content::None, _) => &["204"],
+        (_, Success::Done) => &["200"],
+        (_, Success::Created(_)) => &["201"],
+        (_, Success::Accepted) => &["202"],
+        (_, Success::AcceptedIf(_)) => &["200", "202"],
+    };
+    for status in statuses {
+        responses[status] = match &endpoint.content {
+            Content::None => json!({ "description": "" }),
+            Content::Json(name) => response("", "application/json", reference(name)),
+            Content::File(media_type) => response("", media_type, json!({ "type": "string" })),
+        };
+    }
+    responses
+}
+
+fn reference(name: &str) -> Value {
+    json!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::HashSet;
+
     use super::*;
 
     #[test]
-    fn the_description_has_exactly_the_routes_of_the_table() {
-        let api = description();
-        let mut described = Vec::new();
-        for (path, item) in &api.paths.paths {
-            let methods = [
-                ("GET", &item.get),
-                ("PUT", &item.put),
-                ("POST", &item.post),
-                ("DELETE", &item.delete),
-                ("PATCH", &item.patch),
-                ("HEAD", &item.head),
-                ("OPTIONS", &item.options),
-                ("TRACE", &item.trace),
-            ];
-            let present = methods.into_iter().filter(|(_, operation)| operation.is_some());
-            described.extend(present.map(|(method, _)| (method.to_owned(), path.clone())));
+    fn every_operation_has_a_unique_route_a_summary_and_described_parameters() {
+        let (api, mut ids) = (description(), HashSet::new());
+        for endpoint in crate::table() {
+            let path = endpoint.route.path;
+            let operation = &api["paths"][path][endpoint.route.method.name().to_lowercase()];
+            assert!(
+                path.starts_with('/'),
+                "an operation in the table has no route: {operation}"
+            );
+            assert!(ids.insert(operation["operationId"].clone()), "{path} is there twice");
+            assert!(
+                operation["summary"].as_str().is_some_and(|text| text.ends_with('.')),
+                "{path}"
+            );
+            let parameters = operation["parameters"].as_array().cloned().unwrap_or_default();
+            assert!(
+                parameters.iter().all(|parameter| parameter["description"].is_string()),
+                "{path}"
+            );
+            let in_path = parameters.iter().filter(|parameter| parameter["in"] == "path");
+            assert_eq!(
+                in_path.count(),
+                path.matches('{').count(),
+                "{path} has a part that is no field of its request"
+            );
         }
-        let mut routes: Vec<_> = routes::table()
-            .iter()
-            .map(|route| (route.method.to_owned(), route.path.clone()))
-            .collect();
-        described.sort();
-        routes.sort();
-        assert_eq!(described, routes);
     }
 
     #[test]
-    fn every_operation_has_a_unique_id_a_summary_responses_and_described_parameters() {
-        let mut api = description();
-        let mut ids = std::collections::HashSet::new();
-        for (path, item) in &mut api.paths.paths {
-            for (_, operation) in operations(item) {
-                assert!(ids.insert(operation.operation_id.clone()), "{path}");
-                let responses = &operation.responses.responses;
-                assert!(
-                    operation.summary.as_ref().is_some_and(|text| text.ends_with('.')),
-                    "{path}"
-                );
-                assert!(responses.keys().any(|status| status.starts_with('2')), "{path}");
-                assert!(responses.contains_key("default"), "{path}");
-                let json = serde_json::to_value(&operation.parameters).expect("parameters are JSON");
-                let named = json.as_array().into_iter().flatten();
-                let in_path = named.filter(|parameter| parameter["in"] == "path");
-                assert_eq!(
-                    in_path.count(),
-                    path.matches('{').count(),
-                    "{path} has a part that is not described"
-                );
-            }
+    fn bodies_with_one_name_have_one_schema() {
+        let api = description();
+        for (name, schema) in crate::table().iter().filter_map(body_schema) {
+            assert_eq!(api["components"]["schemas"][&name], schema, "{name}");
         }
     }
 
     #[test]
     fn every_schema_reference_has_a_target() {
-        let json = serde_json::to_value(description()).expect("a description is JSON");
+        let json = description();
         let text = json.to_string();
         for reference in text.split("\"#/components/schemas/").skip(1) {
             let name = reference.split('"').next().unwrap_or_default();

@@ -1,5 +1,7 @@
 //! The API for users of this machine, who need no token: over the control socket, or in a command's own process.
 
+use std::sync::Arc;
+
 use axum::{
     BoxError, Router,
     body::{Body, Bytes, HttpBody},
@@ -19,7 +21,7 @@ pub struct LocalApi(TowerToHyperService<Router>);
 impl LocalApi {
     /// Creates the API. `changes` is used as by [`router`].
     #[must_use]
-    pub fn new(services: Services, changes: &TaskTracker) -> Self {
+    pub fn new(services: Arc<Services>, changes: &TaskTracker) -> Self {
         let api = router(services, ListenerScope::ControlSocket, changes);
         Self(TowerToHyperService::new(Router::new().nest(PREFIX, api)))
     }

@@ -89,23 +89,31 @@ impl Problem {
 
 impl From<OpsError> for Problem {
     fn from(error: OpsError) -> Self {
-        if let OpsError::Certificate(refusal) = &error {
-            let problem = Self::with_type(
-                "bad-certificate",
-                StatusCode::UNPROCESSABLE_ENTITY,
-                &refusal.why.to_string(),
-            );
-            return match refusal.field.as_str() {
-                "" => problem,
-                field => problem.at(field),
-            };
-        }
-        let (kind, status, field) = classify(&error);
-        let problem = Self::with_type(kind, status, &error.to_string());
-        match field {
-            Some(field) => problem.at(field),
-            None => problem,
-        }
+        let detail = error.to_string();
+        let (problem, field) = match &error {
+            OpsError::Invalid { field, .. } => (
+                Self::new(StatusCode::UNPROCESSABLE_ENTITY, &detail),
+                (*field).to_owned(),
+            ),
+            OpsError::Malformed { field, .. } => (Self::new(StatusCode::BAD_REQUEST, &detail), (*field).to_owned()),
+            OpsError::Values(wrong) => {
+                let name = wrong.keys().next().filter(|_| wrong.len() == 1);
+                let field = name.map_or_else(|| "values".to_owned(), |name| format!("values.{name}"));
+                (Self::new(StatusCode::UNPROCESSABLE_ENTITY, &detail), field)
+            }
+            OpsError::Certificate(refusal) => {
+                let (status, why) = (StatusCode::UNPROCESSABLE_ENTITY, refusal.why.to_string());
+                (Self::with_type("bad-certificate", status, &why), refusal.field.clone())
+            }
+            error => {
+                let (kind, status, field) = classify(error);
+                (
+                    Self::with_type(kind, status, &detail),
+                    field.unwrap_or_default().to_owned(),
+                )
+            }
+        };
+        if field.is_empty() { problem } else { problem.at(&field) }
     }
 }
 

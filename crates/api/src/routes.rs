@@ -1,133 +1,48 @@
-//! Collects the routes of all resources, and checks the role that each one needs.
+//! The routes of all endpoints.
+
+use std::sync::Arc;
 
 use axum::{
     Router,
+    body::to_bytes,
+    extract::{FromRequestParts as _, RawPathParams, Request, State},
     http::{StatusCode, header::CONTENT_TYPE},
-    response::{IntoResponse, Response},
-    routing::{MethodRouter, get},
+    response::Response,
+    routing::{MethodFilter, get, on},
 };
-use ops::Needs;
-use utoipa::openapi::{RefOr, path::Paths, schema::Schema};
+use ops::{Actor, Method};
 
 use crate::{
-    Api, auth,
+    Api,
     description::description,
+    endpoint::{Endpoint, Endpoints},
     problem::Problem,
-    resources::{
-        accounts, acme, administrators, announcements, archives, audit, backup, blocklist, certificates, cluster,
-        components, contacts, destroyed_rooms, devices, directories, files, groups, history, hosts, invitations,
-        lockouts, logs, mail, members, nodes, offline, properties, published, published_nodes, registrations, reports,
-        room_administrators, room_archives, room_groups, room_people, room_visits, rooms, s2s, search, senders, server,
-        sessions, statistics, strangers, tokens, traces, transfer, vcards, warnings,
-    },
 };
-
-/// Method, path and required role of a route.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RouteInfo {
-    /// `GET`, `POST`, `PUT` or `DELETE`.
-    pub method: &'static str,
-    /// Path below `/api/v1`, with parameters in braces.
-    pub path: String,
-    /// Required role.
-    pub needs: Needs,
-}
-
-/// Handlers of one path that need the same role. `#[utoipa::path]` of each handler has its method and path.
-pub(crate) struct Route {
-    needs: Needs,
-    pub(crate) schemas: Vec<(String, RefOr<Schema>)>,
-    pub(crate) paths: Paths,
-    handlers: MethodRouter<Api>,
-}
-
-/// Output of `utoipa_axum::routes!`.
-type Documented = (Vec<(String, RefOr<Schema>)>, Paths, MethodRouter<Api>);
 
 /// Path of this API version below [`crate::PREFIX`].
 const BASE: &str = "/v1";
-
 /// Path of the API description. It needs no token, because it is the same on every server of this version.
 pub const PUBLIC: &str = "/openapi.json";
 
-/// A route for `routes!(handler, …)`.
-pub(crate) fn route(needs: Needs, (schemas, paths, handlers): Documented) -> Route {
-    Route {
-        needs,
-        schemas,
-        paths,
-        handlers,
-    }
-}
-
-/// All routes that need a known caller.
+/// All endpoints that need a known caller.
 #[must_use]
-pub fn table() -> Vec<RouteInfo> {
-    all().iter().flat_map(Route::infos).collect()
+pub fn table() -> Vec<Endpoint> {
+    Endpoints::new().all
 }
 
-pub(crate) fn all() -> Vec<Route> {
-    [
-        accounts::routes(),
-        acme::routes(),
-        administrators::routes(),
-        announcements::routes(),
-        archives::routes(),
-        audit::routes(),
-        backup::routes(),
-        certificates::routes(),
-        cluster::routes(),
-        components::routes(),
-        contacts::routes(),
-        destroyed_rooms::routes(),
-        devices::routes(),
-        directories::routes(),
-        files::routes(),
-        groups::routes(),
-        history::routes(),
-        hosts::routes(),
-        invitations::routes(),
-        lockouts::routes(),
-        logs::routes(),
-        mail::routes(),
-        members::routes(),
-        nodes::routes(),
-        offline::routes(),
-        properties::routes(),
-        published::routes(),
-        published_nodes::routes(),
-        registrations::routes(),
-        reports::routes(),
-        blocklist::routes(),
-        room_administrators::routes(),
-        room_archives::routes(),
-        room_groups::routes(),
-        room_people::routes(),
-        room_visits::routes(),
-        rooms::routes(),
-        s2s::routes(),
-        search::routes(),
-        senders::routes(),
-        server::routes(),
-        sessions::routes(),
-        statistics::routes(),
-        strangers::routes(),
-        tokens::routes(),
-        traces::routes(),
-        transfer::routes(),
-        vcards::routes(),
-        warnings::routes(),
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
-}
-
-/// Router for all routes of the table, each with its role check.
+/// Router for all endpoints of the table.
 pub(crate) fn protected() -> Router<Api> {
-    let router = all().into_iter().fold(Router::new(), |router, route| {
-        let path = format!("{BASE}{}", route.path());
-        router.route(&path, auth::require_role(route.handlers, route.needs))
+    let router = table().into_iter().fold(Router::new(), |router, endpoint| {
+        let method = match endpoint.route.method {
+            Method::Get => MethodFilter::GET,
+            Method::Post => MethodFilter::POST,
+            Method::Put => MethodFilter::PUT,
+            Method::Delete => MethodFilter::DELETE,
+        };
+        let (path, endpoint) = (format!("{BASE}{}", endpoint.route.path), Arc::new(endpoint));
+        let handler =
+            move |State(api): State<Api>, request: Request| async move { handle(&api, &endpoint, request).await };
+        router.route(&path, on(method, handler))
     });
     router
         .fallback(async || Problem::not_found())
@@ -136,43 +51,34 @@ pub(crate) fn protected() -> Router<Api> {
 
 /// Router for the route that needs no token.
 pub(crate) fn public() -> Router {
+    let describe = async || ([(CONTENT_TYPE, "application/json")], description().to_string());
     Router::new()
         .route(&format!("{BASE}{PUBLIC}"), get(describe))
         .method_not_allowed_fallback(async || Problem::method_not_allowed())
 }
 
-async fn describe() -> Response {
-    match description().to_json() {
-        Ok(json) => ([(CONTENT_TYPE, "application/json")], json).into_response(),
-        Err(error) => {
-            tracing::error!(%error, "could not serialize the API description");
-            Problem::failed(StatusCode::INTERNAL_SERVER_ERROR).into_response()
-        }
+async fn handle(api: &Api, endpoint: &Endpoint, request: Request) -> Result<Response, Problem> {
+    let (mut parts, body) = request.into_parts();
+    let actor = parts.extensions.remove::<Actor>();
+    let actor = actor.ok_or_else(|| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR))?;
+    // The operation checks its role, too. But nothing is read for a caller who lacks it.
+    if !endpoint.needs.allows(actor.role()) {
+        let why = format!("{actor} ({}) may not do this.", actor.role());
+        return Err(Problem::new(StatusCode::FORBIDDEN, &why));
     }
-}
-
-impl Route {
-    fn path(&self) -> &str {
-        let path = self.paths.paths.keys().next();
-        path.expect("`#[utoipa::path]` requires a path")
+    if endpoint.route.is_local && !matches!(actor, Actor::Local { .. }) {
+        let why = format!("{actor} may not do this over the network. Use the command `hearth` on the server.");
+        return Err(Problem::new(StatusCode::FORBIDDEN, &why));
     }
-
-    /// Method, path and role of each handler.
-    fn infos(&self) -> Vec<RouteInfo> {
-        let path = self.path();
-        let item = &self.paths.paths[path];
-        let methods = [
-            ("GET", item.get.is_some()),
-            ("POST", item.post.is_some()),
-            ("PUT", item.put.is_some()),
-            ("DELETE", item.delete.is_some()),
-        ];
-        let present = methods.into_iter().filter(|(_, is_present)| *is_present);
-        let info = |(method, _)| RouteInfo {
-            method,
-            path: path.to_owned(),
-            needs: self.needs,
-        };
-        present.map(info).collect()
+    let path = RawPathParams::from_request_parts(&mut parts, &()).await;
+    let path = path.map_err(|_| Problem::new(StatusCode::BAD_REQUEST, "The path is not percent-encoded UTF-8."))?;
+    let mut values = endpoint.read_path(path.iter())?;
+    values.extend(endpoint.read_query(parts.uri.query().unwrap_or_default())?);
+    if endpoint.route.body.is_some() {
+        let bytes = to_bytes(body, api.scope.body_bytes_max()).await.unwrap_or_default();
+        values.extend(endpoint.read_body(&parts.headers, &bytes)?);
     }
+    Ok(endpoint
+        .content
+        .label((endpoint.run)(&api.services, &actor, values).await?))
 }

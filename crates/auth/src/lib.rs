@@ -58,6 +58,7 @@ mod scram;
 mod settings;
 mod step;
 mod token;
+pub mod totp;
 mod unoffered;
 mod upgrade;
 

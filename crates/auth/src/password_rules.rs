@@ -1,18 +1,25 @@
 //! Rules for the passwords that people choose. Passwords of imported accounts are not checked.
 
+use setting::{Check, Properties, StaticText};
 use std::sync::Arc;
 
 use crate::{Authenticator, PasswordError};
 
 /// Rules for new passwords.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PasswordRules {
-    /// Minimum number of characters. Range 1 to 100.
+    /// Minimum number of characters of a new password.
+    #[property("passwords.min_length", "Minimum length of a password", range = 1..=100)]
+    #[default(8)]
     pub min_length: usize,
-    /// Minimum number of characters for administrators; [`min_length`](Self::min_length) if that is greater. Range 8 to
-    /// 100.
+    /// Minimum number of characters of an administrator's new password. It also must not be a refused password with
+    /// digits or signs before or after it.
+    #[property("passwords.admin_min_length", "Minimum length of an administrator’s password", range = 8..=100)]
+    #[default(12)]
     pub admin_min_length: usize,
-    /// Refused passwords, whatever their case.
+    /// Passwords that nobody may choose, whatever their case. The default has the most common ones.
+    #[property("passwords.refused", "Refused passwords", list = PASSWORDS)]
+    #[default(COMMON.map(str::to_owned).into())]
     pub refused: Vec<String>,
 }
 
@@ -63,16 +70,6 @@ const COMMON: [&str; 44] = [
     "welcome1",
     "whatever",
 ];
-
-impl Default for PasswordRules {
-    fn default() -> Self {
-        Self {
-            min_length: 8,
-            admin_min_length: 12,
-            refused: COMMON.map(str::to_owned).into(),
-        }
-    }
-}
 
 impl PasswordRules {
     fn min_length_of_administrators(&self) -> usize {
@@ -129,6 +126,11 @@ impl Authenticator {
         }
     }
 }
+
+const PASSWORDS: Check = Check {
+    allowed: StaticText("passwords of up to 100 characters"),
+    is_allowed: |text| (1..=100).contains(&text.chars().count()) && !text.contains(char::is_control),
+};
 
 #[cfg(test)]
 mod tests {

@@ -10,6 +10,7 @@ use std::net::IpAddr;
 
 use limits::{Bound, Limit, Unit};
 use protocol::Jid;
+use setting::Properties;
 use storage::{
     AccountId, AccountSource, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount, NewRegistration,
     RegistrationLimit, RegistrationQuota, Role, StorageError, within_login_timeout,
@@ -44,21 +45,50 @@ pub(crate) const WAITING: Limit = Limit {
 };
 
 /// Rules for accounts that people create themselves.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct RegistrationSettings {
-    /// Registrations in one hour. Each from 1 to 1,000,000.
+    /// Registrations in one hour.
+    #[property(
+        "registration.max_per_address", "Registrations in an hour from one address", part = per_address, range = 1..=1_000_000,
+        description = "Registrations in one hour from one IPv4 address or one IPv6 /64. Those with an administrator's \
+            invitation do not count."
+    )]
+    #[property(
+        "registration.max_per_network", "Registrations in an hour from one network", part = per_network, range = 1..=1_000_000,
+        description = "Registrations in one hour from one IPv4 /24 or one IPv6 /48."
+    )]
+    #[property(
+        "registration.max_per_hour", "Registrations in an hour from everywhere", part = per_server, range = 1..=1_000_000,
+        description = "Registrations in one hour from everywhere, at all hosts and on all servers of a cluster. The \
+            last quarter is kept for people whom users invite."
+    )]
+    // A family behind one router, and a few of them at one provider.
+    #[default(RegistrationQuota { per_address: 3, per_network: 10, per_server: 100 })]
     pub quota: RegistrationQuota,
-    /// Whether a new account waits until an administrator approves it.
+    /// Whether a registered account waits until an administrator approves it. One with an administrator's invitation
+    /// never waits.
+    #[property("registration.approval", "New accounts wait for approval")]
     pub needs_approval: bool,
-    /// Days for which the IP address of a registration is kept (1 to 3,650).
-    pub address_days: u32,
-    /// Days for which the name of a deleted account is reserved (0 to 36,500).
-    pub reserved_days: u32,
-    /// Days for which a new account has lower limits (0 to 365).
+    /// Days for which a newly registered account has lower limits on recipients, rooms and uploads. A change applies to
+    /// later registrations.
+    #[property("registration.young_days", "A registered account is young for", range = 0..=365)]
+    #[default(3)]
     pub young_days: u32,
-    /// Recipients other than contacts to whom a young account may begin to write in one hour (1 to 100,000). The guests
-    /// of one IP address have as many together.
+    /// New recipients in one hour for a young account, and for all guests of one IP address. Contacts do not count. A
+    /// change applies at the next login.
+    #[property("registration.young_recipients", "New recipients of a young account in an hour", range = 1..=100_000)]
+    #[default(30)]
     pub young_recipients: u32,
+    /// Days for which the IP address of a registration is kept.
+    #[property("registration.address_days", "The IP address of a registration is kept for", range = 1..=3650)]
+    #[default(30)]
+    pub address_days: u32,
+    /// Days for which nobody can register the name of a deleted account, or one that looks like it. Administrators can
+    /// create such an account.
+    #[property("registration.reserved_days", "The name of a deleted account is reserved for", range = 0..=36_500)]
+    // Rights in rooms of other servers do not expire.
+    #[default(3_650)]
+    pub reserved_days: u32,
 }
 
 /// Somebody who asks for an account.
@@ -274,25 +304,6 @@ impl RegistrationSettings {
             // The clocks of nodes differ a little.
             0 => i64::MAX,
             days => now - i64::from(days) * DAY_MICROS,
-        }
-    }
-}
-
-impl Default for RegistrationSettings {
-    fn default() -> Self {
-        Self {
-            // A family behind one router, and a few of them at one provider.
-            quota: RegistrationQuota {
-                per_address: 3,
-                per_network: 10,
-                per_server: 100,
-            },
-            needs_approval: false,
-            address_days: 30,
-            // Rights in rooms of other servers do not expire.
-            reserved_days: 3_650,
-            young_days: 3,
-            young_recipients: 30,
         }
     }
 }

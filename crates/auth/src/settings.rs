@@ -1,68 +1,111 @@
 //! Login settings.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use protocol::Jid;
+use setting::{Check, DAY, Properties, StaticText};
 use storage::Lookalikes;
 use transport::Network;
 
 use crate::{RegistrationSettings, new_names};
 
 /// Settings for mechanisms, password keys, tokens and the limits on password guessing.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// The iteration count of new SCRAM keys. Range 4,096 to 1,000,000.
+    /// Names that people cannot choose for an account that they make themselves, and those that look like them.
+    /// Administrators can create such accounts, and invite people to them.
+    #[property("registration.reserved_names", "Names that people cannot choose", list = NAMES)]
+    #[default(new_names::RESERVED.map(str::to_owned).into())]
+    pub reserved_names: Vec<String>,
+    /// Whether the server refuses a new account whose name looks like that of another account of the host (UTS #39),
+    /// for example because of a letter from another alphabet. Administrators can allow such an account.
+    #[property("accounts.refuse_lookalikes", "Refuse names that look like an existing one")]
+    #[default(true)]
+    pub refuses_lookalikes: bool,
+    /// Rules for accounts that people create themselves.
+    #[properties]
+    pub registration: RegistrationSettings,
+    /// Whether clients may exchange their password for a token (XEP-0484).
+    #[property("fast.enabled", "Clients can replace the password by a token")]
+    #[default(true)]
+    pub fast: bool,
+    /// Time after which an unused token expires.
+    #[property("fast.lifetime_secs", "Unused tokens expire after", range = 3600..=365 * DAY)]
+    #[default(Duration::from_hours(21 * 24))]
+    pub token_lifetime: Duration,
+    /// Age at which a token is replaced. Its client gets the new one at the next login.
+    #[property("fast.rotation_secs", "Tokens are renewed after", range = 60..=365 * DAY)]
+    #[default(Duration::from_hours(24))]
+    pub token_rotation: Duration,
+    /// Whether PLAIN is offered, inside TLS only. Turn it off if every client supports SCRAM.
+    #[property("sasl.plain", "Offer PLAIN")]
+    #[default(true)]
+    pub plain: bool,
+    /// Whether SCRAM-SHA-1 is offered, for clients that have no SHA-256.
+    #[property("sasl.scram_sha_1", "Offer SCRAM-SHA-1")]
+    #[default(true)]
+    pub scram_sha_1: bool,
+    /// Hosts that offer SCRAM-SHA-1 instead of SCRAM-SHA-256. They need it while they have accounts that were imported
+    /// with SCRAM-SHA-1 keys only: many clients try no second mechanism. Set it before the first logins, because
+    /// clients may refuse a weaker mechanism than before.
+    #[property("sasl.scram_sha_1_hosts", "Hosts with SCRAM-SHA-1 only", list = DOMAINS)]
+    pub scram_sha_1_hosts: Vec<String>,
+    /// Iterations of the password hash for new passwords (SCRAM). More iterations make it harder to guess passwords
+    /// from a stolen database, but also make each login slower.
     ///
     /// Each password guess with a stolen database costs this many iterations. So does each login without a token, but
     /// on the client: some need a second for 10,000. The server pays only for PLAIN, registration and password changes:
     /// 10,000 take 1 ms. XEP-0438 requires at least 10,000. Accounts with fewer are upgraded when their client supports
     /// XEP-0480, or uses PLAIN.
+    #[property("sasl.scram_iterations", "Iterations of the password hash", range = 4096..=1_000_000)]
+    #[default(10_000)]
     pub iterations: u32,
-    /// Offers SCRAM-SHA-1 and SCRAM-SHA-1-PLUS, for clients without SHA-256.
-    pub scram_sha_1: bool,
-    /// Hosts that offer SCRAM-SHA-1 instead of SCRAM-SHA-256, because they have accounts without keys for the latter.
-    /// Many clients try only the strongest mechanism.
-    pub scram_sha_1_hosts: Vec<String>,
-    /// Offers PLAIN, inside TLS only. Switch it off if all clients support SCRAM.
-    pub plain: bool,
-    /// Offers EXTERNAL to clients with a verified certificate that names an account on this server.
+    /// Whether clients may log in by a certificate that names their account. An authority in tls.trust must have signed
+    /// it.
+    #[property("sasl.external", "Clients can log in with a certificate")]
+    #[default(true)]
     pub external: bool,
-    /// Hosts that offer ANONYMOUS, for guests without an account.
-    pub anonymous_hosts: Vec<String>,
-    /// Accounts of client certificates that contain no XMPP address.
+    /// Accounts for client certificates without an XMPP address.
+    #[property("sasl.certificate_accounts", "Accounts of other certificates", list = MAPPED)]
     pub certificate_accounts: Vec<CertificateAccount>,
-    /// Allows clients to request a token and log in with it instead of the password (XEP-0484).
-    pub fast: bool,
-    /// Lifetime of a token. Range 1 hour to 1 year.
-    pub token_lifetime: Duration,
-    /// Age at which a token is replaced when its client logs in. Less than `token_lifetime`.
-    pub token_rotation: Duration,
-    /// Number of different accounts with failed logins that blocks an IPv4 address or an IPv6 /64 until `failure_window`
-    /// ends. Accounts that have logged in from there before are not blocked. Range 1 to 1,000,000.
+    /// Hosts at which guests may log in without an account.
+    #[property("sasl.anonymous_hosts", "Hosts for guests", list = DOMAINS)]
+    pub anonymous_hosts: Vec<String>,
+    /// Number of different accounts with failed logins from one address after which the address is blocked until the
+    /// time window ends. Accounts that have logged in from there before are not blocked.
+    #[property(
+        "lockout.failures_per_address", "Accounts with failed logins until their address is blocked", range = 1..=1_000_000
+    )]
+    #[default(20)]
     pub failures_per_address: u32,
     /// Number of different wrong passwords for one account from one address after which further tries from there are
-    /// delayed. Ten times as many block the account for that address. Range 1 to 1,000,000.
+    /// delayed. After ten times as many, they are blocked until the time window ends.
+    #[property("lockout.failures_per_account", "Wrong passwords until logins are delayed", range = 1..=1_000_000)]
+    #[default(10)]
     pub failures_per_account: u32,
-    /// Maximum delay of such a try. Logins from other addresses are not delayed. Range 0 (off) to 30 seconds.
+    /// Maximum delay for tries at an account after many wrong passwords. Logins from other addresses are not delayed.
+    #[property("lockout.account_delay_secs", "Longest delay of a login", range = 0..=30)]
+    #[default(Duration::from_secs(5))]
     pub account_delay: Duration,
-    /// Time after which failed logins are forgotten. Range 1 minute to 24 hours.
+    /// Length of the time window for failed logins.
+    #[property("lockout.window_secs", "Failed logins are counted for", range = 60..=DAY)]
+    #[default(Duration::from_hours(1))]
     pub failure_window: Duration,
-    /// Networks that are never blocked, for example that of a gateway which many users share.
+    /// Networks that are never blocked after failed logins. Those in connections.trusted are not, either.
+    #[property("lockout.exempt", "Networks that are never blocked", list = Network::CHECK)]
     pub exempt_addresses: Vec<Network>,
-    /// Networks without any limit by address. They are never blocked, and their registrations and guests are not counted.
+    /// Networks without any limit by address, such as that of an office: on connections, failed logins, registrations
+    /// and guests. Accounts that are registered from there are not young.
+    #[property("connections.trusted", "Networks without any limit by address", list = Network::CHECK)]
     pub trusted_networks: Vec<Network>,
-    /// Maximum number of passwords that wait for key derivation. If the queue is full, clients are asked to try again
-    /// later. Range 1 to 10,000.
+    /// Logins that may wait for the password hash; further clients are told to try again later.
+    #[property("sasl.password_queue", "Logins waiting for password hashing", range = 1..=10_000)]
+    #[default(256)]
     pub password_queue: usize,
-    /// Refuses new accounts whose name looks like an existing one on the same host (UTS #39). Administrators can
-    /// override this.
-    pub refuses_lookalikes: bool,
-    /// Names that people cannot choose for accounts that they make themselves, whatever their case.
-    pub reserved_names: Vec<String>,
-    /// Rules for accounts that people create themselves.
-    pub registration: RegistrationSettings,
 }
 
 impl Settings {
@@ -82,34 +125,6 @@ impl Settings {
             Lookalikes::Refused
         } else {
             Lookalikes::Allowed
-        }
-    }
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        const HOUR: Duration = Duration::from_secs(3_600);
-        Self {
-            iterations: 10_000,
-            scram_sha_1: true,
-            scram_sha_1_hosts: Vec::new(),
-            plain: true,
-            external: true,
-            anonymous_hosts: Vec::new(),
-            certificate_accounts: Vec::new(),
-            fast: true,
-            token_lifetime: HOUR * 24 * 21,
-            token_rotation: HOUR * 24,
-            failures_per_address: 20,
-            failures_per_account: 10,
-            account_delay: Duration::from_secs(5),
-            failure_window: HOUR,
-            exempt_addresses: Vec::new(),
-            trusted_networks: Vec::new(),
-            password_queue: 256,
-            refuses_lookalikes: true,
-            reserved_names: new_names::RESERVED.map(str::to_owned).into(),
-            registration: RegistrationSettings::default(),
         }
     }
 }
@@ -145,6 +160,12 @@ impl FromStr for CertificateAccount {
     }
 }
 
+impl fmt::Display for CertificateAccount {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}", HEXLOWER.encode(&self.fingerprint), self.account)
+    }
+}
+
 /// Parses 32 bytes in hexadecimal. Colons are allowed, because most tools print them between the bytes.
 fn sha256(text: &str) -> Option<[u8; 32]> {
     let digits: Vec<u8> = text.bytes().filter(|byte| *byte != b':').collect();
@@ -158,6 +179,19 @@ fn sha256(text: &str) -> Option<[u8; 32]> {
     }
     Some(bytes)
 }
+
+const DOMAINS: Check = Check {
+    allowed: StaticText("domain names"),
+    is_allowed: |text| Jid::from_parts(None, text, None).is_ok(),
+};
+const MAPPED: Check = Check {
+    allowed: StaticText("pairs \"<SHA-256 of the certificate in hexadecimal>=<user>@<domain>\""),
+    is_allowed: |text| text.parse::<CertificateAccount>().is_ok(),
+};
+const NAMES: Check = Check {
+    allowed: StaticText("names of accounts, without a domain"),
+    is_allowed: |text| Jid::from_parts(Some(text), "localhost", None).is_ok(),
+};
 
 #[cfg(test)]
 mod tests {

@@ -4,21 +4,26 @@ use std::{fmt, str::FromStr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use protocol::Jid;
+use setting::{Check, Properties, StaticText};
 
 /// Settings that may change at any time. After a change, call [`Server::register`](crate::Server::register).
-pub type LiveSettings = Arc<ArcSwap<Settings>>;
+pub type LiveSettings = setting::Live<Settings>;
 
 /// Maximum length of a secret.
 const SECRET_BYTES_MAX: usize = 200;
 
 /// Components that may connect, and their limits.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Components that may connect. Default none.
+    /// Components that may connect (XEP-0114), each with its secret. The page Components and the command hearth
+    /// component add make secrets.
+    #[property("components.secrets", "Components and their secrets", list = COMPONENTS)]
     pub components: Vec<ComponentSecret>,
-    /// Domains of the components that guests may write to. Default none: a gateway leads to other networks.
+    /// Domains of the components that guests can write to.
+    #[property("components.for_guests", "Components that guests can write to", list = router::DOMAINS)]
     pub for_guests: Vec<String>,
     /// Time for a component to answer a ping (1 s to 1 min). Default 5 s.
+    #[default(Duration::from_secs(5))]
     pub answer_limit: Duration,
 }
 
@@ -57,16 +62,6 @@ impl Settings {
     }
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            components: Vec::new(),
-            for_guests: Vec::new(),
-            answer_limit: Duration::from_secs(5),
-        }
-    }
-}
-
 impl FromStr for ComponentSecret {
     type Err = NoComponentSecret;
 
@@ -98,6 +93,11 @@ impl fmt::Debug for ComponentSecret {
             .finish_non_exhaustive()
     }
 }
+
+const COMPONENTS: Check = Check {
+    allowed: StaticText("domains with a secret, such as \"gateway.example.org=secret\""),
+    is_allowed: |text| text.parse::<ComponentSecret>().is_ok(),
+};
 
 #[cfg(test)]
 mod tests {

@@ -14,7 +14,10 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::MethodRouter,
 };
-use ops::{Actor, Login, Needs, Token};
+use ops::{
+    Actor, Needs,
+    logins::{Login, Token},
+};
 
 use crate::{
     Console, cookies,

@@ -1,7 +1,8 @@
 //! Small line charts as SVG, drawn on the server, so that they need no script.
 
 use askama::Template;
-use ops::{DayStatistics, NodeMetrics};
+use jiff::{SignedDuration, Timestamp};
+use ops::{cluster::NodeMetrics, hosts::HostDay};
 
 use crate::{
     format,
@@ -47,19 +48,19 @@ struct Metric<T> {
 
 /// Values of several metrics at one time.
 trait Sample {
-    /// The time, in microseconds since 1970.
-    fn at(&self) -> i64;
+    /// The time.
+    fn at(&self) -> Timestamp;
 }
 
 impl Sample for NodeMetrics {
-    fn at(&self) -> i64 {
+    fn at(&self) -> Timestamp {
         self.at
     }
 }
 
-impl Sample for DayStatistics {
-    fn at(&self) -> i64 {
-        self.at
+impl Sample for HostDay {
+    fn at(&self) -> Timestamp {
+        self.day
     }
 }
 
@@ -141,7 +142,7 @@ const METRICS: [Metric<NodeMetrics>; 10] = [
     },
 ];
 
-const DAY_METRICS: [Metric<DayStatistics>; 4] = [
+const DAY_METRICS: [Metric<HostDay>; 4] = [
     Metric {
         id: "active",
         label: Label("Active people"),
@@ -179,13 +180,13 @@ pub(crate) struct TimeRange {
     pub(crate) id: &'static str,
     /// Description of the range.
     pub(crate) span: Label,
-    /// Start and end, in microseconds since 1970.
-    pub(crate) from: i64,
-    pub(crate) to: i64,
-    /// Maximum distance of two samples that a line connects, in microseconds.
-    pub(crate) gap: i64,
+    /// Start and end.
+    pub(crate) from: Timestamp,
+    pub(crate) to: Timestamp,
+    /// Maximum distance of two samples that a line connects.
+    pub(crate) gap: SignedDuration,
     /// Writes a time for the axis.
-    pub(crate) clock: fn(&i64) -> String,
+    pub(crate) clock: fn(&Timestamp) -> String,
 }
 
 /// Draws a chart for each metric.
@@ -200,7 +201,7 @@ pub(crate) fn totals(samples: &[NodeMetrics], time: TimeRange) -> Vec<Chart> {
 }
 
 /// Draws a chart for each metric of a host, with one value for each day.
-pub(crate) fn days(samples: &[DayStatistics], time: TimeRange) -> Vec<Chart> {
+pub(crate) fn days(samples: &[HostDay], time: TimeRange) -> Vec<Chart> {
     let metrics = DAY_METRICS.iter();
     metrics.map(|metric| Chart::of(metric, samples, time)).collect()
 }
@@ -217,8 +218,13 @@ impl TimeRange {
     }
 
     /// The time at this position of the chart.
-    fn at(&self, x: i64) -> i64 {
-        self.from + (self.to - self.from) / WIDTH * x
+    fn at(&self, x: i64) -> Timestamp {
+        self.from + SignedDuration::from_micros(self.offset(self.to) / WIDTH * x)
+    }
+
+    /// Microseconds from the start to this time.
+    fn offset(&self, time: Timestamp) -> i64 {
+        time.as_microsecond() - self.from.as_microsecond()
     }
 }
 
@@ -230,7 +236,7 @@ impl Chart {
     }
 
     fn of<T: Sample>(metric: &Metric<T>, samples: &[T], time: TimeRange) -> Self {
-        let seen: Vec<(i64, u64)> = samples
+        let seen: Vec<(Timestamp, u64)> = samples
             .iter()
             .filter(|sample| (time.from..=time.to).contains(&sample.at()))
             .map(|sample| (sample.at(), (metric.value)(sample)))
@@ -254,11 +260,11 @@ impl Chart {
 }
 
 /// The highest value of each part of the chart, with its time.
-fn values(seen: &[(i64, u64)], format: fn(u64) -> String, time: TimeRange) -> Vec<Value> {
-    let part = |at: i64| (at - time.from).saturating_mul(WIDTH / VALUE_WIDTH) / (time.to - time.from + 1).max(1);
-    let highest = |samples: &[(i64, u64)]| samples.iter().copied().max_by_key(|(_, value)| *value);
+fn values(seen: &[(Timestamp, u64)], format: fn(u64) -> String, time: TimeRange) -> Vec<Value> {
+    let part = |at| time.offset(at).saturating_mul(WIDTH / VALUE_WIDTH) / (time.offset(time.to) + 1).max(1);
+    let highest = |samples: &[(Timestamp, u64)]| samples.iter().copied().max_by_key(|(_, value)| *value);
     let parts = seen.chunk_by(|(one, _), (other, _)| part(*one) == part(*other));
-    let value = |(at, value): (i64, u64)| Value {
+    let value = |(at, value): (Timestamp, u64)| Value {
         x: part(at) * VALUE_WIDTH,
         width: VALUE_WIDTH,
         text: t2("{0}: {1}##time and value", (time.clock)(&at), format(value)),
@@ -267,10 +273,10 @@ fn values(seen: &[(i64, u64)], format: fn(u64) -> String, time: TimeRange) -> Ve
 }
 
 /// The maximum of each pixel column, with the time of its first sample. More points than columns would not be visible.
-fn columns(seen: &[(i64, u64)], time: TimeRange) -> Vec<(i64, i64, u64)> {
-    let mut columns: Vec<(i64, i64, u64)> = Vec::new();
+fn columns(seen: &[(Timestamp, u64)], time: TimeRange) -> Vec<(i64, Timestamp, u64)> {
+    let mut columns: Vec<(i64, Timestamp, u64)> = Vec::new();
     for (at, value) in seen {
-        let x = (at - time.from).saturating_mul(WIDTH) / (time.to - time.from).max(1);
+        let x = time.offset(*at).saturating_mul(WIDTH) / time.offset(time.to).max(1);
         match columns.last_mut() {
             Some((last, _, max)) if *last == x => *max = (*max).max(*value),
             _ => columns.push((x, *at, *value)),
@@ -279,15 +285,17 @@ fn columns(seen: &[(i64, u64)], time: TimeRange) -> Vec<(i64, i64, u64)> {
     columns
 }
 
-fn lines(columns: &[(i64, i64, u64)], max: u64, time: TimeRange) -> Vec<String> {
-    let gap = time.gap.max((time.to - time.from) * 2 / WIDTH);
+fn lines(columns: &[(i64, Timestamp, u64)], max: u64, time: TimeRange) -> Vec<String> {
+    let gap = time
+        .gap
+        .max(SignedDuration::from_micros(time.offset(time.to) * 2 / WIDTH));
     let mut lines: Vec<String> = Vec::new();
-    let mut last: Option<i64> = None;
+    let mut last: Option<Timestamp> = None;
     for (x, at, value) in columns {
         let height = u128::from(*value) * u128::from(HEIGHT) / u128::from(max.max(1));
         let point = format!("{x},{}", HEIGHT - u64::try_from(height).unwrap_or(HEIGHT) + 2);
         match (lines.last_mut(), last) {
-            (Some(line), Some(before)) if at - before <= gap => {
+            (Some(line), Some(before)) if at.duration_since(before) <= gap => {
                 line.push(' ');
                 line.push_str(&point);
             }
@@ -311,15 +319,15 @@ mod tests {
     const TIME: TimeRange = TimeRange {
         id: "t",
         span: Label("some time"),
-        from: 0,
-        to: 2_400,
-        gap: 100,
-        clock: |at| format!("at {at}"),
+        from: Timestamp::UNIX_EPOCH,
+        to: Timestamp::constant(0, 2_400_000),
+        gap: SignedDuration::from_micros(100),
+        clock: |at| format!("at {}", at.as_microsecond()),
     };
 
     fn tasks(samples: &[(i64, u64)]) -> Chart {
         let node_metrics = samples.iter().map(|(at, tasks)| NodeMetrics {
-            at: *at,
+            at: ops::time(*at),
             tasks: *tasks,
             ..NodeMetrics::default()
         });
@@ -360,7 +368,7 @@ mod tests {
     #[test]
     fn the_chart_of_a_young_server_begins_with_its_first_sample() {
         let sample = |at| NodeMetrics {
-            at,
+            at: ops::time(at),
             ..NodeMetrics::default()
         };
         for (samples, expected) in [
@@ -369,7 +377,7 @@ mod tests {
             (&[], 0),
             (&[sample(9_999)], 0),
         ] {
-            assert_eq!(TIME.since_first(samples).from, expected);
+            assert_eq!(TIME.since_first(samples).from, ops::time(expected));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Diagram of the cluster's members and their links as SVG, drawn on the server, so that it needs no script.
 
 use askama::Template;
-use ops::{LinkInfo, NodeReport};
+use ops::cluster::{LinkInfo, NodeReport};
 
 use crate::{
     format,

@@ -2,7 +2,7 @@
 
 use axum::http::{HeaderMap, HeaderValue, header::COOKIE};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use ops::Token;
+use ops::logins::Token;
 use subtle::ConstantTimeEq;
 
 use crate::Channel;

@@ -74,7 +74,7 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
         | OpsError::NoChange(_)
         | OpsError::NoAccountAddress(_) => StatusCode::NOT_FOUND,
         OpsError::TooManyCodes | OpsError::TooManyTries => StatusCode::TOO_MANY_REQUESTS,
-        OpsError::BadCursor => StatusCode::BAD_REQUEST,
+        OpsError::BadCursor | OpsError::Malformed { .. } => StatusCode::BAD_REQUEST,
         error if error.is_unavailable() => StatusCode::SERVICE_UNAVAILABLE,
         OpsError::Storage(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::UNPROCESSABLE_ENTITY,

@@ -11,7 +11,7 @@ use axum::{
     },
 };
 use futures_util::stream;
-use ops::ClusterSummary;
+use ops::cluster::ClusterSummary;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::Instant,

@@ -1,62 +1,57 @@
 //! Times, sizes and counts as text. Between a number and its unit is a no-break space.
 
-use std::{fmt::Display, mem};
+use std::{fmt::Display, mem, time::Duration};
 
 use crate::language::{t, t1, t2};
 
-use jiff::{SignedDuration, Span, Timestamp, civil::Date, tz::TimeZone};
+use jiff::{Span, Timestamp, civil::Date, tz::TimeZone};
 
-/// A time in UTC, from microseconds since 1970.
-pub(crate) fn time(micros: &i64) -> String {
-    written(*micros, "%Y-%m-%d %H:%M:%S UTC")
+/// A time in UTC.
+pub(crate) fn time(time: &Timestamp) -> String {
+    time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
 }
 
 /// A time in UTC, to the minute.
-pub(crate) fn minute(micros: &i64) -> String {
-    written(*micros, "%Y-%m-%d %H:%M UTC")
+pub(crate) fn minute(time: &Timestamp) -> String {
+    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
 /// The date in UTC.
-pub(crate) fn day(micros: &i64) -> String {
-    written(*micros, "%Y-%m-%d")
+pub(crate) fn day(time: &Timestamp) -> String {
+    time.strftime("%Y-%m-%d").to_string()
 }
 
 /// The time of day in UTC, with milliseconds.
-pub(crate) fn clock(micros: &i64) -> String {
-    written(*micros, "%H:%M:%S%.3f")
+pub(crate) fn clock(time: &Timestamp) -> String {
+    time.strftime("%H:%M:%S%.3f").to_string()
 }
 
 /// The time of day in UTC, to the second.
-pub(crate) fn clock_second(micros: &i64) -> String {
-    written(*micros, "%H:%M:%S")
+pub(crate) fn clock_second(time: &Timestamp) -> String {
+    time.strftime("%H:%M:%S").to_string()
 }
 
 /// The time of day in UTC, to the minute.
-pub(crate) fn clock_minute(micros: &i64) -> String {
-    written(*micros, "%H:%M")
+pub(crate) fn clock_minute(time: &Timestamp) -> String {
+    time.strftime("%H:%M").to_string()
 }
 
 /// Date and time of day in UTC, with milliseconds.
-pub(crate) fn moment(micros: &i64) -> String {
-    written(*micros, "%Y-%m-%d %H:%M:%S%.3f")
+pub(crate) fn moment(time: &Timestamp) -> String {
+    time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string()
 }
 
-/// Start of a day in UTC, in microseconds since 1970. `text` is a date such as 2026-11-28; `days_later` is added to it.
-pub(crate) fn day_start(text: &str, days_later: i64) -> Option<i64> {
+/// Start of a day in UTC. `text` is a date such as 2026-11-28; `days_later` is added to it.
+pub(crate) fn day_start(text: &str, days_later: i64) -> Option<Timestamp> {
     let day: Date = text.parse().ok()?;
     let day = day.checked_add(Span::new().days(days_later)).ok()?;
     let start = day.to_zoned(TimeZone::UTC).ok()?;
-    Some(start.timestamp().as_microsecond())
+    Some(start.timestamp())
 }
 
 /// A time in RFC 3339 format with microseconds, for other programs.
-pub(crate) fn exact_time(micros: i64) -> String {
-    written(micros, "%Y-%m-%dT%H:%M:%S.%6fZ")
-}
-
-/// The current time, in microseconds since 1970.
-pub(crate) fn now() -> i64 {
-    Timestamp::now().as_microsecond()
+pub(crate) fn exact_time(time: Timestamp) -> String {
+    time.strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
 }
 
 /// The product name of a database.
@@ -95,9 +90,9 @@ fn with_units(text: &str) -> String {
     joined.collect()
 }
 
-/// Seconds between two times, both in microseconds.
-pub(crate) fn secs_between(from: i64, to: i64) -> u64 {
-    u64::try_from(to.saturating_sub(from) / 1_000_000).unwrap_or(0)
+/// Seconds between two times.
+pub(crate) fn secs_between(from: Timestamp, to: Timestamp) -> u64 {
+    u64::try_from(to.duration_since(from).as_secs()).unwrap_or(0)
 }
 
 /// A duration in seconds, rounded down to minutes.
@@ -108,11 +103,10 @@ pub(crate) fn minutes(secs: u64) -> String {
     }
 }
 
-/// Text for a server that has not reported for this time. `now` is in microseconds since 1970.
-pub(crate) fn silence(secs: u64, now: i64) -> String {
-    let micros = i64::try_from(secs).unwrap_or(i64::MAX).saturating_mul(1_000_000);
-    let since = written(now.saturating_sub(micros), "%Y-%m-%d %H:%M:%S UTC");
-    t2("silent for {0}, since {1}", span(secs), since)
+/// Text for a server that has not reported for this time.
+pub(crate) fn silence(secs: u64, now: Timestamp) -> String {
+    let since = now.checked_sub(Duration::from_secs(secs)).unwrap_or(Timestamp::MIN);
+    t2("silent for {0}, since {1}", span(secs), time(&since))
 }
 
 /// A short duration in microseconds, shown in milliseconds.
@@ -169,20 +163,6 @@ pub(crate) fn share(part: u64, whole: u64) -> Option<u64> {
     (whole > 0).then(|| u64::try_from(u128::from(part) * 100 / u128::from(whole)).unwrap_or(100))
 }
 
-fn written(micros: i64, form: &str) -> String {
-    let time = Timestamp::from_microsecond(micros);
-    time.map_or_else(
-        |_| t1("{0} µs since 1970", micros),
-        |time| time.strftime(form).to_string(),
-    )
-}
-
-/// The time in this number of hours, in microseconds since 1970.
-pub(crate) fn in_hours(hours: i64) -> Option<i64> {
-    let then = Timestamp::now().checked_add(SignedDuration::from_hours(hours));
-    then.ok().map(Timestamp::as_microsecond)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -222,18 +202,17 @@ mod tests {
             [59, 179, 3_700].map(minutes),
             ["less than a minute", "2\u{a0}min", "1\u{a0}h 1\u{a0}min"].map(str::to_owned)
         );
-        assert_eq!(minute(&59_000_000), "1970-01-01 00:00 UTC");
+        assert_eq!(minute(&ops::time(59_000_000)), "1970-01-01 00:00 UTC");
         assert_eq!(
-            silence(10, 20_000_000),
+            silence(10, ops::time(20_000_000)),
             "silent for 10\u{a0}s, since 1970-01-01 00:00:10 UTC"
         );
         assert_eq!(cpu(&1_234), "123.4\u{a0}%");
         assert_eq!((share(1, 3), share(0, 0), share(3, 3)), (Some(33), None, Some(100)));
-        assert_eq!(time(&0), "1970-01-01 00:00:00 UTC");
-        assert_eq!(exact_time(1_000_001), "1970-01-01T00:00:01.000001Z");
-        assert_eq!(day_start("1970-01-02", 1), Some(2 * 86_400_000_000));
+        assert_eq!(time(&Timestamp::UNIX_EPOCH), "1970-01-01 00:00:00 UTC");
+        assert_eq!(exact_time(ops::time(1_000_001)), "1970-01-01T00:00:01.000001Z");
+        assert_eq!(day_start("1970-01-02", 1), "1970-01-03T00:00:00Z".parse().ok());
         assert_eq!((day_start("1970-02-30", 0), day_start("", 0)), (None, None));
         assert_eq!(day_start("9999-12-31", 1), None);
-        assert_eq!(time(&i64::MAX), format!("{} µs since 1970", i64::MAX));
     }
 }

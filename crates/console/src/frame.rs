@@ -1,6 +1,9 @@
 //! The common parts of every page: menu, banner and the user.
 
-use ops::{ClusterSummary, FailedServer, NodeState, Role, SlowServer};
+use ops::{
+    Role,
+    cluster::{ClusterSummary, FailedServer, NodeState, SlowServer},
+};
 
 use crate::{
     assets,
@@ -168,7 +171,7 @@ mod tests {
             node: 7,
             name: (*name).to_owned(),
             link_name: (*name).to_owned(),
-            silent_since: *silent_since,
+            silent_since: silent_since.map(ops::time),
         };
         let banner = Banner::of(&ClusterSummary {
             state,
@@ -186,9 +189,9 @@ mod tests {
         let server = |number| SlowServer {
             name: format!("n{number}"),
             link_name: format!("n{number}"),
-            slowness: ops::Slowness {
-                cause: ops::SlowCause::Processor,
-                since: 0,
+            slowness: ops::cluster::Slow {
+                waits_for: ops::cluster::SlowCause::Processor,
+                since: ops::time(0),
             },
         };
         for (state, count, severity, text) in [

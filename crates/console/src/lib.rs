@@ -1,8 +1,8 @@
 //! The admin console: administration in a browser. Pages, forms and authorization are here; the work is done by the
-//! functions of `ops`.
+//! operations of `ops`.
 //!
-//! A page is one file in `pages/` and one template in `/web/templates`. `routes()` in its file has the paths and the
-//! roles, and `menu` has the entries of the menu. All of these pages need a login, which `auth` checks.
+//! A page is one file in `pages/` and one template in `/web/templates`. `routes()` in its file has the paths, each
+//! with the role of its operation, and `menu` has the entries of the menu. All of these pages need a login, which `auth` checks.
 //!
 //! | subject | module |
 //! |---|---|
@@ -51,9 +51,7 @@ mod qr_code;
 mod reauth;
 mod request_checks;
 mod routes;
-mod setting_choices;
 mod setting_field;
-mod setting_labels;
 mod setting_units;
 mod start_page;
 mod static_files;
@@ -62,7 +60,7 @@ mod topics;
 use std::{path::Path, sync::Arc};
 
 use axum::{Router, extract::FromRef, middleware::from_fn_with_state};
-use ops::{Services, Setup};
+use ops::{Services, logins::Setup};
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -114,7 +112,7 @@ const BANNERS_MAX: usize = 24;
 /// `changes`, because it goes on when its browser disconnects. Wait for these tasks before the database closes.
 /// `manual` is the directory of the built manual.
 pub fn pages(
-    services: Services,
+    services: Arc<Services>,
     setup: Setup,
     manual: &Path,
     channel: Channel,
@@ -122,7 +120,7 @@ pub fn pages(
     changes: &TaskTracker,
 ) -> Router {
     let console = Console {
-        services: Arc::new(services),
+        services,
         setup: Arc::new(setup),
         manual: manual.into(),
         channel,

@@ -49,6 +49,7 @@ const CHAPTERS: &[(&str, &str)] = &[
     ("/hosts/*/published", "clients.html#published-data"),
     ("/hosts", "domain.html#several-domains"),
     ("/invitations", "accounts.html#invitations"),
+    ("/jobs", "monitoring.html#jobs"),
     ("/lockouts", "troubleshooting.html#an-address-is-blocked"),
     ("/logs", "troubleshooting.html#read-the-log"),
     ("/me", "accounts.html#administrators"),

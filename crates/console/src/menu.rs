@@ -30,6 +30,7 @@ const PEOPLE: &[Page] = &[
 const SERVERS: &[Page] = &[
     ("/cluster", Label("Clustering")),
     ("/database", Label("Database")),
+    ("/jobs", Label("Jobs")),
     ("/logs", Label("Logs")),
 ];
 const DOMAINS: &[Page] = &[
@@ -118,6 +119,7 @@ const SEARCH_WORDS: &[Page] = &[
         "/database",
         Label("backup restore export go back to yesterday state slow##search"),
     ),
+    ("/jobs", Label("cron scheduled tasks maintenance cleanup##search")),
     ("/logs", Label("errors journal debug##search")),
     ("/hosts", Label("add a domain ldap active directory##search")),
     ("/certificates", Label("tls https encryption expires renew##search")),

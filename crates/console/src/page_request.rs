@@ -7,10 +7,11 @@ use axum::{
     http::{StatusCode, request::Parts},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{Actor, OpsError};
+use futures_util::future::BoxFuture;
+use ops::{Actor, Operation, OpsError, Page, Services, hosts::ListDomains};
 
 use crate::{
-    Console, Services,
+    Console,
     auth::CurrentUser,
     cookies,
     error_page::{self, PlainError},
@@ -19,7 +20,32 @@ use crate::{
     language::{Label, t, translate_message},
 };
 
+/// What the handler of a page returns.
+pub(crate) type Answer = Result<Response, Refusal>;
+
+/// A response instead of the page. With `?`, the error of an operation becomes an error page.
+pub(crate) enum Refusal {
+    /// An error page with this status and text.
+    Error(StatusCode, String),
+    /// A page that asks for a confirmation first.
+    Question(Box<Response>),
+}
+
+impl Refusal {
+    /// An error page with this text.
+    pub(crate) fn new(status: StatusCode, why: &str) -> Self {
+        Self::Error(status, why.to_owned())
+    }
+}
+
+impl From<OpsError> for Refusal {
+    fn from(error: OpsError) -> Self {
+        Self::Error(error_page::status(&error), translate_message(&error))
+    }
+}
+
 /// A request for a page, or a submitted form.
+#[derive(Clone)]
 pub(crate) struct PageRequest {
     pub(crate) console: Console,
     pub(crate) user: CurrentUser,
@@ -65,6 +91,16 @@ impl PageRequest {
         &self.console.services
     }
 
+    /// Runs an operation for the user.
+    pub(crate) fn call<O: Operation>(&self, request: O) -> BoxFuture<'_, Result<O::Output, OpsError>> {
+        self.services().call(self.actor(), request)
+    }
+
+    /// Whether the user's role is sufficient for this operation.
+    pub(crate) fn may<O: Operation>(&self) -> bool {
+        O::NEEDS.allows(self.actor().role())
+    }
+
     /// The user, as `ops` checks permissions.
     pub(crate) fn actor(&self) -> &Actor {
         &self.user.actor
@@ -82,19 +118,16 @@ impl PageRequest {
 
     /// Hosts that the user may see, and the one that the request is about. By default that is the first.
     pub(crate) async fn hosts(&self) -> Result<(Vec<String>, String), OpsError> {
-        let hosts = self.services().accounts.hosts(self.actor()).await?;
+        let hosts = self.call(ListDomains).await?;
         let named = [self.form.get("host"), self.query.get("host")];
         let named = named.into_iter().find(|host| !host.is_empty());
         let host = named.or_else(|| hosts.first().cloned()).unwrap_or_default();
         Ok((hosts, host))
     }
 
-    /// Number in the query after which the page of a list begins. `None` on the first page.
-    pub(crate) fn cursor(&self, name: &str) -> Result<Option<i64>, OpsError> {
-        match self.query.raw(name) {
-            "" => Ok(None),
-            text => text.parse().map(Some).map_err(|_| OpsError::BadCursor),
-        }
+    /// The page of a list that begins after this field of the query.
+    pub(crate) fn page(&self, field: &str, size: u32) -> Page {
+        Page::after(self.query.raw(field), size)
     }
 
     /// The common parts of a page with this title.
@@ -124,14 +157,11 @@ impl PageRequest {
         cookies::is_same(&signature, self.query.raw("signature")).then(|| notice.to_owned())
     }
 
-    /// An error page for an error of `ops`.
-    pub(crate) async fn refuse(&self, error: &OpsError) -> Response {
-        self.refuse_with(error_page::status(error), &translate_message(error))
-            .await
-    }
-
-    /// An error page with this text.
-    pub(crate) async fn refuse_with(&self, status: StatusCode, why: &str) -> Response {
-        error_page::framed(self.frame("").await, status, why)
+    /// The response for a refusal.
+    pub(crate) async fn refuse(&self, refusal: Refusal) -> Response {
+        match refusal {
+            Refusal::Error(status, why) => error_page::framed(self.frame("").await, status, &why),
+            Refusal::Question(page) => *page,
+        }
     }
 }

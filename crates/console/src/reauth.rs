@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
-use ops::{LoginError, Password};
+use ops::{accounts::Password, logins::LoginError};
 
 use crate::{
     Console,

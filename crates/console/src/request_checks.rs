@@ -25,7 +25,7 @@ use crate::{Channel, Console, error_page, language::t, pages::login::safe_path};
 /// Longer than any page needs; the slowest ones wait for other nodes or for the database.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 // A block must have time to say that its removal goes on.
-const _: () = assert!(2 * ops::REMOVAL_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
+const _: () = assert!(2 * ops::abuse::REMOVAL_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
 
 /// Content security policy: only the console's own scripts, styles and images are loaded, other sites cannot embed it,
 /// and forms are sent only to it.
@@ -100,7 +100,7 @@ fn host_of(request: &Request) -> Option<String> {
 async fn is_known_host(console: &Console, host: Option<&str>) -> bool {
     match host {
         // Without an answer from the database, an unknown name is not trusted.
-        Some(host) => console.services.servers.is_named(host).await.unwrap_or(false),
+        Some(host) => console.services.server.is_named(host).await.unwrap_or(false),
         None => false,
     }
 }
@@ -158,7 +158,7 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
             ),
         ));
     };
-    if !console.services.servers.is_address_allowed(client) {
+    if !console.services.server.is_address_allowed(client) {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(

@@ -2,15 +2,21 @@
 
 use axum::{
     Router,
-    handler::Handler,
     http::StatusCode,
     response::{IntoResponse, Response},
-    routing::{MethodRouter, get, post},
+    routing::{MethodFilter, MethodRouter, get, on, post},
 };
+use futures_util::future::BoxFuture;
 use ops::Needs;
+use std::sync::Arc;
 
 use crate::{
-    Console, assets, auth, error_page::PlainError, language::t, manual, page_request::PageRequest, pages, reauth,
+    Console, assets, auth,
+    error_page::PlainError,
+    language::t,
+    manual,
+    page_request::{Answer, PageRequest, Refusal},
+    pages, reauth,
 };
 
 /// Method, path and required role of a page.
@@ -32,6 +38,8 @@ pub(crate) struct Route {
     info: RouteInfo,
     handler: MethodRouter<Console>,
 }
+
+type Handler = Arc<dyn Fn(PageRequest) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 /// All pages that need a login.
 #[must_use]
@@ -100,6 +108,7 @@ fn routes() -> Vec<Route> {
         pages::trace::routes(),
         pages::lockouts::routes(),
         pages::database::routes(),
+        pages::jobs::routes(),
         pages::logs::routes(),
         pages::log_download::routes(),
         pages::audit::routes(),
@@ -152,9 +161,8 @@ pub(crate) fn public(console: &Console) -> Router {
 }
 
 async fn not_found(request: PageRequest) -> Response {
-    request
-        .refuse_with(StatusCode::NOT_FOUND, t("There is no page at this address."))
-        .await
+    let refusal = Refusal::new(StatusCode::NOT_FOUND, t("There is no page at this address."));
+    request.refuse(refusal).await
 }
 
 /// Browsers request this path automatically; the pages name another icon.
@@ -164,24 +172,39 @@ async fn no_icon() -> Response {
 
 impl Route {
     /// A page.
-    pub(crate) fn get<H, T>(path: &'static str, needs: Needs, handler: H) -> Self
+    pub(crate) fn get<F>(path: &'static str, needs: Needs, handler: fn(PageRequest) -> F) -> Self
     where
-        H: Handler<T, Console>,
-        T: 'static,
+        F: Future<Output = Answer> + Send + 'static,
     {
-        Self::new("GET", path, needs, get(handler))
+        Self::new(
+            MethodFilter::GET,
+            path,
+            needs,
+            Arc::new(move |request| Box::pin(handler(request))),
+        )
     }
 
     /// A form that changes something.
-    pub(crate) fn post<H, T>(path: &'static str, needs: Needs, handler: H) -> Self
+    pub(crate) fn post<F>(path: &'static str, needs: Needs, handler: fn(PageRequest) -> F) -> Self
     where
-        H: Handler<T, Console>,
-        T: 'static,
+        F: Future<Output = Answer> + Send + 'static,
     {
-        Self::new("POST", path, needs, post(handler))
+        Self::new(
+            MethodFilter::POST,
+            path,
+            needs,
+            Arc::new(move |request| Box::pin(handler(request))),
+        )
     }
 
-    fn new(method: &'static str, path: &'static str, needs: Needs, handler: MethodRouter<Console>) -> Self {
+    fn new(filter: MethodFilter, path: &'static str, needs: Needs, page: Handler) -> Self {
+        let method = if filter == MethodFilter::GET { "GET" } else { "POST" };
+        let handler = on(filter, |request: PageRequest| async move {
+            match page(request.clone()).await {
+                Ok(response) => response,
+                Err(refusal) => request.refuse(refusal).await,
+            }
+        });
         let info = RouteInfo {
             method,
             path,

@@ -1,14 +1,15 @@
 //! A setting in a form, with the input elements that fit its value.
 
-use ops::{Applies, OpsError, PropertyInfo, Source, Value};
+use ops::{
+    OpsError,
+    properties::{Property, PropertySource},
+    setting::Value,
+};
 
 use crate::{
     fields::{Choice, Fields},
     language::{Label, t, t1, t2, translate_message},
-    setting_choices::choice,
-    setting_labels::label,
     setting_units::Measure,
-    topics::has_lines,
 };
 
 /// Longest list in a field of one line, in bytes.
@@ -16,7 +17,7 @@ const LINE_MAX: usize = 60;
 
 /// A setting in a form.
 pub(crate) struct SettingField {
-    pub(crate) info: PropertyInfo,
+    pub(crate) info: Property,
     /// Name and id of the input element.
     pub(crate) id: String,
     pub(crate) label: String,
@@ -43,7 +44,7 @@ pub(crate) struct SettingField {
 
 impl SettingField {
     /// A field with the present value of a setting.
-    pub(crate) fn new(info: PropertyInfo, id: &str) -> Self {
+    pub(crate) fn new(info: Property, id: &str) -> Self {
         let measure = Measure::of(&info.name);
         let was = info.value.to_string();
         let (number, size) = match info.value.as_int() {
@@ -54,9 +55,9 @@ impl SettingField {
         let is_switch = info.value.as_bool().is_some();
         let mut field = Self {
             id: id.to_owned(),
-            label: label(&info.name),
+            label: translate_message(&info.label),
             is_switch,
-            has_lines: (has_lines(&info.name) || is_long_list(&info.value)) && !info.is_secret,
+            has_lines: (info.has_lines || is_long_list(&info.value)) && !info.is_secret,
             choices: if is_switch { Vec::new() } else { choices(&info, &was) },
             units: if info.value.as_int().is_some() {
                 units(measure)
@@ -69,10 +70,10 @@ impl SettingField {
                 Value::Bool(_) | Value::Text(_) => was.clone(),
             },
             was,
-            default: in_words(&info.name, &info.default),
+            default: in_words(&info, &info.default),
             allowed: allowed(&info),
             locked: None,
-            needs_restart: info.applies == Applies::Restart,
+            needs_restart: info.needs_restart,
             to_confirm: None,
             error: None,
             info,
@@ -116,7 +117,7 @@ impl SettingField {
 }
 
 /// The value of a setting that a form sends. None if the form does not have the setting.
-pub(crate) fn sent_value(form: &Fields, id: &str, info: &PropertyInfo) -> Option<String> {
+pub(crate) fn sent_value(form: &Fields, id: &str, info: &Property) -> Option<String> {
     let Some(text) = form.sent(id) else {
         // Browsers do not send switches that are off.
         let is_off = info.value.as_bool().is_some() && value_before(form, id).is_some();
@@ -165,28 +166,39 @@ fn unit_field(id: &str) -> String {
 }
 
 /// A value of a setting for people, with its unit.
-pub(crate) fn in_words(name: &str, value: &Value) -> String {
+pub(crate) fn in_words(info: &Property, value: &Value) -> String {
     match value {
-        Value::Int(number) => Measure::of(name).text(*number),
+        Value::Int(number) => Measure::of(&info.name).text(*number),
         Value::List(texts) => texts.join(", "),
-        Value::Bool(_) | Value::Text(_) => choice(name, &value.to_string()),
+        Value::Bool(_) | Value::Text(_) => choice(info, &value.to_string()),
+    }
+}
+
+/// Label of a value. Values without a label are shown as they are.
+fn choice(info: &Property, value: &str) -> String {
+    let mut labels = info.choices.iter().zip(&info.choice_labels);
+    match (labels.find(|(word, _)| *word == value), value) {
+        (Some((_, label)), _) => translate_message(label),
+        (None, "true") => t("on").to_owned(),
+        (None, "false") => t("off").to_owned(),
+        (None, value) => value.to_owned(),
     }
 }
 
 /// Origin of a value.
-pub(crate) fn source(info: &PropertyInfo) -> String {
-    match &info.source {
-        Source::Default => t("default").to_owned(),
-        Source::Cluster => t("set for all servers").to_owned(),
-        Source::Node => t("set for this server").to_owned(),
-        Source::Pinned(by) => t1("pinned by {0}", by),
+pub(crate) fn source(info: &Property) -> String {
+    match info.source {
+        PropertySource::Default => t("default").to_owned(),
+        PropertySource::Cluster => t("set for all servers").to_owned(),
+        PropertySource::Node => t("set for this server").to_owned(),
+        PropertySource::Pinned => t1("pinned by {0}", info.pinned_by.as_deref().unwrap_or_default()),
     }
 }
 
-fn choices(info: &PropertyInfo, now: &str) -> Vec<Choice> {
+fn choices(info: &Property, now: &str) -> Vec<Choice> {
     let option = |value: &String| Choice {
         value: value.clone(),
-        label: choice(&info.name, value),
+        label: choice(info, value),
         is_selected: value == now,
     };
     let mut choices: Vec<Choice> = info.choices.iter().map(option).collect();
@@ -211,7 +223,7 @@ fn select(choices: &mut [Choice], value: &str) {
     }
 }
 
-fn allowed(info: &PropertyInfo) -> Option<String> {
+fn allowed(info: &Property) -> Option<String> {
     let measure = Measure::of(&info.name);
     match info.range {
         Some((min, max)) if measure != Measure::Count => {

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::get,
 };
-use ops::ChatPage;
+use ops::chat_page::ChatPage;
 
 use crate::{
     Channel, assets, chat,

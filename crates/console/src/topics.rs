@@ -204,11 +204,6 @@ impl Topic {
     }
 }
 
-/// Whether the text of a property may have several lines.
-pub(crate) fn has_lines(name: &str) -> bool {
-    name.starts_with("greetings.") || name == "provider.details"
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,7 @@ use std::{
 
 use protocol::{Child, Condition, Element, ErrorType, IqType, Jid, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, Answer, Context, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait,
+    Account, Answer, Context, Disco, Feature, FilterResult, Flow, IqPayload, Phase, Request, Side, To, Xep, async_trait,
 };
 use storage::ListQuota;
 
@@ -79,8 +79,11 @@ impl Feature for Blocking {
         }
     }
 
-    fn host_features(&self) -> &'static [&'static str] {
-        &[ns::BLOCKING, ns::PRIVACY_LISTS, ns::REPORTS]
+    fn disco(&self) -> Disco {
+        Disco {
+            host: &[ns::BLOCKING, ns::PRIVACY_LISTS, ns::REPORTS],
+            ..Disco::default()
+        }
     }
 
     fn filters(&self) -> &'static [(Side, Phase)] {

@@ -1,7 +1,7 @@
 //! XEP-0115: Entity Capabilities. A client that already knows this server's features need not request them.
 
 use protocol::{Element, ns, xep::disco};
-use router::{Feature, Features, Xep};
+use router::{Disco, Feature, Features, Xep};
 
 use crate::host_info::{NODE, host_info};
 
@@ -17,15 +17,18 @@ impl Feature for Caps {
         &[Xep(115, "1.6.0")]
     }
 
-    fn host_features(&self) -> &'static [&'static str] {
-        &[ns::CAPS]
+    fn disco(&self) -> Disco {
+        Disco {
+            host: &[ns::CAPS],
+            ..Disco::default()
+        }
     }
 
-    fn stream_feature(&self, all: &Features, host: &str) -> Option<Element> {
+    fn stream_feature(&self, all: &Features, _host: &str) -> Option<Element> {
         let caps = disco::Caps {
             hash: Some("sha-1".to_owned()),
             node: NODE.to_owned(),
-            ver: host_info(all, host).verification()?,
+            ver: host_info(all).verification()?,
         };
         Some(caps.to_element())
     }

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Element, ns};
-use router::{Answer, Context, Feature, IqPayload, Request, Session, To, Xep, async_trait};
+use router::{Answer, Context, Disco, Feature, IqPayload, Request, Session, To, Xep, async_trait};
 
 /// Switches copies on and off.
 pub(crate) struct Carbons;
@@ -27,12 +27,12 @@ impl Feature for Carbons {
         ]
     }
 
-    fn host_features(&self) -> &'static [&'static str] {
-        &[ns::CARBONS]
-    }
-
-    fn inline_features(&self) -> &'static [&'static str] {
-        &[ns::CARBONS]
+    fn disco(&self) -> Disco {
+        Disco {
+            host: &[ns::CARBONS],
+            inline: &[ns::CARBONS],
+            ..Disco::default()
+        }
     }
 
     async fn answer(&self, request: &Request) -> Answer {

@@ -6,7 +6,7 @@ use protocol::{
     Element, ns,
     xep::data_forms::{Field, FieldKind, Form, FormKind},
 };
-use router::{Feature, Xep};
+use router::{Disco, Feature, Xep};
 
 use crate::{LiveSettings, settings::ContactSettings};
 
@@ -32,8 +32,11 @@ impl Feature for ContactAddresses {
         &[Xep(157, "1.1.1")]
     }
 
-    fn host_form(&self, _host: &str) -> Option<Element> {
-        form(&self.settings.load().contacts)
+    fn disco(&self) -> Disco {
+        Disco {
+            host_form: form(&self.settings.load().contacts),
+            ..Disco::default()
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use protocol::{
     Condition, Jid, StanzaError, StreamCondition, StreamError, ns,
     xep::client_access::{Client, clients, password_reset_required},
 };
-use router::{Account, Answer, Context, Feature, IqPayload, Request, Session, To, Xep, async_trait};
+use router::{Account, Answer, Context, Disco, Feature, IqPayload, Request, Session, To, Xep, async_trait};
 use storage::{AccountId, Device, DeviceId, DeviceUse, StorageError};
 
 use crate::{LiveSettings, errors};
@@ -43,6 +43,10 @@ impl Devices {
             unwritten: Batcher::new(&UNWRITTEN, UNWRITTEN_MAX),
         })
     }
+
+    fn is_enabled(&self) -> bool {
+        self.settings.load().devices.keep_days > 0
+    }
 }
 
 #[async_trait]
@@ -62,13 +66,16 @@ impl Feature for Devices {
         ]
     }
 
-    fn is_announced(&self) -> bool {
-        self.settings.load().devices.keep_days > 0
+    fn disco(&self) -> Disco {
+        Disco {
+            is_off: !self.is_enabled(),
+            ..Disco::default()
+        }
     }
 
     async fn answer(&self, request: &Request) -> Answer {
         let account = errors::owner(request)?;
-        if !self.is_announced() {
+        if !self.is_enabled() {
             return Err(Condition::ServiceUnavailable.into());
         }
         match (request.payload.name.as_str(), request.is_set()) {
@@ -97,7 +104,7 @@ impl Feature for Devices {
 impl Devices {
     /// Notes that a client has logged in or out. A task stores it soon, so that the login need not wait.
     fn note(&self, cx: &Context, session: &Session) {
-        if session.account.is_anonymous || !self.is_announced() {
+        if session.account.is_anonymous || !self.is_enabled() {
             return;
         }
         if let Some(batches) = self.unwritten.add((session.account.id, device_use(cx, session)), 1) {

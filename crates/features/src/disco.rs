@@ -58,7 +58,7 @@ async fn host_info_answer(request: &Request) -> Answer {
     if let Some(answer) = node_answer(request).await {
         return answer;
     }
-    let mut info = host_info(request.cx.features(), host_of(request));
+    let mut info = host_info(request.cx.features());
     info.node = caps_node(request, &info)?;
     // Another server would send its multicasts here, where they are refused. Capabilities must match their hash.
     if info.node.is_none() && request.sender.is_none() && request.cx.trust_of_server(request.from()).is_stranger() {
@@ -115,8 +115,8 @@ fn account_info(request: &Request) -> Answer {
         "registered"
     };
     let mut identities = vec![identity("account", kind)];
-    for feature in request.cx.features().iter().filter(|_| !account.is_anonymous) {
-        let more = feature.account_identities().iter();
+    for disco in request.cx.features().disco().filter(|_| !account.is_anonymous) {
+        let more = disco.account_identities.iter();
         identities.extend(more.map(|(category, kind)| identity(category, kind)));
     }
     let info = Info {

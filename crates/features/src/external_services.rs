@@ -7,7 +7,7 @@ use protocol::{
     Condition, Element, StanzaError, ns,
     xep::external_services::{Credentials, ExternalService},
 };
-use router::{Answer, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
 
 use crate::{ExternalServiceSettings, LiveSettings, errors};
 
@@ -44,8 +44,11 @@ impl Feature for ExternalServices {
         ]
     }
 
-    fn is_announced(&self) -> bool {
-        !self.settings.load().external_services.servers.is_empty()
+    fn disco(&self) -> Disco {
+        Disco {
+            is_off: self.settings.load().external_services.servers.is_empty(),
+            ..Disco::default()
+        }
     }
 
     async fn answer(&self, request: &Request) -> Answer {

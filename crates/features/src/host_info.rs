@@ -13,8 +13,8 @@ pub(crate) const SOFTWARE: &str = "Hearth";
 pub(crate) const NODE: &str = "urn:hearth:server";
 
 /// Everything that the features announce for a host.
-pub(crate) fn host_info(features: &Features, host: &str) -> Info {
-    let forms = features.iter().filter_map(|feature| feature.host_form(host));
+pub(crate) fn host_info(features: &Features) -> Info {
+    let forms = features.disco().filter_map(|disco| disco.host_form);
     Info {
         node: None,
         identities: vec![Identity::new("server", "im", SOFTWARE)],

@@ -22,6 +22,7 @@ mod external_services;
 mod files;
 mod greetings;
 mod host_info;
+mod jobs;
 mod last_activity;
 mod multicast;
 mod offline;
@@ -50,7 +51,7 @@ use std::sync::Arc;
 use auth::Authenticator;
 use router::Feature;
 
-pub use self::files::UploadService;
+pub use self::{files::UploadService, jobs::jobs};
 pub use archive::RoomArchives;
 pub use settings::{
     ArchiveSettings, BlockingSettings, ContactSettings, DeviceSettings, ExternalServiceSettings, GreetingSettings,
@@ -67,6 +68,7 @@ pub const LIMITS: &[&limits::Limit] = &[
     &offline::STORED,
     &push::OF_STRANGERS,
     &push::TASKS,
+    &archive::query::READS,
     &archive::quota::ACCOUNT_BYTES,
     &archive::quota::ROOM_BYTES,
     &archive::quota::TRIMS,

@@ -6,7 +6,7 @@ use protocol::{
     Condition, Kind, MessageType, PresenceType, StanzaError, ns,
     xep::multicast::{Addresses, BadAddresses},
 };
-use router::{Context, Copies, Feature, Flow, Trust, Xep};
+use router::{Context, Disco, Expanded, Feature, Flow, Ports, Trust, Xep};
 
 use crate::LiveSettings;
 
@@ -36,22 +36,28 @@ impl Feature for Multicast {
         &[Xep(33, "1.2.1")]
     }
 
-    fn is_announced(&self) -> bool {
-        self.max_recipients() > 0
+    fn disco(&self) -> Disco {
+        Disco {
+            is_off: self.max_recipients() == 0,
+            host: &[ns::ADDRESSES],
+            ..Disco::default()
+        }
     }
 
-    fn host_features(&self) -> &'static [&'static str] {
-        &[ns::ADDRESSES]
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.multicast = Some(self);
     }
+}
 
-    fn copies(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<Copies, StanzaError>> {
+impl router::Multicast for Multicast {
+    fn expand(&self, cx: &Context, flow: &Flow<'_>) -> Option<Result<Expanded, StanzaError>> {
         let max = self.max_recipients();
         if max == 0 || !can_be_copied(flow.stanza.kind) {
             return None;
         }
         let copies = match Addresses::parse(&flow.stanza, max)? {
             Ok(addresses) => {
-                check(cx, flow, &addresses).map(|()| Box::new(addresses.into_copies(&flow.stanza)) as Copies)
+                check(cx, flow, &addresses).map(|()| Box::new(addresses.into_copies(&flow.stanza)) as Expanded)
             }
             Err(bad) => Err(refusal(bad, max)),
         };

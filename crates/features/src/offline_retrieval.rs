@@ -18,7 +18,7 @@ use protocol::{
     },
 };
 use router::{
-    Account, Answer, ClaimError, Context, Feature, IqPayload, LogCursor, Request, Session, To, Xep, async_trait,
+    Account, Answer, ClaimError, Context, Disco, Feature, IqPayload, LogCursor, Request, Session, To, Xep, async_trait,
     read_stored,
 };
 use storage::{LOG_PAGE_BYTES, LogId, LogRow};
@@ -54,8 +54,11 @@ impl Feature for OfflineRetrieval {
         &[(To::OwnAccount, "offline", ns::OFFLINE)]
     }
 
-    fn host_features(&self) -> &'static [&'static str] {
-        &[ns::OFFLINE]
+    fn disco(&self) -> Disco {
+        Disco {
+            host: &[ns::OFFLINE],
+            ..Disco::default()
+        }
     }
 
     async fn answer(&self, request: &Request) -> Answer {

@@ -6,7 +6,7 @@ use protocol::{
     Element, ns,
     xep::data_forms::{Field, FieldKind, Form, FormKind},
 };
-use router::{Feature, Xep};
+use router::{Disco, Feature, Xep};
 
 use crate::LiveSettings;
 
@@ -21,6 +21,17 @@ impl OutageStatus {
             settings: settings.clone(),
         })
     }
+
+    fn form(&self) -> Option<Element> {
+        let settings = self.settings.load();
+        let files = &settings.outage_status.files;
+        if files.is_empty() {
+            return None;
+        }
+        let field = Field::new("external-status-addresses", FieldKind::ListMulti).values_from(files);
+        let form = Form::of_type(FormKind::Result, ns::OUTAGE_STATUS).field(field);
+        Some(form.to_element())
+    }
 }
 
 impl Feature for OutageStatus {
@@ -32,14 +43,10 @@ impl Feature for OutageStatus {
         &[Xep(455, "0.4.0")]
     }
 
-    fn host_form(&self, _host: &str) -> Option<Element> {
-        let settings = self.settings.load();
-        let files = &settings.outage_status.files;
-        if files.is_empty() {
-            return None;
+    fn disco(&self) -> Disco {
+        Disco {
+            host_form: self.form(),
+            ..Disco::default()
         }
-        let field = Field::new("external-status-addresses", FieldKind::ListMulti).values_from(files);
-        let form = Form::of_type(FormKind::Result, ns::OUTAGE_STATUS).field(field);
-        Some(form.to_element())
     }
 }

@@ -5,7 +5,10 @@ mod node_loss;
 use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use protocol::{Child, Condition, Jid, Kind, PresenceType, Stanza, StanzaError, ns};
-use router::{Account, Context, Feature, FilterResult, Flow, Phase, Session, SessionEntry, Side, async_trait};
+use router::{
+    Account, Context, Feature, FilterResult, Flow, Phase, Ports, PresenceHandler, Session, SessionEntry, Side,
+    async_trait,
+};
 
 use crate::contact::audience::{
     self, PRESENCE, addressed, available, broadcast, copies_cost, fetch_presence, is_shown, is_shown_to, may_see,
@@ -36,30 +39,6 @@ impl Feature for Presence {
         "presence"
     }
 
-    fn sent_presence(&self) -> &'static [PresenceType] {
-        &[PresenceType::Available, PresenceType::Unavailable]
-    }
-
-    async fn presence_sent(&self, cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
-        match stanza.kind {
-            Kind::Presence(PresenceType::Unavailable) => sent_unavailable(cx, session, stanza).await,
-            _ => sent_available(cx, session, stanza).await,
-        }
-    }
-
-    fn received_presence(&self) -> &'static [PresenceType] {
-        &[PresenceType::Probe]
-    }
-
-    async fn presence_received(
-        &self,
-        cx: &Context,
-        account: Option<&Arc<Account>>,
-        stanza: Stanza,
-    ) -> Result<(), StanzaError> {
-        probed(cx, account, stanza).await
-    }
-
     fn filters(&self) -> &'static [(Side, Phase)] {
         &[(Side::Sending, Phase::Guard), (Side::Receiving, Phase::Observe)]
     }
@@ -86,6 +65,29 @@ impl Feature for Presence {
 
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, stanza: Stanza) {
         answer_node(cx, account, stanza).await;
+    }
+
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.presence = Some(self);
+    }
+}
+
+#[async_trait]
+impl PresenceHandler for Presence {
+    async fn presence_sent(&self, cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
+        match stanza.kind {
+            Kind::Presence(PresenceType::Unavailable) => sent_unavailable(cx, session, stanza).await,
+            _ => sent_available(cx, session, stanza).await,
+        }
+    }
+
+    async fn presence_received(
+        &self,
+        cx: &Context,
+        account: Option<&Arc<Account>>,
+        stanza: Stanza,
+    ) -> Result<(), StanzaError> {
+        probed(cx, account, stanza).await
     }
 }
 

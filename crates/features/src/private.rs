@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, StanzaError, ns, stream::tree};
 use pubsub::Pubsub;
-use router::{Account, Answer, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
 
 use crate::{LiveSettings, errors};
 
@@ -61,8 +61,11 @@ impl Feature for Private {
         }
     }
 
-    fn host_features(&self) -> &'static [&'static str] {
-        &[ns::PRIVATE]
+    fn disco(&self) -> Disco {
+        Disco {
+            host: &[ns::PRIVATE],
+            ..Disco::default()
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use protocol::{
     Condition, Jid, StanzaError, StreamCondition, StreamError, ns,
     xep::register::{Register, SubmittedForm, registration_form},
 };
-use router::{Answer, Feature, IqPayload, Request, Session, To, Xep, async_trait};
+use router::{Answer, Disco, Feature, IqPayload, Request, Session, To, Xep, async_trait};
 use storage::PushDevice;
 
 use crate::{LiveSettings, contact::audience::send_to_session, errors};
@@ -25,6 +25,11 @@ impl Registration {
             settings: settings.clone(),
             authenticator: authenticator.clone(),
         })
+    }
+
+    fn is_enabled(&self) -> bool {
+        let settings = self.settings.load();
+        settings.registration.password_change || settings.registration.account_removal
     }
 }
 
@@ -45,9 +50,11 @@ impl Feature for Registration {
         ]
     }
 
-    fn is_announced(&self) -> bool {
-        let settings = self.settings.load();
-        settings.registration.password_change || settings.registration.account_removal
+    fn disco(&self) -> Disco {
+        Disco {
+            is_off: !self.is_enabled(),
+            ..Disco::default()
+        }
     }
 
     async fn answer(&self, request: &Request) -> Answer {

@@ -16,7 +16,8 @@ use protocol::{
 };
 use pubsub::Pubsub;
 use router::{
-    Answer, Context, Feature, Flow, IqPayload, Registration, Request, Service, Session, To, Trust, Xep, async_trait,
+    Answer, Context, Disco, Feature, Flow, IqPayload, Registration, Request, Service, Session, To, Trust, Xep,
+    async_trait,
 };
 use storage::{FoundPerson, PersonQuery, WithoutVcard};
 
@@ -55,6 +56,10 @@ impl Search {
             served: Mutex::default(),
         })
     }
+
+    fn is_enabled(&self) -> bool {
+        self.directory.settings.load().search.is_enabled
+    }
 }
 
 #[async_trait]
@@ -71,12 +76,15 @@ impl Feature for Search {
         &[(To::Host, "query", ns::SEARCH)]
     }
 
-    fn is_announced(&self) -> bool {
-        self.directory.settings.load().search.is_enabled
+    fn disco(&self) -> Disco {
+        Disco {
+            is_off: !self.is_enabled(),
+            ..Disco::default()
+        }
     }
 
     async fn answer(&self, request: &Request) -> Answer {
-        if !self.is_announced() {
+        if !self.is_enabled() {
             return Err(Condition::ServiceUnavailable.into());
         }
         let host = request.stanza.to.as_ref().map_or("", Jid::domain);
@@ -89,7 +97,7 @@ impl Feature for Search {
 
     async fn settings_changed(&self, cx: &Context) {
         let mut served = self.served.lock();
-        let hosts = cx.hosts().list().into_iter().filter(|_| self.is_announced());
+        let hosts = cx.hosts().list().into_iter().filter(|_| self.is_enabled());
         let domains: Vec<String> = hosts.map(|host| format!("{PREFIX}{host}")).collect();
         // Only a domain that is still ours stays. One that a component has had may be free again.
         let services: HashMap<_, _> = cx.services().into_iter().collect();

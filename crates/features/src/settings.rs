@@ -5,48 +5,66 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use protocol::xep::external_services::ExternalService;
 pub use pubsub::Settings as PubsubSettings;
+use setting::{Check, Choice, DAY, Properties, SHORT, StaticText};
 use storage::{ArchiveLimits, ArchiveRule};
 
 /// The current settings, shared by all features.
-pub type LiveSettings = Arc<ArcSwap<Settings>>;
+pub type LiveSettings = setting::Live<Settings>;
 
 /// Settings of all features, each under the name of its feature.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Rosters and subscriptions (RFC 6121 §2, §3).
-    pub roster: RosterSettings,
-    /// Stanzas for several recipients (XEP-0033).
-    pub multicast: MulticastSettings,
-    /// Messages for accounts without a session (XEP-0160).
-    pub offline: OfflineSettings,
-    /// Archives of messages (XEP-0313).
-    pub archive: ArchiveSettings,
-    /// Notifications for clients without a connection (XEP-0357).
-    pub push: PushSettings,
-    /// Block lists (XEP-0191).
-    pub blocking: BlockingSettings,
+    /// In-band registration for existing accounts (XEP-0077).
+    #[properties]
+    pub registration: RegistrationSettings,
+    /// Messages that each user gets once.
+    #[properties]
+    pub greetings: GreetingSettings,
+    /// Contact addresses (XEP-0157).
+    #[properties]
+    pub contacts: ContactSettings,
+    /// Status of the server during an outage (XEP-0455).
+    #[properties]
+    pub outage_status: OutageStatusSettings,
     /// vCards (XEP-0054).
+    #[properties]
     pub vcard: VcardSettings,
     /// Search for people (XEP-0055).
+    #[properties]
     pub search: SearchSettings,
-    /// Publish-subscribe (XEP-0060).
-    pub pubsub: PubsubSettings,
-    /// Private XML storage (XEP-0049).
-    pub private: PrivateSettings,
     /// Software version (XEP-0092).
+    #[properties]
     pub version: VersionSettings,
-    /// Contact addresses (XEP-0157).
-    pub contacts: ContactSettings,
+    /// Messages for accounts without a session (XEP-0160).
+    #[properties]
+    pub offline: OfflineSettings,
+    /// Notifications for clients without a connection (XEP-0357).
+    #[properties]
+    pub push: PushSettings,
+    /// Archives of messages (XEP-0313).
+    #[properties]
+    pub archive: ArchiveSettings,
     /// External services (XEP-0215).
+    #[properties]
     pub external_services: ExternalServiceSettings,
-    /// Status of the server during an outage (XEP-0455).
-    pub outage_status: OutageStatusSettings,
-    /// In-band registration for existing accounts (XEP-0077).
-    pub registration: RegistrationSettings,
+    /// Publish-subscribe (XEP-0060).
+    #[properties]
+    pub pubsub: PubsubSettings,
+    /// Rosters and subscriptions (RFC 6121 §2, §3).
+    #[properties]
+    pub roster: RosterSettings,
+    /// Block lists (XEP-0191).
+    #[properties]
+    pub blocking: BlockingSettings,
+    /// Private XML storage (XEP-0049).
+    #[properties]
+    pub private: PrivateSettings,
+    /// Stanzas for several recipients (XEP-0033).
+    #[properties]
+    pub multicast: MulticastSettings,
     /// List of an account's devices (XEP-0494).
+    #[properties]
     pub devices: DeviceSettings,
-    /// Messages that each user gets once.
-    pub greetings: GreetingSettings,
 }
 
 impl Settings {
@@ -58,36 +76,37 @@ impl Settings {
 }
 
 /// Limits of rosters.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct RosterSettings {
-    /// Contacts in one roster (1 to 100,000).
+    /// Contacts in one roster.
+    #[property("roster.max_items", "Maximum number of contacts", range = 1..=100_000)]
+    #[default(2000)]
     pub max_items: usize,
-    /// Bytes of all contacts in one roster: their addresses, names and groups (16 KiB to 16 MiB).
-    pub max_bytes: usize,
-    /// Groups of one contact (0 to 1,000).
+    /// Groups of one contact.
+    #[property("roster.max_groups", "Maximum number of groups of a contact", range = 0..=1000)]
+    #[default(50)]
     pub max_groups: usize,
-    /// Bytes of the name of a contact or a group (1 to 10,000).
+    /// Bytes of one roster: the addresses, names and groups of all contacts. Each further group of a contact adds 64.
+    #[property("roster.max_bytes", "Maximum size of a contact list", range = 16_384..=16_777_216)]
+    #[default(1024 * 1024)]
+    pub max_bytes: usize,
+    /// Maximum size of a contact's name and of a group's name, in bytes.
+    #[property("roster.name_bytes", "Maximum size of a contact’s name", range = 1..=10_000)]
+    #[default(1023)]
     pub name_bytes: usize,
-    /// Subscription requests from strangers that wait for one account's answer. More are refused (1 to 10,000).
+    /// Contact requests from strangers that may wait for an account's answer; more are refused. Other servers may use
+    /// three quarters, one domain a fifth.
+    #[property("roster.max_requests", "Maximum number of waiting contact requests", range = 1..=10_000)]
+    #[default(200)]
     pub max_requests: usize,
-    /// Bytes of a stored subscription request. A larger one is stored without its contents (256 to 65,536).
-    pub request_bytes: usize,
-    /// Subscription requests of one account that wait for an answer (1 to 100,000).
+    /// Contact requests of one account that may wait for an answer.
+    #[property("roster.max_asks", "Maximum number of own unanswered requests", range = 1..=100_000)]
+    #[default(500)]
     pub max_asks: usize,
-}
-
-impl Default for RosterSettings {
-    fn default() -> Self {
-        Self {
-            max_items: 2000,
-            max_bytes: 1024 * 1024,
-            max_groups: 50,
-            name_bytes: 1023,
-            max_requests: 200,
-            request_bytes: 4096,
-            max_asks: 500,
-        }
-    }
+    /// Maximum bytes of a contact request that is stored in full; a larger one is stored without its content.
+    #[property("roster.request_bytes", "Maximum size of a stored contact request", range = 256..=65_536)]
+    #[default(4096)]
+    pub request_bytes: usize,
 }
 
 /// Policy for messages that no session takes.
@@ -106,83 +125,107 @@ pub enum OfflinePolicy {
     Drop,
 }
 
-/// Settings of offline messages.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OfflineSettings {
-    /// Policy.
-    pub policy: OfflinePolicy,
-    /// Stored messages of one account (1 to 1,000,000).
-    pub max_messages: u64,
-    /// Bytes of one account's stored messages (1,024 to 1 GiB).
-    pub max_bytes: u64,
+impl Choice for OfflinePolicy {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (
+            Self::StoreOrBounce,
+            "store-or-bounce",
+            StaticText("Store them, and return those over the limit"),
+        ),
+        (Self::Always, "always", StaticText("Store them without a limit")),
+        (
+            Self::StoreOrDrop,
+            "store-or-drop",
+            StaticText("Store them, and discard those over the limit"),
+        ),
+        (Self::Bounce, "bounce", StaticText("Return them to the sender")),
+        (Self::Drop, "drop", StaticText("Discard them")),
+    ];
 }
 
-impl Default for OfflineSettings {
-    fn default() -> Self {
-        Self {
-            policy: OfflinePolicy::default(),
-            max_messages: 1000,
-            max_bytes: 4 * 1024 * 1024,
-        }
-    }
+/// Settings of offline messages.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct OfflineSettings {
+    /// Messages that no session of the account accepts are stored up to the quota. Beyond it, they are returned
+    /// (store-or-bounce) or discarded (store-or-drop). always ignores the quota; bounce and drop store nothing.
+    #[property("offline.policy", "Messages for users who are offline")]
+    pub policy: OfflinePolicy,
+    /// Messages stored for one account: offline messages, and those that its clients have not acknowledged. One sender
+    /// may use half of this number, strangers of other servers a quarter, those of one domain a twentieth.
+    #[property("offline.quota_messages", "Maximum number of stored messages of an account", range = 1..=1_000_000)]
+    #[default(1000)]
+    pub max_messages: u64,
+    /// Bytes of the messages stored for one account. They are divided like their number.
+    #[property(
+        "offline.quota_bytes", "Maximum size of the stored messages of an account", range = 1024..=1_073_741_824
+    )]
+    #[default(4 * 1024 * 1024)]
+    pub max_bytes: u64,
 }
 
 /// Settings of archives.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ArchiveSettings {
-    /// Whether messages are archived.
+    /// Whether the messages of users are archived, so that all their devices have the same conversations (XEP-0313).
+    #[property("archive.enabled", "Archive the messages of users")]
+    #[default(true)]
     pub is_enabled: bool,
-    /// Messages that are archived for users without a choice of their own.
+    /// Default for users who have not set what to archive. always: all messages; never: no messages; roster: messages
+    /// with contacts.
+    #[property("archive.default", "Archived messages of users who have not chosen")]
     pub default: ArchiveRule,
-    /// Limits of archives without limits of their own. 0 (up to 36,500 days, 100,000,000 messages): none.
+    /// Limits of archives without limits of their own.
+    #[property(
+        "archive.keep_days", "Archived messages are kept for", part = max_days, range = 0..=36_500,
+        description = "Age at which messages are deleted from the archives permanently. Hosts and accounts may have \
+            limits of their own. 0: never."
+    )]
+    #[property(
+        "archive.max_messages", "Maximum number of archived messages of an account", part = max_messages, range = 0..=100_000_000,
+        description = "Maximum number of messages in the archive of one account. The oldest messages are deleted \
+            first. Hosts and accounts may have limits of their own. 0: no limit."
+    )]
+    // Long enough for a new device to have the conversations of the last months, but not for ever.
+    #[default(ArchiveLimits { max_days: 365, max_messages: 100_000 })]
     pub limits: ArchiveLimits,
-    /// Size of an account's archive without the messages of strangers, in bytes (up to 1 TiB). 0: no limit.
+    /// Maximum size of the archive of one account, in bytes, without the messages of strangers. The oldest messages are
+    /// deleted as new ones arrive. 0: no limit.
+    #[property("archive.max_bytes", "Maximum size of the archive of an account", range = 0..=1 << 40)]
     pub max_bytes: u64,
-    /// Size of the messages of strangers in an account's archive, in bytes (1 MiB to 1 TiB).
+    /// Maximum size of the messages of strangers in the archive of one account, in bytes. One remote domain or local
+    /// account gets a quarter of it. Those with the most lose their oldest messages.
+    #[property("archive.stranger_bytes", "Space for strangers in the archive of an account", range = 1 << 20..=1 << 40)]
+    #[default(32 << 20)]
     pub stranger_bytes: u64,
-    /// As `max_bytes`, for a room.
+    /// Maximum size of the archive of one room, in bytes, without the messages of strangers. The oldest messages are
+    /// deleted as new ones arrive. 0: no limit.
+    #[property("archive.room_max_bytes", "Maximum size of the archive of a room", range = 0..=1 << 40)]
     pub room_max_bytes: u64,
-    /// As `stranger_bytes`, for a room. Its strangers are the occupants from other servers without an affiliation.
+    /// Maximum size of the messages in the archive of one room that are from users of other domains who are no members,
+    /// in bytes. One domain gets a quarter of it. Those with the most lose their oldest messages.
+    #[property(
+        "archive.room_stranger_bytes", "Space for strangers in the archive of a room", range = 1 << 20..=1 << 40
+    )]
+    // In a public room, or one with a partner company, most occupants are strangers.
+    #[default(1 << 30)]
     pub room_stranger_bytes: u64,
-    /// Messages that a client gets at once (10 to 1,000).
+    /// Maximum number of messages in one answer to a client that reads an archive.
+    #[property("archive.page_messages", "Messages that a client gets from an archive at once", range = 10..=1000)]
+    #[default(250)]
     pub page_messages: u32,
-    /// Whether users can search for words (XEP-0431).
+    /// Whether users can search their archives for words (XEP-0431). The index of words needs about as much space as
+    /// the messages. Encrypted messages are not found.
+    #[property("archive.full_text", "Users can search their archives for words")]
     pub has_full_text: bool,
 }
 
-impl Default for ArchiveSettings {
-    fn default() -> Self {
-        Self {
-            is_enabled: true,
-            default: ArchiveRule::default(),
-            // Long enough for a new device to have the conversations of the last months, but not for ever.
-            limits: ArchiveLimits {
-                max_days: 365,
-                max_messages: 100_000,
-            },
-            // Any other default would delete history that an earlier version has kept.
-            max_bytes: 0,
-            stranger_bytes: 32 << 20,
-            room_max_bytes: 0,
-            // In a public room, or one with a partner company, most occupants are strangers.
-            room_stranger_bytes: 1 << 30,
-            page_messages: 250,
-            has_full_text: false,
-        }
-    }
-}
-
 /// Limit of stanzas for several recipients.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct MulticastSettings {
-    /// Recipients of one stanza (0 to 1,000); 0 turns the feature off.
+    /// Recipients that a client may list in one message (XEP-0033). 0: clients cannot do this.
+    #[property("multicast.max_recipients", "Maximum number of recipients of a message", range = 0..=1000)]
+    #[default(50)]
     pub max_recipients: usize,
-}
-
-impl Default for MulticastSettings {
-    fn default() -> Self {
-        Self { max_recipients: 50 }
-    }
 }
 
 /// Text of the last message in a push notification.
@@ -197,31 +240,37 @@ pub enum PushText {
     Full,
 }
 
+impl Choice for PushText {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::None, "none", StaticText("No text")),
+        (Self::Placeholder, "placeholder", StaticText("The words “New message”")),
+        (Self::Full, "full", StaticText("Text of the message")),
+    ];
+}
+
 /// Contents of push notifications. The provider of the client's app can read them.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PushSettings {
-    /// Text of the last message.
+    /// Text of the last message in push notifications (XEP-0357), which the provider of the app can read. Some apps for
+    /// iOS show a notification at once only if it has a text; placeholder sends "New message".
+    #[property("push.message_text", "Text in push notifications")]
     pub message_text: PushText,
-    /// Whether the address of its sender is sent.
+    /// Whether push notifications contain the address of the sender.
+    #[property("push.sender", "Show the sender in push notifications")]
     pub has_sender: bool,
 }
 
 /// Limits of block lists.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct BlockingSettings {
-    /// Addresses on one block list (1 to 100,000).
+    /// Addresses on one block list (XEP-0191).
+    #[property("blocking.max_items", "Maximum number of blocked addresses", range = 1..=100_000)]
+    #[default(10_000)]
     pub max_items: usize,
-    /// Bytes of these addresses (4 KiB to 16 MiB).
+    /// Bytes of all addresses on one block list.
+    #[property("blocking.max_bytes", "Maximum size of a block list", range = 4096..=16_777_216)]
+    #[default(256 * 1024)]
     pub max_bytes: usize,
-}
-
-impl Default for BlockingSettings {
-    fn default() -> Self {
-        Self {
-            max_items: 10_000,
-            max_bytes: 256 * 1024,
-        }
-    }
 }
 
 /// Users who may read an account's vCard.
@@ -234,146 +283,162 @@ pub enum VcardAudience {
     Everybody,
 }
 
-/// Settings of vCards.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VcardSettings {
-    /// Bytes of one vCard, photo included (1,024 to 1 MiB).
-    pub max_bytes: usize,
-    /// Users who may read it.
-    pub audience: VcardAudience,
+impl Choice for VcardAudience {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Contacts, "contacts", StaticText("Only contacts")),
+        (Self::Everybody, "everybody", StaticText("Everybody")),
+    ];
 }
 
-impl Default for VcardSettings {
-    fn default() -> Self {
-        Self {
-            max_bytes: 192 * 1024,
-            audience: VcardAudience::default(),
-        }
-    }
+/// Settings of vCards.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct VcardSettings {
+    /// Who may see an account's vCard. With everybody, strangers can find out that an account with a vCard exists.
+    #[property("vcard.audience", "Who can see vCards")]
+    pub audience: VcardAudience,
+    /// Bytes of one vCard, photo included (XEP-0054).
+    #[property("vcard.max_bytes", "Maximum size of a vCard", range = 1024..=1_048_576)]
+    #[default(192 * 1024)]
+    pub max_bytes: usize,
 }
 
 /// Settings of the search for people.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct SearchSettings {
-    /// Whether users may search.
+    /// Whether users find each other by the names of their accounts and by those in their vCards (XEP-0055).
+    #[property("search.enabled", "Users can find each other by name")]
+    #[default(true)]
     pub is_enabled: bool,
 }
 
-impl Default for SearchSettings {
-    fn default() -> Self {
-        Self { is_enabled: true }
-    }
-}
-
 /// Limit of private XML storage.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PrivateSettings {
-    /// Bytes of all private XML of one account (1,024 to 16 MiB).
+    /// Bytes of all private XML of one account (XEP-0049).
+    #[property("private.max_bytes", "Maximum size of private data", range = 1024..=16_777_216)]
+    #[default(512 * 1024)]
     pub max_bytes: usize,
 }
 
-impl Default for PrivateSettings {
-    fn default() -> Self {
-        Self { max_bytes: 512 * 1024 }
-    }
-}
-
 /// Settings of the software version.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct VersionSettings {
-    /// Whether the version is sent, in addition to the name.
+    /// Whether the server reports its version, not only its name (XEP-0092).
+    #[property("version.shown", "Report the version of this server")]
+    #[default(true)]
     pub is_shown: bool,
 }
 
-impl Default for VersionSettings {
-    fn default() -> Self {
-        Self { is_shown: true }
-    }
-}
-
 /// Contact addresses of this server, as URIs (`xmpp:…`, `mailto:…`, `https:…`), by purpose.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ContactSettings {
-    /// Reports of abuse.
-    pub abuse: Vec<String>,
-    /// Administrators.
-    pub admin: Vec<String>,
-    /// Feedback.
-    pub feedback: Vec<String>,
-    /// Sales.
-    pub sales: Vec<String>,
-    /// Reports of security problems.
-    pub security: Vec<String>,
-    /// Status of the server.
-    pub status: Vec<String>,
-    /// Support.
+    /// Addresses for support (XEP-0157).
+    #[property("contacts.support", "Contacts for support", list = URIS)]
     pub support: Vec<String>,
+    /// Addresses of the administrators (XEP-0157).
+    #[property("contacts.admin", "Contacts of the administrators", list = URIS)]
+    pub admin: Vec<String>,
+    /// Addresses for abuse reports (XEP-0157).
+    #[property("contacts.abuse", "Contacts for abuse reports", list = URIS)]
+    pub abuse: Vec<String>,
+    /// Addresses for security reports (XEP-0157).
+    #[property("contacts.security", "Contacts for security reports", list = URIS)]
+    pub security: Vec<String>,
+    /// Addresses for feedback about this server (XEP-0157).
+    #[property("contacts.feedback", "Contacts for feedback", list = URIS)]
+    pub feedback: Vec<String>,
+    /// Addresses for sales (XEP-0157).
+    #[property("contacts.sales", "Contacts for sales", list = URIS)]
+    pub sales: Vec<String>,
+    /// Addresses of this server's status page (XEP-0157).
+    #[property("contacts.status", "Status pages", list = URIS)]
+    pub status: Vec<String>,
 }
 
 /// STUN and TURN servers, which clients need for calls.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ExternalServiceSettings {
-    /// The servers, as clients reach them.
+    /// STUN and TURN servers that clients use for calls, for example "turn:turn.example.org" (XEP-0215). Only users of
+    /// this server can read this list.
+    #[property("external_services.servers", "STUN and TURN servers", list = CALL_SERVERS)]
     pub servers: Vec<ExternalService>,
-    /// Secret that the TURN servers share with this server; `None` if they need no credentials.
+    /// Secret that the TURN servers share with this server, as coturn's static-auth-secret. Empty: they need no
+    /// credentials.
+    #[property("external_services.secret", "Secret of the TURN servers", text = SHORT)]
     pub secret: Option<String>,
-    /// Time for which credentials are valid (one minute to 7 days).
+    /// Time for which a client can use the credentials for the TURN servers.
+    #[property("external_services.credentials_secs", "Credentials are valid for", range = 60..=7 * DAY)]
+    #[default(Duration::from_secs(86_400))]
     pub credentials_lifetime: Duration,
 }
 
-impl Default for ExternalServiceSettings {
-    fn default() -> Self {
-        Self {
-            servers: Vec::new(),
-            secret: None,
-            credentials_lifetime: Duration::from_secs(86_400),
-        }
-    }
-}
-
 /// Address at which clients read about an outage.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct OutageStatusSettings {
-    /// Addresses of JSON files on other servers (`https://…`), in the format of XEP-0455 §2.2.
+    /// Addresses of JSON files in which clients read about an outage when they cannot connect (XEP-0455). The files
+    /// belong on another machine.
+    #[property("outage_status.files", "Files about outages", list = WEB_ADDRESSES)]
     pub files: Vec<String>,
 }
 
 /// Clients that have logged in to an account.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct DeviceSettings {
-    /// Days that an unused device stays in the list (0 to 3,650). 0: nothing is stored, and users have no list.
+    /// Days that a device which is not used stays in the list of its account (XEP-0494). 0: no devices are stored, and
+    /// there is no list.
+    #[property("devices.keep_days", "Unused devices leave the list after", range = 0..=3650)]
+    #[default(180)]
     pub keep_days: u32,
 }
 
-impl Default for DeviceSettings {
-    fn default() -> Self {
-        Self { keep_days: 180 }
-    }
-}
-
 /// Messages that each user gets once. Empty: none.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct GreetingSettings {
-    /// For new users, when they are online for the first time.
+    /// Message for new users, when they are online for the first time.
+    #[property("greetings.welcome_message", "Welcome message", text = MESSAGE, lines)]
     pub welcome_message: String,
-    /// For all users, at once or when they are online next.
+    /// Message that each user gets one time: now if the user is online, otherwise as soon as the user is online.
+    #[property("greetings.message_of_the_day", "Message of the day", text = MESSAGE, lines)]
     pub message_of_the_day: String,
 }
 
 /// Changes that users may make to their own accounts.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct RegistrationSettings {
-    /// Changing the password.
-    pub password_change: bool,
-    /// Removing the account.
+    /// Whether accounts may remove themselves (XEP-0077).
+    #[property("registration.account_removal", "Users can delete their own account")]
+    #[default(true)]
     pub account_removal: bool,
+    /// Whether accounts may change their password themselves (XEP-0077).
+    #[property("registration.password_change", "Users can change their password")]
+    #[default(true)]
+    pub password_change: bool,
 }
 
-impl Default for RegistrationSettings {
-    fn default() -> Self {
-        Self {
-            password_change: true,
-            account_removal: true,
-        }
-    }
-}
+const CALL_SERVERS: Check = Check {
+    allowed: StaticText("addresses as \"turn:turn.example.org:3478?transport=udp\", with turn, turns, stun or stuns"),
+    is_allowed: |text| text.parse::<ExternalService>().is_ok(),
+};
+const MESSAGE: Check = Check {
+    allowed: StaticText("texts of up to 8000 characters"),
+    is_allowed: |text| {
+        let is_control = |character: char| character.is_control() && !matches!(character, '\r' | '\n' | '\t');
+        text.chars().count() <= 8000 && !text.contains(is_control)
+    },
+};
+const URIS: Check = Check {
+    allowed: StaticText("addresses that begin with xmpp:, mailto:, https:, http: or tel:"),
+    is_allowed: |text| {
+        let is_uri = ["xmpp:", "mailto:", "https:", "http:", "tel:"]
+            .iter()
+            .any(|scheme| text.starts_with(scheme));
+        is_uri && text.len() <= 1000 && !text.contains(|character: char| character.is_control() || character == ' ')
+    },
+};
+const WEB_ADDRESSES: Check = Check {
+    allowed: StaticText("addresses that begin with https: or http:"),
+    is_allowed: |text| {
+        let is_web = text.starts_with("https://") || text.starts_with("http://");
+        is_web && text.len() <= 1000 && text.bytes().all(|byte| byte.is_ascii_graphic())
+    },
+};

@@ -3,7 +3,7 @@
 //! The router adds the ids when it stores a message (`router/src/message_store.rs`). `sanitize` removes forged ones.
 
 use protocol::ns;
-use router::{Feature, Xep};
+use router::{Disco, Feature, Xep};
 
 /// Announces stanza ids.
 pub(crate) struct StanzaIds;
@@ -17,7 +17,10 @@ impl Feature for StanzaIds {
         &[Xep(359, "0.7.0")]
     }
 
-    fn account_features(&self) -> &'static [&'static str] {
-        &[ns::STANZA_IDS]
+    fn disco(&self) -> Disco {
+        Disco {
+            account: &[ns::STANZA_IDS],
+            ..Disco::default()
+        }
     }
 }

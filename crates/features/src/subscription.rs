@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use auth::InvitationToken;
 use protocol::{Condition, Element, Jid, Kind, PresenceType, Stanza, StanzaError, ns, xep::pre_auth};
-use router::{Account, Context, Delivery, Feature, Features, Session, Xep, async_trait};
+use router::{
+    Account, Context, Delivery, Feature, Features, Ports, PresenceHandler, Session, Subscriptions, Xep, async_trait,
+};
 use storage::{RosterEdit, RosterItem};
 
 use crate::{
@@ -20,13 +22,6 @@ use crate::{
     },
     errors,
 };
-
-const TYPES: [PresenceType; 4] = [
-    PresenceType::Subscribe,
-    PresenceType::Subscribed,
-    PresenceType::Unsubscribe,
-    PresenceType::Unsubscribed,
-];
 
 /// Handles subscription stanzas, and stores requests until they are answered.
 pub(crate) struct Subscription {
@@ -53,30 +48,6 @@ impl Feature for Subscription {
         &[Xep(379, "0.3.3")]
     }
 
-    fn sent_presence(&self) -> &'static [PresenceType] {
-        &TYPES
-    }
-
-    async fn presence_sent(&self, cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
-        self.sent(cx, session, stanza).await
-    }
-
-    fn received_presence(&self) -> &'static [PresenceType] {
-        &TYPES
-    }
-
-    async fn presence_received(
-        &self,
-        cx: &Context,
-        account: Option<&Arc<Account>>,
-        stanza: Stanza,
-    ) -> Result<(), StanzaError> {
-        match account {
-            Some(account) if !account.is_anonymous => self.received(cx, account, stanza).await,
-            _ => self.received_by_nobody(cx, &stanza),
-        }
-    }
-
     fn stream_feature(&self, _all: &Features, _host: &str) -> Option<Element> {
         Some(Element::new("sub", ns::PRE_APPROVAL))
     }
@@ -91,15 +62,41 @@ impl Feature for Subscription {
         }
     }
 
+    async fn account_removed(&self, cx: &Context, account: &Arc<Account>) {
+        end_all_subscriptions(cx, account).await;
+    }
+
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.subscriptions = Some(self);
+    }
+}
+
+#[async_trait]
+impl PresenceHandler for Subscription {
+    async fn presence_sent(&self, cx: &Context, session: &Arc<Session>, stanza: Stanza) -> Result<(), StanzaError> {
+        self.sent(cx, session, stanza).await
+    }
+
+    async fn presence_received(
+        &self,
+        cx: &Context,
+        account: Option<&Arc<Account>>,
+        stanza: Stanza,
+    ) -> Result<(), StanzaError> {
+        match account {
+            Some(account) if !account.is_anonymous => self.received(cx, account, stanza).await,
+            _ => self.received_by_nobody(cx, &stanza),
+        }
+    }
+}
+
+#[async_trait]
+impl Subscriptions for Subscription {
     async fn account_invited(&self, cx: &Context, new: &Arc<Account>, inviter: &Arc<Account>) {
         let settings = self.settings.load().roster.clone();
         for (account, contact) in [(new, &inviter.jid), (inviter, &new.jid)] {
             subscribe_both(cx, account, contact, &settings).await;
         }
-    }
-
-    async fn account_removed(&self, cx: &Context, account: &Arc<Account>) {
-        end_all_subscriptions(cx, account).await;
     }
 
     async fn contact_removed(&self, cx: &Context, account: &Arc<Account>, contact: &Jid) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::{Condition, Element, ns, stream::tree, xep::search::names_in_vcard};
 use pubsub::Pubsub;
-use router::{Account, Answer, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
 
 use crate::{LiveSettings, contact::audience::may_read_vcard, errors};
 
@@ -48,8 +48,11 @@ impl Feature for Vcard {
         }
     }
 
-    fn host_features(&self) -> &'static [&'static str] {
-        &[ns::VCARD]
+    fn disco(&self) -> Disco {
+        Disco {
+            host: &[ns::VCARD],
+            ..Disco::default()
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use protocol::{
     Element, ns,
     xep::data_forms::{Field, FieldKind, Form, FormKind},
 };
-use router::{Answer, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
 
 use crate::{LiveSettings, errors, host_info::SOFTWARE};
 
@@ -26,6 +26,13 @@ impl Version {
     fn shown(&self) -> Option<&'static str> {
         let is_shown = self.settings.load().version.is_shown;
         is_shown.then_some(env!("CARGO_PKG_VERSION"))
+    }
+
+    fn form(&self) -> Option<Element> {
+        let field = |var: &str, text: &str| Field::new(var, FieldKind::TextSingle).value(text);
+        let form = Form::of_type(FormKind::Result, ns::SOFTWARE_INFO).field(field("software", SOFTWARE));
+        let version = self.shown().map(|version| field("software_version", version));
+        Some(version.into_iter().fold(form, Form::field).to_element())
     }
 }
 
@@ -55,10 +62,10 @@ impl Feature for Version {
         ))
     }
 
-    fn host_form(&self, _host: &str) -> Option<Element> {
-        let field = |var: &str, text: &str| Field::new(var, FieldKind::TextSingle).value(text);
-        let form = Form::of_type(FormKind::Result, ns::SOFTWARE_INFO).field(field("software", SOFTWARE));
-        let version = self.shown().map(|version| field("software_version", version));
-        Some(version.into_iter().fold(form, Form::field).to_element())
+    fn disco(&self) -> Disco {
+        Disco {
+            host_form: self.form(),
+            ..Disco::default()
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Deletes files: expired ones, those of deleted accounts, interrupted uploads, and what an administrator deletes.
 
+use jobs::{Done, HOUR, Job};
 use storage::FilePlace;
+use text::StaticText;
 
 use crate::{Files, StoreError, slot::SLOT_MICROS};
 
@@ -22,6 +24,17 @@ impl Files {
             report(&error);
         }
         Ok(true)
+    }
+
+    /// The job that deletes expired files.
+    #[must_use]
+    pub fn job(&self) -> Job {
+        Job::new(
+            StaticText("Delete expired files"),
+            HOUR,
+            self.clone(),
+            |files| async move { Ok(Done::deleted(files.delete_expired().await?)) },
+        )
     }
 
     /// Deletes the contents of all files that nobody can read any more. Returns their number.

@@ -1,10 +1,10 @@
 //! Reads files for downloads.
 
-use std::{fs::File, ops::Range};
+use std::ops::Range;
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use storage::{FilePlace, StorageError, StoredFile};
+use storage::{StorageError, StoredFile};
 
 use crate::{Files, StoreError};
 
@@ -30,19 +30,6 @@ impl Files {
     pub fn seconds_left(&self, file: &StoredFile) -> u64 {
         let micros = file.expires_at.saturating_sub(self.inner.storage.now_micros());
         u64::try_from(micros / 1_000_000).unwrap_or(0)
-    }
-
-    /// Opens a file whose content is in the directory, to send a part of it; `None` if it is elsewhere.
-    ///
-    /// # Errors
-    /// If the content cannot be opened.
-    #[crate::boxed]
-    pub async fn open(&self, file: &StoredFile, range: &Range<u64>) -> Result<Option<File>, StoreError> {
-        if file.place != FilePlace::Directory {
-            return Ok(None);
-        }
-        monitoring::FILES_DOWNLOADED_BYTES.add(range.end - range.start);
-        Ok(Some(self.inner.stores.open(&file.id).await?))
     }
 
     /// Reads a part of a file. The range is not empty, and within the file.

@@ -29,7 +29,6 @@ use std::{future::Future, path::PathBuf, pin::Pin, sync::Arc};
 
 use arc_swap::ArcSwap;
 use limits::{Bound, Budget, Limit, Unit};
-use rustls::ClientConfig;
 use storage::Storage;
 use transport::PublicUrl;
 
@@ -39,6 +38,7 @@ use async_recursion::async_recursion as boxed;
 
 pub use backup::RestoredContent;
 pub use download::Content;
+pub use http_client::TlsSource;
 pub use name::percent_encoded;
 pub use settings::{S3Settings, Settings, StoreChoice};
 pub use slot::{Slot, SlotError, SlotRequest};
@@ -110,9 +110,6 @@ pub trait SigningKey: Send + Sync + 'static {
 
 /// Future for the key.
 pub type KeyReply<'a> = Pin<Box<dyn Future<Output = Option<[u8; 32]>> + Send + 'a>>;
-
-/// Returns the TLS settings for connections to a server with the protocol of S3, or the reason why there are none.
-pub type TlsSource = Arc<dyn Fn() -> Result<Arc<ClientConfig>, String> + Send + Sync>;
 
 impl Files {
     /// Creates the service from its parts.

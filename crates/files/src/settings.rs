@@ -2,28 +2,47 @@
 
 use std::fmt;
 
+use setting::{Check, Choice, Properties, SHORT, StaticText};
 use storage::FileQuota;
 
 /// Limits and store for uploaded files. Changes apply to new uploads.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Whether users may upload files.
+    /// Whether users may upload files to share them (XEP-0363). Without it, few apps can send pictures.
+    #[property("files.enabled", "Users can share files")]
+    #[default(true)]
     pub is_enabled: bool,
-    /// Store for new contents.
-    pub store: StoreChoice,
-    /// Bytes of one file (1 to 4 GiB).
+    /// Maximum size of one file, in bytes.
+    #[property("files.max_bytes", "Maximum size of a file", range = 1024..=4096 << 20)]
+    // OMEMO adds 16 bytes to a file of 100 MiB.
+    #[default(100 * 1024 * 1024 + 16)]
     pub max_bytes: u64,
-    /// Files that an account may upload in 24 hours (1 to 1,000,000).
-    pub day_files: u64,
-    /// Bytes that an account may upload in 24 hours.
-    pub day_bytes: u64,
-    /// Bytes of all files.
-    pub total_bytes: u64,
-    /// Days until a file is deleted (1 to 36,500).
-    pub keep_days: u32,
-    /// Allowed media types, as `image/png` or `image/*`. Empty: all.
+    /// Types of files that users may upload. Empty: all. Encrypted files have the type application/octet-stream.
+    #[property("files.types", "Allowed types of files", list = TYPES)]
     pub types: Vec<String>,
+    /// Days until an uploaded file is deleted. A change applies to new files.
+    #[property("files.keep_days", "Files are deleted after", range = 1..=36_500)]
+    #[default(30)]
+    pub keep_days: u32,
+    /// Files that one account may upload in 24 hours.
+    #[property("files.per_day", "Maximum number of files of an account per day", range = 1..=1_000_000)]
+    #[default(1000)]
+    pub day_files: u64,
+    /// Bytes that one account may upload in 24 hours.
+    #[property("files.bytes_per_day", "Maximum uploads of an account per day", range = 1024..=1_048_576 << 20)]
+    #[default(1024 * 1024 * 1024)]
+    pub day_bytes: u64,
+    /// Maximum size of all files of this server together, in bytes. When it is reached, nobody can upload a file.
+    #[property("files.total_bytes", "Maximum size of all files", range = 1024..=1_073_741_824 << 20)]
+    #[default(100 * 1024 * 1024 * 1024)]
+    pub total_bytes: u64,
+    /// Place for new files. directory: the folder files in the data directory; in a cluster, all servers must share it.
+    /// database: all servers have them. s3: a server with the protocol of Amazon S3. auto: the directory with SQLite,
+    /// otherwise the database. Older files stay where they are.
+    #[property("files.store", "Where files are stored")]
+    pub store: StoreChoice,
     /// Server with the protocol of S3, for [`StoreChoice::S3`].
+    #[properties]
     pub s3: S3Settings,
 }
 
@@ -42,18 +61,33 @@ pub enum StoreChoice {
     S3,
 }
 
+impl Choice for StoreChoice {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Auto, "auto", StaticText("Automatic")),
+        (Self::Directory, "directory", StaticText("Folder")),
+        (Self::Database, "database", StaticText("Database")),
+        (Self::S3, "s3", StaticText("S3 server")),
+    ];
+}
+
 /// A bucket on a server with the protocol of Amazon S3.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Properties)]
 pub struct S3Settings {
-    /// Address of the server; empty: Amazon.
+    /// Address of the server for files.store = s3. Empty: Amazon.
+    #[property("files.s3_endpoint", "Address of the S3 server", text = ENDPOINT)]
     pub endpoint: String,
-    /// Region.
+    /// Region of the bucket. Most servers other than Amazon ignore it.
+    #[property("files.s3_region", "S3 region", text = SHORT)]
+    #[default("us-east-1".to_owned())]
     pub region: String,
-    /// Name of the bucket.
+    /// Name of the bucket. It must exist, and should not be public.
+    #[property("files.s3_bucket", "S3 bucket", text = SHORT)]
     pub bucket: String,
-    /// Id of the access key.
+    /// ID of the access key for the bucket.
+    #[property("files.s3_access_key", "S3 access key", text = SHORT)]
     pub access_key: String,
-    /// Secret of the access key.
+    /// Secret of the access key for the bucket.
+    #[property("files.s3_secret", "S3 secret", text = SHORT)]
     pub secret: String,
 }
 
@@ -83,35 +117,6 @@ impl Settings {
     }
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            is_enabled: true,
-            store: StoreChoice::default(),
-            // OMEMO adds 16 bytes to a file of 100 MiB.
-            max_bytes: 100 * 1024 * 1024 + 16,
-            day_files: 1000,
-            day_bytes: 1024 * 1024 * 1024,
-            total_bytes: 100 * 1024 * 1024 * 1024,
-            keep_days: 30,
-            types: Vec::new(),
-            s3: S3Settings::default(),
-        }
-    }
-}
-
-impl Default for S3Settings {
-    fn default() -> Self {
-        Self {
-            endpoint: String::new(),
-            region: "us-east-1".to_owned(),
-            bucket: String::new(),
-            access_key: String::new(),
-            secret: String::new(),
-        }
-    }
-}
-
 impl fmt::Debug for S3Settings {
     /// Leaves out the secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -122,6 +127,28 @@ impl fmt::Debug for S3Settings {
             .finish_non_exhaustive()
     }
 }
+
+const ENDPOINT: Check = Check {
+    allowed: StaticText("an address that begins with https: or http:, or nothing"),
+    is_allowed: |text| {
+        let is_web = text.starts_with("https://") || text.starts_with("http://");
+        text.is_empty() || (is_web && text.len() <= 1000 && text.bytes().all(|byte| byte.is_ascii_graphic()))
+    },
+};
+const TYPES: Check = Check {
+    allowed: StaticText("types in lower case, as \"image/png\" or \"image/*\""),
+    is_allowed: |text| {
+        let is_part = |part: &str| {
+            let is_allowed =
+                |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"!#$&-^_.+*".contains(&byte);
+            !part.is_empty() && part.bytes().all(is_allowed)
+        };
+        text.len() <= 200
+            && text
+                .split_once('/')
+                .is_some_and(|(kind, subtype)| is_part(kind) && is_part(subtype))
+    },
+};
 
 #[cfg(test)]
 mod tests {

@@ -7,12 +7,11 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use arc_swap::ArcSwap;
 use auth::{Authenticator, SystemRandom};
 use cluster::{Caches, state::CacheId};
 use features::{RoomArchives, UploadService};
 use muc::{ClusterOwnership, RoomAccounts, Rooms};
-use ops::{Accounts, Actor, Administrators, Audit, Catalogue, LocalSessions, NoCluster, Properties, Role};
+use ops::{Actor, Role, Services};
 use protocol::{Jid, Kind, Stanza};
 use proxy65::Proxy;
 use router::{Account, ClientInfo, ConflictPolicy, Delivery, InboxEvent, Registration, Router, Session};
@@ -21,6 +20,7 @@ use testkit::{
     test_router::{DOMAINS, jid},
     uploads::Uploads,
 };
+use testkit_ops::{Parts, grant};
 use tokio_util::sync::CancellationToken;
 use transport::{CertificateFolder, Certificates, TlsServer, TlsSettings, TrustAnchors};
 
@@ -35,8 +35,7 @@ const ITERATIONS: u32 = 1;
 pub(crate) struct Server {
     pub(crate) router: Arc<Router>,
     pub(crate) authenticator: Authenticator,
-    pub(crate) accounts: Accounts,
-    administrators: Administrators,
+    pub(crate) operations: Arc<Services>,
     commands: Arc<adhoc::Commands>,
     _services: (Uploads, [Registration; 2]),
 }
@@ -90,14 +89,12 @@ impl Server {
             router.services().register("proxy.localhost", proxy),
         ];
         router.announce_settings().await;
-        let operations = operations(&router, &authenticator);
-        let (accounts, administrators) = (operations.accounts.clone(), operations.administrators.clone());
-        commands.serve(operations);
+        let operations = Arc::new(Parts::running(&router, &authenticator).services());
+        commands.serve(Arc::clone(&operations));
         Self {
             router,
             authenticator,
-            accounts,
-            administrators,
+            operations,
             commands,
             _services: (uploads, registrations.map(|it| it.expect("the domain is free"))),
         }
@@ -147,11 +144,11 @@ impl Server {
             return Some(account);
         }
         let (host, name) = (self.router.hosts().id(bare.domain())?, bare.local()?);
-        let keys = ops::password_keys(PASSWORD, ITERATIONS).ok()?;
+        let keys = ops::accounts::password_keys(PASSWORD, ITERATIONS).ok()?;
         let id = self.router.storage().accounts().create(host, name, &keys).await;
         let account = self.router.accounts().get_or_insert(id.ok()??, bare);
         if name == "chief" {
-            let granted = self.administrators.grant(&root(), bare.as_str(), &Role::Owner).await;
+            let granted = self.operations.call(&root(), grant(bare.as_str(), &Role::Owner)).await;
             granted.ok()?;
         }
         Some(account)
@@ -184,36 +181,6 @@ pub(crate) fn tls() -> (Arc<Certificates>, TlsServer) {
         (certificates, server.expect("TLS is set up"))
     });
     TLS.clone()
-}
-
-/// The operations behind the ad-hoc commands.
-fn operations(router: &Arc<Router>, authenticator: &Authenticator) -> adhoc::Services {
-    let (storage, authenticator) = (|| router.storage().clone(), || authenticator.clone());
-    let audit = || Audit::new(storage(), "here".into());
-    let live = || Arc::new(LocalSessions(router.clone()));
-    let catalogue = Arc::new(Catalogue::new(Vec::new()));
-    let properties = Properties::new(storage(), catalogue, Arc::new(ArcSwap::default()), "here".into());
-    let sealing = ops::Sealing::new(storage(), Arc::new(ops::NoKeyStore));
-    let no_servers = Arc::new(ops::NoRemoteServers);
-    adhoc::Services {
-        accounts: Accounts::new(storage(), live(), authenticator(), audit()),
-        administrators: Administrators::new(storage(), audit()),
-        blocklist: ops::Blocklist::new(storage(), properties.clone(), Some(router.clone()), no_servers, audit()),
-        clustering: ops::Clustering::new(storage(), properties.clone(), Arc::new(NoCluster)),
-        groups: ops::Groups::new(storage(), live(), audit()),
-        invitations: ops::Invitations::new(ops::InvitationParts {
-            storage: storage(),
-            live: live(),
-            authenticator: authenticator(),
-            audit: audit(),
-            settings: Arc::default(),
-            public_url: Arc::new(transport::PublicUrl::new(Some(443))),
-        }),
-        logins: ops::Logins::new(storage(), authenticator(), audit(), Arc::default(), sealing),
-        properties,
-        rooms: ops::Rooms::new(storage(), Arc::new(ops::NoRooms("conference".into())), audit()),
-        sessions: ops::Sessions::new(storage(), live(), Arc::new(NoCluster), audit()),
-    }
 }
 
 impl Client {

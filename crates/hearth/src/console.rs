@@ -1,64 +1,16 @@
-//! The status of this server for the console and the REST API, and the operations for ad-hoc commands.
+//! The status of this server for the console and the REST API.
 
-use std::{
-    net::SocketAddr,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{net::SocketAddr, sync::Arc};
 
-use ops::{HealthWarnings, ListenerInfo, OpsError, ServerInfo, ServerLive, Services};
+use jiff::Timestamp;
+use ops::server::{HealthWarnings, Listener, NotReady, Server, ServerLive};
 use rustls::ServerConfig;
-use storage::{Clock, SystemClock};
 use text::StaticText;
 use transport::{Certificates, TlsSettings, tls_server_config};
 use web::Readiness;
 
-use crate::{health_monitor::HealthMonitor, listeners::Addresses};
-
-/// Functions for ad-hoc commands.
-pub(crate) fn command_services(services: &Services) -> adhoc::Services {
-    adhoc::Services {
-        accounts: services.accounts.clone(),
-        administrators: services.administrators.clone(),
-        blocklist: services.blocklist.clone(),
-        clustering: services.clustering.clone(),
-        groups: services.groups.clone(),
-        invitations: services.invitations.clone(),
-        logins: services.logins.clone(),
-        properties: services.properties.clone(),
-        rooms: services.rooms.clone(),
-        sessions: services.sessions.clone(),
-    }
-}
-
-/// The server for a command that runs without one.
-pub(crate) struct NoServer;
-
-impl ServerLive for NoServer {
-    fn info(&self) -> ServerInfo {
-        ServerInfo {
-            version: env!("CARGO_PKG_VERSION").to_owned(),
-            node: String::new(),
-            pid: std::process::id(),
-            started_at: SystemClock.now_micros(),
-            database: String::new(),
-            listeners: Vec::new(),
-            certificates: Vec::new(),
-            not_ready: vec![("server".to_owned(), OpsError::NoServer.to_string())],
-            hosts: Vec::new(),
-        }
-    }
-
-    fn health_warnings(&self) -> HealthWarnings {
-        HealthWarnings::default()
-    }
-
-    fn check_again(&self) {}
-
-    fn names(&self) -> Vec<String> {
-        Vec::new()
-    }
-}
+use crate::listeners::Addresses;
+use checks::HealthMonitor;
 
 /// TLS settings for HTTPS, with the same certificates as for XMPP clients.
 pub(crate) fn tls(certificates: &Arc<Certificates>, settings: &TlsSettings) -> anyhow::Result<Arc<ServerConfig>> {
@@ -72,7 +24,7 @@ pub(crate) fn tls(certificates: &Arc<Certificates>, settings: &TlsSettings) -> a
 /// Status of this server for the console.
 pub(crate) struct LocalServer {
     pub(crate) node: String,
-    pub(crate) started_at: i64,
+    pub(crate) started_at: Timestamp,
     pub(crate) addresses: Addresses,
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) readiness: Arc<Readiness>,
@@ -90,7 +42,7 @@ impl LocalServer {
     ) -> Self {
         Self {
             node: node.to_owned(),
-            started_at: SystemClock.now_micros(),
+            started_at: Timestamp::now(),
             addresses: addresses.clone(),
             certificates: Arc::clone(certificates),
             readiness: Arc::clone(readiness),
@@ -115,9 +67,9 @@ impl ServerLive for LocalServer {
         certified.chain(machine).chain([self.node.clone()]).collect()
     }
 
-    fn info(&self) -> ServerInfo {
+    fn info(&self) -> Server {
         let reasons = self.readiness.reasons().into_iter();
-        ServerInfo {
+        Server {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             node: self.node.clone(),
             pid: std::process::id(),
@@ -125,18 +77,24 @@ impl ServerLive for LocalServer {
             database: String::new(),
             listeners: listeners(&self.addresses),
             certificates: self.health.describe(&self.certificates),
-            not_ready: reasons.map(|(part, why)| (part.to_owned(), why)).collect(),
+            not_ready: reasons
+                .map(|(part, reason)| NotReady {
+                    part: part.to_owned(),
+                    reason,
+                })
+                .collect(),
             hosts: Vec::new(),
         }
     }
 }
 
-fn listeners(addresses: &Addresses) -> Vec<ListenerInfo> {
+fn listeners(addresses: &Addresses) -> Vec<Listener> {
     let each = |purpose: StaticText, protocol: StaticText, places: &[SocketAddr]| {
-        let info = move |place: &SocketAddr| ListenerInfo {
+        let info = move |place: &SocketAddr| Listener {
             purpose: purpose.into(),
             protocol: protocol.into(),
             address: place.to_string(),
+            is_for_clients: addresses.c2s.contains(place) || addresses.c2s_tls.contains(place),
         };
         places.iter().map(info).collect::<Vec<_>>()
     };
@@ -182,11 +140,4 @@ fn listeners(addresses: &Addresses) -> Vec<ListenerInfo> {
         ),
     ]
     .concat()
-}
-
-pub(crate) fn micros(time: SystemTime) -> i64 {
-    match time.duration_since(UNIX_EPOCH) {
-        Ok(after) => i64::try_from(after.as_micros()).unwrap_or(i64::MAX),
-        Err(before) => i64::try_from(before.duration().as_micros()).map_or(i64::MIN, |micros| -micros),
-    }
 }

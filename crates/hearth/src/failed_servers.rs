@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use api::Time;
-use ops::{Clustering, FailedServer};
+use ops::cluster::{Clustering, FailedServer};
 use tokio_util::sync::CancellationToken;
 
 /// Interval between two looks at the list of servers.
@@ -37,7 +36,7 @@ fn log_failure(server: &FailedServer) {
     match server.silent_since {
         Some(since) => tracing::warn!(
             server = server.name,
-            since = %Time(since),
+            since = %ops::time_text(since),
             "a server does not report any more: its users are offline until they log in at another one"
         ),
         None => tracing::warn!(

@@ -6,7 +6,7 @@ use anyhow::Context;
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    cli::RunOptions,
+    commands::RunOptions,
     reload,
     server::Server,
     signals::{Command, Signals},

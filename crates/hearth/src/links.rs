@@ -8,24 +8,23 @@ use std::{
     sync::Arc,
 };
 
-use arc_swap::ArcSwap;
 use files::{Files, KeyReply, SigningKey};
 use mail::Mailer;
-use ops::{ChatPage, ChatPageParts, ChatPageSettings, InvitationSettings, Sealing};
+use ops::chat_page::{ChatPage, ChatPageParts};
+use sealing::Sealing;
 use storage::Storage;
 use transport::PublicUrl;
 
-use crate::{certificates::CertificateManager, config::Config, properties::Settings};
+use certificates::CertificateManager;
+use config::Config;
+use setting::Current;
 
-/// The uploaded files, and the live settings of these links.
+/// The parts that make or send these links.
 #[derive(Clone)]
 pub(crate) struct Links {
     pub(crate) files: Files,
-    file_settings: Arc<ArcSwap<files::Settings>>,
-    pub(crate) invitation_settings: Arc<ArcSwap<InvitationSettings>>,
     pub(crate) public_url: Arc<PublicUrl>,
     pub(crate) chat_page: ChatPage,
-    chat_page_settings: Arc<ArcSwap<ChatPageSettings>>,
     pub(crate) mailer: Mailer,
 }
 
@@ -44,48 +43,41 @@ struct UploadKey(Sealing);
 const PURPOSE: &str = "uploads";
 
 impl Links {
-    /// Creates them with default settings.
+    /// Creates them.
     pub(crate) fn new(
         config: &Config,
         addresses: &WebAddresses<'_>,
         storage: &Storage,
         sealing: &Sealing,
         certificates: &CertificateManager,
+        settings: &Current,
     ) -> Self {
-        let file_settings = Arc::new(ArcSwap::from_pointee(files::Settings::default()));
-        let chat_page_settings = Arc::new(ArcSwap::from_pointee(ChatPageSettings::default()));
         let (public_url, certificates) = (Arc::new(addresses.public_url()), certificates.clone());
         let authorities = certificates.clone();
+        let mailer = Mailer::new(Arc::new(move || authorities.authority_files()));
+        let (url, configured) = (Arc::clone(&public_url), mailer.clone());
+        settings.apply(move |values| {
+            url.set(&values.read::<web::HttpSettings>().public_url);
+            configured.configure(&values.read());
+        });
         Self {
             chat_page: ChatPage::new(ChatPageParts {
                 directories: chat_page_directories(config),
                 domains: Arc::clone(&certificates.domains),
-                settings: Arc::clone(&chat_page_settings),
+                settings: settings.live(),
                 public_url: Arc::clone(&public_url),
             }),
-            chat_page_settings,
             files: Files::new(files::Parts {
                 storage: storage.clone(),
-                settings: Arc::clone(&file_settings),
+                settings: settings.live(),
                 signing_key: Arc::new(UploadKey(sealing.clone())),
                 public_url: Arc::clone(&public_url),
                 directory: config.data_dir.join("files"),
                 tls: Arc::new(move || certificates.client_tls().map_err(|why| why.to_string())),
             }),
-            file_settings,
-            invitation_settings: Arc::default(),
             public_url,
-            mailer: Mailer::new(Arc::new(move || authorities.authority_files())),
+            mailer,
         }
-    }
-
-    /// Applies new settings.
-    pub(crate) fn configure(&self, settings: &Settings) {
-        self.file_settings.store(Arc::new(settings.files.clone()));
-        self.invitation_settings.store(Arc::new(settings.invitations.clone()));
-        self.public_url.set(&settings.http.public_url);
-        self.chat_page_settings.store(Arc::new(settings.chat_page.clone()));
-        self.mailer.configure(&settings.mail);
     }
 }
 

@@ -4,46 +4,30 @@
 //! |---|---|
 //! | start of the server, step by step | `server/` |
 //! | ready, reload, stop | `lifecycle` |
-//! | regular checks, and the deletion of old data | `maintenance` |
+//! | readiness for `/readyz` | `maintenance` |
 //! | load of this server, and whether it is slow | `node_metrics`, `waits` |
 //! | values for `/metrics` | `server/metrics_page` |
 //! | limits of all crates | `limit_list` |
-//! | warnings | `health_monitor`, `cluster/warnings` |
-//! | configuration keys | `config/keys` |
-//! | system properties: settings that change at runtime | `properties/table` |
+//! | the list of system properties, and their changes | `properties` |
 //! | connection between cluster and router | `cluster/` |
-//! | backups that the server makes by itself | `backup/` |
 //! | uploaded files and invitations | `links` |
-//! | configuration of the relay for calls | `coturn/` |
 //! | the file for providers.xmpp.net | `provider_file` |
 //! | chat rooms, for administrators | `rooms` |
 //! | services for the console | `console`; for the first set-up: `install` |
-//! | commands | `cli/` |
+//! | commands that need the configuration; the crate `cli` has the others | `commands/` |
 //! | control socket, which connects commands to a running server | `control` |
 
-mod acme;
-mod approval_messages;
-mod backup;
-mod blocklist;
-mod certificates;
-mod check;
-mod cli;
 mod cluster;
-mod config;
+mod commands;
 mod console;
 mod control;
-mod coturn;
-mod data_dir;
-mod directories;
 mod failed_servers;
-mod health_monitor;
 mod host_services;
 mod install;
 mod lifecycle;
 mod limit_list;
 mod links;
 mod listeners;
-mod logs;
 mod maintenance;
 mod node_metrics;
 mod process;
@@ -52,25 +36,21 @@ mod provider_file;
 mod reload;
 mod remote_servers;
 mod rooms;
-mod secret_key;
 mod server;
-mod setting;
 mod signals;
 mod startup_message;
 mod statistics;
 mod systemd;
-mod token_pepper;
 mod waits;
-mod warning_mails;
-mod warning_messages;
 mod wiring;
 
 use std::{process::ExitCode, sync::Arc, time::Duration};
 
 use anyhow::Context;
-use cli::{Command, Failure, Invocation, RunOptions};
+use cli::Failure;
+use commands::{Command, Invocation, RunOptions};
+use config::DataDir;
 use config::{Configuration, Sources};
-use data_dir::DataDir;
 use logs::Logs;
 use monitoring::Exporter;
 use server::Server;
@@ -86,11 +66,9 @@ fn main() -> ExitCode {
     process::disable_huge_pages();
     process::install_tls_provider();
     process::write_for_owner_only();
-    let mut invocation = Invocation::read();
-    let result = match invocation.cli.command.take() {
-        None => run(&invocation, &invocation.cli.run),
-        Some(Command::Run(options)) => run(&invocation, &options),
-        Some(command) => cli::run(command, &invocation),
+    let result = match Invocation::read() {
+        (invocation, Command::Run(options)) => run(&invocation, &options),
+        (invocation, command) => commands::run(command, &invocation),
     };
     result.map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
 }
@@ -117,7 +95,7 @@ fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
     // keep the process alive.
     runtime.shutdown_timeout(THREADS_TIMEOUT);
     logs.flush();
-    match outcome? {
+    match outcome.map_err(commands::failure)? {
         ServerExit::Stopped => Ok(()),
         ServerExit::Restart(token) => Err(process::restart(&token).into()),
     }
@@ -139,7 +117,7 @@ async fn serve(
 ) -> anyhow::Result<ServerExit> {
     let mut signals = Signals::catch()?;
     tokio::select! {
-        () = check::wait_for_database(&configuration.config) => {}
+        () = checks::wait_for_database(&configuration.config) => {}
         () = signals.stop() => return Ok(ServerExit::Stopped),
     }
     let mut server = Server::start(configuration, sources, logs, metrics).await?;

@@ -10,14 +10,14 @@ use std::{
 };
 
 use cluster::{NodeId, link::PeerStats};
+use jiff::Timestamp;
 use nix::sys::{
     resource::{UsageWho, getrusage},
     time::TimeValLike as _,
 };
-use ops::{History, LinkInfo, NodeReport, RECENT_MAX};
+use ops::cluster::{History, LinkInfo, NodeReport, RECENT_MAX};
 use parking_lot::Mutex;
 use router::{Router, Traffic};
-use storage::{Clock, SystemClock};
 use tokio_util::sync::CancellationToken;
 use transport::ConnectionLimiter;
 
@@ -31,8 +31,6 @@ use crate::{
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval of records in the database.
 const RECORD_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval for deleting old records.
-const PRUNE_INTERVAL: Duration = Duration::from_secs(60 * 60);
 /// Maximum number of records kept while the database is unavailable: one day.
 const UNSAVED_MAX: usize = 24 * 60;
 
@@ -42,14 +40,14 @@ pub(crate) struct NodeMetrics {
     host: Arc<ClusterHost>,
     limiter: Arc<ConnectionLimiter>,
     waits: Arc<Waits>,
-    started_at: i64,
+    started_at: Timestamp,
     at_start: Counters,
     samples: Mutex<Samples>,
 }
 
 #[derive(Default)]
 struct Samples {
-    recent: VecDeque<ops::NodeMetrics>,
+    recent: VecDeque<ops::cluster::NodeMetrics>,
     links: HashMap<NodeId, Rate>,
 }
 
@@ -82,7 +80,7 @@ impl NodeMetrics {
             host: Arc::clone(host),
             limiter: Arc::clone(limiter),
             waits: Arc::clone(waits),
-            started_at: SystemClock.now_micros(),
+            started_at: Timestamp::now(),
             at_start: Counters::now(router, waits),
             samples: Mutex::default(),
         })
@@ -94,7 +92,6 @@ impl NodeMetrics {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut previous = self.at_start;
         let (mut last_record, mut unsaved) = (previous, VecDeque::new());
-        let mut pruned_at: Option<Instant> = None;
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             let now = self.counters();
             let node_metrics = self.node_metrics(&previous, &now);
@@ -109,12 +106,6 @@ impl NodeMetrics {
                 unsaved.pop_front();
             }
             save(&history, &mut unsaved).await;
-            if pruned_at.is_none_or(|at| at.elapsed() >= PRUNE_INTERVAL) {
-                match history.prune(node_metrics.at).await {
-                    Ok(_) => pruned_at = Some(now.at),
-                    Err(error) => tracing::debug!(%error, "could not delete old node metrics"),
-                }
-            }
         }
     }
 
@@ -148,15 +139,15 @@ impl NodeMetrics {
             .map_or(self.at_start, |router| Counters::now(&router, &self.waits))
     }
 
-    fn node_metrics(&self, before: &Counters, now: &Counters) -> ops::NodeMetrics {
+    fn node_metrics(&self, before: &Counters, now: &Counters) -> ops::cluster::NodeMetrics {
         let span = now.at.duration_since(before.at);
         let span_micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
         let cpu = now.cpu_micros.saturating_sub(before.cpu_micros);
         let (memory_bytes, threads) = memory_and_threads();
         let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
         let sessions = self.router.upgrade().map_or(0, |router| router.directory().len());
-        ops::NodeMetrics {
-            at: SystemClock.now_micros(),
+        ops::cluster::NodeMetrics {
+            at: Timestamp::now(),
             span_millis: span_micros / 1000,
             memory_bytes,
             cpu_permille: cpu.saturating_mul(1000).checked_div(span_micros).unwrap_or(0),
@@ -172,7 +163,7 @@ impl NodeMetrics {
         }
     }
 
-    fn add_sample(&self, node_metrics: ops::NodeMetrics, span: Duration) {
+    fn add_sample(&self, node_metrics: ops::cluster::NodeMetrics, span: Duration) {
         let membership = self.host.membership();
         let links = membership.map(|membership| membership.stats().links);
         let mut samples = self.samples.lock();
@@ -233,7 +224,7 @@ impl Samples {
 }
 
 /// Stores the unsaved records, oldest first, until one fails.
-async fn save(history: &History, unsaved: &mut VecDeque<ops::NodeMetrics>) {
+async fn save(history: &History, unsaved: &mut VecDeque<ops::cluster::NodeMetrics>) {
     while let Some(node_metrics) = unsaved.front() {
         if let Err(error) = history.add(node_metrics).await {
             tracing::debug!(%error, "could not store node metrics; retrying in 1 min");

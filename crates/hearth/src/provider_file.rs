@@ -8,8 +8,8 @@ use arc_swap::ArcSwap;
 use features::LiveSettings;
 use files::Files;
 use router::Router;
-use serde_json::{Map, Value, json};
-use web::{BoxFuture, HttpSettings, ProviderFileError, ProviderFiles};
+use serde_json::{Map, Value};
+use web::{BoxFuture, HttpSettings, ProviderFileError, ProviderFiles, unknown_details};
 
 /// The format counts in decimal megabytes.
 const MEGABYTE: u64 = 1_000_000;
@@ -38,17 +38,6 @@ impl ProviderFiles for HostProviderFiles {
     }
 }
 
-/// Whether the text is empty, or a JSON object whose known entries have the right types.
-pub(crate) fn is_valid_details(text: &str) -> bool {
-    let Ok(details) = serde_json::from_str::<Map<String, Value>>(text) else {
-        return text.is_empty();
-    };
-    let unknown = unknown_details();
-    let has_type = |value: &Value, example: &Value| std::mem::discriminant(value) == std::mem::discriminant(example);
-    let mut entries = details.iter();
-    text.len() <= 8000 && entries.all(|(key, value)| unknown.get(key).is_none_or(|example| has_type(value, example)))
-}
-
 /// `archive_days` is `None` without an archive, and 0 without a limit.
 fn document(details: &str, files: &files::Settings, archive_days: Option<u32>) -> Value {
     let mut document = unknown_details();
@@ -73,43 +62,4 @@ fn document(details: &str, files: &files::Settings, archive_days: Option<u32>) -
         document[key] = value.map_or(NOTHING.into(), Value::from);
     }
     document
-}
-
-/// The operator's entries, with the values that promise nothing.
-fn unknown_details() -> Value {
-    json!({
-        "website": {},
-        "alternativeJids": [],
-        "busFactor": -1,
-        "organization": "",
-        "passwordReset": {},
-        "serverTesting": false,
-        "professionalHosting": false,
-        "freeOfCharge": false,
-        "legalNotice": {},
-        "serverLocations": [],
-        "since": "",
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn details_must_be_an_object_with_the_types_of_the_format() {
-        for (text, is_valid) in [
-            ("", true),
-            (
-                r#"{"busFactor": 2, "website": {"en": "https://example.org"}, "newer": 1}"#,
-                true,
-            ),
-            (r#"{"website": "https://example.org"}"#, false),
-            (r#"{"freeOfCharge": "yes"}"#, false),
-            ("[]", false),
-            ("{", false),
-        ] {
-            assert_eq!(is_valid_details(text), is_valid, "{text}");
-        }
-    }
 }

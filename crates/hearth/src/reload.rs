@@ -9,16 +9,14 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use ops::Pins;
+use ops::properties::Pins;
 use tokio::sync::Notify;
 use transport::{Certificates, TlsServer};
 
-use crate::{
-    certificates::{self, Authorities, Origins},
-    config::{Config, Configuration, DEFAULT_FILE, Sources, warnings},
-    logs::Logs,
-    properties,
-};
+use crate::properties;
+use certificates::{Authorities, Origins};
+use config::{Config, Configuration, DEFAULT_FILE, Sources, warnings};
+use logs::Logs;
 
 /// Interval of the check for changed files.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -73,7 +71,7 @@ impl Reload {
             tracing::warn!("{warning}");
         }
         self.logs.set_level(&new.config.log.level);
-        self.pins.store(Arc::new(properties::pins(&new)));
+        self.pins.store(Arc::new(new.pinned()));
         self.pins_changed.notify_one();
         self.origins.store(Arc::new(Origins::of(&new)));
         self.apply_certificates(&new.config);
@@ -104,7 +102,7 @@ impl Reload {
 /// The settings that only a restart changes.
 fn settings_needing_restart(config: &Config) -> Config {
     let mut rest = config.clone();
-    rest.tls = crate::config::Tls::default();
+    rest.tls = config::Tls::default();
     rest.log.level.clear();
     rest
 }

@@ -3,10 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use ops::{
-    ComponentControl, DomainProof, OpsError, RemoteConnection, RemoteConnectionState, RemoteConnections,
-    RemoteServerAnswer, RemoteServerControl,
+    OpsError,
+    federation::{
+        ComponentControl, ConnectionState, DomainProof, RemoteConnection, RemoteConnectionList, RemoteServerAnswer,
+        RemoteServerControl,
+    },
 };
-use s2s::{ConnectionState, Direction, NoAnswer, Proof};
+use s2s::{Direction, NoAnswer, Proof};
 use text::{Text, text};
 
 /// The service of this server.
@@ -22,10 +25,10 @@ impl ComponentControl for LocalComponents {
 }
 
 impl RemoteServerControl for LocalRemoteServers {
-    fn connections(&self) -> RemoteServerAnswer<'_, RemoteConnections> {
+    fn connections(&self) -> RemoteServerAnswer<'_, RemoteConnectionList> {
         Box::pin(async move {
             let found = self.0.connections().await;
-            Ok(RemoteConnections {
+            Ok(RemoteConnectionList {
                 connections: found.connections.into_iter().map(shown).collect(),
                 is_complete: found.is_complete,
             })
@@ -67,9 +70,9 @@ fn shown(connection: s2s::RemoteConnection) -> RemoteConnection {
         local: connection.local,
         is_incoming: connection.direction == Direction::Incoming,
         state: match connection.state {
-            ConnectionState::Open => RemoteConnectionState::Open,
-            ConnectionState::Connecting => RemoteConnectionState::Connecting,
-            ConnectionState::Closed => RemoteConnectionState::Failed,
+            s2s::ConnectionState::Open => ConnectionState::Open,
+            s2s::ConnectionState::Connecting => ConnectionState::Connecting,
+            s2s::ConnectionState::Closed => ConnectionState::Failed,
         },
         address: connection.address.map(|address| address.to_string()),
         is_encrypted: connection.is_encrypted,
@@ -77,7 +80,10 @@ fn shown(connection: s2s::RemoteConnection) -> RemoteConnection {
             Proof::Certificate => DomainProof::Certificate,
             Proof::Dialback => DomainProof::Dialback,
         }),
-        since: connection.since,
+        since: connection.since.map(ops::time),
+        // The operation adds these.
+        stanzas_to_strangers: 0,
+        limits_hit: 0,
         waiting: connection.waiting,
         failure: connection.failure,
     }

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use muc::{LiveSettings, OccupantCounts, Rooms};
-use ops::{Occupancy, OpsError, RoomAnswer, RoomControl, RoomFuture};
+use ops::{
+    OpsError,
+    rooms::{Occupancy, RoomAnswer, RoomControl, RoomFuture},
+};
 use protocol::{Element, IqType, Jid, xep::data_forms::Form};
 use router::Router;
 use storage::LogId;

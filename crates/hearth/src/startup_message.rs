@@ -7,13 +7,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ops::ChatPage;
+use ops::chat_page::ChatPage;
 
-use crate::{
-    certificates::Origins,
-    config::{Configuration, Origin, SYSTEM_FILE, absolute, mask_url},
-    listeners::Addresses,
-};
+use crate::listeners::Addresses;
+use certificates::Origins;
+use config::{Configuration, Origin, SYSTEM_FILE, absolute, mask_url};
 
 /// Content of the message.
 pub(crate) struct StartupMessage<'a> {

@@ -7,20 +7,18 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
 use arc_swap::ArcSwap;
-use ops::{Clustering, STATISTICS_DAYS_MAX};
+use jobs::{Done, Job, MINUTE, Outcome};
+use ops::{cluster::Clustering, hosts::STATISTICS_DAYS_MAX};
 use protocol::{Kind, ns};
 use router::{Feature, FilterResult, Flow, Phase, Router, Side, async_trait};
 use storage::{HostId, StorageError};
+use text::StaticText;
+use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::maintenance::is_responsible;
-
-/// Interval at which the sessions are counted.
-const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);
 const HOUR_MICROS: i64 = 3_600_000_000;
 
 /// Messages that clients of this server have sent, by their host. They are not stored yet. Every message is counted, so
@@ -29,12 +27,12 @@ const HOUR_MICROS: i64 = 3_600_000_000;
 pub(crate) struct MessageCounts(ArcSwap<BTreeMap<String, Arc<AtomicU64>>>);
 
 /// Writes the statistics.
-pub(crate) struct StatisticsJob {
-    pub(crate) messages: Arc<MessageCounts>,
-    pub(crate) router: Arc<Router>,
-    pub(crate) clustering: Clustering,
-    /// Name of this server.
-    pub(crate) node: String,
+pub(crate) struct Statistics {
+    messages: Arc<MessageCounts>,
+    router: Arc<Router>,
+    clustering: Clustering,
+    /// Start of the time that is not written yet, and the highest number of sessions of each host since then.
+    unwritten: Mutex<(i64, BTreeMap<String, u64>)>,
 }
 
 impl MessageCounts {
@@ -85,31 +83,48 @@ impl Feature for MessageCounts {
     }
 }
 
-impl StatisticsJob {
-    /// Writes the statistics at the end of each hour, and when the server stops.
-    pub(crate) async fn run(self, stop: CancellationToken) {
-        let storage = self.router.storage().clone();
-        let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);
-        let mut highest = BTreeMap::new();
-        let mut since = storage.now_micros();
-        loop {
-            let is_stopping = stop.run_until_cancelled(ticks.tick()).await.is_none();
-            for (host, sessions) in self.router.sessions_by_host() {
-                let known = highest.entry(host).or_insert(0);
-                *known = sessions.max(*known);
-            }
-            let now = storage.now_micros();
-            if is_stopping || now.div_euclid(HOUR_MICROS) != since.div_euclid(HOUR_MICROS) {
-                match self.write(since, &highest).await {
-                    Ok(()) => highest.clear(),
-                    Err(error) => tracing::warn!(%error, "could not write the statistics of hosts; retrying in 1 h"),
-                }
-                since = now;
-            }
-            if is_stopping {
-                return;
-            }
+impl Statistics {
+    pub(crate) fn new(messages: &Arc<MessageCounts>, router: &Arc<Router>, clustering: &Clustering) -> Arc<Self> {
+        Arc::new(Self {
+            messages: Arc::clone(messages),
+            router: Arc::clone(router),
+            clustering: clustering.clone(),
+            unwritten: Mutex::new((router.storage().now_micros(), BTreeMap::new())),
+        })
+    }
+
+    /// Counts the sessions, and writes the statistics at the end of each hour.
+    pub(crate) fn job(self: &Arc<Self>) -> Job {
+        let job = Job::new(
+            StaticText("Write the statistics of hosts"),
+            MINUTE,
+            Arc::clone(self),
+            |it| it.sample(false),
+        );
+        job.on_every_server().never_cancelled()
+    }
+
+    /// Writes the rest when the server stops.
+    pub(crate) async fn finish(self: Arc<Self>, stop: CancellationToken) {
+        stop.cancelled().await;
+        if let Err(error) = self.sample(true).await {
+            tracing::warn!(%error, "could not write the last statistics of hosts");
         }
+    }
+
+    async fn sample(self: Arc<Self>, is_last: bool) -> Outcome {
+        let (since, highest) = &mut *self.unwritten.lock().await;
+        for (host, sessions) in self.router.sessions_by_host() {
+            let known = highest.entry(host).or_insert(0);
+            *known = sessions.max(*known);
+        }
+        let now = self.router.storage().now_micros();
+        if !is_last && now.div_euclid(HOUR_MICROS) == since.div_euclid(HOUR_MICROS) {
+            return Ok(Done::skipped());
+        }
+        self.write(std::mem::replace(since, now), highest).await?;
+        highest.clear();
+        Ok(Done::quietly())
     }
 
     /// Adds to the statistics of the day with the time `at`. `sessions` has the highest numbers of sessions.
@@ -122,7 +137,7 @@ impl StatisticsJob {
                 return Err(error);
             }
         }
-        if !is_responsible(&self.clustering, &self.node).await {
+        if !self.clustering.is_senior() {
             return Ok(());
         }
         for (host, id) in hosts {

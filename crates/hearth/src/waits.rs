@@ -4,9 +4,9 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use ops::{History, SlowCause, Slowness};
+use ops::cluster::History;
 use parking_lot::Mutex;
-use storage::{Clock, Storage, SystemClock};
+use storage::{Clock, SlowCause, Slowness, Storage, SystemClock};
 use tokio::time::{Instant, interval, sleep, timeout};
 
 /// Interval between two measurements of the wait for the processor. A container's processor limit has a period of

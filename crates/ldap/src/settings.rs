@@ -5,30 +5,26 @@ use std::{collections::BTreeMap, fmt, net::IpAddr, str::FromStr, time::Duration}
 use ldap3::{ldap_escape, parse_filter};
 use protocol::Jid;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use setting::{Check, DAY, Properties, StaticText};
 use text::text;
 use url::Url;
 
 use crate::DirectoryError;
 
 /// Settings of all directories.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// The directories, at most one for each host. Default none.
+    /// Directories with the accounts of hosts, as JSON. The page of hosts and the command hearth directory set them.
+    #[property("ldap.directories", "Directories, as JSON", text = DIRECTORIES)]
     pub directories: DirectoryList,
-    /// Passwords of the accounts that search in them.
+    /// Passwords for searches in the directories, as JSON: an object with the hosts as names.
+    #[property("ldap.secrets", "Passwords for searches, as JSON", text = PASSWORDS)]
     pub passwords: BindPasswords,
-    /// Interval at which groups are updated, and sessions of removed people end. Range 1 minute to 1 day.
+    /// Interval at which groups are taken over from the directories. Sessions of people who have left a directory end
+    /// then, too.
+    #[property("ldap.refresh_secs", "Time between two comparisons", range = 60..=DAY)]
+    #[default(Duration::from_secs(15 * 60))]
     pub refresh_interval: Duration,
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            directories: DirectoryList::default(),
-            passwords: BindPasswords::default(),
-            refresh_interval: Duration::from_secs(15 * 60),
-        }
-    }
 }
 
 /// Directory with the accounts of a host.
@@ -221,6 +217,15 @@ impl fmt::Debug for BindPasswords {
         f.debug_set().entries(self.0.keys()).finish()
     }
 }
+
+const DIRECTORIES: Check = Check {
+    allowed: StaticText("lists of directories in JSON"),
+    is_allowed: |text| text.parse::<DirectoryList>().is_ok(),
+};
+const PASSWORDS: Check = Check {
+    allowed: StaticText("objects in JSON, with a password for each host"),
+    is_allowed: |text| text.parse::<BindPasswords>().is_ok(),
+};
 
 #[cfg(test)]
 mod tests {

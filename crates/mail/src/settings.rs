@@ -3,23 +3,32 @@
 use std::fmt;
 
 use lettre::Address;
+use setting::{Check, Choice, Properties, SHORT, StaticText};
 
 /// Settings of outgoing mail.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Name or IP address of the mail server. Empty: no mail is sent.
+    /// Name or IP address of the server for outgoing mail (SMTP). Empty: no mail is sent.
+    #[property("mail.server", "Mail server", text = SHORT)]
     pub server: String,
-    /// Port of the mail server. 0: the usual one for the encryption.
+    /// Port of the mail server. 0: the usual one, which is 465 with tls, 587 with starttls and 25 with none.
+    #[property("mail.port", "Port of the mail server", range = 0..=65_535)]
     pub port: u16,
-    /// Encryption of the connection.
+    /// Encryption of the connection to the mail server: tls from the start, or starttls. Choose none only for a mail
+    /// server on this machine.
+    #[property("mail.encryption", "Encryption of mail")]
     pub encryption: Encryption,
-    /// User name at the mail server. Empty: no login.
+    /// User name for the login at the mail server. Empty: no login.
+    #[property("mail.user", "User name at the mail server", text = LINE)]
     pub user: String,
-    /// Password for `user`.
+    /// Password for the login at the mail server.
+    #[property("mail.password", "Password at the mail server", text = LINE)]
     pub password: String,
-    /// Address of the sender.
+    /// Mail address from which this server writes, such as chat@example.org.
+    #[property("mail.sender", "Sender of mail", text = SENDER)]
     pub sender: String,
-    /// Addresses that get serious warnings.
+    /// Mail addresses that get new serious warnings, such as those of failed servers and backups.
+    #[property("mail.warn", "Mail addresses for serious warnings", list = ADDRESSES)]
     pub warn: Vec<String>,
 }
 
@@ -33,6 +42,14 @@ pub enum Encryption {
     StartTls,
     /// No encryption.
     None,
+}
+
+impl Choice for Encryption {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Tls, "tls", StaticText("TLS from the start")),
+        (Self::StartTls, "starttls", StaticText("STARTTLS")),
+        (Self::None, "none", StaticText("No encryption")),
+    ];
 }
 
 impl Encryption {
@@ -61,6 +78,19 @@ impl fmt::Debug for Settings {
 pub fn is_mail_address(text: &str) -> bool {
     text.parse::<Address>().is_ok()
 }
+
+const ADDRESSES: Check = Check {
+    allowed: StaticText("mail addresses"),
+    is_allowed: is_mail_address,
+};
+const LINE: Check = Check {
+    allowed: StaticText("texts of one line, with up to 200 characters"),
+    is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
+};
+const SENDER: Check = Check {
+    allowed: StaticText("mail addresses, or nothing"),
+    is_allowed: |text| text.is_empty() || is_mail_address(text),
+};
 
 #[cfg(test)]
 mod tests {

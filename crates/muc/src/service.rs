@@ -10,11 +10,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use jobs::{Done, HOUR, Job};
 use limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
 use router::{Context, Flow, Registration, Router, Service, async_trait};
 use storage::{HostId, RoomList, Storage, StorageError};
+use text::StaticText;
 use tokio::{
     sync::{mpsc::unbounded_channel, watch},
     time::timeout,
@@ -183,6 +185,20 @@ impl Rooms {
                 ),
             }
         }
+    }
+
+    /// The job that calls [`Rooms::clean_up`].
+    #[must_use]
+    pub fn job(&self, router: &Arc<Router>) -> Job {
+        Job::new(
+            StaticText("Delete the remains of chat rooms"),
+            HOUR,
+            (self.clone(), router.context()),
+            |(rooms, cx)| async move {
+                rooms.clean_up(&cx).await?;
+                Ok(Done::quietly())
+            },
+        )
     }
 
     /// Deletes what is left over: the remains of destroyed rooms, old visits, and temporary rooms whose last people

@@ -3,70 +3,111 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use protocol::Jid;
+use setting::{Check, Choice, DAY, Properties, StaticText};
 
 /// Default of [`Settings::history_bytes`].
 pub(crate) const HISTORY_BYTES: usize = 8 << 20;
 
 /// The current settings, shared by all rooms.
-pub type LiveSettings = Arc<ArcSwap<Settings>>;
+pub type LiveSettings = setting::Live<Settings>;
 
 /// Settings of the room service.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// First label of the rooms' domain: with `conference`, the rooms of `example.org` are at `conference.example.org`.
-    /// Empty if there are no rooms.
-    pub subdomain: String,
-    /// Users who may create rooms.
+    /// Who may create rooms: everybody, users of this server, or its administrators.
+    #[property("muc.creation", "Who can create rooms")]
     pub creation: Creation,
-    /// Accounts and domains that may create rooms in any case.
+    /// Accounts and domains whose users may create rooms, whatever muc.creation says.
+    #[property("muc.creators", "Others who can create rooms", list = CREATORS)]
     pub creators: Vec<String>,
-    /// Maximum number of rooms that one user has created (1 to 100,000). Administrators of the server have no maximum.
+    /// First part of the rooms' domain: with conference, the rooms of the host example.org are at
+    /// conference.example.org. If it is empty, there are no rooms.
+    #[property("muc.subdomain", "First part of the rooms’ domain", text = SUBDOMAIN)]
+    #[default("conference".to_owned())]
+    pub subdomain: String,
+    /// Rooms that one user may create; destroyed ones do not count. Administrators of the server have no maximum.
+    #[property("muc.rooms_per_creator", "Maximum number of rooms that a user creates", range = 1..=100_000)]
+    #[default(100)]
     pub rooms_per_creator: u32,
-    /// Maximum number of people in one room (2 to 100,000). Administrators of the room may always enter.
+    /// People in one room. Administrators of the room may always enter.
+    #[property("muc.max_occupants", "Maximum number of people in a room", range = 2..=100_000)]
+    #[default(2000)]
     pub occupants: u32,
-    /// Days after which archived messages are deleted (0 to 36,500); 0 keeps them as long as the room.
+    /// Configuration of new rooms.
+    #[properties]
+    pub defaults: RoomDefaults,
+    /// Time after which messages of rooms are deleted. With 0 they stay as long as the room.
+    #[property("muc.archive_days", "Messages are kept for", range = 0..=36_500)]
+    #[default(365)]
     pub archive_days: u32,
-    /// Days for which administrators can see who was in a room (0 to 36,500); 0 records nobody.
+    /// Time for which owners of the server can see who was in a room, and when. With 0, this is not recorded.
+    #[property("muc.visit_days", "Visits are kept for", range = 0..=36_500)]
+    #[default(30)]
     pub visit_days: u32,
-    /// Time after which an empty room is removed from memory, in seconds (1 to 86,400).
-    pub unload_after_secs: u32,
-    /// Days for which nobody else can take the address of a destroyed persistent room (0 to 36,500).
+    /// Time for which the address of a destroyed permanent room is reserved for its former owners.
+    #[property("muc.reserved_days", "Addresses of destroyed rooms are reserved for", range = 0..=36_500)]
+    #[default(30)]
     pub reserved_days: u32,
-    /// Messages and presence changes of one user per second, in one room (1 to 1,000).
+    /// Time after which an empty room is removed from memory. It stays in the database.
+    #[property("muc.unload_secs", "Empty rooms leave the memory after", range = 1..=DAY)]
+    #[default(300)]
+    pub unload_after_secs: u32,
+    /// Messages and changes that one user may send to one room.
+    #[property("muc.user_rate_per_second", "Maximum messages of one user", range = 1..=1000)]
+    #[default(10)]
     pub user_rate: u32,
-    /// Bytes of one user per second, in one room (1,000 to 100,000,000).
+    /// Bytes that one user may send to one room.
+    #[property("muc.user_bytes_per_second", "Maximum data of one user", range = 1000..=100_000_000)]
+    #[default(65_536)]
     pub user_bytes: u32,
-    /// Stanzas per second that one room passes on for its members, and as many for other local users (10 to 100,000).
-    /// Strangers have half of it, and those of one domain an eighth.
+    /// Messages and changes that one room passes on for its members, and as many for other local users. Strangers have
+    /// half of it, and those of one domain an eighth.
+    #[property("muc.room_rate_per_second", "Maximum messages in one room", range = 10..=100_000)]
+    #[default(200)]
     pub room_rate: u32,
-    /// The same for the bytes of these stanzas (10,000 to 100,000,000).
+    /// Bytes that one room passes on for its members, and as many for other local users. Strangers have half of it, and
+    /// those of one domain an eighth.
+    #[property("muc.room_bytes_per_second", "Maximum data in one room", range = 10_000..=100_000_000)]
+    #[default(131_072)]
     pub room_bytes: u32,
     /// Maximum size of the last messages that all rooms of one node have in memory, in bytes. No property changes it.
+    #[default(HISTORY_BYTES)]
     pub history_bytes: usize,
-    /// Configuration of new rooms.
-    pub defaults: RoomDefaults,
 }
 
 /// Configuration of new rooms. Their owners can change it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct RoomDefaults {
-    /// Whether the room is in the public list.
+    /// Whether new rooms are in the public list. The owner of a room can change this and the other defaults.
+    #[property("muc.default_public", "New rooms are in the public list")]
+    #[default(true)]
     pub is_public: bool,
-    /// Whether the room stays when its last occupant has left.
+    /// Whether new rooms stay when everybody has left.
+    #[property("muc.default_persistent", "New rooms stay when everybody has left")]
     pub is_persistent: bool,
-    /// Whether only members may enter.
+    /// Whether only members may enter new rooms.
+    #[property("muc.default_members_only", "New rooms are for members only")]
     pub is_members_only: bool,
-    /// Whether members may invite others to a room that is only for members.
+    /// Whether members may invite others to new rooms that are for members only.
+    #[property("muc.default_invites", "Members can invite others to new rooms")]
     pub members_may_invite: bool,
-    /// Whether only people with voice may speak.
+    /// Whether only people with voice may speak in new rooms. Moderators give it.
+    #[property("muc.default_moderated", "New rooms are moderated")]
     pub is_moderated: bool,
-    /// Whether everybody with voice may change the subject.
+    /// Whether everybody with voice may change the subject of new rooms.
+    #[property("muc.default_subject_changes", "Everybody can change the subject of new rooms")]
     pub participants_may_change_subject: bool,
-    /// Whether everybody sees the real addresses of the others. Otherwise only moderators do.
+    /// Whether everybody sees the real addresses of the others in new rooms. Otherwise only moderators do.
+    #[property("muc.default_addresses", "Everybody sees real addresses in new rooms")]
     pub shows_addresses: bool,
-    /// Whether messages are archived.
+    /// Whether the messages of new rooms are archived.
+    #[property("muc.default_archived", "Archive the messages of new rooms")]
+    #[default(true)]
     pub is_archived: bool,
-    /// Maximum number of old messages for a new occupant (0 to 200).
+    /// Old messages that people get when they enter a new room.
+    #[property("muc.default_history", "Old messages for people who enter a new room", range = 0..=200)]
+    #[default(25)]
     pub history_max: u32,
 }
 
@@ -82,42 +123,16 @@ pub enum Creation {
     Administrators,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            subdomain: "conference".to_owned(),
-            creation: Creation::default(),
-            creators: Vec::new(),
-            rooms_per_creator: 100,
-            occupants: 2000,
-            archive_days: 365,
-            visit_days: 30,
-            unload_after_secs: 300,
-            reserved_days: 30,
-            user_rate: 10,
-            user_bytes: 65_536,
-            room_rate: 200,
-            room_bytes: 131_072,
-            history_bytes: HISTORY_BYTES,
-            defaults: RoomDefaults::default(),
-        }
-    }
-}
-
-impl Default for RoomDefaults {
-    fn default() -> Self {
-        Self {
-            is_public: true,
-            is_persistent: false,
-            is_members_only: false,
-            members_may_invite: false,
-            is_moderated: false,
-            participants_may_change_subject: false,
-            shows_addresses: false,
-            is_archived: true,
-            history_max: 25,
-        }
-    }
+impl Choice for Creation {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Everybody, "everybody", StaticText("Everybody")),
+        (Self::LocalUsers, "local", StaticText("Users of this server")),
+        (
+            Self::Administrators,
+            "administrators",
+            StaticText("Administrators of this server"),
+        ),
+    ];
 }
 
 impl Settings {
@@ -133,3 +148,15 @@ impl Settings {
         (!self.subdomain.is_empty()).then(|| format!("{}.{host}", self.subdomain))
     }
 }
+
+const CREATORS: Check = Check {
+    allowed: StaticText("accounts or domains, as \"alice@example.org\" or \"example.org\""),
+    is_allowed: |text| text.parse::<Jid>().is_ok_and(|jid| jid.is_bare()),
+};
+const SUBDOMAIN: Check = Check {
+    allowed: StaticText("single parts of a host name, such as \"conference\""),
+    is_allowed: |text| {
+        let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+        text.len() <= 63 && text.bytes().all(is_letter) && !text.starts_with('-') && !text.ends_with('-')
+    },
+};

@@ -56,7 +56,7 @@ pub enum Role {
     User,
 }
 
-/// Minimum role for a page or a resource. The operations themselves decide which accounts and hosts are visible there.
+/// Minimum role for an operation. The operation itself decides which accounts and hosts the actor can access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Needs {
     /// Any account of the host, also of an ordinary user.
@@ -89,57 +89,31 @@ impl Needs {
 }
 
 impl Actor {
-    /// Checks permission to read the data of a host.
+    /// The actor of jobs.
+    #[must_use]
+    pub fn server() -> Self {
+        Self::Local {
+            user: "the server itself".to_owned(),
+        }
+    }
+    /// Checks that the actor has this role.
+    pub(crate) fn require(&self, needs: Needs) -> Result<(), OpsError> {
+        match needs.allows(self.role()) {
+            true => Ok(()),
+            false => Err(self.denied(text!("the server"))),
+        }
+    }
+
+    /// Checks that the actor's role is for this host.
     ///
     /// # Errors
-    /// If the actor lacks permission.
+    /// If it is for another host, or for none.
     pub fn require_host(&self, domain: &str) -> Result<(), OpsError> {
         match self.role() {
             Role::Host(own) if own != domain => Err(self.denied(Text::untranslated(domain))),
             Role::GroupAdmin | Role::User => Err(self.denied(Text::untranslated(domain))),
             Role::Owner | Role::Host(_) | Role::ReadOnly => Ok(()),
         }
-    }
-
-    /// Checks permission to read the whole server.
-    ///
-    /// # Errors
-    /// If the actor may not see the whole server.
-    pub fn require_server(&self) -> Result<(), OpsError> {
-        match self.role() {
-            Role::Host(_) | Role::GroupAdmin | Role::User => Err(self.denied(text!("the server"))),
-            Role::Owner | Role::ReadOnly => Ok(()),
-        }
-    }
-
-    /// Checks permission to change the data of a host.
-    ///
-    /// # Errors
-    /// If the actor may not change that.
-    pub fn require_change(&self, domain: &str) -> Result<(), OpsError> {
-        match self.role() {
-            Role::ReadOnly | Role::GroupAdmin | Role::User => Err(self.denied(Text::untranslated(domain))),
-            Role::Owner | Role::Host(_) => self.require_host(domain),
-        }
-    }
-
-    /// Checks permission to change the whole server.
-    ///
-    /// # Errors
-    /// If the actor is not an owner.
-    pub fn require_owner(&self) -> Result<(), OpsError> {
-        match self.role() {
-            Role::Owner => Ok(()),
-            Role::Host(_) | Role::ReadOnly | Role::GroupAdmin | Role::User => Err(self.denied(text!("the server"))),
-        }
-    }
-
-    /// Checks permission to read something that only owners may read. Reading is not in the audit log.
-    ///
-    /// # Errors
-    /// If the actor is not an owner.
-    pub(crate) fn require_owner_to_read(&self) -> Result<(), OpsError> {
-        self.require_owner()
     }
 
     /// Whether the actor may read the data of this host.

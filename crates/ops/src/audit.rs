@@ -1,36 +1,30 @@
 //! Audit log: all operations by operators, from every interface. An entry is written before the operation starts. The
 //! note that something changed is written in the same transaction as the change, so no change can happen without an
-//! entry.
-//!
-//! Refused operations are recorded, too. So an operation checks its permission within the work that is recorded; `cargo
-//! xtask verify` finds those that do not.
+//! entry. Refused operations are recorded, too.
 
 use std::net::IpAddr;
 
-use serde::{Deserialize, Serialize};
-use storage::{AuditEntry, AuditFilter, AuditLog, NewAuditEntry, Storage};
+use futures_util::future::BoxFuture;
+use setting::Properties;
+use storage::{AuditFilter, AuditLog, NewAuditEntry, Storage};
 
-use crate::{Actor, OpsError, PAGE_MAX};
+use crate::operation::prelude::*;
 
-/// Outcome of a successful operation.
-const DONE: &str = "done";
-
-/// Retention times of the audit log and the property history.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeepSettings {
-    /// Days to keep an entry of the audit log.
-    pub audit_days: u32,
-    /// Days to keep a property change.
-    pub history_days: u32,
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add::<ListAuditLog>();
 }
 
-impl Default for KeepSettings {
-    fn default() -> Self {
-        Self {
-            audit_days: 365,
-            history_days: 365,
-        }
-    }
+/// Retention times of the audit log and the property history.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct KeepSettings {
+    /// Days that actions of administrators stay in the audit log.
+    #[property("audit.keep_days", "The audit log is kept for", range = 1..=36_500)]
+    #[default(365)]
+    pub audit_days: u32,
+    /// Days that changes of system properties stay in their history, and can be undone.
+    #[property("properties.history_keep_days", "The history of settings is kept for", range = 1..=36_500)]
+    #[default(365)]
+    pub history_days: u32,
 }
 
 /// Audit log; entries carry the name of this node.
@@ -40,82 +34,70 @@ pub struct Audit {
     node: String,
 }
 
-/// An entry of the audit log.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditInfo {
-    /// ID; a greater one is later.
-    pub id: i64,
-    /// Time, in microseconds since 1970.
-    pub at: i64,
-    /// Actor.
-    pub actor: String,
-    /// IP address, if the request came over a network.
-    pub address: Option<String>,
-    /// Name of the node.
-    pub node: String,
-    /// Action, as in `account.lock`.
-    pub act: String,
-    /// Object of the action.
-    pub target: String,
-    /// Value before, for actions that record it.
-    pub before: Option<String>,
-    /// New value, for actions that record it.
-    pub after: Option<String>,
-    /// Outcome. None: the operation is in progress, or the server stopped before it changed the database.
-    pub outcome: Option<String>,
+/// Writes a line to the server's log. Gets the actor, the name of the operation, and its object.
+type Log = fn(&Actor, &str, &str);
+
+/// What the audit log says about an operation that is about to start.
+#[derive(Debug, Default)]
+pub struct Entry {
+    /// Replaces the name of the operation.
+    name: Option<&'static str>,
+    target: String,
+    before: Option<String>,
+    after: Option<String>,
+    log: Option<Log>,
 }
 
-/// Filter and page for the audit log. Texts match any part of a value; there are no wildcards.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AuditPage {
-    /// Part of the actor.
-    pub actor: String,
-    /// Part of the action.
-    pub act: String,
-    /// Part of the object.
-    pub target: String,
-    /// Part of the old value, the new value or the outcome.
-    pub text: String,
-    /// Domain of the object, or of its address.
-    pub host: String,
-    /// Earliest time, in microseconds since 1970.
-    pub since: Option<i64>,
-    /// End of the period, in microseconds since 1970; entries of that moment are excluded.
-    pub until: Option<i64>,
-    /// Last ID of the previous page.
-    pub before: Option<i64>,
-    /// Page size, at most [`PAGE_MAX`].
-    pub limit: u32,
-}
-
-/// An action that is about to start.
-pub(crate) struct AuditAction<'a> {
-    pub(crate) act: &'static str,
-    pub(crate) target: &'a str,
-    pub(crate) before: Option<String>,
-    pub(crate) after: Option<String>,
-}
-
-impl AuditInfo {
-    /// Whether the outcome is unknown: the operation is in progress, or the server stopped during it.
-    #[must_use]
-    pub fn is_open(&self) -> bool {
-        self.outcome
-            .as_deref()
-            .is_none_or(|outcome| outcome == AuditLog::CHANGED)
-    }
-}
-
-impl<'a> AuditAction<'a> {
-    /// Action without values.
-    pub(crate) fn new(act: &'static str, target: &'a str) -> Self {
+impl Entry {
+    /// An entry about this object, such as the address of an account.
+    pub(crate) fn of(target: impl Into<String>) -> Self {
         Self {
-            act,
-            target,
-            before: None,
-            after: None,
+            target: target.into(),
+            ..Self::default()
         }
     }
+
+    /// Adds the value before the operation.
+    pub(crate) fn before(self, before: impl Into<Option<String>>) -> Self {
+        Self {
+            before: before.into(),
+            ..self
+        }
+    }
+
+    /// Adds the requested value.
+    pub(crate) fn after(self, after: impl Into<Option<String>>) -> Self {
+        Self {
+            after: after.into(),
+            ..self
+        }
+    }
+
+    /// Gives the entry another name than that of its operation.
+    pub(crate) fn named(self, name: &'static str) -> Self {
+        Self {
+            name: Some(name),
+            ..self
+        }
+    }
+
+    /// Also writes a line to the server's log, if the operation succeeds.
+    pub(crate) fn logged(self, log: Log) -> Self {
+        Self { log: Some(log), ..self }
+    }
+}
+
+pub(crate) fn job(services: &Arc<Services>) -> Job {
+    Job::new(
+        StaticText("Delete old entries of the audit log and the history"),
+        HOUR,
+        Arc::clone(services),
+        |cx| async move {
+            let keep = cx.properties.values().await?.read();
+            let (entries, changes) = cx.audit.forget_old(&keep).await?;
+            Ok(Done::deleted(entries + changes))
+        },
+    )
 }
 
 impl Audit {
@@ -125,53 +107,63 @@ impl Audit {
         Self { storage, node }
     }
 
-    /// Runs `work` and records it with its outcome.
-    pub(crate) fn record<T: Send>(
+    /// Runs `work`, and records it under this name with its outcome.
+    pub(crate) async fn record<T>(
         &self,
         actor: &Actor,
-        action: AuditAction<'_>,
-        work: impl Future<Output = Result<T, OpsError>> + Send,
-    ) -> impl Future<Output = Result<T, OpsError>> + Send {
-        self.record_with(actor, action, work, |_| DONE.to_owned())
-    }
-
-    /// Like [`Audit::record`], with a text for the outcome.
-    pub(crate) async fn record_with<T>(
-        &self,
-        actor: &Actor,
-        action: AuditAction<'_>,
-        work: impl Future<Output = Result<T, OpsError>> + Send,
-        outcome: impl FnOnce(&T) -> String + Send,
+        name: &'static str,
+        entry: Entry,
+        work: BoxFuture<'_, Result<T, OpsError>>,
+        outcome: fn(&T) -> String,
     ) -> Result<T, OpsError> {
-        let act = action.act;
-        let id = self.storage.audit().begin(&self.entry(actor, &action)).await?;
-        // Boxed because operations contain other operations: together their futures are too large for the stack of a
-        // thread.
-        let result = self.storage.audit().during(id, Box::pin(work)).await;
-        let outcome = match &result {
-            Ok(value) => outcome(value),
-            Err(error) => storable(&format!("refused: {error}")),
-        };
-        self.end(id, act, &outcome).await;
+        let name = entry.name.unwrap_or(name);
+        let id = self.begin(actor, name, &entry).await?;
+        let result = self.storage.audit().during(id, work).await;
+        self.end(
+            id,
+            actor,
+            name,
+            &entry,
+            result.as_ref().map(outcome).map_err(ToString::to_string),
+        )
+        .await;
         result
     }
 
-    fn entry(&self, actor: &Actor, action: &AuditAction<'_>) -> NewAuditEntry {
-        NewAuditEntry {
-            actor: actor.to_string(),
-            address: actor.address().map(|address| address.to_string()),
-            node: self.node.clone(),
-            act: action.act.to_owned(),
-            target: storable(action.target),
-            before: action.before.as_deref().map(storable),
-            after: action.after.as_deref().map(storable),
-        }
+    /// Like [`Audit::record`], for work that is no operation, such as a login.
+    pub(crate) async fn record_work<T>(
+        &self,
+        actor: &Actor,
+        name: &'static str,
+        entry: Entry,
+        work: impl Future<Output = Result<T, OpsError>> + Send,
+    ) -> Result<T, OpsError> {
+        self.record(actor, name, entry, Box::pin(work), |_| "done".to_owned())
+            .await
     }
 
     #[crate::boxed]
-    async fn end(&self, id: i64, act: &str, outcome: &str) {
-        if let Err(error) = self.storage.audit().end(id, outcome).await {
-            tracing::error!(%error, act, "could not record the outcome of an action: {outcome}");
+    async fn begin(&self, actor: &Actor, name: &str, entry: &Entry) -> Result<i64, OpsError> {
+        let entry = NewAuditEntry {
+            actor: actor.to_string(),
+            address: actor.address().map(|address| address.to_string()),
+            node: self.node.clone(),
+            act: name.to_owned(),
+            target: storable(&entry.target),
+            before: entry.before.as_deref().map(storable),
+            after: entry.after.as_deref().map(storable),
+        };
+        Ok(self.storage.audit().begin(&entry).await?)
+    }
+
+    #[crate::boxed]
+    async fn end(&self, id: i64, actor: &Actor, operation: &str, entry: &Entry, outcome: Result<String, String>) {
+        if let (Some(log), Ok(_)) = (entry.log, &outcome) {
+            log(actor, operation, &entry.target);
+        }
+        let outcome = outcome.unwrap_or_else(|error| storable(&format!("refused: {error}")));
+        if let Err(error) = self.storage.audit().end(id, &outcome).await {
+            tracing::error!(%error, operation, "could not record the outcome of an action: {outcome}");
         }
     }
 
@@ -193,19 +185,18 @@ impl Audit {
         Ok(self.storage.audit().update_outcome(entry, outcome).await?)
     }
 
-    /// Deletes entries past their retention time; `now` is in microseconds since 1970. Returns the numbers of deleted
+    /// Deletes entries past their retention time. Returns the numbers of deleted
     /// audit entries and property changes.
     ///
     /// # Errors
     /// If the database fails.
     #[crate::boxed]
-    pub async fn forget_old(&self, keep: &KeepSettings, now: i64) -> Result<(u64, u64), OpsError> {
-        const DAY_MICROS: i64 = 86_400_000_000;
-        let before = |days: u32| now.saturating_sub(i64::from(days) * DAY_MICROS);
-        let (audit, mut acts) = (self.storage.audit(), 0);
+    pub async fn forget_old(&self, keep: &KeepSettings) -> Result<(u64, u64), OpsError> {
+        let before = |days| self.storage.days_ago(days);
+        let (audit, mut entries) = (self.storage.audit(), 0);
         loop {
             let forgotten = audit.delete_batch_before(before(keep.audit_days)).await?;
-            acts += forgotten;
+            entries += forgotten;
             if forgotten < AuditLog::DELETE_BATCH_SIZE {
                 break;
             }
@@ -215,32 +206,7 @@ impl Audit {
             .properties()
             .forget_before(before(keep.history_days))
             .await?;
-        Ok((acts, changes))
-    }
-
-    /// Lists a page of the audit log, latest entry first.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or the database fails.
-    #[crate::boxed]
-    pub async fn list(&self, actor: &Actor, page: &AuditPage) -> Result<Vec<AuditInfo>, OpsError> {
-        actor.require_server()?;
-        let filter = AuditFilter {
-            actor: page.actor.clone(),
-            act: page.act.clone(),
-            target: page.target.clone(),
-            text: page.text.clone(),
-            host: page.host.clone(),
-            since: page.since,
-            until: page.until,
-            before: page.before,
-        };
-        let rows = self
-            .storage
-            .audit()
-            .list(&filter, page.limit.clamp(1, PAGE_MAX))
-            .await?;
-        Ok(rows.into_iter().map(AuditInfo::from).collect())
+        Ok((entries, changes))
     }
 }
 
@@ -249,19 +215,120 @@ fn storable(text: &str) -> String {
     text.replace('\0', "\u{fffd}")
 }
 
-impl From<AuditEntry> for AuditInfo {
-    fn from(entry: AuditEntry) -> Self {
+/// List the audit log. Texts match any part of a value, case-sensitively.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListAuditLog {
+    /// Text in the actor.
+    #[serde(default)]
+    pub actor: String,
+    /// Text in the action, such as `account.lock`.
+    #[serde(default, rename = "act")]
+    pub operation: String,
+    /// Text in the target.
+    #[serde(default)]
+    pub target: String,
+    /// Text in the value before or after, or in the outcome.
+    #[serde(default)]
+    pub text: String,
+    /// Only actions on this domain or on an address of it.
+    #[serde(default)]
+    pub host: String,
+    /// Earliest time.
+    #[serde(skip)]
+    pub since: Option<Timestamp>,
+    /// End of the period. Entries of that moment are excluded.
+    #[serde(skip)]
+    pub until: Option<Timestamp>,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of actions, latest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = ActPage)]
+pub struct AuditPage {
+    /// The actions.
+    #[serde(rename = "acts")]
+    pub entries: Vec<AuditEntry>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+/// An administrative action.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Act)]
+pub struct AuditEntry {
+    /// ID. A string, because many languages cannot hold such a large number.
+    pub id: String,
+    /// Time of the action.
+    pub at: Timestamp,
+    /// Administrator, token or program.
+    pub actor: String,
+    /// IP address, if the request came over a network.
+    pub address: Option<String>,
+    /// Name of the server that handled it.
+    pub node: String,
+    /// The action, such as `account.lock`.
+    #[serde(rename = "act")]
+    pub operation: String,
+    /// The object that it changed or read.
+    pub target: String,
+    /// The value before, if it is recorded.
+    pub before: Option<String>,
+    /// The requested new value, if it is recorded.
+    pub after: Option<String>,
+    /// The outcome. None: the action is still running, or the server stopped before it changed the database.
+    pub outcome: Option<String>,
+}
+
+impl Operation for ListAuditLog {
+    const NAME: &str = "audit.list";
+    const ROUTE: Route = Route::get("/audit");
+    const NEEDS: Needs = Needs::Server;
+    type Output = AuditPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<AuditPage, OpsError> {
+        let size = self.page.size()?;
+        let filter = AuditFilter {
+            before: self.page.number()?,
+            actor: self.actor,
+            act: self.operation,
+            target: self.target,
+            text: self.text,
+            host: self.host,
+            since: self.since.map(Timestamp::as_microsecond),
+            until: self.until.map(Timestamp::as_microsecond),
+        };
+        let mut stored = cx.storage.audit().list(&filter, size + 1).await?;
+        Ok(AuditPage {
+            next: cut_page(&mut stored, size).map(|entry| entry.id.to_string()),
+            entries: stored.into_iter().map(AuditEntry::of).collect(),
+        })
+    }
+}
+
+impl AuditEntry {
+    fn of(entry: storage::AuditEntry) -> Self {
         Self {
-            id: entry.id,
-            at: entry.at,
+            id: entry.id.to_string(),
+            at: time(entry.at),
             actor: entry.act.actor,
             address: entry.act.address,
             node: entry.act.node,
-            act: entry.act.act,
+            operation: entry.act.act,
             target: entry.act.target,
             before: entry.act.before,
             after: entry.act.after,
             outcome: entry.outcome,
         }
+    }
+
+    /// Whether the outcome is unknown: the operation is in progress, or the server stopped during it.
+    #[must_use]
+    pub fn is_open(&self) -> bool {
+        self.outcome
+            .as_deref()
+            .is_none_or(|outcome| outcome == AuditLog::CHANGED)
     }
 }

@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use arc_swap::ArcSwap;
 use protocol::Jid;
+use setting::Properties;
 use transport::PublicUrl;
 
 /// The chat page of this server, for those who link to it or serve it.
@@ -25,20 +26,17 @@ pub struct ChatPageParts {
 }
 
 /// Settings of the chat page.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ChatPageSettings {
-    /// Whether the page exists.
+    /// Whether there is a chat page at /chat, on the listeners for web clients. People can chat there without
+    /// installing a program.
+    #[property("http.chat_page", "Offer a chat page in the browser")]
+    #[default(true)]
     pub is_enabled: bool,
 }
 
 /// The file of the package that the page loads first.
 const MAIN_FILE: &str = "dist/converse.min.js";
-
-impl Default for ChatPageSettings {
-    fn default() -> Self {
-        Self { is_enabled: true }
-    }
-}
 
 impl ChatPage {
     /// The page with the files in these directories.

@@ -1,11 +1,14 @@
 //! Errors of operations.
 
+use sealing::SealError;
+use std::collections::BTreeMap;
+
 use auth::PasswordError;
 use protocol::Jid;
 use storage::StorageError;
 use text::{StaticText, Text};
 
-use crate::CertificateRefusal;
+use crate::certificates::CertificateRefusal;
 
 /// Error of an operation. Its text tells an operator what is wrong and what to do; see `error_text`.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -105,6 +108,22 @@ pub enum OpsError {
     TooManyTokens(i64),
     /// The value of a field is missing or not valid.
     Field(Text),
+    /// A field of a request has a value that is not allowed.
+    Invalid {
+        /// Name of the field in the REST API. Empty: it is about several.
+        field: &'static str,
+        /// The error, and what to do.
+        why: Text,
+    },
+    /// A field of a request cannot be read.
+    Malformed {
+        /// Name of the field in the REST API.
+        field: &'static str,
+        /// The error, and what to do.
+        why: Text,
+    },
+    /// None of several properties was set. Each one with a wrong value has its error.
+    Values(BTreeMap<String, OpsError>),
     /// The server already has an administrator.
     AlreadySetUp,
     /// Wrong set-up token.
@@ -252,10 +271,32 @@ impl OpsError {
         }
     }
 
+    /// Error for a value that is not allowed in this field of a request.
+    pub(crate) fn invalid(field: &'static str, why: Text) -> Self {
+        Self::Invalid { field, why }
+    }
+
+    /// Of the errors of several properties, the first one. Otherwise this error.
+    pub(crate) fn first(self) -> Self {
+        match &self {
+            Self::Values(wrong) => wrong.values().next().cloned().unwrap_or(self),
+            _ => self,
+        }
+    }
+
     /// Whether the database is not available. `false` if it refused the request itself.
     #[must_use]
     pub fn is_unavailable(&self) -> bool {
         let is_refusal = |error: &StorageError| matches!(error, StorageError::Nul | StorageError::TooLarge { .. });
         matches!(self, Self::Storage(error) if !is_refusal(error))
+    }
+}
+
+impl From<SealError> for OpsError {
+    fn from(error: SealError) -> Self {
+        match error {
+            SealError::Key(why) => Self::Sealed(why),
+            SealError::Storage(error) => Self::Storage(error),
+        }
     }
 }

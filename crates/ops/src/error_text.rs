@@ -8,6 +8,12 @@ impl Translatable for OpsError {
     fn text(&self) -> Text {
         match self {
             Self::Denied { actor, what } => text!("{actor} may not do this on {what}"),
+            Self::Invalid { why, .. } | Self::Malformed { why, .. } => why.clone(),
+            Self::Values(wrong) => {
+                let mut errors: Vec<_> = wrong.values().map(ToString::to_string).collect();
+                errors.sort();
+                text!("nothing was set: {errors}", errors = errors.join("; "))
+            }
             Self::NoAccountAddress(address) => address_problem(address),
             Self::NoHost { domain, hosts } => text!("this server has no host {domain}; its hosts are {hosts}"),
             Self::HostExists(domain) => text!("{domain} is a host of this server already"),
@@ -89,7 +95,7 @@ impl Translatable for OpsError {
                 text!("the property console.allowed does not let administrators in from your address {address}")
             }
             Self::HasSecondFactor => text!("there is a second factor already: remove it first"),
-            Self::BadCursor => text!("this page of the list does not exist: start again at the first page"),
+            Self::BadCursor => text!("this place in the list is not valid: start again at the first page"),
             Self::Password(error) => error.text(),
             Self::NoProperty { name, nearest: None } => text!("there is no property {name}"),
             Self::NoProperty {

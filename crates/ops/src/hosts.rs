@@ -1,258 +1,450 @@
 //! Hosts: the XMPP domains of this server. They can be added, disabled and deleted while it runs.
 
-mod statistics;
+use storage::{HostChange, StrangerPolicy};
 
-use std::sync::Arc;
+use crate::{
+    Success,
+    accounts::{ArchiveLimits, PolicyName},
+    lookup::prepared,
+    operation::prelude::*,
+};
 
-use protocol::Jid;
-use storage::{HostChange, HostDeleted, HostId, OwnArchiveLimits, Storage, StrangerPolicy};
-use text::counted;
-
-pub use statistics::STATISTICS_DAYS_MAX;
-
-use crate::{Actor, Audit, OpsError, SessionControl, accounts::describe_limits, audit::AuditAction};
-
-/// Operations on hosts.
-#[derive(Clone)]
-pub struct Hosts {
-    storage: Storage,
-    live: Arc<dyn SessionControl>,
-    audit: Audit,
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add_with_command::<ListHosts>();
+    table.add_with_command::<AddHost>();
+    table.add_with_command::<DisableHost>();
+    table.add_with_command::<EnableHost>();
+    table.add_with_command::<ShowStatistics>();
+    table.add::<DeleteHost>();
+    table.add::<ShowHostArchiveLimits>();
+    table.add::<SetHostArchiveLimits>();
+    table.add::<ShowHostStrangerPolicy>();
+    table.add::<SetHostStrangerPolicy>();
 }
 
-/// A host.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HostInfo {
-    /// Domain of the host.
+/// Number of days that statistics are kept: three years.
+pub const STATISTICS_DAYS_MAX: u32 = 1_096;
+/// Length of a day.
+const DAY_MICROS: i64 = 86_400_000_000;
+/// Default number of days in statistics.
+const STATISTICS_DAYS: u32 = 30;
+
+/// List the domains of the hosts that the actor may access. The default host comes first.
+#[derive(Debug, Default)]
+pub struct ListDomains;
+
+impl Operation for ListDomains {
+    const NAME: &str = "host.domains";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Vec<String>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
+        cx.domains().await
+    }
+}
+
+/// List the domains that are served, and those that are disabled.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListHosts {}
+
+/// All hosts that the token may access. The first one is the default host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HostList {
+    /// The hosts.
+    pub hosts: Vec<Host>,
+}
+
+/// A domain served here.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Host {
+    /// The domain.
+    #[schema(example = "example.org")]
     pub domain: String,
     /// Number of accounts.
     pub accounts: u64,
-    /// Time when the host was disabled, in microseconds since 1970; none: it is enabled.
-    pub disabled_at: Option<i64>,
+    /// Time when it was disabled. None: it is enabled.
+    pub disabled_at: Option<Timestamp>,
+    /// Its policy for the messages of strangers.
+    #[serde(skip)]
+    pub strangers: StrangerPolicy,
 }
 
-impl Hosts {
-    /// Operations on the hosts in `storage`; `live` has the sessions of their accounts.
-    #[must_use]
-    pub fn new(storage: Storage, live: Arc<dyn SessionControl>, audit: Audit) -> Self {
-        Self { storage, live, audit }
-    }
+impl Operation for ListHosts {
+    const NAME: &str = "host.list";
+    const ROUTE: Route = Route::get("/hosts");
+    const NEEDS: Needs = Needs::Login;
+    type Output = HostList;
 
-    /// Lists the hosts that the actor may see; the first host comes first.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn list(&self, actor: &Actor) -> Result<Vec<HostInfo>, OpsError> {
-        let mut infos = Vec::new();
-        for host in self.storage.hosts().list().await? {
-            if actor.reaches(&host.domain) {
-                infos.push(HostInfo {
-                    accounts: self.storage.accounts().count(host.id).await?,
+    async fn run(self, cx: Call<'_>) -> Result<HostList, OpsError> {
+        let mut hosts = Vec::new();
+        for host in cx.storage.hosts().list().await? {
+            if cx.actor.reaches(&host.domain) {
+                hosts.push(Host {
+                    accounts: cx.storage.accounts().count(host.id).await?,
                     domain: host.domain,
-                    disabled_at: host.disabled_at,
+                    disabled_at: host.disabled_at.map(time),
+                    strangers: host.strangers,
                 });
             }
         }
-        Ok(infos)
-    }
-
-    /// Adds a host on all servers that share the database. Returns its domain in prepared form.
-    ///
-    /// # Errors
-    /// If the domain is not valid, or the host already exists.
-    #[crate::boxed]
-    pub async fn add(&self, actor: &Actor, domain: &str) -> Result<String, OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            let prepared = prepared(domain)?;
-            if !self.storage.hosts().add_and_notify(&prepared).await? {
-                return Err(OpsError::HostExists(prepared));
-            }
-            tracing::info!(%actor, domain = prepared, "a host was added");
-            Ok(prepared)
-        };
-        self.audit
-            .record(actor, AuditAction::new("host.add", domain), work)
-            .await
-    }
-
-    /// Disables a host on all servers: its sessions close and nobody can log in. All data stays.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, there is no such host, or no other one is served.
-    #[crate::boxed]
-    pub async fn disable(&self, actor: &Actor, domain: &str) -> Result<(), OpsError> {
-        self.set_disabled(actor, "host.disable", domain, true).await
-    }
-
-    /// Enables a host again.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, or there is no such host.
-    #[crate::boxed]
-    pub async fn enable(&self, actor: &Actor, domain: &str) -> Result<(), OpsError> {
-        self.set_disabled(actor, "host.enable", domain, false).await
-    }
-
-    async fn set_disabled(
-        &self,
-        actor: &Actor,
-        act: &'static str,
-        domain: &str,
-        is_disabled: bool,
-    ) -> Result<(), OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            let change = Box::pin(self.storage.hosts().set_disabled(domain, is_disabled)).await?;
-            self.outcome(domain, change).await?;
-            tracing::info!(%actor, domain, is_disabled, "a host was enabled or disabled");
-            Ok(())
-        };
-        self.audit.record(actor, AuditAction::new(act, domain), work).await
-    }
-
-    /// Time for which the archives of a host's accounts keep messages.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor may not see it.
-    #[crate::boxed]
-    pub async fn archive_limits(&self, actor: &Actor, domain: &str) -> Result<OwnArchiveLimits, OpsError> {
-        actor.require_host(domain)?;
-        let host = self.found(domain).await?;
-        Ok(self.storage.archives().host_limits(host).await?)
-    }
-
-    /// Sets how long the archives of a host's accounts keep messages. The next hourly clean-up applies it.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, or there is no such host.
-    #[crate::boxed]
-    pub async fn set_archive_limits(
-        &self,
-        actor: &Actor,
-        domain: &str,
-        limits: OwnArchiveLimits,
-    ) -> Result<(), OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            let host = self.found(domain).await?;
-            Ok(self.storage.archives().set_host_limits(host, limits).await?)
-        };
-        let action = AuditAction {
-            after: Some(describe_limits(limits)),
-            ..AuditAction::new("host.archive.limits", domain)
-        };
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Lists the hosts that the actor may see, each with its policy for the messages of strangers.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn stranger_policies(&self, actor: &Actor) -> Result<Vec<(String, StrangerPolicy)>, OpsError> {
-        let hosts = self.storage.hosts().list().await?.into_iter();
-        let hosts = hosts.filter(|host| actor.reaches(&host.domain));
-        Ok(hosts.map(|host| (host.domain, host.strangers)).collect())
-    }
-
-    /// Policy of a host for the messages of strangers.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor may not see it.
-    #[crate::boxed]
-    pub async fn stranger_policy(&self, actor: &Actor, domain: &str) -> Result<StrangerPolicy, OpsError> {
-        let id = crate::lookup::find_host(&self.storage, actor, domain).await?;
-        let host = self
-            .storage
-            .hosts()
-            .list()
-            .await?
-            .into_iter()
-            .find(|host| host.id == id);
-        Ok(host.map(|host| host.strangers).unwrap_or_default())
-    }
-
-    /// Sets the policy of a host for the messages of strangers. All servers apply it within seconds.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor may not change it.
-    #[crate::boxed]
-    pub async fn set_stranger_policy(
-        &self,
-        actor: &Actor,
-        domain: &str,
-        policy: StrangerPolicy,
-    ) -> Result<(), OpsError> {
-        let work = async {
-            actor.require_change(domain)?;
-            let host = self.found(domain).await?;
-            Ok(self.storage.stranger_policies().set_for_host(host, policy).await?)
-        };
-        let action = AuditAction {
-            after: Some(policy.as_str().to_owned()),
-            ..AuditAction::new("host.strangers", domain)
-        };
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Deletes a host with its groups, its accounts and all their data. Their contacts at other hosts are notified.
-    /// Returns the numbers of deleted accounts and groups.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, there is no such host, no other one is served, or no owner would be left.
-    #[crate::boxed]
-    pub async fn delete(&self, actor: &Actor, domain: &str) -> Result<HostDeleted, OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            let change = self.storage.hosts().begin_deletion(domain).await?;
-            let host = self.outcome(domain, change).await?;
-            self.live.announce_host_deletion(host, domain).await;
-            let change = self.storage.hosts().delete(domain).await?;
-            let deleted = self.outcome(domain, change).await?;
-            tracing::info!(%actor, domain, accounts = deleted.accounts, "a host was deleted");
-            Ok(deleted)
-        };
-        let counts = |deleted: &HostDeleted| {
-            let accounts = counted(deleted.accounts, "account", "accounts");
-            format!(
-                "done: {accounts} and {} deleted",
-                counted(deleted.groups, "group", "groups")
-            )
-        };
-        self.audit
-            .record_with(actor, AuditAction::new("host.delete", domain), work, counts)
-            .await
-    }
-
-    /// ID of a host.
-    async fn found(&self, domain: &str) -> Result<HostId, OpsError> {
-        match self.storage.hosts().find(domain).await? {
-            Some(host) => Ok(host),
-            None => self.outcome(domain, HostChange::NoHost).await,
-        }
-    }
-
-    async fn outcome<T>(&self, domain: &str, change: HostChange<T>) -> Result<T, OpsError> {
-        match change {
-            HostChange::Done(value) => Ok(value),
-            HostChange::LastHost => Err(OpsError::LastHost(domain.to_owned())),
-            HostChange::LastOwner => Err(OpsError::LastOwnerHost(domain.to_owned())),
-            HostChange::NoHost => {
-                let hosts = self.storage.hosts().list().await?.into_iter();
-                Err(OpsError::no_host(domain, hosts.map(|host| host.domain)))
-            }
-        }
+        Ok(HostList { hosts })
     }
 }
 
-/// Domain in prepared form (RFC 7622).
-pub(crate) fn prepared(domain: &str) -> Result<String, OpsError> {
-    let bad = || OpsError::NoDomain(domain.to_owned());
-    let jid: Jid = domain.trim().parse().map_err(|_| bad())?;
-    match (jid.local(), jid.is_bare()) {
-        (None, true) => Ok(jid.domain().to_owned()),
-        _ => Err(bad()),
+impl Command for ListHosts {
+    fn print(&self, list: &HostList) -> Printout {
+        Printout::table(&list.hosts, ["HOST", "ACCOUNTS", "STATE"], |host| {
+            let state = host.disabled_at.map_or("served", |_| "disabled");
+            [host.domain.clone(), host.accounts.to_string(), state.to_owned()]
+        })
+    }
+}
+
+/// Add a domain; all running servers serve it within seconds.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct AddHost {
+    /// Domain, such as chat.example.org.
+    #[schema(example = "example.org")]
+    pub domain: String,
+}
+
+impl Operation for AddHost {
+    const NAME: &str = "host.add";
+    const ROUTE: Route = Route::post("/hosts")
+        .body("NewHost")
+        .success(Success::Created("/hosts"));
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Host;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.domain).logged(|actor, _, domain| tracing::info!(%actor, domain, "a host was added")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Host, OpsError> {
+        let domain = prepared(&self.domain)?;
+        if !cx.storage.hosts().add_and_notify(&domain).await? {
+            return Err(OpsError::HostExists(domain));
+        }
+        Ok(Host {
+            domain,
+            accounts: 0,
+            disabled_at: None,
+            strangers: StrangerPolicy::default(),
+        })
+    }
+}
+
+impl Command for AddHost {
+    fn print(&self, _: &Host) -> Printout {
+        format!("{} is served", self.domain).into()
+    }
+}
+
+/// Stop serving a domain: its sessions end and nobody can log in. Its accounts stay.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct DisableHost {
+    /// Domain, such as example.org.
+    #[arg(value_name = "DOMAIN")]
+    pub host: String,
+}
+
+impl Operation for DisableHost {
+    const NAME: &str = "host.disable";
+    const ROUTE: Route = Route::put("/hosts/{host}/disabled");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "a host was disabled")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        outcome(cx, &self.host, cx.storage.hosts().set_disabled(&self.host, true).await?).await
+    }
+}
+
+impl Command for DisableHost {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} is no longer served", self.host).into()
+    }
+}
+
+/// Serve a disabled domain again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct EnableHost {
+    /// Domain, such as example.org.
+    #[arg(value_name = "DOMAIN")]
+    pub host: String,
+}
+
+impl Operation for EnableHost {
+    const NAME: &str = "host.enable";
+    const ROUTE: Route = Route::delete("/hosts/{host}/disabled");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "a host was enabled")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        outcome(
+            cx,
+            &self.host,
+            cx.storage.hosts().set_disabled(&self.host, false).await?,
+        )
+        .await
+    }
+}
+
+impl Command for EnableHost {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} is served again", self.host).into()
+    }
+}
+
+/// Delete a host with its groups, accounts and all their data. This cannot be undone.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct DeleteHost {
+    /// The host.
+    pub host: String,
+    /// The host's name, repeated.
+    pub confirm: Option<String>,
+}
+
+/// Number of objects deleted with a host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeletedHost {
+    /// Number of deleted accounts.
+    pub accounts: u64,
+    /// Number of deleted groups.
+    pub groups: u64,
+}
+
+impl Operation for DeleteHost {
+    const NAME: &str = "host.delete";
+    const ROUTE: Route = Route::delete("/hosts/{host}");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = DeletedHost;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.host).logged(|actor, _, domain| tracing::info!(%actor, domain, "a host was deleted")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<DeletedHost, OpsError> {
+        let host = &self.host;
+        if self.confirm.as_ref() != Some(host) {
+            return Err(OpsError::invalid(
+                "confirm",
+                text!("nothing was deleted: to confirm, add confirm={host} to the query"),
+            ));
+        }
+        let id = outcome(cx, host, cx.storage.hosts().begin_deletion(host).await?).await?;
+        // The contacts of its accounts at other hosts are notified.
+        cx.sessions.announce_host_deletion(id, host).await;
+        let deleted = outcome(cx, host, cx.storage.hosts().delete(host).await?).await?;
+        Ok(DeletedHost {
+            accounts: deleted.accounts,
+            groups: deleted.groups,
+        })
+    }
+
+    fn outcome(deleted: &DeletedHost) -> String {
+        format!("done: {} deleted", deleted.counts())
+    }
+}
+
+impl DeletedHost {
+    /// The numbers in words.
+    #[must_use]
+    pub fn counts(&self) -> String {
+        let accounts = counted(self.accounts, "account", "accounts");
+        format!("{accounts} and {}", counted(self.groups, "group", "groups"))
+    }
+}
+
+async fn outcome<T>(cx: Call<'_>, domain: &str, change: HostChange<T>) -> Result<T, OpsError> {
+    match change {
+        HostChange::Done(value) => Ok(value),
+        HostChange::LastHost => Err(OpsError::LastHost(domain.to_owned())),
+        HostChange::LastOwner => Err(OpsError::LastOwnerHost(domain.to_owned())),
+        HostChange::NoHost => Err(cx.no_host(domain).await),
+    }
+}
+
+/// Show how many people used a domain on each day.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ShowStatistics {
+    /// Domain, such as example.org.
+    #[arg(value_name = "DOMAIN")]
+    pub host: String,
+    /// Number of days, today included: 1 to 1,096. Default: 30.
+    #[arg(long)]
+    pub days: Option<u32>,
+}
+
+/// Use of a host, the oldest day first. Days on which no server ran are missing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HostStatistics {
+    /// The days.
+    pub days: Vec<HostDay>,
+}
+
+/// Use of a host on one day, in UTC. The servers write it once an hour.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HostDay {
+    /// Start of the day.
+    pub day: Timestamp,
+    /// Accounts that logged in.
+    pub active_accounts: u64,
+    /// New accounts.
+    pub new_accounts: u64,
+    /// Messages that users of the host sent.
+    pub messages: u64,
+    /// Highest number of client sessions at the same time.
+    pub sessions: u64,
+}
+
+impl Operation for ShowStatistics {
+    const NAME: &str = "host.statistics";
+    const ROUTE: Route = Route::get("/hosts/{host}/statistics");
+    const NEEDS: Needs = Needs::Login;
+    type Output = HostStatistics;
+
+    async fn run(self, cx: Call<'_>) -> Result<HostStatistics, OpsError> {
+        let host = cx.host(&self.host).await?;
+        let earlier = i64::from(self.days.unwrap_or(STATISTICS_DAYS).clamp(1, STATISTICS_DAYS_MAX)) - 1;
+        let stored = cx
+            .storage
+            .statistics()
+            .since(host, cx.storage.now_micros() - earlier * DAY_MICROS)
+            .await?;
+        let days = stored.into_iter().map(|day| HostDay {
+            day: time(day.at),
+            active_accounts: day.active_accounts,
+            new_accounts: day.new_accounts,
+            messages: day.messages,
+            sessions: day.sessions,
+        });
+        Ok(HostStatistics { days: days.collect() })
+    }
+}
+
+impl Command for ShowStatistics {
+    fn print(&self, statistics: &HostStatistics) -> Printout {
+        Printout::table(
+            &statistics.days,
+            ["DAY", "ACTIVE", "NEW", "MESSAGES", "SESSIONS"],
+            |day| {
+                [
+                    day.day.strftime("%Y-%m-%d").to_string(),
+                    day.active_accounts.to_string(),
+                    day.new_accounts.to_string(),
+                    day.messages.to_string(),
+                    day.sessions.to_string(),
+                ]
+            },
+        )
+    }
+}
+
+/// Show how long the archives of a host's accounts keep messages.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShowHostArchiveLimits {
+    /// The host.
+    pub host: String,
+}
+
+impl Operation for ShowHostArchiveLimits {
+    const NAME: &str = "host.archive.show";
+    const ROUTE: Route = Route::get("/hosts/{host}/archive");
+    const NEEDS: Needs = Needs::Login;
+    type Output = ArchiveLimits;
+
+    async fn run(self, cx: Call<'_>) -> Result<ArchiveLimits, OpsError> {
+        let stored = cx.storage.archives().host_limits(cx.host(&self.host).await?).await?;
+        Ok(ArchiveLimits::of(stored))
+    }
+}
+
+/// Set how long the archives of a host's accounts keep messages. An account may have limits of its own.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetHostArchiveLimits {
+    /// The host.
+    pub host: String,
+    /// The limits.
+    pub body: ArchiveLimits,
+}
+
+impl Operation for SetHostArchiveLimits {
+    const NAME: &str = "host.archive.limits";
+    const ROUTE: Route = Route::put("/hosts/{host}/archive").body("ArchiveLimits");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.host).after(self.body.describe()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let host = cx.host(&self.host).await?;
+        Ok(cx
+            .storage
+            .archives()
+            .set_host_limits(host, self.body.to_stored())
+            .await?)
+    }
+}
+
+/// Show the policy of a host for the messages of strangers.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShowHostStrangerPolicy {
+    /// The host.
+    pub host: String,
+}
+
+impl Operation for ShowHostStrangerPolicy {
+    const NAME: &str = "host.strangers.show";
+    const ROUTE: Route = Route::get("/hosts/{host}/strangers");
+    const NEEDS: Needs = Needs::Login;
+    type Output = PolicyName;
+
+    async fn run(self, cx: Call<'_>) -> Result<PolicyName, OpsError> {
+        let id = cx.host(&self.host).await?;
+        let host = cx.storage.hosts().list().await?.into_iter().find(|host| host.id == id);
+        let policy = host.map(|host| host.strangers).unwrap_or_default();
+        Ok(PolicyName {
+            policy: Some(policy.as_str().to_owned()),
+        })
+    }
+}
+
+/// Set the policy of a host. It applies to the accounts that have none of their own.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetHostStrangerPolicy {
+    /// The host.
+    pub host: String,
+    /// The policy.
+    pub body: PolicyName,
+}
+
+impl Operation for SetHostStrangerPolicy {
+    const NAME: &str = "host.strangers";
+    const ROUTE: Route = Route::put("/hosts/{host}/strangers").body("StrangerPolicy");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let policy = self
+            .body
+            .policy
+            .as_deref()
+            .unwrap_or(StrangerPolicy::default().as_str());
+        Some(Entry::of(&self.host).after(policy.to_owned()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let (policy, host) = (self.body.parse()?.unwrap_or_default(), cx.host(&self.host).await?);
+        Ok(cx.storage.stranger_policies().set_for_host(host, policy).await?)
     }
 }

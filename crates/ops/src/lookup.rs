@@ -3,16 +3,100 @@
 use protocol::Jid;
 use storage::{Account, HostId, Storage, StorageError};
 
-use crate::{Actor, OpsError};
+use crate::{Role, operation::prelude::*};
 
-/// Finds a host whose data the actor may read.
-pub(crate) async fn find_host(storage: &Storage, actor: &Actor, domain: &str) -> Result<HostId, OpsError> {
-    actor.require_host(domain)?;
-    if let Some(host) = storage.hosts().find(domain).await? {
-        return Ok(host);
+/// An account with its address.
+pub(crate) struct FoundAccount {
+    pub(crate) jid: Jid,
+    pub(crate) account: Account,
+}
+
+impl Call<'_> {
+    /// Finds a host whose data the actor may access.
+    pub(crate) async fn host(self, domain: &str) -> Result<HostId, OpsError> {
+        self.actor.require_host(domain)?;
+        match self.storage.hosts().find(domain).await? {
+            Some(host) => Ok(host),
+            None => Err(self.no_host(domain).await),
+        }
     }
-    let hosts = storage.hosts().list().await?.into_iter().map(|host| host.domain);
-    Err(OpsError::no_host(domain, hosts.filter(|host| actor.reaches(host))))
+
+    /// The error for an unknown host. It names the hosts that the actor may know.
+    pub(crate) async fn no_host(self, domain: &str) -> OpsError {
+        match self.domains().await {
+            Ok(domains) => OpsError::no_host(domain, domains.into_iter()),
+            Err(error) => error,
+        }
+    }
+
+    /// Domains of the hosts that the actor may access. The default host comes first.
+    pub(crate) async fn domains(self) -> Result<Vec<String>, OpsError> {
+        let domains = self.storage.hosts().list().await?.into_iter().map(|host| host.domain);
+        Ok(domains.filter(|domain| self.actor.reaches(domain)).collect())
+    }
+
+    /// The requested domain; by default that of the first host that the actor may access.
+    pub(crate) async fn domain_or_first(self, requested: Option<String>) -> Result<String, OpsError> {
+        match requested {
+            Some(domain) => Ok(domain),
+            None => Ok(self.domains().await?.into_iter().next().unwrap_or_default()),
+        }
+    }
+
+    /// The only host to list: the requested one, or that of an administrator of one host. `None`: all hosts.
+    pub(crate) async fn only_host(self, requested: Option<&str>) -> Result<Option<HostId>, OpsError> {
+        match (requested, self.actor.role()) {
+            (Some(domain), _) => self.host(domain).await.map(Some),
+            (None, Role::Host(own)) => self.host(own).await.map(Some),
+            (None, _) => Ok(None),
+        }
+    }
+
+    /// Finds an account whose host the actor may access.
+    pub(crate) async fn account(self, address: &str) -> Result<FoundAccount, OpsError> {
+        let (jid, local) = account_address(address)?;
+        let host = self.host(jid.domain()).await?;
+        let account = self.storage.accounts().find(host, &local).await?;
+        let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+        Ok(FoundAccount { jid, account })
+    }
+
+    /// Finds an account that the actor may change.
+    pub(crate) async fn account_to_change(self, address: &str) -> Result<FoundAccount, OpsError> {
+        let found = self.account(address).await?;
+        self.require_account_change(&found.jid).await?;
+        Ok(found)
+    }
+
+    /// Checks permission to change an account, its data or its sessions. An administrator of one host may not change
+    /// other administrators: a new password for such an account would give access to its role.
+    pub(crate) async fn require_account_change(self, account: &Jid) -> Result<(), OpsError> {
+        self.actor.require_host(account.domain())?;
+        let is_own = matches!(self.actor, Actor::Account { jid, .. } if jid.as_str() == account.bare_str());
+        if *self.actor.role() == Role::Owner || is_own {
+            return Ok(());
+        }
+        match find_account(&self.storage, account).await? {
+            Some(account) if self.is_administrator(&account).await? => {
+                Err(self.actor.denied(text!("an administrator's account")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks permission to open an account, by a new password or by unlocking it. A token that expires cannot do that
+    /// to an administrator's account, whose role would outlast it.
+    pub(crate) async fn require_account_opening(self, account: &Account) -> Result<(), OpsError> {
+        if self.actor.ends_at().is_some() && self.is_administrator(account).await? {
+            return Err(OpsError::TokenExpires);
+        }
+        Ok(())
+    }
+
+    /// Whether the account has a role.
+    pub(crate) async fn is_administrator(self, account: &Account) -> Result<bool, OpsError> {
+        Ok(self.storage.administrators().role(account.id).await?.is_some())
+    }
 }
 
 /// Finds an account; `None` if there is none with this address.
@@ -21,4 +105,37 @@ pub(crate) async fn find_account(storage: &Storage, jid: &Jid) -> Result<Option<
         return Ok(None);
     };
     storage.accounts().find(host, local).await
+}
+
+/// Parses a bare JID with a localpart, and perhaps spaces around it. Returns the JID and the localpart.
+pub(crate) fn account_address(text: &str) -> Result<(Jid, String), OpsError> {
+    let text = text.trim();
+    let jid: Option<Jid> = text.parse().ok();
+    let parts = jid
+        .as_ref()
+        .filter(|jid| jid.is_bare())
+        .and_then(|jid| Some((jid.clone(), jid.local()?.to_owned())));
+    parts.ok_or_else(|| OpsError::NoAccountAddress(text.to_owned()))
+}
+
+/// The prepared form of a domain (RFC 7622), or the text itself if it is no domain.
+pub(crate) fn prepared_or_same(domain: &str) -> String {
+    Jid::from_parts(None, domain, None).map_or_else(|_| domain.to_owned(), |jid| jid.domain().to_owned())
+}
+
+/// Domain in prepared form (RFC 7622).
+pub(crate) fn prepared(domain: &str) -> Result<String, OpsError> {
+    let bad = || OpsError::NoDomain(domain.to_owned());
+    let jid: Jid = domain.trim().parse().map_err(|_| bad())?;
+    match (jid.local(), jid.is_bare()) {
+        (None, true) => Ok(jid.domain().to_owned()),
+        _ => Err(bad()),
+    }
+}
+
+/// Normalised address for the audit log, or the text itself if it is not an address.
+pub(crate) fn logged_address(text: &str) -> String {
+    text.trim()
+        .parse::<Jid>()
+        .map_or_else(|_| text.to_owned(), |jid| jid.to_string())
 }

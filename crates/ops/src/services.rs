@@ -1,72 +1,102 @@
-//! All operations together.
+//! The parts of the server that operations work on.
+
+use std::sync::Arc;
+
+use auth::Authenticator;
+use backup::ServerFiles;
+use jiff::Timestamp;
+use mail::Mailer;
+use protocol::{Element, Jid, MessageType, Stanza, ns};
+use router::Router;
+use storage::Storage;
 
 use crate::{
-    Accounts, Acme, Administrators, Audit, Backups, Blocklist, Certificates, ChatPage, Clustering, Components,
-    Databases, Directories, Files, Groups, Hosts, Invitations, Lockouts, Logins, Logs, Mail, Properties, RemoteServers,
-    Rooms, SecondFactors, Senders, Servers, Sessions, Tokens, Traces, Warnings,
+    accounts::AccountCounts,
+    audit::Audit,
+    certificates::{Acme, LocalCertificates, Vault},
+    chat_page::ChatPage,
+    cluster::Clustering,
+    directories::Directories,
+    federation::{ComponentControl, RemoteServerControl},
+    invitations::Invitations,
+    logins::Logins,
+    properties::Properties,
+    rooms::RoomControl,
+    server::ThisServer,
+    sessions::SessionControl,
 };
+use sealing::Sealing;
 
-/// All operations for administrators. The console, the REST API and ad-hoc commands share them.
+/// The parts of the server that operations work on. The console, the REST API and ad-hoc commands share them, and run
+/// operations with [`Services::call`].
 #[derive(Clone)]
 pub struct Services {
+    /// Numbers of accounts that were counted recently.
+    pub account_counts: AccountCounts,
     /// Certificates from ACME authorities.
     pub acme: Acme,
-    /// Accounts.
-    pub accounts: Accounts,
-    /// Administrators and their roles.
-    pub administrators: Administrators,
     /// The audit log.
     pub audit: Audit,
-    /// Backups.
-    pub backups: Backups,
-    /// The block list of the server.
-    pub blocklist: Blocklist,
-    /// TLS certificates of hosts.
-    pub certificates: Certificates,
+    /// Passwords, and failed logins.
+    pub authenticator: Authenticator,
+    /// Certificate files of this server.
+    pub certificates: Arc<dyn LocalCertificates>,
     /// The chat page.
     pub chat_page: ChatPage,
     /// The cluster.
     pub clustering: Clustering,
-    /// External components.
-    pub components: Components,
-    /// The database.
-    pub databases: Databases,
+    /// Connected components.
+    pub components: Arc<dyn ComponentControl>,
+    /// Address of the database, without its password.
+    pub database_address: String,
     /// Directories (LDAP) with the accounts of hosts.
     pub directories: Directories,
+    /// Connections with the servers of other domains.
+    pub federation: Arc<dyn RemoteServerControl>,
     /// Uploaded files.
-    pub files: Files,
-    /// Groups.
-    pub groups: Groups,
-    /// Hosts: the domains served here.
-    pub hosts: Hosts,
-    /// Invitations.
+    pub files: files::Files,
+    /// Links of invitations.
     pub invitations: Invitations,
-    /// Addresses with failed logins.
-    pub lockouts: Lockouts,
-    /// Logging in and out.
+    /// Logging in to the console, and out.
     pub logins: Logins,
-    /// Logs of the servers.
-    pub logs: Logs,
-    /// Mail.
-    pub mail: Mail,
+    /// Outgoing mail.
+    pub mailer: Mailer,
     /// System properties.
     pub properties: Properties,
-    /// Connections with the servers of other domains.
-    pub remote_servers: RemoteServers,
-    /// Chat rooms.
-    pub rooms: Rooms,
-    /// Second factors of administrators.
-    pub second_factors: SecondFactors,
-    /// Senders that write to strangers or hit limits.
-    pub senders: Senders,
+    /// Running chat rooms.
+    pub rooms: Arc<dyn RoomControl>,
+    /// The router. `None` if no server runs.
+    pub router: Option<Arc<Router>>,
+    /// Encryption of secrets in the database.
+    pub sealing: Sealing,
     /// The server itself.
-    pub servers: Servers,
+    pub server: ThisServer,
+    /// Files of this server for backups.
+    pub server_files: Arc<dyn ServerFiles>,
     /// Live sessions.
-    pub sessions: Sessions,
-    /// Tokens for the API.
-    pub tokens: Tokens,
-    /// Traces of messages.
-    pub traces: Traces,
-    /// Warnings, which administrators can dismiss.
-    pub warnings: Warnings,
+    pub sessions: Arc<dyn SessionControl>,
+    /// The database.
+    pub storage: Storage,
+}
+
+impl Services {
+    /// The certificates and ACME accounts in the database.
+    pub(crate) fn vault(&self) -> Vault {
+        Vault::new(self.storage.clone(), self.sealing.clone())
+    }
+
+    /// Sends a chat message from the server to an administrator.
+    pub(crate) async fn tell(&self, administrator: &str, text: &str) {
+        if let (Some(router), Ok(to)) = (&self.router, administrator.parse::<Jid>()) {
+            let message = Stanza::message(MessageType::Normal).from(to.to_domain()).to(to);
+            router
+                .route(message.child(&Element::new("body", ns::CLIENT).text(text)))
+                .await;
+        }
+    }
+
+    /// The present time. Tests can set this clock.
+    pub(crate) fn now(&self) -> Timestamp {
+        crate::time(self.storage.now_micros())
+    }
 }

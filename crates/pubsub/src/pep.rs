@@ -12,8 +12,8 @@ use protocol::{
     xep::{disco::Item, pubsub::NodeRequest},
 };
 use router::{
-    Account, Answer, Context, Feature, FilterResult, Flow, IqPayload, Phase, Request, Session, SharingChange, Side, To,
-    Xep, async_trait,
+    Account, Answer, Context, Disco, Feature, FilterResult, Flow, IqPayload, Phase, Request, Session, SharingChange,
+    Side, To, Xep, async_trait,
 };
 use tokio::time::{Instant, timeout};
 
@@ -333,12 +333,12 @@ impl Feature for Pubsub {
         self.handle(request).await
     }
 
-    fn account_features(&self) -> &'static [&'static str] {
-        disco::ACCOUNT_FEATURES
-    }
-
-    fn account_identities(&self) -> &'static [(&'static str, &'static str)] {
-        &[("pubsub", "pep")]
+    fn disco(&self) -> Disco {
+        Disco {
+            account: disco::ACCOUNT_FEATURES,
+            account_identities: &[("pubsub", "pep")],
+            ..Disco::default()
+        }
     }
 
     async fn account_items(&self, request: &Request) -> Result<Vec<Item>, StanzaError> {

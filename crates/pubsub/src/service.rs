@@ -80,7 +80,7 @@ impl Service for HostService {
             begins_before: None,
         };
         let delegated = match request.is_change() {
-            true => writer::delegate(cx, writer::of_service(cx, &self.domain), &request).await,
+            true => writer::delegate(cx, cx.writer_of(self.domain.as_str()).await, &request).await,
             false => None,
         };
         let cost = match delegated {

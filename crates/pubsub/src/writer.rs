@@ -26,15 +26,6 @@ const BEGIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Makes changes for the other servers.
 pub(crate) struct Writer(pub(crate) Arc<Engine>);
 
-/// The server that makes the changes at the service of this domain. All servers of the cluster choose the same one.
-pub(crate) fn of_service(cx: &Context, domain: &Jid) -> u64 {
-    let mut nodes = cx.nodes();
-    nodes.push(cx.node());
-    nodes.sort_unstable();
-    let sum: usize = domain.as_str().bytes().map(usize::from).sum();
-    nodes[sum % nodes.len()]
-}
-
 /// The server that makes the changes of an account with a client on this server. It has a client of the account, too,
 /// and so knows the contacts who are online on other servers.
 pub(crate) fn of_account(cx: &Context, account: &Jid) -> u64 {

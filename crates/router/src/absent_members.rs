@@ -222,7 +222,7 @@ impl Router {
         self.wake_devices(account, message, is_present);
         let must_store =
             present.is_empty() && must_see(message) && !Hint::NoStore.is_in(message) && !is_archived(message);
-        let Some(feature) = self.features().message_store().filter(|_| must_store) else {
+        let Some(feature) = self.features().ports().message_store.as_deref().filter(|_| must_store) else {
             return Ok(());
         };
         let message = UndeliveredMessage {

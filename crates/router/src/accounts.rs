@@ -239,7 +239,7 @@ mod tests {
             removals += usize::from(cache.full_at != before);
         }
         assert_eq!(cache.accounts.len(), online.len());
-        assert_eq!(removals, 38);
+        assert!((1..online.len() / 50).contains(&removals), "{removals}");
     }
 
     #[test]

@@ -111,7 +111,7 @@ impl Router {
 
     /// Sends a session the part of the log after this row; `None`: from the beginning.
     async fn replay_part(self: &Arc<Self>, session: &Arc<Session>, after: Option<LogId>) {
-        let Some(feature) = self.features().message_store() else {
+        let Some(feature) = self.features().ports().message_store.as_deref() else {
             return session.inbox.set_remaining(Remaining::Nothing);
         };
         if after.is_none() && self.has_other_reader(session) {

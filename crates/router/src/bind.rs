@@ -1,5 +1,6 @@
 //! Start of a session: resource binding (RFC 6120 §7), and conflicts.
 
+use setting::{Slot, Value};
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
@@ -16,6 +17,26 @@ pub enum ConflictPolicy {
     Refuse,
     /// The new session is refused this many times, then the other one is closed.
     KickAfter(u32),
+}
+
+/// Openfire's numbers: how often a new session is refused before the old one is closed; −1 means always.
+impl Slot for ConflictPolicy {
+    fn get(&self) -> Value {
+        Value::Int(match self {
+            Self::Kick => 0,
+            Self::Refuse => -1,
+            Self::KickAfter(refusals) => i64::from(*refusals),
+        })
+    }
+
+    fn set(&mut self, value: &Value) -> Option<()> {
+        *self = match value.as_int()? {
+            -1 => Self::Refuse,
+            0 => Self::Kick,
+            refusals => Self::KickAfter(u32::try_from(refusals).ok()?),
+        };
+        Some(())
+    }
 }
 
 /// Time that a displaced session has to end and to send its unavailable presence.

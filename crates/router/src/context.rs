@@ -276,6 +276,12 @@ impl Context {
         self.router.cluster_state().peers().nodes()
     }
 
+    /// The node that makes the changes of the service at this domain: [`Peers::writer_of`](crate::Peers::writer_of).
+    pub async fn writer_of(&self, domain: &str) -> u64 {
+        let other = self.router.cluster_state().peers().writer_of(domain);
+        other.await.unwrap_or_else(|| self.node())
+    }
+
     /// Whether this server is in no cluster. One that is the last of its cluster still is in it.
     #[must_use]
     pub fn is_standalone(&self) -> bool {

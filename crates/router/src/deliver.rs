@@ -124,7 +124,7 @@ async fn is_within_quota(
     account: &Arc<Account>,
 ) -> Result<bool, StanzaError> {
     let is_stored = !account.is_anonymous && should_store(&flow.stanza);
-    let Some(feature) = router.features().message_store().filter(|_| is_stored) else {
+    let Some(feature) = router.features().ports().message_store.as_deref().filter(|_| is_stored) else {
         return Ok(true);
     };
     if !router.has_sessions(&account.jid) {
@@ -206,7 +206,7 @@ async fn store_undelivered(
     flow: &mut Flow<'_>,
     account: Option<Arc<Account>>,
 ) -> Result<(), StanzaError> {
-    let Some(feature) = router.features().message_store() else {
+    let Some(feature) = router.features().ports().message_store.as_deref() else {
         return Err(Condition::ServiceUnavailable.into());
     };
     let message = UndeliveredMessage {

@@ -1,22 +1,20 @@
 //! The trait [`Feature`]: an extension of the protocol. Each has one file in the `features` crate, and one line in its
 //! table.
 
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
-use protocol::{Condition, Element, Jid, PresenceType, Stanza, StanzaError, xep::Xep, xep::disco::Item};
-use storage::{LogDirection, LogId, PushService};
+use protocol::{Condition, Element, Jid, Stanza, StanzaError, xep::Xep, xep::disco::Item};
 
 use crate::{
-    Account, Alert, Context, Features, FilterResult, Flow, Phase, ReplayEnd, Request, Session, SessionEntry,
-    SharingChange, Side, UndeliveredMessage,
+    Account, Context, Features, FilterResult, Flow, Phase, Ports, Request, Session, SessionEntry, SharingChange, Side,
 };
 
 /// An extension of the protocol.
 ///
 /// Every method but `name` has a default that does nothing. So the `impl` shows what a feature reacts to.
 #[async_trait]
-pub trait Feature: Send + Sync + 'static {
+pub trait Feature: Any + Send + Sync {
     /// Name of the feature in files, configuration, log targets and metrics.
     fn name(&self) -> &'static str;
 
@@ -24,6 +22,9 @@ pub trait Feature: Send + Sync + 'static {
     fn xeps(&self) -> &'static [Xep] {
         &[]
     }
+
+    /// Takes the [`Ports`] that the feature implements. Called once, when the router is created.
+    fn connect(self: Arc<Self>, _ports: &mut Ports) {}
 
     /// IQ payloads that the feature answers. Service discovery announces their namespaces.
     fn answers(&self) -> &'static [IqPayload] {
@@ -41,30 +42,9 @@ pub trait Feature: Send + Sync + 'static {
         None
     }
 
-    /// Whether disco#info announces the feature. One that is switched off is left out.
-    fn is_announced(&self) -> bool {
-        true
-    }
-
-    /// Features of the server that disco#info announces, besides the namespaces of [`Feature::answers`].
-    fn host_features(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    /// Features of every account that disco#info announces, besides the namespaces of [`Feature::answers`].
-    fn account_features(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    /// Features of an account that disco#info announces to its own clients only, besides the namespaces of
-    /// [`Feature::answers`].
-    fn own_account_features(&self) -> &'static [&'static str] {
-        &[]
-    }
-
-    /// Identities of every account, besides that of an account: category and type.
-    fn account_identities(&self) -> &'static [(&'static str, &'static str)] {
-        &[]
+    /// What service discovery announces of the feature, with the present settings.
+    fn disco(&self) -> Disco {
+        Disco::default()
     }
 
     /// Entries in the disco#items of an account that the sender may know of.
@@ -75,19 +55,9 @@ pub trait Feature: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
-    /// Extension form for the disco#info of a host (XEP-0128).
-    fn host_form(&self, _host: &str) -> Option<Element> {
-        None
-    }
-
     /// Stream feature that is offered after authentication (RFC 6120 §4.3.2). `all` are the features of this server.
     fn stream_feature(&self, _all: &Features, _host: &str) -> Option<Element> {
         None
-    }
-
-    /// Features that a client can request together with its resource (XEP-0386).
-    fn inline_features(&self) -> &'static [&'static str] {
-        &[]
     }
 
     /// A client has bound its resource by XEP-0386, as part of its login. `request` is its `<bind/>`. Returns an
@@ -105,85 +75,6 @@ pub trait Feature: Send + Sync + 'static {
     fn filter(&self, _side: Side, _phase: Phase, _flow: &mut Flow<'_>) -> FilterResult {
         FilterResult::Continue
     }
-
-    /// Makes a copy of a message or presence to the server for each recipient that it names. `None` if it names none.
-    fn copies(&self, _cx: &Context, _flow: &Flow<'_>) -> Option<Result<Copies, StanzaError>> {
-        None
-    }
-
-    /// Types of presence from local clients that the feature handles. Other types go straight to their recipient.
-    fn sent_presence(&self) -> &'static [PresenceType] {
-        &[]
-    }
-
-    /// Handles presence of a local client.
-    async fn presence_sent(&self, _cx: &Context, _session: &Arc<Session>, _stanza: Stanza) -> Result<(), StanzaError> {
-        Ok(())
-    }
-
-    /// Types of presence for local accounts that the feature handles.
-    fn received_presence(&self) -> &'static [PresenceType] {
-        &[]
-    }
-
-    /// Handles presence for a local account. `None` is an account that does not exist: the sender must not notice.
-    async fn presence_received(
-        &self,
-        _cx: &Context,
-        _account: Option<&Arc<Account>>,
-        _stanza: Stanza,
-    ) -> Result<(), StanzaError> {
-        Ok(())
-    }
-
-    /// Whether the feature stores messages that no session takes. One feature does.
-    fn stores_messages(&self) -> bool {
-        false
-    }
-
-    /// Stores a message that no session takes, and returns its row. Returns `None` if the message is dropped. An account
-    /// that does not exist is `None`: the sender must not notice.
-    async fn store_message(
-        &self,
-        _cx: &Context,
-        _account: Option<&Arc<Account>>,
-        _message: UndeliveredMessage,
-    ) -> Result<Option<LogId>, StanzaError> {
-        Err(Condition::ServiceUnavailable.into())
-    }
-
-    /// Decides whether a message that sessions get may be stored as well. Must not wait for the database unless the
-    /// account's quota seems to be full. `sender` is the local client that sends the message now, if any.
-    async fn check_quota(
-        &self,
-        _cx: &Context,
-        _account: &Arc<Account>,
-        _message: &Stanza,
-        _sender: Option<&Arc<Session>>,
-    ) -> FilterResult {
-        FilterResult::Continue
-    }
-
-    /// Whether the feature decides which messages are archived. One feature does.
-    fn archives_messages(&self) -> bool {
-        false
-    }
-
-    /// Whether a message belongs in the archive of an account that has received or sent it.
-    fn should_archive(&self, _account: &Account, _message: &Stanza, _direction: LogDirection) -> bool {
-        false
-    }
-
-    /// A message has come into the archive of an account, as this row. It is still being written.
-    fn message_archived(&self, _cx: &Context, _account: &Account, _message: &Stanza, _row: LogId, _is_stranger: bool) {}
-
-    /// Sends a session the next stored messages of its account: those after this row, or from the beginning.
-    async fn replay_messages(&self, _cx: &Context, _session: &Arc<Session>, _after: Option<LogId>) -> ReplayEnd {
-        ReplayEnd::Complete
-    }
-
-    /// These devices of an account have not got, or not acknowledged in time, what their user must see.
-    fn wake_devices(&self, _cx: &Context, _account: &Arc<Account>, _devices: &[Arc<PushService>], _alert: &Alert) {}
 
     /// A session has its resource. Its first stanza has not been handled yet.
     async fn session_bound(&self, _cx: &Context, _session: &Arc<Session>) {}
@@ -219,15 +110,8 @@ pub trait Feature: Send + Sync + 'static {
     /// sessions here.
     async fn node_message(&self, _cx: &Context, _account: &Arc<Account>, _stanza: Stanza) {}
 
-    /// An account was created with an invitation of another local account. Both should be contacts of each other.
-    async fn account_invited(&self, _cx: &Context, _new: &Arc<Account>, _inviter: &Arc<Account>) {}
-
     /// An account is about to be deleted. Its rows are still there.
     async fn account_removed(&self, _cx: &Context, _account: &Arc<Account>) {}
-
-    /// A local contact of the account is about to be deleted, and the account's roster still has a subscription, a
-    /// request or an approval for it. Called after [`Feature::account_removed`].
-    async fn contact_removed(&self, _cx: &Context, _account: &Arc<Account>, _contact: &Jid) {}
 
     /// The block list of the server may block more JIDs than before. Each node is told. Returns the number of occupants
     /// that were removed from the rooms of this node.
@@ -254,8 +138,24 @@ pub type IqPayload = (To, &'static str, &'static str);
 /// Answer to an IQ request: the payload of the result, or an error.
 pub type Answer = Result<Option<Element>, StanzaError>;
 
-/// Copies of a stanza for its recipients: see [`Feature::copies`].
-pub type Copies = Box<dyn Iterator<Item = Stanza> + Send>;
+/// What a feature adds to service discovery (XEP-0030), besides the namespaces of [`Feature::answers`].
+#[derive(Debug, Default)]
+pub struct Disco {
+    /// The feature is switched off. Then nothing of it is announced.
+    pub is_off: bool,
+    /// Features of a host.
+    pub host: &'static [&'static str],
+    /// Extension form of a host (XEP-0128).
+    pub host_form: Option<Element>,
+    /// Features of every account.
+    pub account: &'static [&'static str],
+    /// Features of an account that only its own clients see.
+    pub own_account: &'static [&'static str],
+    /// Identities of every account, besides that of an account: category and type.
+    pub account_identities: &'static [(&'static str, &'static str)],
+    /// Features that a client can request together with its resource (XEP-0386).
+    pub inline: &'static [&'static str],
+}
 
 /// Recipient of an IQ request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

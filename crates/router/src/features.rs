@@ -1,10 +1,10 @@
 //! The table of features, indexed by what they react to.
 
-use std::sync::Arc;
+use std::{any::Any, sync::Arc};
 
-use protocol::{Element, PresenceType};
+use protocol::Element;
 
-use crate::{Answer, Feature, FilterResult, Flow, Phase, Request, Side, To, feature::IqPayload};
+use crate::{Answer, Disco, Feature, FilterResult, Flow, Phase, Ports, Request, Side, To, feature::IqPayload};
 
 /// All features of this server, in the order in which they are called.
 pub struct Features {
@@ -12,26 +12,22 @@ pub struct Features {
     /// Filters of each side, sorted by phase.
     filters: [Vec<(Phase, Arc<dyn Feature>)>; 2],
     answers: Vec<(IqPayload, Arc<dyn Feature>)>,
-    sent_presence: Vec<(PresenceType, Arc<dyn Feature>)>,
-    received_presence: Vec<(PresenceType, Arc<dyn Feature>)>,
-    store: Option<Arc<dyn Feature>>,
-    archive: Option<Arc<dyn Feature>>,
+    ports: Ports,
 }
 
 impl Features {
     /// Indexes these features.
     ///
     /// # Panics
-    /// If two features answer the same payload, handle the same presence, or both store or archive messages.
+    /// If two features answer the same payload.
     #[must_use]
     pub fn new(all: Vec<Arc<dyn Feature>>) -> Self {
+        let mut ports = Ports::default();
+        all.iter().for_each(|feature| Arc::clone(feature).connect(&mut ports));
         Self {
             filters: [Side::Sending, Side::Receiving].map(|side| filters(&all, side)),
-            answers: unique(&all, |feature| feature.answers()),
-            sent_presence: unique(&all, |feature| feature.sent_presence()),
-            received_presence: unique(&all, |feature| feature.received_presence()),
-            store: only(&all, "store", Feature::stores_messages),
-            archive: only(&all, "archive", Feature::archives_messages),
+            answers: answers(&all),
+            ports,
             all,
         }
     }
@@ -44,30 +40,37 @@ impl Features {
     /// Features of the server for disco#info, sorted.
     #[must_use]
     pub fn host_features(&self) -> Vec<&'static str> {
-        self.announced(&[To::Host], Feature::host_features)
+        self.announced(&[To::Host], |disco| [disco.host, &[]])
     }
 
     /// Features of an account for disco#info, sorted. Only its own clients see what it answers to nobody else.
     #[must_use]
     pub fn account_features(&self, is_own: bool) -> Vec<&'static str> {
-        let to: &[To] = match is_own {
-            true => &[To::OwnAccount, To::AnyAccount],
-            false => &[To::AnyAccount],
-        };
-        let mut announced = self.announced(to, Feature::account_features);
-        if is_own {
-            announced.extend(self.announced(&[], Feature::own_account_features));
-            announced.sort_unstable();
-            announced.dedup();
+        match is_own {
+            true => self.announced(&[To::OwnAccount, To::AnyAccount], |disco| {
+                [disco.account, disco.own_account]
+            }),
+            false => self.announced(&[To::AnyAccount], |disco| [disco.account, &[]]),
         }
-        announced
+    }
+
+    /// What the features that are switched on add to service discovery.
+    pub fn disco(&self) -> impl Iterator<Item = Disco> {
+        self.all
+            .iter()
+            .map(|feature| feature.disco())
+            .filter(|disco| !disco.is_off)
     }
 
     /// Namespaces of the payloads that are answered to these recipients, and `others`.
-    fn announced(&self, to: &[To], others: impl Fn(&dyn Feature) -> &'static [&'static str]) -> Vec<&'static str> {
+    fn announced(&self, to: &[To], others: fn(&Disco) -> [&'static [&'static str]; 2]) -> Vec<&'static str> {
         let mut announced: Vec<&str> = Vec::new();
-        for feature in self.all.iter().filter(|feature| feature.is_announced()) {
-            announced.extend(others(feature.as_ref()));
+        for feature in &self.all {
+            let disco = feature.disco();
+            if disco.is_off {
+                continue;
+            }
+            announced.extend(others(&disco).into_iter().flatten());
             let answers = feature.answers().iter().filter(|(at, _, _)| to.contains(at));
             announced.extend(answers.map(|(_, _, ns)| *ns));
         }
@@ -87,8 +90,7 @@ impl Features {
 
     /// Features that a client can request together with its resource (XEP-0386).
     pub fn inline_features(&self) -> impl Iterator<Item = &'static str> {
-        let announced = self.all.iter().filter(|feature| feature.is_announced());
-        announced.flat_map(|feature| feature.inline_features().iter().copied())
+        self.disco().flat_map(|disco| disco.inline.iter().copied())
     }
 
     /// Answers a disco request for a node of the server; `None` if no feature has this node.
@@ -119,24 +121,17 @@ impl Features {
         found.map(|(_, feature)| feature)
     }
 
-    /// The feature that handles presence of this type from a local client.
-    pub(crate) fn handling_sent(&self, kind: PresenceType) -> Option<&Arc<dyn Feature>> {
-        find(&self.sent_presence, kind)
+    /// The features behind the ports.
+    pub(crate) fn ports(&self) -> &Ports {
+        &self.ports
     }
 
-    /// The feature that handles presence of this type for a local account.
-    pub(crate) fn handling_received(&self, kind: PresenceType) -> Option<&Arc<dyn Feature>> {
-        find(&self.received_presence, kind)
-    }
-
-    /// The feature that stores messages.
-    pub(crate) fn message_store(&self) -> Option<&Arc<dyn Feature>> {
-        self.store.as_ref()
-    }
-
-    /// The feature that decides which messages are archived.
-    pub(crate) fn archive(&self) -> Option<&Arc<dyn Feature>> {
-        self.archive.as_ref()
+    /// The feature of this type.
+    #[must_use]
+    pub fn find<F: Feature>(&self) -> Option<&F> {
+        self.all
+            .iter()
+            .find_map(|feature| (&**feature as &dyn Any).downcast_ref())
     }
 
     /// The feature with this name.
@@ -158,35 +153,16 @@ fn filters(all: &[Arc<dyn Feature>], side: Side) -> Vec<(Phase, Arc<dyn Feature>
     filters
 }
 
-/// The only feature that does something with all messages.
-fn only(all: &[Arc<dyn Feature>], what: &str, does: impl Fn(&dyn Feature) -> bool) -> Option<Arc<dyn Feature>> {
-    let mut found = all.iter().filter(|feature| does(feature.as_ref()));
-    let first = found.next().cloned();
-    assert!(found.next().is_none(), "two features {what} messages");
-    first
-}
-
-/// Table of the features by key. No two features have the same key.
-fn unique<K: Copy + PartialEq + std::fmt::Debug + 'static>(
-    all: &[Arc<dyn Feature>],
-    keys: impl Fn(&dyn Feature) -> &'static [K],
-) -> Vec<(K, Arc<dyn Feature>)> {
-    let mut table: Vec<(K, Arc<dyn Feature>)> = Vec::new();
+/// Table of the features by payload. No two features have the same one.
+fn answers(all: &[Arc<dyn Feature>]) -> Vec<(IqPayload, Arc<dyn Feature>)> {
+    let mut table: Vec<(IqPayload, Arc<dyn Feature>)> = Vec::new();
     for feature in all {
-        for key in keys(feature.as_ref()) {
-            let other = table.iter().find(|(known, _)| known == key);
-            if let Some((_, other)) = other {
-                panic!("{} and {} both handle {key:?}", other.name(), feature.name());
+        for payload in feature.answers() {
+            if let Some((_, other)) = table.iter().find(|(known, _)| known == payload) {
+                panic!("{} and {} both handle {payload:?}", other.name(), feature.name());
             }
-            table.push((*key, feature.clone()));
+            table.push((*payload, feature.clone()));
         }
     }
     table
-}
-
-fn find(table: &[(PresenceType, Arc<dyn Feature>)], kind: PresenceType) -> Option<&Arc<dyn Feature>> {
-    table
-        .iter()
-        .find(|(known, _)| *known == kind)
-        .map(|(_, feature)| feature)
 }

@@ -12,8 +12,8 @@ impl Router {
     pub async fn make_contacts(self: &Arc<Self>, new: (AccountId, &Jid), inviter: (AccountId, &Jid)) {
         let [new, inviter] = [new, inviter].map(|(id, jid)| self.accounts().get_or_insert(id, jid));
         let cx = self.context();
-        for feature in self.features().iter() {
-            feature.account_invited(&cx, &new, &inviter).await;
+        if let Some(subscriptions) = &self.features().ports().subscriptions {
+            subscriptions.account_invited(&cx, &new, &inviter).await;
         }
     }
 }

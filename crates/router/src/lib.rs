@@ -4,7 +4,7 @@
 //!
 //! | to find | look in |
 //! |---|---|
-//! | stanzas with several recipients | `copies` |
+//! | stanzas with several recipients | `multicast` |
 //! | accepting stanzas, and finishing those that wait for the database | `slow_stanzas`, `database_timeout` |
 //! | filters of the sender, errors to the sender | `route`, `filter`; after a panic: `panics` |
 //! | the block list of the server | `blocklist` |
@@ -18,7 +18,6 @@
 //! | quotas of accounts that do not exist | `missing_accounts` |
 //! | addresses that users have written to | `correspondents` |
 //! | room for strangers and contacts in the inbox of a session | `admission` |
-//! | queries of archives | `archive` |
 //! | which messages are stored, archived and copied | `message_rules` |
 //! | devices that a stanza wakes | `push` |
 //! | IQs, and requests sent by the server itself | `iq`, `pending_requests` |
@@ -37,7 +36,7 @@
 //! | accounts that were invited | `invited` |
 //! | sessions on other nodes | `peers` |
 //! | shared groups | `sharing` |
-//! | extensions of the protocol | `feature`, `features`, `context`, `flow` |
+//! | extensions of the protocol | `feature`, `ports`, `features`, `context`, `flow` |
 //!
 //! A [`Feature`] filters stanzas and answers requests; a [`Service`] receives all stanzas for a domain. Both act
 //! through their [`Context`].
@@ -46,7 +45,6 @@ mod absent_members;
 mod account;
 mod accounts;
 mod admission;
-mod archive;
 mod archive_reads;
 mod audience;
 mod available;
@@ -54,7 +52,6 @@ mod bind;
 mod blocklist;
 mod carbons;
 mod context;
-mod copies;
 mod correspondents;
 mod database_timeout;
 mod delay;
@@ -74,10 +71,12 @@ mod iq;
 mod message_rules;
 mod message_store;
 mod missing_accounts;
+mod multicast;
 mod panics;
 mod peers;
 mod pending_acks;
 mod pending_requests;
+mod ports;
 mod presence;
 mod push;
 mod recent_recipients;
@@ -116,14 +115,13 @@ use storage::{Host, Storage};
 
 pub use account::{Account, Blocked, Contacts, Profile, PushLock};
 pub use accounts::Accounts;
-pub use archive::{Archive, ArchivePage};
 pub use async_trait::async_trait;
 pub use available::ReplayEnd;
 pub use bind::ConflictPolicy;
 pub use blocklist::{BlockRule, Blocklist, Removed, rtbl};
 pub use context::Context;
 pub use directory::{Directory, Sessions};
-pub use feature::{Answer, Copies, Feature, IqPayload, To};
+pub use feature::{Answer, Disco, Feature, IqPayload, To};
 pub use features::Features;
 pub use filter::{FilterResult, Phase, Side};
 pub use flow::{Flow, Request, UndeliveredMessage};
@@ -144,6 +142,7 @@ pub use peers::{
 };
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
+pub use ports::{Archive, Expanded, MessageStore, Multicast, Ports, PresenceHandler, Push, Subscriptions};
 pub use protocol::xep::Xep;
 pub use push::{Alert, must_see};
 pub use sender_queues::SenderQueues;
@@ -151,7 +150,7 @@ pub use senders::{SenderCounts, SenderKind, SenderList, Suspicion};
 pub use service::{AnswerPermit, DomainTaken, Registration, Service, Services};
 pub use session::{ClientInfo, ClientTls, Session};
 pub use session_stats::{Acks, SessionStats, Traffic};
-pub use settings::{IqSenders, Settings, TrustSettings};
+pub use settings::{DOMAINS, IqSenders, Settings, TrustSettings};
 pub use sharing::{Affected, SHARED_CONTACTS_MAX, Share, SharingChange, SharingIndex, View};
 pub use sleep::{LostStream, SleepEvent, Sleeper, SleepingStream};
 pub use stanza_capture::{
@@ -176,7 +175,6 @@ pub const LIMITS: &[&limits::Limit] = &[
     &held::QUOTA,
     &held::WRITES,
     &missing_accounts::REMEMBERED,
-    &archive::READS,
     &trace::SHARES,
     &trace::UNWRITTEN,
     &sleep::BACKLOG,
@@ -206,7 +204,6 @@ pub struct Router {
     services: Services,
     features: Features,
     pending_requests: PendingRequests,
-    archive_reads: limits::Budget<String>,
     repeats: deliver::Repeats,
     senders: senders::Senders,
     sleep: sleep::Sleep,
@@ -256,7 +253,6 @@ impl Router {
             directory,
             features: Features::new(features),
             pending_requests: PendingRequests::default(),
-            archive_reads: archive::reads(),
             repeats: deliver::Repeats::default(),
             senders: senders::Senders::default(),
             sleep: sleep::Sleep::default(),

@@ -97,12 +97,17 @@ fn queue(router: &Router, row: LogRow, ack_guard: Option<AckGuard>) -> Result<()
 impl Router {
     /// Whether a message comes into the archive of an account that has received or sent it.
     pub(crate) fn is_archived(&self, account: &Account, stanza: &Stanza, direction: LogDirection) -> bool {
-        let archive = self.features().archive().filter(|_| !account.is_anonymous);
+        let archive = self
+            .features()
+            .ports()
+            .archive
+            .as_deref()
+            .filter(|_| !account.is_anonymous);
         archive.is_some_and(|feature| feature.should_archive(account, stanza, direction))
     }
 
     fn announce_archived(self: &Arc<Self>, account: &Account, stanza: &Stanza, row: LogId, is_stranger: bool) {
-        if let Some(feature) = self.features().archive() {
+        if let Some(feature) = self.features().ports().archive.as_deref() {
             feature.message_archived(&self.context(), account, stanza, row, is_stranger);
         }
     }
@@ -115,7 +120,7 @@ impl Router {
         if delivery.log_id.is_some() || account.is_anonymous || !should_store(&delivery.stanza) {
             return;
         }
-        if let Some(feature) = self.features().message_store() {
+        if let Some(feature) = self.features().ports().message_store.as_deref() {
             let allowed = feature
                 .check_quota(&self.context(), account, &delivery.stanza, None)
                 .await;

@@ -97,7 +97,7 @@ async fn handle_for_account(
         return Ok(());
     }
     router.screen_subscription(flow, account.as_ref(), to).await;
-    match router.features().handling_received(kind) {
+    match router.features().ports().handler_of(kind) {
         Some(feature) => {
             let cx = router.context();
             feature

@@ -58,8 +58,8 @@ impl Router {
             for (id, jid) in &owners {
                 let Ok(jid) = jid.parse::<Jid>() else { continue };
                 let owner = self.accounts().get_or_insert(*id, &jid);
-                for feature in self.features().iter() {
-                    feature.contact_removed(&cx, &owner, contact).await;
+                if let Some(subscriptions) = &self.features().ports().subscriptions {
+                    subscriptions.contact_removed(&cx, &owner, contact).await;
                 }
             }
         }

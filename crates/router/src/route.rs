@@ -41,7 +41,7 @@ impl Router {
         }
         let may_release = self.note_outgoing(flow);
         note_recipient(flow);
-        if self.send_copies(flow).await? {
+        if self.multicast(flow).await? {
             return Ok(());
         }
         if matches!(flow.stanza.kind, Kind::Iq(IqType::Get | IqType::Set)) && flow.stanza.has("query", ns::REGISTER) {
@@ -93,7 +93,13 @@ impl Router {
         flow: &mut Flow<'_>,
         kind: PresenceType,
     ) -> Result<(), StanzaError> {
-        match (self.features().handling_sent(kind), flow.sender) {
+        // A probe of a client goes to its recipient.
+        let handler = self
+            .features()
+            .ports()
+            .handler_of(kind)
+            .filter(|_| kind != PresenceType::Probe);
+        match (handler, flow.sender) {
             (Some(feature), Some(sender)) => {
                 let cx = self.context_for(flow.initiator().cloned());
                 self.note_sent_presence(sender, &flow.stanza);

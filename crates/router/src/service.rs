@@ -99,7 +99,7 @@ struct Accounts;
 impl Service for Accounts {
     async fn receive(&self, cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         // Copies of a client's stanza were made before.
-        if flow.sender.is_none() && cx.router.send_copies(flow).await? {
+        if flow.sender.is_none() && cx.router.multicast(flow).await? {
             return Ok(());
         }
         match flow.stanza.kind {

@@ -1,57 +1,69 @@
 //! Settings of the router.
 
 use protocol::Jid;
+use setting::{Check, Choice, Properties, StaticText};
+
+use crate::{Router, TraceSettings};
 
 /// Limits of sessions and accounts.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Maximum number of sessions of one account (1 to 100).
-    pub sessions_per_account: usize,
-    /// Maximum number of stanzas in the inbox of one session (100 to 100,000). Further messages wait in the message
-    /// log. If a stanza cannot be stored there, the session is closed as a slow reader.
-    pub inbox_stanzas: usize,
-    /// Accounts kept in memory besides those with a session (0 to 1,000,000).
-    pub cached_accounts: usize,
-    /// Trust at the start. [`Router::set_trust`](crate::Router::set_trust) changes it.
+    /// Trust.
+    #[properties]
     pub trust: TrustSettings,
-    /// Traces of messages at the start. [`Router::set_trace`](crate::Router::set_trace) changes them.
-    pub trace: crate::TraceSettings,
+    /// Domains that are on the block list in addition to its entries, with their subdomains. This is for configuration
+    /// files; otherwise use the page Block list, or hearth blocklist.
+    #[property("s2s.blocked", "Blocked domains", list = DOMAINS)]
+    pub blocked_domains: Vec<Jid>,
+    /// Sessions that one account may have at a time. A further login replaces the session that has been without a
+    /// connection for longest.
+    #[property("sessions.max_per_account", "Maximum number of sessions of an account", range = 1..=100, restart)]
+    #[default(10)]
+    pub sessions_per_account: usize,
+    /// Maximum number of stanzas that wait in memory for one session. Further messages wait in the message log. If a
+    /// stanza cannot wait there, the session is closed, because its client reads too slowly.
+    #[property("sessions.inbox_stanzas", "Stanzas waiting in memory for a session", range = 100..=100_000, restart)]
+    #[default(4096)]
+    pub inbox_stanzas: usize,
+    /// Maximum number of accounts without a session that are kept in memory.
+    #[property("accounts.cached", "Accounts kept in memory", range = 0..=1_000_000, restart)]
+    #[default(10_000)]
+    pub cached_accounts: usize,
+    /// Traces of messages.
+    #[properties]
+    pub trace: TraceSettings,
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            sessions_per_account: 10,
-            inbox_stanzas: 4096,
-            cached_accounts: 10_000,
-            trust: TrustSettings::default(),
-            trace: crate::TraceSettings::default(),
-        }
+impl Router {
+    /// Applies the settings that can change while the router runs.
+    pub fn configure(&self, settings: Settings) {
+        self.set_trust(settings.trust);
+        self.set_trace(settings.trace);
+        self.blocklist()
+            .set_configured(settings.blocked_domains.iter().map(ToString::to_string));
     }
 }
 
 /// Settings of [trust](crate::Trust).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct TrustSettings {
-    /// Bare JIDs and domains that all accounts trust. A domain does not include its subdomains.
+    /// Addresses and domains that are strangers to nobody, such as bots and the server of a partner. A domain does not
+    /// include its subdomains.
+    #[property("trust.senders", "Trusted senders", list = SENDERS)]
     pub senders: Vec<Jid>,
-    /// Senders whose requests reach a client.
+    /// Senders whose requests (IQs) reach a user's client, such as calls and file transfers. usual: contacts, users of
+    /// the same host, and others who cannot have guessed the client's address.
+    #[property("trust.iq_senders", "Calls and other requests reach a client from")]
     pub iq_senders: IqSenders,
-    /// Bare JIDs and hosts whose clients get requests from everybody, such as bots.
+    /// Accounts and hosts whose clients get requests (IQs) from everybody, such as bots. Everybody can then find out
+    /// whether they are online.
+    #[property("trust.iq_recipients", "Accounts and hosts that get requests from everybody", list = SENDERS)]
     pub iq_recipients: Vec<Jid>,
-    /// Messages and contact requests that a remote domain may send to strangers in an hour; 0: any number.
+    /// Messages and contact requests that another domain and its subdomains may send in one hour to users who do not
+    /// know the sender. Half of them may come at once. 0 means no limit.
+    #[property("s2s.stranger_messages", "Messages of another domain to strangers in an hour", range = 0..=10_000_000)]
+    #[default(5_000)]
     pub domain_messages: u32,
-}
-
-impl Default for TrustSettings {
-    fn default() -> Self {
-        Self {
-            senders: Vec::new(),
-            iq_senders: IqSenders::default(),
-            iq_recipients: Vec::new(),
-            domain_messages: 5_000,
-        }
-    }
 }
 
 /// Senders whose IQ requests to a full JID are delivered (RFC 6121 §8.5.3.1).
@@ -65,3 +77,26 @@ pub enum IqSenders {
     /// Everybody. Strangers can then find out who is online.
     Everybody,
 }
+
+impl Choice for IqSenders {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Contacts, "contacts", StaticText("Contacts only")),
+        (
+            Self::Usual,
+            "usual",
+            StaticText("Contacts, colleagues, and others who know its address"),
+        ),
+        (Self::Everybody, "everybody", StaticText("Everybody")),
+    ];
+}
+
+const SENDERS: Check = Check {
+    allowed: StaticText("addresses without a resource, and domains"),
+    is_allowed: |text| text.parse::<Jid>().is_ok_and(|jid| jid.is_bare()),
+};
+
+/// Check for properties with domains.
+pub const DOMAINS: Check = Check {
+    allowed: StaticText("domain names, such as \"example.org\""),
+    is_allowed: |text| Jid::from_parts(None, text, None).is_ok(),
+};

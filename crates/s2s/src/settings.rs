@@ -1,10 +1,10 @@
 //! Settings of connections with other servers.
 
-use std::{fmt, net::IpAddr, str::FromStr, sync::Arc};
+use std::{fmt, net::IpAddr, str::FromStr};
 
-use arc_swap::ArcSwap;
 use limits::Rate;
 use protocol::{Jid, stream::Limits};
+use setting::{Check, DAY, Properties, StaticText};
 use stream::QueueLimits;
 use transport::Network;
 
@@ -12,53 +12,103 @@ use transport::Network;
 const SKIPPED_BYTES: usize = 16 << 20;
 
 /// Settings that may change at any time. They apply to new streams; the rules for domains apply at once.
-pub type LiveSettings = Arc<ArcSwap<Settings>>;
+pub type LiveSettings = setting::Live<Settings>;
 
 /// Rules and limits of connections with other servers.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a property")]
 pub struct Settings {
-    /// Whether this server talks to others. Default yes.
+    /// Whether users can talk to people at other domains. The servers of those domains must be able to connect to this
+    /// one, too: see s2s.listen in the configuration file.
+    #[property("s2s.enabled", "Users can talk to people at other domains")]
+    #[default(true)]
     pub is_enabled: bool,
-    /// Whether streams must be encrypted (RFC 7590 §3.1). Default yes.
-    pub is_tls_required: bool,
-    /// Whether another server needs a valid certificate wherever this server connects to it. Default yes.
-    pub needs_certificates: bool,
-    /// Domains whose servers need no valid certificate.
-    pub certificate_exceptions: Vec<DomainName>,
-    /// Domains that this server talks to, with their subdomains; empty: all.
+    /// The only domains that users can talk to, with their subdomains. If the list is empty, all are allowed.
+    #[property("s2s.allowed", "Only these domains", list = router::DOMAINS)]
     pub allowed: Vec<DomainName>,
-    /// Addresses of servers that are not looked up in DNS.
+    /// Whether connections with the servers of other domains must be encrypted.
+    #[property("s2s.tls_required", "Require encryption with other domains")]
+    #[default(true)]
+    pub is_tls_required: bool,
+    /// Whether the server of another domain needs a valid certificate. Without one, only DNS proves its identity, and
+    /// an attacker in the network could read all messages.
+    #[property("s2s.certificates_required", "Require valid certificates of other domains")]
+    #[default(true)]
+    pub needs_certificates: bool,
+    /// Domains whose servers need no valid certificate, with their subdomains.
+    #[property("s2s.certificate_exceptions", "Domains that need no valid certificate", list = router::DOMAINS)]
+    pub certificate_exceptions: Vec<DomainName>,
+    /// Addresses of servers that are not looked up in DNS, for example of one in the same building. A domain can have
+    /// several.
+    #[property("s2s.routes", "Addresses that are not looked up in DNS", list = ROUTES)]
     pub routes: Vec<Route>,
-    /// Networks that DNS may lead to although they are not public. Default none.
+    /// Private networks that the DNS records of other domains may point to. Without an entry, this server connects only
+    /// to public addresses of other machines, and to those in s2s.routes.
+    #[property("s2s.private_networks", "Private networks with servers of other domains", list = Network::CHECK)]
     pub private_networks: Vec<Network>,
-    /// Networks without limits by address. Default none.
-    pub trusted_networks: Vec<Network>,
-    /// Whether guests may write to other servers. Default no.
+    /// Whether guests can write to other domains. Anybody can then send spam in the name of this server.
+    #[property("s2s.guests_allowed", "Guests can write to other domains")]
     pub allows_guests: bool,
-    /// Seconds until a stream to another server must be open. Then waiting stanzas return to their senders (1 to 300).
+    /// Time until a connection with another domain must be open. After that, the senders get their messages back.
+    #[property("s2s.timeout_secs", "Time to connect to another domain", range = 1..=300)]
+    #[default(30)]
     pub timeout_secs: u64,
-    /// Seconds after a failed attempt in which no other is made, and stanzas return at once (0 to 3,600).
+    /// Time between a failed attempt to connect and the next one. Until then, messages to that domain come back
+    /// immediately.
+    #[property("s2s.retry_secs", "Time until the next attempt to connect", range = 0..=3600)]
+    #[default(10)]
     pub retry_secs: u64,
-    /// Seconds after which a stream that is not used is closed (10 to 86,400).
+    /// Time after which an unused connection to another domain is closed.
+    #[property("s2s.idle_secs", "Unused connections are closed after", range = 10..=DAY)]
+    #[default(1800)]
     pub idle_secs: u64,
     /// Limits for the stanzas that wait for one stream.
+    #[property(
+        "s2s.max_waiting", "Maximum number of waiting stanzas", part = stanzas, range = 1..=100_000,
+        description = "Stanzas that may wait for one connection to another domain."
+    )]
+    #[property(
+        "s2s.max_waiting_bytes", "Maximum size of waiting stanzas", part = bytes, range = 65_536..=1_073_741_824,
+        description = "Bytes that may wait for one connection to another domain."
+    )]
+    #[default(QueueLimits { stanzas: 10_000, bytes: 8 << 20 })]
     pub queue: QueueLimits,
-    /// Maximum size of the stanzas that one account has waiting for all streams, in bytes.
+    /// Bytes of one user that can wait to be sent to other domains, in total. Invitations to rooms count, too.
+    #[property(
+        "s2s.user_max_waiting_bytes", "Maximum size of waiting stanzas of one user", range = 1_048_576..=33_554_432
+    )]
+    #[default(4 << 20)]
     pub account_bytes: usize,
-    /// Maximum number of streams that one account has caused to be opened, at the same time (6 to 5,000).
+    /// Connections to other domains that one user can start. Near this limit, the user's least used connection is
+    /// closed. If none can be closed, messages to further domains are refused.
+    #[property("s2s.user_max_connections", "Maximum number of connections for one user", range = 6..=5_000)]
+    #[default(200)]
     pub account_links: usize,
-    /// Maximum size of a stanza of another server, in bytes.
+    /// Maximum size of a stanza from another domain, in bytes (announced by XEP-0478).
+    #[property("s2s.stanza_bytes", "Maximum size of a stanza from another domain", range = 10_000..=10_485_760)]
+    #[default(Limits::server().stanza_bytes)]
     pub stanza_bytes: usize,
     /// Bytes per second accepted from one domain and its subdomains, on all of their streams.
+    #[property(
+        "s2s.bytes_per_second", "Maximum data of another domain", part = amount, range = 0..=1_073_741_824,
+        description = "Bytes that another domain and its subdomains may send on all their connections; more wait in \
+            the network. 0 means no limit."
+    )]
+    #[property(
+        "s2s.burst_bytes", "Maximum data of another domain at once", part = burst, range = 0..=1_073_741_824,
+        description = "Bytes that the server of another domain may send at once after an idle period."
+    )]
+    #[default(Rate::per_second(2 << 20, 16 << 20))]
     pub rate: Rate,
+    /// Networks without limits by address. Default none.
+    pub trusted_networks: Vec<Network>,
 }
 
 impl Settings {
     /// The same settings, in a form that can change.
     #[must_use]
     pub fn live(self) -> LiveSettings {
-        Arc::new(ArcSwap::from_pointee(self))
+        LiveSettings::new(arc_swap::ArcSwap::from_pointee(self))
     }
 
     /// Whether the settings allow streams with a domain. The block list may still refuse them.
@@ -82,33 +132,6 @@ impl Settings {
             stanza_bytes: self.stanza_bytes,
             skipped_bytes: SKIPPED_BYTES,
             ..Limits::server()
-        }
-    }
-}
-
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            is_enabled: true,
-            is_tls_required: true,
-            needs_certificates: true,
-            certificate_exceptions: Vec::new(),
-            allowed: Vec::new(),
-            routes: Vec::new(),
-            private_networks: Vec::new(),
-            trusted_networks: Vec::new(),
-            allows_guests: false,
-            timeout_secs: 30,
-            retry_secs: 10,
-            idle_secs: 1800,
-            queue: QueueLimits {
-                stanzas: 10_000,
-                bytes: 8 << 20,
-            },
-            account_bytes: 4 << 20,
-            account_links: 200,
-            stanza_bytes: Limits::server().stanza_bytes,
-            rate: Rate::per_second(2 << 20, 16 << 20),
         }
     }
 }
@@ -201,6 +224,11 @@ impl fmt::Display for Route {
         }
     }
 }
+
+const ROUTES: Check = Check {
+    allowed: StaticText("domains with an address, such as \"example.org=192.0.2.7:5269\""),
+    is_allowed: |text| text.parse::<Route>().is_ok(),
+};
 
 #[cfg(test)]
 mod tests {

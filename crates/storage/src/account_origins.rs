@@ -2,11 +2,14 @@
 
 use text::{Text, Translatable, text};
 
+use serde::{Deserialize, Serialize};
+
 use crate::db::{InsertRows, Row, Value, args, insert_rows};
 use crate::{AccountId, Accounts, NewAccount, StorageError};
 
 /// The way in which an account was created.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum AccountSource {
     /// An administrator created it.
     Administrator,

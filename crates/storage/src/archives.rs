@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use setting::Choice;
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
@@ -24,6 +25,14 @@ pub enum ArchiveRule {
     Never,
     /// Those of contacts are archived.
     Roster,
+}
+
+impl Choice for ArchiveRule {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Always, "always", StaticText("All messages")),
+        (Self::Never, "never", StaticText("No messages")),
+        (Self::Roster, "roster", StaticText("Messages of contacts")),
+    ];
 }
 
 /// A user's choice of messages to archive.

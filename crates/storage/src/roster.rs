@@ -24,6 +24,19 @@ pub enum Subscription {
     Both,
 }
 
+impl Subscription {
+    /// Value of the attribute `subscription` (RFC 6121 §2.1.2.5).
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::To => "to",
+            Self::From => "from",
+            Self::Both => "both",
+        }
+    }
+}
+
 /// A contact in a roster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RosterItem {

@@ -68,14 +68,6 @@ impl SecondFactors {
             .collect()
     }
 
-    /// Replaces the stored form of a secret, for example after a change of the encryption key. Returns `false` if the
-    /// stored form is no longer equal to `old`.
-    #[crate::boxed]
-    pub async fn rewrite(&self, account: AccountId, old: &[u8], secret: &[u8]) -> Result<bool, StorageError> {
-        const REWRITE: &str = "UPDATE second_factors SET secret = ? WHERE account_id = ? AND secret = ?";
-        Ok(self.db.execute(REWRITE, args![secret, account, old]).await? > 0)
-    }
-
     /// Stores a new secret, which has to be confirmed. Replaces an unconfirmed one. Returns `false` if there is a
     /// confirmed one.
     #[crate::boxed]

@@ -4,6 +4,8 @@ use std::collections::HashSet;
 
 use text::StaticText;
 
+use serde::{Deserialize, Serialize};
+
 use crate::db::{MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, args, key};
 use crate::{Blocklist, StorageError};
 
@@ -41,7 +43,8 @@ pub struct SharedBlocklist {
 }
 
 /// Result of the last attempt to fetch a shared list.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum SharedListState {
     /// There was none yet.
     New,

@@ -1,5 +1,6 @@
 //! The open storage, with one handle per kind of data.
 
+use jiff::Timestamp;
 use std::sync::Arc;
 
 use crate::db::{Db, args};
@@ -227,6 +228,19 @@ impl Storage {
     #[must_use]
     pub fn now_micros(&self) -> i64 {
         self.inner.clock.now_micros()
+    }
+
+    /// The same, as a time.
+    #[must_use]
+    pub fn now(&self) -> Timestamp {
+        Timestamp::from_microsecond(self.now_micros()).unwrap_or_default()
+    }
+
+    /// The time this number of days ago by the storage's clock, in microseconds since 1970.
+    #[must_use]
+    pub fn days_ago(&self, days: u32) -> i64 {
+        self.now_micros()
+            .saturating_sub(i64::from(days).saturating_mul(86_400_000_000))
     }
 
     /// Second factors of administrators.

@@ -9,6 +9,7 @@ use crate::{AccountId, HostId, StorageError};
 ///
 /// Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum StrangerPolicy {
     /// All are delivered.
     #[default]

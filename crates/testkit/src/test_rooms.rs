@@ -48,7 +48,7 @@ impl RoomHarness {
         let settings = settings.live();
         let table = RoomTable::default();
         let rooms = serve(&harness, &settings, &table, archive).await;
-        feature.connect(&rooms);
+        feature.attach(&rooms);
         Self {
             harness,
             rooms,
@@ -122,7 +122,7 @@ impl ClusterHarness {
         let mut all = Vec::new();
         for (harness, feature) in self.harnesses().iter().zip(&self.room_features) {
             let rooms = serve(harness, &settings, &self.rooms, None).await;
-            feature.connect(&rooms);
+            feature.attach(&rooms);
             all.push(rooms);
         }
         all
@@ -153,7 +153,7 @@ async fn serve(
 pub(crate) struct RoomFeature(OnceLock<RoomAccounts>);
 
 impl RoomFeature {
-    fn connect(&self, rooms: &Rooms) {
+    fn attach(&self, rooms: &Rooms) {
         // Nobody else sets it.
         let _ = self.0.set(RoomAccounts::new(rooms));
     }

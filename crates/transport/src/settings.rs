@@ -1,91 +1,81 @@
 //! Settings of listeners, connection limits and TLS. The defaults suit a small server and hold for a large one.
 
+use setting::{Check, Choice, Properties, StaticText};
 use std::time::Duration;
 
 use crate::Network;
 
 /// Connection limits, for all listeners that share a [`ConnectionLimiter`](crate::ConnectionLimiter).
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ConnectionLimits {
-    /// Connections open at the same time, over all addresses. Range 1 to 10,000,000.
+    /// Connections open at the same time, over all addresses.
+    #[property("connections.max", "Maximum number of connections", range = 1..=10_000_000)]
+    #[default(100_000)]
     pub connections: usize,
-    /// Connections open at the same time from one IPv4 address or one IPv6 /64. Range 1 to `connections`.
+    /// Connections open at the same time from one IPv4 address or one IPv6 /64. Each session from there allows three
+    /// more, unless it is of a guest or of an account that its user has registered.
     ///
     /// A whole company may sit behind one address, so [known users](crate::ConnectionPermit::count_known_user) add to it.
+    #[property("connections.max_per_address", "Maximum number of connections of an address", range = 1..=10_000_000)]
+    #[default(1_000)]
     pub connections_per_address: usize,
-    /// Connections accepted per second, over all addresses; 0 is without limit. Range 0 to 1,000,000.
+    /// Networks without a limit of connections per address.
+    #[property("connections.unlimited", "Networks without this limit", list = Network::CHECK)]
+    #[default(Network::loopback())]
+    pub unlimited: Vec<Network>,
+    /// Networks that cannot connect: neither clients nor other servers. Open connections stay. The console has its own
+    /// list, console.allowed.
+    #[property("connections.blocked", "Networks that cannot connect", list = Network::CHECK)]
+    pub blocked: Vec<Network>,
+    /// Connections accepted per second, over all addresses; further ones wait. One address may use a fifth of them,
+    /// unless it is in connections.unlimited. 0 means no limit.
     ///
     /// Faster ones wait in the kernel's backlog: a burst of logins must not slow down connected clients. One address may
     /// use a fifth of this rate and of the burst. Its further connections are refused.
+    #[property("connections.accepts_per_second", "Maximum new connections", range = 0..=1_000_000)]
+    #[default(2_000)]
     pub accepts_per_second: u32,
-    /// Connections accepted at once after a quiet time. Range 1 to 1,000,000.
+    /// Connections accepted at once after an idle period.
+    #[property("connections.accept_burst", "Maximum new connections at once", range = 1..=1_000_000)]
+    #[default(5_000)]
     pub accept_burst: u32,
-    /// Networks without limits per address; the limits over all addresses still apply to them.
-    pub unlimited: Vec<Network>,
-    /// Networks whose connections are refused.
-    pub blocked: Vec<Network>,
-}
-
-impl Default for ConnectionLimits {
-    fn default() -> Self {
-        Self {
-            connections: 100_000,
-            connections_per_address: 1_000,
-            accepts_per_second: 2_000,
-            accept_burst: 5_000,
-            unlimited: Network::loopback(),
-            blocked: Vec::new(),
-        }
-    }
 }
 
 /// Settings of one listener.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ListenerSettings {
-    /// Size of the kernel's queue of waiting connections. Range 1 to 65,535; the kernel may lower it (`somaxconn`).
-    pub backlog: u16,
-    /// Load balancers that begin each connection with a PROXY protocol header, version 1 or 2.
+    /// Load balancers that begin each connection with a PROXY protocol header, version 1 or 2. The header is required
+    /// from these addresses and refused from all others.
     ///
     /// From a listed address the header is required; from any other it is not recognised.
+    #[property("proxy_protocol.balancers", "Load balancers with the PROXY protocol", list = Network::CHECK, restart)]
     pub balancers: Vec<Network>,
+    /// Size of the kernel's queue of waiting connections. Range 1 to 65,535; the kernel may lower it (`somaxconn`).
+    #[default(1024)]
+    pub backlog: u16,
     /// Timeout for a load balancer's header. Range 100 ms to 60 s.
+    #[default(Duration::from_secs(5))]
     pub proxy_timeout: Duration,
 }
 
-impl Default for ListenerSettings {
-    fn default() -> Self {
-        Self {
-            backlog: 1024,
-            balancers: Vec::new(),
-            proxy_timeout: Duration::from_secs(5),
-        }
-    }
-}
-
 /// TLS settings.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct TlsSettings {
-    /// Oldest accepted version.
+    /// The oldest version of TLS that is accepted.
+    #[property("tls.oldest", "Oldest version of TLS", restart)]
+    #[default(TlsVersion::Tls12)]
     pub oldest: TlsVersion,
     /// Timeout for the whole handshake. Range 1 s to 60 s.
+    #[default(Duration::from_secs(10))]
     pub handshake_timeout: Duration,
     /// Accepted application protocols (ALPN), best first; empty accepts any.
     ///
     /// A client that offers none is served. One that offers only others is refused (RFC 7301 §3.2).
+    #[default(vec![b"xmpp-client".to_vec()])]
     pub alpn: Vec<Vec<u8>>,
     /// Requests a certificate from clients. They may send none, and an untrusted one does not end the handshake.
+    #[default(true)]
     pub ask_for_certificate: bool,
-}
-
-impl Default for TlsSettings {
-    fn default() -> Self {
-        Self {
-            oldest: TlsVersion::Tls12,
-            handshake_timeout: Duration::from_secs(10),
-            alpn: vec![b"xmpp-client".to_vec()],
-            ask_for_certificate: true,
-        }
-    }
 }
 
 /// Supported TLS versions.
@@ -97,6 +87,13 @@ pub enum TlsVersion {
     Tls13,
 }
 
+impl Choice for TlsVersion {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Tls12, "1.2", StaticText("1.2")),
+        (Self::Tls13, "1.3", StaticText("1.3")),
+    ];
+}
+
 impl TlsVersion {
     /// Name as in logs and pages: `TLSv1.3`.
     pub fn name(self) -> &'static str {
@@ -105,4 +102,12 @@ impl TlsVersion {
             Self::Tls13 => "TLSv1.3",
         }
     }
+}
+
+impl Network {
+    /// Check for properties with networks.
+    pub const CHECK: Check = Check {
+        allowed: StaticText("networks or addresses, as \"192.0.2.0/24\" or \"::1\""),
+        is_allowed: |text| text.parse::<Network>().is_ok(),
+    };
 }

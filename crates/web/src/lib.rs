@@ -8,14 +8,12 @@
 //! | uploaded files | `file_pages/` |
 //! | `/healthz`, `/readyz` | `health` |
 //! | `/metrics` | here; the crate `monitoring` has the metrics |
-//! | answers to ACME challenges | `challenge` |
 //! | listener and connection limits of everything else | `serve`, `connection_slots` |
 //! | security headers of all responses | `sandbox` |
 //! | addresses of clients behind a proxy | `forwarded` |
 //! | bodies of requests that arrive in small pieces | `joined_body` |
 
 mod bosh;
-mod challenge;
 mod clients;
 mod connection_slots;
 mod file_pages;
@@ -32,9 +30,9 @@ mod tests;
 use async_recursion::async_recursion as boxed;
 
 pub use bosh::{BOSH_REQUEST_BYTES, Bosh, BoshCondition, BoshNodes, BoshResponse, BoshSettings, BoxFuture};
-pub use challenge::{CHALLENGE_LIMITS, ChallengeAnswer, ChallengeAnswers, challenge_router};
 pub use clients::{
     ClientListener, ClientPages, DirectTlsPorts, ProviderFileError, ProviderFiles, provider_file_route, serve_clients,
+    unknown_details,
 };
 pub use file_pages::file_routes;
 pub use health::Readiness;

@@ -16,18 +16,23 @@ use Position::{Layer, Tool};
 /// Positions of all crates. Add a new crate here first.
 const POSITIONS: &[(&str, Position)] = &[
     ("text_macros", Layer(-2)),
+    ("setting_macros", Layer(-2)),
     ("text", Layer(-1)),
     ("secure_random", Layer(-1)),
     ("monitoring", Layer(-1)),
     ("protocol", Layer(0)),
-    ("acme", Layer(0)),
-    ("mail", Layer(0)),
+    ("setting", Layer(0)),
+    ("http_client", Layer(0)),
     ("limits", Layer(0)),
+    ("jobs", Layer(0)),
+    ("mail", Layer(1)),
     ("transport", Layer(1)),
     ("storage", Layer(1)),
     ("auth", Layer(2)),
     ("cluster", Layer(2)),
     ("files", Layer(2)),
+    ("portable", Layer(2)),
+    ("sealing", Layer(3)),
     ("ldap", Layer(3)),
     ("router", Layer(3)),
     ("stream", Layer(3)),
@@ -37,14 +42,22 @@ const POSITIONS: &[(&str, Position)] = &[
     ("proxy65", Layer(4)),
     ("muc", Layer(4)),
     ("pubsub", Layer(4)),
-    ("ops", Layer(4)),
+    ("backup", Layer(4)),
+    ("coturn", Layer(4)),
+    ("ops", Layer(5)),
     ("features", Layer(5)),
     ("web", Layer(5)),
-    ("console", Layer(5)),
-    ("api", Layer(5)),
-    ("adhoc", Layer(5)),
-    ("hearth", Layer(6)),
+    ("console", Layer(6)),
+    ("api", Layer(6)),
+    ("adhoc", Layer(6)),
+    ("logs", Layer(6)),
+    ("cli", Layer(7)),
+    ("config", Layer(8)),
+    ("certificates", Layer(9)),
+    ("checks", Layer(10)),
+    ("hearth", Layer(11)),
     ("testkit", Tool),
+    ("testkit_ops", Tool),
     ("bench", Tool),
     ("fuzz", Tool),
     ("tests", Tool),
@@ -56,14 +69,14 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("getrandom", &["secure_random", "cluster"]),
     ("metrics", &["monitoring"]),
     ("sqlx", &["storage"]),
-    ("instant-acme", &["acme"]),
+    ("instant-acme", &["certificates"]),
     ("openraft", &["cluster"]),
     ("object_store", &["files"]),
     ("ldap3", &["ldap"]),
     ("lettre", &["mail"]),
     ("askama", &["console"]),
-    ("axum", &["web", "console", "api"]),
-    ("utoipa", &["api"]),
+    ("axum", &["web", "console", "api", "certificates"]),
+    ("utoipa", &["setting", "ops", "api"]),
 ];
 
 /// Direct dependencies that a crate must not have, although its layer would allow them.
@@ -95,7 +108,11 @@ fn violations_of(subject: &Crate) -> Vec<String> {
         violations.extend(check_dependency(name, position, dependency));
     }
     // Tests may use the test kit. For their other dependencies, the layers hold too.
-    for dependency in subject.dev_dependencies.iter().filter(|name| *name != "testkit") {
+    for dependency in subject
+        .dev_dependencies
+        .iter()
+        .filter(|name| !name.starts_with("testkit"))
+    {
         violations.extend(check_layer(name, position, dependency));
     }
     for dependency in listed(FORBIDDEN_INDIRECTLY, name).filter(|name| subject.all_dependencies.contains(**name)) {

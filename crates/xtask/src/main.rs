@@ -1,7 +1,6 @@
 //! Development tasks: `cargo xtask run`, `verify`, `fix`, `xeps`, `manual`, `test`, `soak`, `cluster`, `web-client`
 //! and `package`.
 
-mod audited;
 mod cluster;
 mod command;
 mod install;

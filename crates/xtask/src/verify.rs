@@ -4,7 +4,6 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::audited;
 use crate::command::{self, cargo};
 use crate::layers;
 use crate::metadata::Metadata;
@@ -25,7 +24,6 @@ pub(crate) fn verify() -> Result<bool> {
     check("format", run("format", &mut cargo(["fmt", "--all", "--", "--check"])))?;
     check("layers", report("layers", &layers::violations(&metadata)))?;
     check("names", report("names", &names::violations()?))?;
-    check("audit log", report("audit log", &audited::violations()?))?;
     check("xeps", report("xeps", &xeps::violations()?))?;
     check("dependencies", dependencies(&metadata))?;
     check("lints", run("lints", &mut lints(&["--locked", "--", "-D", "warnings"])))?;

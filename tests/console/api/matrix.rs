@@ -150,6 +150,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("PUT", "/administrators/{jid}", OWNER),
     ("DELETE", "/administrators/{jid}", OWNER),
     ("GET", "/audit", SERVER),
+    ("GET", "/jobs", SERVER),
     ("GET", "/logs", SERVER),
     ("GET", "/components", SERVER),
     ("PUT", "/components/{domain}", OWNER),
@@ -196,7 +197,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
 fn every_route_of_the_api_is_in_the_matrix() {
     let mut known: Vec<_> = EXPECTED.iter().map(|(method, path, _)| (*method, *path)).collect();
     let table = api::table();
-    let mut routes: Vec<_> = table.iter().map(|route| (route.method, route.path.as_str())).collect();
+    let mut routes: Vec<_> = table.iter().map(|it| (it.route.method.name(), it.route.path)).collect();
     known.sort_unstable();
     routes.sort_unstable();
     assert_eq!(routes, known, "add new routes to this table");

@@ -173,12 +173,11 @@ fn the_openapi_description_is_public_and_has_every_route() -> Result<()> {
     answer.is(200);
     assert_eq!(answer.header("content-type"), "application/json");
     let description = answer.json();
-    for route in api::table() {
-        let method = route.method.to_ascii_lowercase();
+    for api::Endpoint { route, .. } in api::table() {
+        let method = route.method.name().to_ascii_lowercase();
         assert!(
-            description["paths"][&route.path][&method].is_object(),
-            "{} {}",
-            route.method,
+            description["paths"][route.path][&method].is_object(),
+            "{method} {}",
             route.path
         );
     }

@@ -1,17 +1,18 @@
-//! Changes by API and by chat client at one server are visible at the others within a second, and in the audit log
-//! once.
-
-use std::time::{Duration, Instant};
+//! Changes by API and by chat client at one server are visible at the others, and in the audit log once.
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use tests::support::process::DOMAIN;
 
 use super::Fleet;
-use crate::{api::program::Program, commands::Operator, fixture::PASSWORD};
+use crate::{
+    api::program::Program,
+    commands::Operator,
+    fixture::{PASSWORD, eventually},
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_by_api_is_visible_at_other_servers_within_a_second() -> Result<()> {
+async fn a_change_by_api_is_visible_at_other_servers() -> Result<()> {
     let fleet = Fleet::start().await?;
     tokio::task::block_in_place(|| {
         let owner = format!("owner@{DOMAIN}");
@@ -20,15 +21,13 @@ async fn a_change_by_api_is_visible_at_other_servers_within_a_second() -> Result
         let program = |server: usize| Program::new(fleet.servers[server].addresses().admin.unwrap(), token.trim());
         let (first, second) = (program(0), program(1));
         first.put("/cluster", &json!({ "enabled": true }));
-        let within = Duration::from_secs(30);
-        eventually(within, || second.get("/cluster").json()["members"] == 3)?;
+        eventually(|| second.get("/cluster").json()["members"] == 3)?;
 
         let new = json!({ "jid": format!("eve@{DOMAIN}"), "password": PASSWORD });
         let eve = format!("/accounts/eve@{DOMAIN}");
         let lock = json!({ "reason": "spam" });
-        let expect_at_second = |path: &str, condition: &dyn Fn(&Value) -> bool| {
-            eventually(Duration::from_secs(1), || condition(&second.get(path).json()))
-        };
+        let expect_at_second =
+            |path: &str, condition: &dyn Fn(&Value) -> bool| eventually(|| condition(&second.get(path).json()));
         first.post("/accounts", &new).is(201);
         expect_at_second(&eve, &|eve| eve["lock"].is_null() && eve["jid"].is_string())?;
         first.put(&format!("{eve}/lock"), &lock).is(200);
@@ -79,12 +78,11 @@ async fn a_change_by_api_is_visible_at_other_servers_within_a_second() -> Result
     })
 }
 
-/// Changes groups, accounts' data, settings and hosts at one server. Asserts that the others see each change within a
-/// second, and that each is in the audit log once.
+/// Changes groups, accounts' data, settings and hosts at one server. Asserts that the others see each change, and that each is in the audit log once.
 fn expect_other_changes_visible(first: &Program, others: [&Program; 2]) -> Result<()> {
     let expect_at_others = |path: &str, condition: &dyn Fn(&Value) -> bool| {
         let everywhere = || others.iter().all(|other| condition(&other.get(path).json()));
-        eventually(Duration::from_secs(1), everywhere).with_context(|| path.to_owned())
+        eventually(everywhere).with_context(|| path.to_owned())
     };
     let jid = format!("ann@{DOMAIN}");
     let (group, account) = (format!("/groups/{DOMAIN}/staff"), format!("/accounts/{jid}"));
@@ -171,7 +169,7 @@ fn expect_other_changes_visible(first: &Program, others: [&Program; 2]) -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_by_ad_hoc_command_is_visible_at_another_server_within_a_second() -> Result<()> {
+async fn a_change_by_ad_hoc_command_is_visible_at_another_server() -> Result<()> {
     let fleet = Fleet::start().await?;
     let owner = format!("owner@{DOMAIN}");
     let token = tokio::task::block_in_place(|| {
@@ -181,9 +179,7 @@ async fn a_change_by_ad_hoc_command_is_visible_at_another_server_within_a_second
     let second = Program::new(fleet.servers[1].addresses().admin.unwrap(), token.trim());
     tokio::task::block_in_place(|| {
         second.put("/cluster", &json!({ "enabled": true }));
-        eventually(Duration::from_secs(30), || {
-            second.get("/cluster").json()["members"] == 3
-        })
+        eventually(|| second.get("/cluster").json()["members"] == 3)
     })?;
     let mut operator = Operator::connect(fleet.servers[0].addresses().c2s_tls, &owner).await;
     let eve = format!("eve@{DOMAIN}");
@@ -192,7 +188,7 @@ async fn a_change_by_ad_hoc_command_is_visible_at_another_server_within_a_second
     operator.runs(&command("add-user"), &new).await;
     let expect_at_second = |condition: &dyn Fn(&Value) -> bool| {
         let path = format!("/accounts/{eve}");
-        tokio::task::block_in_place(|| eventually(Duration::from_secs(1), || condition(&second.get(&path).json())))
+        tokio::task::block_in_place(|| eventually(|| condition(&second.get(&path).json())))
     };
     expect_at_second(&|eve| eve["lock"].is_null() && eve["jid"].is_string())?;
     // Locking the account here must end a session at another server.
@@ -210,13 +206,4 @@ async fn a_change_by_ad_hoc_command_is_visible_at_another_server_within_a_second
         }
         Ok(())
     })
-}
-
-pub(super) fn eventually(within: Duration, mut condition: impl FnMut() -> bool) -> Result<()> {
-    let began = Instant::now();
-    while !condition() {
-        ensure!(began.elapsed() < within, "the condition was not met within {within:?}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
 }

@@ -18,8 +18,9 @@ use tokio::{
     net::{UnixListener, UnixStream},
 };
 
-use super::{Fleet, programs::eventually, until};
+use super::{Fleet, until};
 use crate::browser::Browser;
+use crate::fixture::eventually;
 
 /// A server needs ten seconds to find that it is slow, and as long to find that it has recovered.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -69,13 +70,13 @@ fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> 
     until(owner, "/", &format!("it waits for the {waits_for}"), TIMEOUT)?;
     let state = format!("<span class=\"dot warn\"></span>slow: waits for the {waits_for}");
     until(owner, "/cluster/nodes/n2", &state, TIMEOUT)?;
-    eventually(TIMEOUT, || {
+    eventually(|| {
         let list = owner.get("/cluster").body;
         let rows = list.split("<tr").filter(|row| row.contains(&state));
         rows.map(|row| row.contains(">n2</a>")).eq([true])
     })
     .context("the list of servers shows only n2 as slow")?;
-    eventually(TIMEOUT, || {
+    eventually(|| {
         let nodes = n1.home().hearth(&["cluster", "nodes"], "").unwrap_or_default();
         let lines = nodes
             .lines()
@@ -86,7 +87,7 @@ fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> 
 }
 
 fn expect_recovered(owner: &mut Browser, n2: &Server) -> Result<()> {
-    eventually(TIMEOUT, || !owner.get("/").body.contains("n2 is slow")).context("n2 recovers")?;
+    eventually(|| !owner.get("/").body.contains("n2 is slow")).context("n2 recovers")?;
     let log = n2.home().log();
     let after_warning = log.split_once("this server is slow: it waits for the");
     ensure!(

@@ -54,7 +54,7 @@ fn snapshot_of_configuration_keys() -> Result<()> {
 #[test]
 fn snapshot_of_properties() -> Result<()> {
     let listed = Server::start()?.home().hearth(&["property", "list", "--json"], "")?;
-    let properties: Vec<api::Property> = serde_json::from_str(&listed)?;
+    let properties: Vec<ops::properties::Property> = serde_json::from_str(&listed)?;
     let (mut page, mut section) = (PROPERTIES_INTRODUCTION.to_owned(), "");
     for property in &properties {
         let first_word = property.name.split('.').next().unwrap_or_default();
@@ -62,9 +62,18 @@ fn snapshot_of_properties() -> Result<()> {
             section = first_word;
             writeln!(page, "\n## {section}")?;
         }
-        writeln!(page, "\n### {}\n\n{}\n", property.name, prose(&property.description))?;
+        writeln!(
+            page,
+            "\n### {}\n\n{}\n",
+            property.name,
+            prose(&property.description.to_string())
+        )?;
         let default = serde_json::to_string(&property.default)?.replace("\",\"", "\", \"");
-        writeln!(page, "- Default: `{default}`\n- Allowed: {}", prose(&property.allowed))?;
+        writeln!(
+            page,
+            "- Default: `{default}`\n- Allowed: {}",
+            prose(&property.allowed.to_string())
+        )?;
         if property.needs_restart {
             page.push_str("- A change needs a restart.\n");
         }

@@ -35,9 +35,12 @@ async fn other_administrators_cannot_change_the_lists() {
     let fixture = Fixture::open().await;
     let mut helper = fixture.harness.client("helper@localhost/desk").await;
     let local = Actor::Local { user: "root".into() };
-    let administrators = &fixture.administrators;
     let role = Role::Host("localhost".into());
-    administrators.grant(&local, "helper@localhost", &role).await.unwrap();
+    fixture
+        .services
+        .call(&local, testkit_ops::grant("helper@localhost", &role))
+        .await
+        .unwrap();
     let refused = run(&mut helper, HOST, "edit-blacklist", None, &[]).await;
     expect_error(&refused, "forbidden");
 }

@@ -1,21 +1,16 @@
 //! A router with all features and the commands, and administrators.
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
-use adhoc::{Commands, Services};
+use adhoc::Commands;
 use arc_swap::ArcSwap;
-use ops::{
-    Accounts, Actor, Administrators, Applies, Audit, Catalogue, Check, Clustering, ConsoleSettings, Definition, Groups,
-    InvitationParts, Invitations, Kind, LocalSessions, Logins, NoCluster, NoKeyStore, Properties, Role, Rooms, Sealing,
-    SessionControl, Sessions, Value,
-};
+use ops::{Actor, Role, Services, logins::ConsoleSettings};
 use protocol::{
     Element, ns,
     xep::data_forms::{Form, FormKind},
 };
 use testkit::test_router::{Client, Harness};
-use text::StaticText;
-use transport::PublicUrl;
+use testkit_ops::{Parts, list_definition};
 
 use crate::rooms::RecordedRooms;
 
@@ -24,7 +19,7 @@ const ADMIN: &str = "http://jabber.org/protocol/admin";
 pub(crate) struct Fixture {
     pub(crate) harness: Harness,
     pub(crate) console: Arc<ArcSwap<ConsoleSettings>>,
-    pub(crate) administrators: Administrators,
+    pub(crate) services: Arc<Services>,
     pub(crate) rooms: Arc<RecordedRooms>,
 }
 
@@ -32,50 +27,23 @@ impl Fixture {
     pub(crate) async fn open() -> Self {
         let commands = Arc::new(Commands::default());
         let harness = Harness::adding(commands.clone()).await;
-        let (storage, authenticator) = (harness.router.storage(), &harness.authenticator);
-        let audit = Audit::new(storage.clone(), "here".into());
-        let live: Arc<dyn SessionControl> = Arc::new(LocalSessions(harness.router.clone()));
-        let console = Arc::new(ArcSwap::from_pointee(ConsoleSettings::default()));
-        let administrators = Administrators::new(storage.clone(), audit.clone());
-        let sealing = Sealing::new(storage.clone(), Arc::new(NoKeyStore));
-        let pins = Arc::new(ArcSwap::from_pointee(HashMap::new()));
-        let properties = Properties::new(storage.clone(), Arc::new(catalogue()), pins, "here".into());
-        let rooms = Arc::new(RecordedRooms::default());
-        commands.serve(Services {
-            accounts: Accounts::new(storage.clone(), live.clone(), authenticator.clone(), audit.clone()),
-            administrators: administrators.clone(),
-            blocklist: ops::Blocklist::new(
-                storage.clone(),
-                properties.clone(),
-                Some(harness.router.clone()),
-                Arc::new(ops::NoRemoteServers),
-                audit.clone(),
-            ),
-            clustering: Clustering::new(storage.clone(), properties.clone(), Arc::new(NoCluster)),
-            groups: Groups::new(storage.clone(), live.clone(), audit.clone()),
-            invitations: Invitations::new(InvitationParts {
-                storage: storage.clone(),
-                live: live.clone(),
-                authenticator: authenticator.clone(),
-                audit: audit.clone(),
-                settings: Arc::default(),
-                public_url: Arc::new(PublicUrl::new(Some(443))),
-            }),
-            logins: Logins::new(
-                storage.clone(),
-                authenticator.clone(),
-                audit.clone(),
-                console.clone(),
-                sealing,
-            ),
-            properties,
-            rooms: Rooms::new(storage.clone(), rooms.clone(), audit.clone()),
-            sessions: Sessions::new(storage.clone(), live, Arc::new(NoCluster), audit),
+        let parts = Parts {
+            definitions: ["s2s.allowed", "s2s.blocked"].map(list_definition).into(),
+            ..Parts::running(&harness.router, &harness.authenticator)
+        };
+        let (console, rooms) = (
+            Arc::clone(&parts.console),
+            Arc::new(RecordedRooms(Default::default(), parts.storage.clone())),
+        );
+        let services = Arc::new(Services {
+            rooms: rooms.clone(),
+            ..parts.services()
         });
+        commands.serve(Arc::clone(&services));
         Self {
             harness,
             console,
-            administrators,
+            services,
             rooms,
         }
     }
@@ -85,26 +53,12 @@ impl Fixture {
         let client = self.harness.client(full).await;
         let local = Actor::Local { user: "root".into() };
         let address = client.session.account.jid.as_str();
-        self.administrators.grant(&local, address, &Role::Owner).await.unwrap();
+        self.services
+            .call(&local, testkit_ops::grant(address, &Role::Owner))
+            .await
+            .unwrap();
         client
     }
-}
-
-/// The properties with lists of domains.
-fn catalogue() -> Catalogue {
-    let any = Check {
-        allowed: StaticText("anything"),
-        is_allowed: |_| true,
-    };
-    let list = |name| Definition {
-        name,
-        doc: StaticText("Domains."),
-        kind: Kind::List(any),
-        default: Value::List(Vec::new()),
-        applies: Applies::Live,
-        is_secret: false,
-    };
-    Catalogue::new(vec![list("s2s.allowed"), list("s2s.blocked")])
 }
 
 /// Node of a command of XEP-0133.

@@ -71,8 +71,8 @@ async fn an_administrator_invites_a_new_user_by_name() {
     let mut reader = fixture.harness.client("reader@localhost/desk").await;
     let local = ops::Actor::Local { user: "root".into() };
     fixture
-        .administrators
-        .grant(&local, "reader@localhost", &Role::ReadOnly)
+        .services
+        .call(&local, testkit_ops::grant("reader@localhost", &Role::ReadOnly))
         .await
         .unwrap();
     let form = links(&execute(&mut reader, "invite", ">").await);

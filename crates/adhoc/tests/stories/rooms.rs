@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use ops::{Occupancy, RoomAnswer, RoomControl, RoomFuture};
+use ops::rooms::{Occupancy, RoomAnswer, RoomControl, RoomFuture};
 use parking_lot::Mutex;
 use protocol::{Element, IqType, Jid, xep::data_forms::Form};
 use storage::{LogId, RoomConfig};
@@ -12,9 +12,8 @@ use crate::fixture::{Fixture, admin, asked, expect_completed, run_node};
 
 const HOST: Option<&str> = Some("localhost");
 
-/// Records what the rooms are asked for.
-#[derive(Default)]
-pub(crate) struct RecordedRooms(Mutex<Vec<String>>);
+/// Records what the rooms are asked for, and stores new rooms.
+pub(crate) struct RecordedRooms(pub(crate) Mutex<Vec<String>>, pub(crate) storage::Storage);
 
 impl RoomControl for RecordedRooms {
     fn domain(&self, host: &str) -> Option<String> {
@@ -34,7 +33,12 @@ impl RoomControl for RecordedRooms {
             .filter(|setting| !setting.starts_with("FORM_TYPE"))
             .collect();
         self.0.lock().push(format!("{room} {owner} {}", settings.join(" ")));
-        Box::pin(ready(Ok(())))
+        Box::pin(async {
+            let host = self.1.hosts().find("localhost").await?.unwrap();
+            let (name, config) = (room.local().unwrap(), RoomConfig::default());
+            self.1.rooms().create(host, name, owner.as_str(), &config).await?;
+            Ok(())
+        })
     }
 
     fn forget_messages<'a>(&'a self, _room: &'a Jid, _before: LogId) -> RoomAnswer<'a, ()> {
@@ -77,15 +81,12 @@ async fn an_administrator_creates_a_room_and_deletes_it() {
     assert_eq!(*fixture.rooms.0.lock(), [expected]);
 
     let delete = "urn:hearth:commands#delete-room";
-    let fields = [("room", "garden@conference.localhost"), ("reason", "It rains")];
-    let unknown = done(&mut chief, delete, &fields).await.to_xml();
-    assert!(unknown.contains("there is no chat room garden@"), "{unknown}");
-    let storage = fixture.harness.router.storage();
-    let host = storage.hosts().find("localhost").await.unwrap().unwrap();
-    let config = RoomConfig::default();
-    let created = storage.rooms().create(host, "garden", "chief@localhost", &config);
-    created.await.unwrap().unwrap();
-    expect_completed(&done(&mut chief, delete, &fields).await);
+    let fields = |room| [("room", room), ("reason", "It rains")];
+    let unknown = done(&mut chief, delete, &fields("yard@conference.localhost"))
+        .await
+        .to_xml();
+    assert!(unknown.contains("there is no chat room yard@"), "{unknown}");
+    expect_completed(&done(&mut chief, delete, &fields("garden@conference.localhost")).await);
     let asked = fixture.rooms.0.lock().pop().unwrap();
     assert!(asked.contains("<destroy") && asked.contains("It rains"), "{asked}");
 }

@@ -1,6 +1,6 @@
 //! A password alone is not enough to administer the server from a chat client.
 
-use ops::{ConsoleSettings, SecondFactorRule};
+use ops::logins::{ConsoleSettings, SecondFactorRule};
 use protocol::{Element, sasl::scram::Hash};
 use testkit::test_router::Client;
 
@@ -17,8 +17,10 @@ impl Fixture {
             self.harness.router.storage().second_factors(),
             client.session.account.id,
         );
-        assert!(factors.begin(account, &SECRET).await.unwrap());
-        assert!(factors.confirm(account, &SECRET, 0, &[]).await.unwrap());
+        let context = format!("second factor {}", account.get());
+        let sealed = self.services.sealing.seal(&context, &SECRET).await.unwrap();
+        assert!(factors.begin(account, &sealed).await.unwrap());
+        assert!(factors.confirm(account, &sealed, 0, &[]).await.unwrap());
     }
 
     /// The code of the present time step, or of one next to it. Each code works once.

@@ -16,7 +16,7 @@
 //! carry the [token](Claim::token). Standalone servers know nothing of each other, and each has owners of its own. If
 //! they join with the same key, the first one to publish its claim keeps it.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::marker::PhantomData;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -45,6 +45,8 @@ pub(super) const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 /// Decides which node owns a key.
 pub struct Placement<K> {
     claims: Arc<Claims>,
+    /// Claims of [`Self::owner_or_claim`].
+    kept: Mutex<HashMap<Bytes, Claim>>,
     key: PhantomData<fn(K)>,
 }
 
@@ -108,6 +110,7 @@ impl<K: Serialize> Placement<K> {
         tokio::spawn(clean_up(Arc::downgrade(&claims)));
         Self {
             claims,
+            kept: Mutex::default(),
             key: PhantomData,
         }
     }
@@ -119,6 +122,25 @@ impl<K: Serialize> Placement<K> {
     /// a minute, or by the next claim of this node.
     pub async fn claim(&self, key: &K) -> Result<Placed, ProposeError> {
         claim(Arc::clone(&self.claims), bytes(key)).await
+    }
+
+    /// Returns the other node that has a key; `None` if this one has it. If none has it, this node claims it, and keeps it as long as it can. For few
+    /// keys that are always needed.
+    ///
+    /// # Errors
+    /// As [`Self::claim`].
+    pub async fn owner_or_claim(&self, key: &K) -> Result<Option<NodeId>, ProposeError> {
+        let name = bytes(key);
+        self.kept.lock().retain(|_, claim| claim.is_valid());
+        if let Some((Some(other), _)) = self.claims.owner(&name) {
+            return Ok(Some(other));
+        }
+        match claim(Arc::clone(&self.claims), name.clone()).await? {
+            Placed::There(other) => return Ok(Some(other)),
+            Placed::Here(claim) => drop(self.kept.lock().insert(name, claim)),
+            Placed::AlreadyHere => {}
+        }
+        Ok(None)
     }
 
     /// Returns the node that has a key, as known to this node; it may be this one. A standalone server has the id 0.

@@ -23,6 +23,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 
 use futures_util::future::BoxFuture;
+use setting::{Check, Choice, Properties, StaticText};
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
@@ -54,36 +55,46 @@ pub enum Method {
     Dns,
 }
 
-/// Settings for discovery.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Settings {
-    /// Method.
-    pub method: Method,
-    /// Multicast group and port of the beacons.
-    pub multicast: SocketAddrV4,
-    /// Address of the interface that sends and receives beacons; 0.0.0.0: chosen by the system.
-    pub multicast_interface: Ipv4Addr,
-    /// Multicast TTL: number of routers that a beacon may pass.
-    pub multicast_hops: u8,
-    /// For `static`: a list of `host` or `host:port`. Without a port the first [`HostPorts::PORTS_TRIED`] ports are
-    /// tried.
-    pub hosts: Vec<String>,
-    /// For `dns`: `_service._tcp.domain` for SRV records; `host` or `host:port` for address records.
-    pub dns_name: String,
+impl Choice for Method {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Database, "database", StaticText("By the database")),
+        (Self::Multicast, "multicast", StaticText("By multicast")),
+        (Self::Static, "static", StaticText("By a list of addresses")),
+        (Self::Dns, "dns", StaticText("By a DNS name")),
+    ];
 }
 
-impl Default for Settings {
-    fn default() -> Self {
-        Self {
-            method: Method::default(),
-            multicast: SocketAddrV4::new(Ipv4Addr::new(224, 2, 2, 3), 54_327),
-            multicast_interface: Ipv4Addr::UNSPECIFIED,
-            // The same as Hazelcast: reaches a site, not the whole Internet.
-            multicast_hops: 32,
-            hosts: Vec::new(),
-            dns_name: String::new(),
-        }
-    }
+/// Settings for discovery.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct Settings {
+    /// How servers find each other: by the database that they share, by multicast in the local network, by a list of
+    /// addresses, or by a DNS name. Replaces the choice between multicast and tcp-ip in hazelcast-local-config.xml.
+    #[property("cluster.discovery", "How servers find each other", restart)]
+    pub method: Method,
+    /// Addresses of the other servers, for static discovery: host or host:port; without a port, 5701 to 5703 are tried.
+    /// Replaces Hazelcast's tcp-ip members.
+    #[property("cluster.discovery.static", "Addresses of the other servers", list = PLACES, restart)]
+    pub hosts: Vec<String>,
+    /// The name for discovery by DNS: _service._tcp.domain for SRV records, else host or host:port for addresses, as a
+    /// headless service of Kubernetes has them. Replaces Hazelcast's service-dns.
+    #[property("cluster.discovery.dns", "DNS name of the servers", text = NAME, restart)]
+    pub dns_name: String,
+    /// Group and port of multicast discovery. Replaces Hazelcast's multicast-group and multicast-port.
+    #[property("cluster.discovery.multicast_address", "Multicast group and port", text = GROUP, restart)]
+    #[default(SocketAddrV4::new(Ipv4Addr::new(224, 2, 2, 3), 54_327))]
+    pub multicast: SocketAddrV4,
+    /// This machine's address in the network for multicast; 0.0.0.0 leaves the choice to the system. Machines differ:
+    /// set it with --node. Replaces Hazelcast's interfaces.
+    #[property(
+        "cluster.discovery.multicast_interface", "This machine’s address for multicast", text = INTERFACE, restart
+    )]
+    #[default(Ipv4Addr::UNSPECIFIED)]
+    pub multicast_interface: Ipv4Addr,
+    /// How many routers multicast may pass; 0 stays on this machine. Replaces Hazelcast's multicast-time-to-live.
+    #[property("cluster.discovery.multicast_hops", "Routers that multicast may pass", range = 0..=255, restart)]
+    // The same as Hazelcast: reaches a site, not the whole Internet.
+    #[default(32)]
+    pub multicast_hops: u8,
 }
 
 /// Error when discovery is started.
@@ -191,6 +202,26 @@ impl CandidateSender {
         });
     }
 }
+
+const GROUP: Check = Check {
+    allowed: StaticText("IPv4 multicast groups with a port, as \"224.2.2.3:54327\""),
+    is_allowed: |text| {
+        let group = text.parse::<SocketAddrV4>();
+        group.is_ok_and(|group| group.ip().is_multicast() && group.port() != 0)
+    },
+};
+const INTERFACE: Check = Check {
+    allowed: StaticText("IPv4 addresses of this machine, and 0.0.0.0"),
+    is_allowed: |text| text.parse::<Ipv4Addr>().is_ok_and(|address| !address.is_multicast()),
+};
+const NAME: Check = Check {
+    allowed: StaticText("DNS names, as \"_hearth._tcp.example.org\" or \"hearth-nodes:5701\""),
+    is_allowed: |text| text.is_empty() || text.parse::<HostPorts>().is_ok(),
+};
+const PLACES: Check = Check {
+    allowed: StaticText("hosts, as \"chat2.example\", \"10.0.0.2\" or \"10.0.0.2:5701\""),
+    is_allowed: |text| text.parse::<HostPorts>().is_ok(),
+};
 
 #[cfg(test)]
 mod tests {

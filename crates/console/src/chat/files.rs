@@ -7,7 +7,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use ops::ChatPage;
+use ops::chat_page::ChatPage;
 use serde_json::Value;
 use tokio::fs;
 

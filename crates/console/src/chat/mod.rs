@@ -22,7 +22,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use ops::ChatPage;
+use ops::chat_page::ChatPage;
 
 use crate::{
     Channel, assets,

@@ -14,7 +14,12 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use ops::{ChatPage, InvitationInfo, InvitationKind, Invitations, OpenInvitation, OpsError, Password};
+use ops::{
+    OpsError,
+    accounts::Password,
+    chat_page::ChatPage,
+    invitations::{Invitation, InvitationFor, Invitations, OpenInvitation},
+};
 use tokio_util::task::TaskTracker;
 
 use crate::{
@@ -188,8 +193,8 @@ impl InvitePages {
             return show(&invitation, device, name, wrong);
         }
         let password = Password::new(form.raw("password").to_owned());
-        let (done, heading, contact) = match invitation.info.kind {
-            InvitationKind::Password => {
+        let (done, heading, contact) = match invitation.info.purpose {
+            InvitationFor::Password => {
                 let done = self.invitations.set_password(token, &password).await;
                 (
                     done.map(|address| (address, false)),
@@ -197,7 +202,7 @@ impl InvitePages {
                     None,
                 )
             }
-            InvitationKind::Account | InvitationKind::Contact => {
+            InvitationFor::Account | InvitationFor::Contact => {
                 let done = self.invitations.register(token, &name, &password, client).await;
                 (done, t("Your account is ready"), invitation.info.account.as_deref())
             }
@@ -282,9 +287,9 @@ fn show(invitation: &OpenInvitation, device: Device, name: String, wrong: Wrong)
     (status, page).into_response()
 }
 
-fn heading(info: &InvitationInfo) -> String {
-    match (info.kind, &info.account) {
-        (InvitationKind::Password, account) => t1("New password for {0}", account.as_deref().unwrap_or_default()),
+fn heading(info: &Invitation) -> String {
+    match (info.purpose, &info.account) {
+        (InvitationFor::Password, account) => t1("New password for {0}", account.as_deref().unwrap_or_default()),
         (_, Some(account)) => t1("{0} invites you to chat", account),
         (_, None) => t1("Chat on {0}", &info.host),
     }

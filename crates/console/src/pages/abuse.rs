@@ -1,19 +1,21 @@
 //! `/abuse`: domains and accounts that write to strangers or hit limits, each with a button that stops it.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, SenderInfo, SenderKind, SenderList};
+use ops::{
+    Operation as _,
+    abuse::{ListSenders, Sender, SenderList},
+};
 
 use crate::{
     error_page::rendered,
     frame::Frame,
     language::{filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/abuse", Needs::Login, page)]
+    vec![Route::get("/abuse", ListSenders::NEEDS, page)]
 }
 
 #[derive(Template)]
@@ -23,16 +25,12 @@ struct Page {
     list: SenderList,
 }
 
-async fn page(request: PageRequest) -> Response {
-    match request.services().senders.list(request.actor()).await {
-        Ok(list) => rendered(&Page {
-            frame: request.frame(t("Abuse")).await,
-            list,
-        }),
-        Err(error) => request.refuse(&error).await,
-    }
+async fn page(request: PageRequest) -> Answer {
+    let list = request.call(ListSenders {}).await?;
+    let frame = request.frame(t("Abuse")).await;
+    Ok(rendered(&Page { frame, list }))
 }
 
-fn warning(sender: &SenderInfo) -> Option<String> {
-    sender.warning().map(translate_message)
+fn warning(sender: &Sender) -> Option<String> {
+    sender.warning.as_ref().map(translate_message)
 }

@@ -1,12 +1,18 @@
 //! `/accounts/{address}`: an account, with its lock, password, sessions and groups.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
-};
+use axum::{http::StatusCode, response::IntoResponse};
+use jiff::{SignedDuration, Timestamp};
 use ops::{
-    AccountInfo, DeviceInfo, FailedLoginInfo, Lock, Needs, OpsError, OriginInfo, Role, SessionFilter, SessionOn,
+    Operation as _, OpsError, Role,
+    access::ShowRole,
+    accounts::{
+        Account, DeleteAccount, Device, DeviceList, ListDevices, LockAccount, Locked, RevokeDevice, SetPassword,
+        ShowAccount, UnlockAccount,
+    },
+    groups::ListGroupsOfAccount,
+    hosts::ListDomains,
+    sessions::{FilterSessions, Session, SessionFilter},
 };
 
 use super::{account_nav::AccountNav, blocklist, new_password, roles};
@@ -16,19 +22,19 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}", Needs::Login, page),
-        Route::post("/accounts/{address}/password", Needs::Change, set_password).with_reauth(),
-        Route::post("/accounts/{address}/lock", Needs::Change, lock),
-        Route::post("/accounts/{address}/unlock", Needs::Change, unlock),
-        Route::post("/accounts/{address}/devices/revoke", Needs::Change, revoke_device),
-        Route::get("/accounts/{address}/delete", Needs::Change, ask_to_delete),
-        Route::post("/accounts/{address}/delete", Needs::Change, delete).with_reauth(),
+        Route::get("/accounts/{address}", ShowAccount::NEEDS, page),
+        Route::post("/accounts/{address}/password", SetPassword::NEEDS, set_password).with_reauth(),
+        Route::post("/accounts/{address}/lock", LockAccount::NEEDS, lock),
+        Route::post("/accounts/{address}/unlock", UnlockAccount::NEEDS, unlock),
+        Route::post("/accounts/{address}/devices/revoke", RevokeDevice::NEEDS, revoke_device),
+        Route::get("/accounts/{address}/delete", DeleteAccount::NEEDS, ask_to_delete),
+        Route::post("/accounts/{address}/delete", DeleteAccount::NEEDS, delete).with_reauth(),
     ]
 }
 
@@ -36,20 +42,18 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "account.html")]
 struct Page {
     frame: Frame,
-    account: AccountInfo,
+    account: Account,
     nav: AccountNav,
     path: String,
-    /// Last login or logout, in microseconds since 1970.
-    last_activity: Option<i64>,
+    /// Last login or logout.
+    last_activity: Option<Timestamp>,
     role: Option<Role>,
     /// Roles that an owner can grant.
     roles: Vec<Choice>,
     groups: Vec<String>,
-    failed_login: Option<FailedLoginInfo>,
-    origin: Option<OriginInfo>,
-    sessions: Vec<SessionOn>,
+    sessions: Vec<Session>,
     silent: usize,
-    devices: Vec<DeviceInfo>,
+    devices: Vec<Device>,
     password_error: Option<String>,
     error: Option<String>,
 }
@@ -58,7 +62,7 @@ struct Page {
 #[template(path = "account_delete.html")]
 struct DeletePage {
     frame: Frame,
-    account: AccountInfo,
+    account: Account,
     path: String,
     error: Option<String>,
 }
@@ -86,19 +90,20 @@ enum FormError {
     Failed(OpsError),
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn set_password(request: PageRequest) -> Response {
+async fn set_password(request: PageRequest) -> Answer {
     let Some(password) = new_password::read(&request.form) else {
         let differ = FormError::Password(t("the two passwords differ").to_owned());
         return show(&request, Some(differ)).await;
     };
     let changed = request
-        .services()
-        .accounts
-        .set_password(request.actor(), jid(&request), &password)
+        .call(SetPassword {
+            jid: jid(&request).to_owned(),
+            password: password.clone(),
+        })
         .await;
     match changed {
         Ok(_) => {
@@ -112,7 +117,7 @@ async fn set_password(request: PageRequest) -> Response {
     }
 }
 
-async fn lock(request: PageRequest) -> Response {
+async fn lock(request: PageRequest) -> Answer {
     let duration = request.form.raw("until");
     let hours = LOCKS
         .iter()
@@ -120,75 +125,81 @@ async fn lock(request: PageRequest) -> Response {
         .and_then(|(_, hours)| *hours);
     let mut reason = request.form.get("reason");
     reason.truncate(reason.floor_char_boundary(REASON_MAX));
-    let lock = Lock {
+    let lock = LockAccount {
+        jid: jid(&request).to_owned(),
         reason: Some(reason).filter(|reason| !reason.is_empty()),
-        until: hours.and_then(format::in_hours),
+        until: hours.map(|hours| Timestamp::now() + SignedDuration::from_hours(hours)),
+        remove_waiting: request.form.raw("remove_waiting") == "yes",
     };
-    if request.form.raw("remove_waiting") == "yes" {
-        return stop(&request, &lock).await;
-    }
-    let locked = request
-        .services()
-        .accounts
-        .lock(request.actor(), jid(&request), &lock)
+    let locked = request.call(lock).await;
+    let Ok(Locked {
+        removed: Some(removed), ..
+    }) = locked
+    else {
+        return after(
+            &request,
+            locked.map(drop),
+            Label("The account is locked; its sessions end."),
+        )
         .await;
-    after(
-        &request,
-        locked.map(|_| ()),
-        Label("The account is locked; its sessions end."),
-    )
-    .await
+    };
+    let mut sentences = vec![t1("{0} is stopped.", jid(&request))];
+    let counts = [
+        removed.messages,
+        removed.held_messages,
+        removed.contact_requests,
+        removed.subscriptions,
+        0,
+    ];
+    sentences.extend(blocklist::removal(counts, removed.is_finished));
+    Ok(request.done_saying(blocklist::source(&request).unwrap_or("/abuse"), &sentences.join(" ")))
 }
 
-/// Locks the account of a spammer, and removes what it has left.
-async fn stop(request: &PageRequest, lock: &Lock) -> Response {
-    let jid = jid(request);
-    match request.services().accounts.stop(request.actor(), jid, lock).await {
-        Ok(stopped) => {
-            let mut sentences = vec![t1("{0} is stopped.", jid)];
-            sentences.extend(blocklist::removal(stopped.removed, stopped.is_finished));
-            request.done_saying(blocklist::source(request).unwrap_or("/abuse"), &sentences.join(" "))
-        }
-        Err(error) => show(request, Some(FormError::Failed(error))).await,
-    }
-}
-
-async fn unlock(request: PageRequest) -> Response {
-    let unlocked = request.services().accounts.unlock(request.actor(), jid(&request)).await;
+async fn unlock(request: PageRequest) -> Answer {
+    let unlocked = request
+        .call(UnlockAccount {
+            jid: jid(&request).to_owned(),
+        })
+        .await;
     after(&request, unlocked, Label("The account is unlocked.")).await
 }
 
-async fn revoke_device(request: PageRequest) -> Response {
-    let accounts = &request.services().accounts;
-    let revoked = match request.form.raw("id").parse() {
-        Ok(id) => accounts.revoke_device(request.actor(), jid(&request), id).await,
+async fn revoke_device(request: PageRequest) -> Answer {
+    let revoked = match request.form.raw("id").parse::<i64>() {
+        Ok(id) => request
+            .call(RevokeDevice {
+                jid: jid(&request).to_owned(),
+                device: id.to_string(),
+            })
+            .await
+            .map(|it| it.knows_password),
         Err(_) => Err(OpsError::NoDevice),
     };
     let notice = match revoked {
         Ok(true) => Label("The device was logged out. It knows the password: set a new one to keep it out."),
         _ => Label("The device was logged out."),
     };
-    after(&request, revoked.map(|_| ()), notice).await
+    after(&request, revoked.map(drop), notice).await
 }
 
-async fn ask_to_delete(request: PageRequest) -> Response {
+async fn ask_to_delete(request: PageRequest) -> Answer {
     show_delete(&request, None, StatusCode::OK).await
 }
 
 /// Deletes the account, if its address was typed to confirm.
-async fn delete(request: PageRequest) -> Response {
+async fn delete(request: PageRequest) -> Answer {
     let jid = jid(&request);
     if request.form.get("confirm") != jid {
         let why = t1("type {0} to confirm", jid);
         return show_delete(&request, Some(why), StatusCode::UNPROCESSABLE_ENTITY).await;
     }
-    match request.services().accounts.delete(request.actor(), jid).await {
+    match request.call(DeleteAccount { jid: jid.to_owned() }).await {
         Ok(_) => {
             let host = jid.rsplit('@').next().unwrap_or_default();
-            request.done(
+            Ok(request.done(
                 &address("/accounts", &[("host", host)]),
                 Label("The account was deleted."),
-            )
+            ))
         }
         Err(error) => show_delete(&request, Some(translate_message(&error)), error_page::status(&error)).await,
     }
@@ -198,31 +209,32 @@ fn jid(request: &PageRequest) -> &str {
     request.param("address")
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
+async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
     match result {
-        Ok(()) => request.done(&path(jid(request)), notice),
+        Ok(()) => Ok(request.done(&path(jid(request)), notice)),
         Err(error) => show(request, Some(FormError::Failed(error))).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
-    let account = match request.services().accounts.get(request.actor(), jid(request)).await {
-        Ok(account) => account,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let (accounts, actor) = (&request.services().accounts, request.actor());
+async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
+    let account = request
+        .call(ShowAccount {
+            jid: jid(request).to_owned(),
+        })
+        .await?;
     let facts = tokio::try_join!(
-        accounts.groups_of(actor, &account.jid),
-        accounts.last_failed_login(actor, &account.jid),
-        accounts.devices(actor, &account.jid),
-        request.services().administrators.role(actor, &account.jid),
-        accounts.hosts(actor),
-        accounts.origin(actor, &account.jid),
+        request.call(ListGroupsOfAccount {
+            jid: account.jid.clone()
+        }),
+        request.call(ListDevices {
+            jid: account.jid.clone()
+        }),
+        request.call(ShowRole {
+            jid: account.jid.clone()
+        }),
+        request.call(ListDomains),
     );
-    let (groups, failed_login, devices, role, hosts, origin) = match facts {
-        Ok(facts) => facts,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let (groups, DeviceList { devices }, role, hosts) = facts?;
     let (mut password_error, mut error, mut status) = (None, None, StatusCode::OK);
     match wrong {
         None => {}
@@ -241,8 +253,15 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
         limit: SESSIONS,
         ..SessionFilter::default()
     };
-    let mut found = request.services().sessions.everywhere(request.actor(), &filter).await;
-    found.sessions.retain(|on| on.session.jid.starts_with(&filter.text));
+    let mut found = request
+        .call(FilterSessions {
+            node: None,
+            filter: filter.clone(),
+        })
+        .await?;
+    found
+        .sessions
+        .retain(|session| session.info.jid.starts_with(&filter.text));
     let page = Page {
         frame: request.frame(&account.jid).await,
         nav: AccountNav::of(&account, ""),
@@ -251,8 +270,6 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
         roles: roles::choices(&hosts, role.as_ref()),
         role,
         groups,
-        failed_login,
-        origin,
         account,
         sessions: found.sessions,
         silent: found.silent.len(),
@@ -260,21 +277,22 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
         password_error,
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
-async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Response {
-    let account = match request.services().accounts.get(request.actor(), jid(request)).await {
-        Ok(account) => account,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Answer {
+    let account = request
+        .call(ShowAccount {
+            jid: jid(request).to_owned(),
+        })
+        .await?;
     let page = DeletePage {
         frame: request.frame(t("Delete an account")).await,
         path: path(&account.jid),
         account,
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 #[cfg(test)]

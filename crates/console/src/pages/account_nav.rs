@@ -1,7 +1,9 @@
 //! Navigation between the pages of one account.
 
-use axum::response::Response;
-use ops::AccountInfo;
+use ops::{
+    OpsError,
+    accounts::{Account, ShowAccount},
+};
 
 use super::account::path;
 use crate::{language::Label, page_request::PageRequest};
@@ -30,7 +32,7 @@ const PAGES: [(&str, Label); 8] = [
 
 impl AccountNav {
     /// Navigation for this account.
-    pub(crate) fn of(account: &AccountInfo, here: &'static str) -> Self {
+    pub(crate) fn of(account: &Account, here: &'static str) -> Self {
         Self {
             path: path(&account.jid),
             jid: account.jid.clone(),
@@ -39,16 +41,9 @@ impl AccountNav {
     }
 
     /// Finds the account in the request's path.
-    pub(crate) async fn find(request: &PageRequest, here: &'static str) -> Result<Self, Response> {
-        match request
-            .services()
-            .accounts
-            .get(request.actor(), request.param("address"))
-            .await
-        {
-            Ok(account) => Ok(Self::of(&account, here)),
-            Err(error) => Err(request.refuse(&error).await),
-        }
+    pub(crate) async fn find(request: &PageRequest, here: &'static str) -> Result<Self, OpsError> {
+        let jid = request.param("address").to_owned();
+        Ok(Self::of(&request.call(ShowAccount { jid }).await?, here))
     }
 
     /// The account's host.

@@ -1,11 +1,15 @@
 //! `/accounts`: the accounts of a host, and the form for a new one.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    accounts::{
+        Account, AccountOrder, AccountPage, AddAccount, CheckNewAccount, CountAccounts, FindAccounts, ListAccounts,
+        ListRegistrations, Password,
+    },
+    hosts::ListDomains,
 };
-use ops::{AccountInfo, AccountSearch, Needs, OpsError, Order, Page as Wanted};
 
 use super::new_password;
 use crate::{
@@ -14,16 +18,16 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts", Needs::Login, page),
-        Route::get("/accounts/new", Needs::Change, new),
-        Route::post("/accounts/new", Needs::Change, add),
+        Route::get("/accounts", ListAccounts::NEEDS, page),
+        Route::get("/accounts/new", AddAccount::NEEDS, new),
+        Route::post("/accounts/new", AddAccount::NEEDS, add),
     ]
 }
 
@@ -47,7 +51,7 @@ struct ListQuery {
     /// Empty: all hosts.
     host: String,
     order: &'static str,
-    by: Order,
+    by: AccountOrder,
     is_descending: bool,
     /// Cursor, or the number of accounts on the previous pages of a search.
     after: String,
@@ -55,7 +59,7 @@ struct ListQuery {
 
 /// A page of accounts.
 struct List {
-    accounts: Vec<AccountInfo>,
+    accounts: Vec<Account>,
     /// Number of accounts on all pages.
     count: u64,
     /// Whether more accounts match than a search finds.
@@ -88,39 +92,30 @@ struct NewPage {
 
 /// Accounts per page.
 const PAGE: u32 = 50;
-const ORDERS: [(&str, Order, Label); 3] = [
-    ("name", Order::Name, Label("Account")),
-    ("made", Order::Made, Label("Created")),
-    ("login", Order::LastLogin, Label("Last login")),
+const ORDERS: [(&str, AccountOrder, Label); 3] = [
+    ("name", AccountOrder::Name, Label("Account")),
+    ("made", AccountOrder::Created, Label("Created")),
+    ("login", AccountOrder::LastLogin, Label("Last login")),
 ];
 
-async fn page(request: PageRequest) -> Response {
-    let hosts = match request.services().accounts.hosts(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn page(request: PageRequest) -> Answer {
+    let hosts = request.call(ListDomains).await?;
     let params = ListQuery::of(&request, &hosts);
     let found = if params.is_search() {
         params.search(&request).await
     } else {
         params.list(&request).await
     };
-    let list = match found {
-        Ok(list) => list,
-        Err(error) => return request.refuse(&error).await,
+    let list = found?;
+    let waiting = ListRegistrations {
+        waiting: true,
+        page: ops::Page::first(1),
+        ..ListRegistrations::default()
     };
-    let waiting = ops::RegistrationPage {
-        is_waiting: true,
-        ..ops::RegistrationPage::default()
-    };
-    let waiting = request
-        .services()
-        .accounts
-        .registrations(request.actor(), waiting)
-        .await;
-    rendered(&Page {
+    let waiting = request.call(waiting).await;
+    Ok(rendered(&Page {
         frame: request.frame(t("Accounts")).await,
-        has_waiting: waiting.is_ok_and(|(found, _)| !found.is_empty()),
+        has_waiting: waiting.is_ok_and(|found| !found.registrations.is_empty()),
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
         paging: Paging::new(&params.after, list.next.as_deref(), |after| {
             params.url(params.order, params.is_descending, after)
@@ -128,7 +123,7 @@ async fn page(request: PageRequest) -> Response {
         hosts,
         params,
         list,
-    })
+    }))
 }
 
 impl ListQuery {
@@ -157,41 +152,38 @@ impl ListQuery {
     }
 
     async fn list(&self, request: &PageRequest) -> Result<List, OpsError> {
-        let page = Wanted {
+        let list = ListAccounts {
             host: Some(self.host.clone()),
             prefix: String::new(),
-            after: self.after.clone(),
             order: self.by,
-            is_descending: self.is_descending,
-            limit: PAGE,
+            descending: self.is_descending,
+            page: request.page("after", PAGE),
         };
-        let accounts = &request.services().accounts;
-        let (found, next) = accounts.list_on(request.actor(), &page).await?;
+        let AccountPage { accounts, next } = request.call(list).await?;
+        let count = request
+            .call(CountAccounts {
+                host: self.host.clone(),
+            })
+            .await?;
         Ok(List {
-            accounts: found,
-            count: accounts.count(request.actor(), &self.host).await?,
+            accounts,
+            count,
             is_cut: false,
             next,
         })
     }
 
     async fn search(&self, request: &PageRequest) -> Result<List, OpsError> {
-        let skip = match self.after.as_str() {
-            "" => 0,
-            text => text.parse().map_err(|_| OpsError::BadCursor)?,
-        };
-        let search = AccountSearch {
+        let search = FindAccounts {
             text: self.text.clone(),
             host: Some(self.host.clone()).filter(|host| !host.is_empty()),
             order: self.by,
-            is_descending: self.is_descending,
-            skip,
-            limit: PAGE as usize,
+            descending: self.is_descending,
+            page: request.page("after", PAGE),
         };
-        let found = request.services().accounts.search(request.actor(), &search).await?;
-        let end = skip.saturating_add(found.accounts.len());
+        let found = request.call(search).await?;
         Ok(List {
-            next: (end < found.total).then(|| end.to_string()),
+            next: found.next,
             count: found.total as u64,
             is_cut: found.is_cut,
             accounts: found.accounts,
@@ -209,7 +201,7 @@ impl ListQuery {
         address("/accounts", &fields)
     }
 
-    fn column(&self, (name, _, label): (&'static str, Order, Label)) -> Column {
+    fn column(&self, (name, _, label): (&'static str, AccountOrder, Label)) -> Column {
         let is_this = name == self.order;
         Column {
             label,
@@ -229,42 +221,52 @@ pub(super) fn aria_sort(is_this: bool, is_descending: bool) -> &'static str {
 }
 
 /// The form for a new account.
-async fn new(request: PageRequest) -> Response {
-    show_new(&request, NewAccountErrors::default()).await
+async fn new(request: PageRequest) -> Answer {
+    show_new(&request, FormErrors::default()).await
 }
 
 /// Creates the account.
-async fn add(request: PageRequest) -> Response {
-    let (form, actor) = (&request.form, request.actor());
+async fn add(request: PageRequest) -> Answer {
+    let form = &request.form;
     let jid = format!("{}@{}", form.get("name"), form.get("host"));
-    let is_allowed = !form.raw("lookalike").is_empty();
-    let accounts = request.services().accounts.allowing_lookalikes(is_allowed);
+    let allow_lookalike = !form.raw("lookalike").is_empty();
+    let check = |password| {
+        request.call(CheckNewAccount {
+            jid: jid.clone(),
+            password,
+            allow_lookalike,
+        })
+    };
     let Some(password) = new_password::read(form) else {
-        let name = accounts.check_new_name(actor, &jid).await;
-        let mut errors = NewAccountErrors::of(name.err());
+        let mut errors = FormErrors::of(check(Password::default()).await?.name);
         errors.password = Some(t("the two passwords differ").to_owned());
         return show_new(&request, errors).await;
     };
-    match accounts.add(actor, &jid, &password).await {
-        Ok(()) => new_password::done(&request, &jid, &password, Label("The account was created.")).await,
+    let account = AddAccount {
+        jid: jid.clone(),
+        password: password.clone(),
+        allow_lookalike,
+        is_administrator: false,
+    };
+    match request.call(account).await {
+        Ok(_) => new_password::done(&request, &jid, &password, Label("The account was created.")).await,
         Err(error) => {
             // If the name is wrong, the password was not checked yet.
-            let password = accounts.check_new_password(&jid, &password);
-            let errors = [Some(error), password.err()].into_iter().flatten();
-            show_new(&request, NewAccountErrors::of(errors)).await
+            let errors = [Some(error), check(password).await?.password].into_iter().flatten();
+            show_new(&request, FormErrors::of(errors)).await
         }
     }
 }
 
 /// Reasons why the account was not created, by the place on the page where they are shown.
 #[derive(Default)]
-struct NewAccountErrors {
+struct FormErrors {
     name: Option<OpsError>,
     password: Option<String>,
     other: Option<OpsError>,
 }
 
-impl NewAccountErrors {
+impl FormErrors {
     fn of(errors: impl IntoIterator<Item = OpsError>) -> Self {
         let mut sorted = Self::default();
         for error in errors {
@@ -291,11 +293,8 @@ impl NewAccountErrors {
     }
 }
 
-async fn show_new(request: &PageRequest, errors: NewAccountErrors) -> Response {
-    let hosts = match request.services().accounts.hosts(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show_new(request: &PageRequest, errors: FormErrors) -> Answer {
+    let hosts = request.call(ListDomains).await?;
     let (status, is_allowed) = (errors.status(), !request.form.raw("lookalike").is_empty());
     let page = NewPage {
         frame: request.frame(t("New account")).await,
@@ -308,5 +307,5 @@ async fn show_new(request: &PageRequest, errors: NewAccountErrors) -> Response {
         password_error: errors.password,
         error: errors.other.map(translate_message),
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

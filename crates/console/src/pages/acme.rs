@@ -1,8 +1,14 @@
 //! `/certificates/acme`: automatic certificates: settings, and the state of each host.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{AcmeState, AcmeStatus, AcmeUpdate, LETS_ENCRYPT, LETS_ENCRYPT_STAGING, Needs, OpsError, Password};
+use ops::{
+    Operation as _, OpsError,
+    accounts::Password,
+    certificates::{
+        AcmeOverview, AcmeState, AskAuthority, ChangeAcme, LETS_ENCRYPT, LETS_ENCRYPT_STAGING, OrderCertificate,
+        OrderedHost, ShowAcme,
+    },
+};
 
 use super::certificates::class;
 use crate::{
@@ -10,16 +16,16 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/certificates/acme", Needs::Server, page),
-        Route::post("/certificates/acme/on", Needs::Owner, turn_on),
-        Route::post("/certificates/acme/off", Needs::Owner, turn_off),
-        Route::post("/certificates/host/{host}/order", Needs::Owner, order),
+        Route::get("/certificates/acme", ShowAcme::NEEDS, page),
+        Route::post("/certificates/acme/on", ChangeAcme::NEEDS, turn_on),
+        Route::post("/certificates/acme/off", ChangeAcme::NEEDS, turn_off),
+        Route::post("/certificates/host/{host}/order", OrderCertificate::NEEDS, order),
     ]
 }
 
@@ -27,7 +33,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "acme.html")]
 struct Page {
     frame: Frame,
-    status: AcmeStatus,
+    status: AcmeOverview,
     rows: Vec<Row>,
     fields: Vec<Field>,
     /// The authority's terms, if they still need consent.
@@ -56,64 +62,61 @@ struct Field {
 
 const PAGE: &str = "/certificates/acme";
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Turns automatic certificates on. Without consent to the authority's terms, the page shows them.
-async fn turn_on(request: PageRequest) -> Response {
+async fn turn_on(request: PageRequest) -> Answer {
     let form = &request.form;
     let hosts = form.raw("hosts").split([',', ' ', '\r', '\n', '\t']);
-    let params = AcmeUpdate {
-        directory: Some(form.get("directory")),
+    let params = ChangeAcme {
+        enabled: true,
+        directory_url: Some(form.get("directory")),
         contact: Some(form.get("contact")),
-        hosts: Some(hosts.filter(|host| !host.is_empty()).map(str::to_owned).collect()),
-        binding_id: Some(form.get("eab_key_id")),
-        binding_secret: Some(form.get("eab_secret"))
+        wanted_hosts: Some(hosts.filter(|host| !host.is_empty()).map(str::to_owned).collect()),
+        eab_key_id: Some(form.get("eab_key_id")),
+        eab_secret: Some(form.get("eab_secret"))
             .filter(|secret| !secret.is_empty())
             .map(Password::new),
         agreed_terms: form.is_set("agreed").then(|| form.get("terms")),
     };
-    match request.services().acme.turn_on(request.actor(), params).await {
-        Ok(_) => request.done(
+    match request.call(params).await {
+        Ok(_) => Ok(request.done(
             PAGE,
             Label("Certificates are ordered automatically from now on. Their state is shown below."),
-        ),
+        )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn turn_off(request: PageRequest) -> Response {
-    match request.services().acme.turn_off(request.actor()).await {
-        Ok(_) => request.done(
+async fn turn_off(request: PageRequest) -> Answer {
+    match request.call(ChangeAcme::default()).await {
+        Ok(_) => Ok(request.done(
             PAGE,
             Label("Certificates are not ordered automatically any more. Existing ones stay."),
-        ),
+        )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn order(request: PageRequest) -> Response {
+async fn order(request: PageRequest) -> Answer {
     match request
-        .services()
-        .acme
-        .order_now(request.actor(), request.param("host"))
+        .call(OrderCertificate {
+            host: request.param("host").to_owned(),
+        })
         .await
     {
-        Ok(()) => request.done(
+        Ok(()) => Ok(request.done(
             PAGE,
             Label("The certificate is being ordered. Reload this page to see the progress."),
-        ),
+        )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let (acme, actor) = (&request.services().acme, request.actor());
-    let status = match acme.status(actor).await {
-        Ok(status) => status,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let status = request.call(ShowAcme {}).await?;
     let field_error = |field: &str| match &wrong {
         Some(OpsError::Certificate(refusal)) if refusal.field == field => Some(translate_message(&refusal.why)),
         _ => None,
@@ -127,7 +130,11 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
             secret.error = Some(t("enter it again: secrets are never shown").to_owned());
         }
         // The terms are read again, because the authority may have changed them.
-        let found = acme.requirements(actor, &request.form.get("directory")).await;
+        let found = request
+            .call(AskAuthority {
+                directory: request.form.get("directory"),
+            })
+            .await;
         terms = found.ok().map(|found| found.terms);
     }
     let is_shown_at_field = terms_error.is_some() || fields.iter().any(|field| field.error.is_some());
@@ -143,11 +150,11 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         production: LETS_ENCRYPT,
         staging: LETS_ENCRYPT_STAGING,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }
 
-fn rows(status: &AcmeStatus) -> Vec<Row> {
-    let row = |host: &ops::AcmeHost| {
+fn rows(status: &AcmeOverview) -> Vec<Row> {
+    let row = |host: &OrderedHost| {
         let (severity, text) = host.describe(&|at| format::time(&at));
         Row {
             host: host.host.clone(),
@@ -162,7 +169,7 @@ fn rows(status: &AcmeStatus) -> Vec<Row> {
     status.hosts.iter().map(row).collect()
 }
 
-fn fields(request: &PageRequest, status: &AcmeStatus, error: impl Fn(&str) -> Option<String>) -> Vec<Field> {
+fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> Option<String>) -> Vec<Field> {
     let is_sent = request.form.sent("directory").is_some();
     let field = |name: &'static str, label: Label, hint: Label, kind: &'static str, held: &str| Field {
         name,
@@ -182,7 +189,7 @@ fn fields(request: &PageRequest, status: &AcmeStatus, error: impl Fn(&str) -> Op
             Label("Directory URL of the authority"),
             Label("The authority publishes it."),
             "url",
-            &status.directory,
+            &status.directory_url,
         ),
         field(
             "contact",
@@ -196,14 +203,14 @@ fn fields(request: &PageRequest, status: &AcmeStatus, error: impl Fn(&str) -> Op
             Label("Hosts"),
             Label("Separated by commas; empty: all hosts."),
             "text",
-            &status.wanted.join(", "),
+            &status.wanted_hosts.join(", "),
         ),
         field(
             "eab_key_id",
             Label("Key ID for external account binding (EAB)"),
             Label("Only for authorities that give you one. May be empty."),
             "text",
-            &status.binding_id,
+            &status.eab_key_id,
         ),
         field(
             "eab_secret",

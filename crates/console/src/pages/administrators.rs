@@ -5,7 +5,11 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use ops::{AdministratorInfo, Needs, OpsError};
+use ops::{
+    Operation as _, OpsError,
+    access::{Administrator, GrantRole, ListAdministrators, RemoveSecondFactor, RevokeRole, RoleName},
+    hosts::ListDomains,
+};
 
 use super::{account::path, roles};
 use crate::{
@@ -14,16 +18,21 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest, Refusal},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/administrators", Needs::Server, page),
-        Route::post("/administrators/grant", Needs::Owner, grant),
-        Route::post("/administrators/revoke", Needs::Owner, revoke),
-        Route::post("/administrators/second-factor", Needs::Owner, remove_second_factor).with_reauth(),
+        Route::get("/administrators", ListAdministrators::NEEDS, page),
+        Route::post("/administrators/grant", GrantRole::NEEDS, grant),
+        Route::post("/administrators/revoke", RevokeRole::NEEDS, revoke),
+        Route::post(
+            "/administrators/second-factor",
+            RemoveSecondFactor::NEEDS,
+            remove_second_factor,
+        )
+        .with_reauth(),
     ]
 }
 
@@ -31,7 +40,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "administrators.html")]
 struct Page {
     frame: Frame,
-    rows: Vec<AdministratorInfo>,
+    rows: Vec<Administrator>,
     roles: Vec<Choice>,
     address: String,
     /// Error about the address.
@@ -39,49 +48,48 @@ struct Page {
     error: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn grant(request: PageRequest) -> Response {
+async fn grant(request: PageRequest) -> Answer {
     let Some(role) = roles::read(&request.form) else {
-        return request
-            .refuse_with(StatusCode::BAD_REQUEST, t("There is no such role. Nothing was done."))
-            .await;
+        return Err(Refusal::new(
+            StatusCode::BAD_REQUEST,
+            t("There is no such role. Nothing was done."),
+        ));
     };
+    let (role, host) = RoleName::of(&role);
     let granted = request
-        .services()
-        .administrators
-        .grant(request.actor(), &request.form.get("address"), &role)
+        .call(GrantRole {
+            jid: request.form.get("address"),
+            role,
+            host,
+        })
         .await;
     match granted {
-        Ok(()) => done(&request, Label("The role was granted.")),
+        Ok(()) => Ok(done(&request, Label("The role was granted."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn revoke(request: PageRequest) -> Response {
+async fn revoke(request: PageRequest) -> Answer {
     let revoked = request
-        .services()
-        .administrators
-        .revoke(request.actor(), &request.form.get("address"))
+        .call(RevokeRole {
+            jid: request.form.get("address"),
+        })
         .await;
     match revoked {
-        Ok(()) => done(&request, Label("The role was revoked.")),
+        Ok(()) => Ok(done(&request, Label("The role was revoked."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
 /// Removes an administrator's second factor, for example after the loss of a phone.
-async fn remove_second_factor(request: PageRequest) -> Response {
+async fn remove_second_factor(request: PageRequest) -> Answer {
     let address = request.form.get("address");
-    match request
-        .services()
-        .second_factors
-        .remove(request.actor(), &address)
-        .await
-    {
-        Ok(()) => request.done("/administrators", Label("The second factor was removed.")),
+    match request.call(RemoveSecondFactor { jid: address.clone() }).await {
+        Ok(()) => Ok(request.done("/administrators", Label("The second factor was removed."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -96,15 +104,9 @@ fn done(request: &PageRequest, notice: Label) -> Response {
     request.done(&place, notice)
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let rows = match request.services().administrators.list(request.actor()).await {
-        Ok(rows) => rows,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let hosts = match request.services().accounts.hosts(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let rows = request.call(ListAdministrators {}).await?.administrators;
+    let hosts = request.call(ListDomains).await?;
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let (mut address_error, mut error) = (None, None);
     match wrong {
@@ -121,5 +123,5 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         address_error,
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

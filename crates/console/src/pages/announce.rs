@@ -3,23 +3,28 @@
 use askama::Template;
 use axum::{
     http::StatusCode,
-    response::{IntoResponse, Redirect, Response},
+    response::{IntoResponse, Redirect},
 };
-use ops::{ANNOUNCEMENT_CHARS_MAX, Announcement, Audience, Needs, NodeInfo, OpsError, Role};
+use ops::{
+    Operation as _, OpsError, Role,
+    cluster::Node,
+    hosts::ListDomains,
+    sessions::{ANNOUNCEMENT_CHARS_MAX, Announce},
+};
 
 use crate::{
     error_page::{self, rendered},
     fields::address,
     frame::Frame,
     language::{filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sessions/announce", Needs::Change, page),
-        Route::post("/sessions/announce", Needs::Change, announce),
+        Route::get("/sessions/announce", Announce::NEEDS, page),
+        Route::post("/sessions/announce", Announce::NEEDS, announce),
     ]
 }
 
@@ -51,58 +56,51 @@ struct Reached {
     silent: u64,
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Sends the announcement.
-async fn announce(request: PageRequest) -> Response {
+async fn announce(request: PageRequest) -> Answer {
     let Some(audience) = audience(&request) else {
         let why = t("choose who should receive it").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     };
-    let announcement = Announcement {
-        audience,
-        is_headline: request.form.raw("kind") != "normal",
+    let announcement = Announce {
+        keep: request.form.raw("kind") == "normal",
         subject: request.form.get("subject"),
-        body: request.form.raw("body").trim().to_owned(),
+        text: request.form.raw("body").trim().to_owned(),
+        ..audience
     };
-    match request
-        .services()
-        .sessions
-        .announce(request.actor(), announcement)
-        .await
-    {
+    match request.call(announcement).await {
         Ok(reached) => {
             let (sessions, silent) = (reached.sessions.to_string(), reached.silent.len().to_string());
             let url = address("/sessions/announce", &[("reached", &sessions), ("silent", &silent)]);
-            Redirect::to(&url).into_response()
+            Ok(Redirect::to(&url).into_response())
         }
-        Err(error @ OpsError::Denied { .. }) => request.refuse(&error).await,
+        Err(error @ OpsError::Denied { .. }) => Err(error.into()),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
 
-fn audience(request: &PageRequest) -> Option<Audience> {
-    let to = request.form.raw("to");
+/// An announcement without text, for the chosen audience.
+fn audience(request: &PageRequest) -> Option<Announce> {
+    let (to, mut announce) = (request.form.raw("to"), Announce::default());
     match to.split_once(' ').unwrap_or((to, "")) {
-        ("everybody", "") => Some(Audience::Everybody),
+        ("everybody", "") => {}
         ("accounts", "") => {
             let words = request.form.raw("accounts").split([',', ' ', '\n', '\r', '\t', ';']);
-            let named = words.filter(|word| !word.is_empty()).map(str::to_owned);
-            Some(Audience::Accounts(named.collect()))
+            announce.accounts = Some(words.filter(|word| !word.is_empty()).map(str::to_owned).collect());
         }
-        ("host", domain) if !domain.is_empty() => Some(Audience::Host(domain.to_owned())),
-        ("server", number) => number.parse().ok().map(Audience::Server),
-        _ => None,
+        ("host", domain) if !domain.is_empty() => announce.host = Some(domain.to_owned()),
+        ("server", number) => announce.node = Some(number.parse().ok()?),
+        _ => return None,
     }
+    Some(announce)
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Response {
-    let hosts = match request.services().accounts.hosts(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+    let hosts = request.call(ListDomains).await?;
     let nodes = match request.actor().role() {
         Role::Owner => super::sessions::node_names(request).await,
         _ => Vec::new(),
@@ -123,10 +121,10 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Res
         }),
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
-fn choices(request: &PageRequest, hosts: &[String], nodes: &[NodeInfo]) -> Vec<Choice> {
+fn choices(request: &PageRequest, hosts: &[String], nodes: &[Node]) -> Vec<Choice> {
     let chosen = request.form.raw("to");
     let choice = |value: String, label: String| Choice {
         is_chosen: value == chosen,

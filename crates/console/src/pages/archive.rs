@@ -1,8 +1,12 @@
 //! `/accounts/{address}/archive`: the archived messages of an account, and how long they are kept.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{ArchiveInfo, ArchiveSearch, ArchivedMessages, Needs, OpsError, OwnArchiveLimits};
+use ops::{
+    Operation as _, OpsError,
+    accounts::{
+        Archive, ArchiveLimits, ArchivePage, DeleteArchive, MessageSearch, SearchArchive, SetArchiveLimits, ShowArchive,
+    },
+};
 use text::text;
 
 use super::account_nav::AccountNav;
@@ -11,16 +15,16 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/archive", Needs::Login, page),
-        Route::post("/accounts/{address}/archive/search", Needs::Owner, search),
-        Route::post("/accounts/{address}/archive/limits", Needs::Change, limit),
-        Route::post("/accounts/{address}/archive/delete", Needs::Change, delete),
+        Route::get("/accounts/{address}/archive", ShowArchive::NEEDS, page),
+        Route::post("/accounts/{address}/archive/search", SearchArchive::NEEDS, search),
+        Route::post("/accounts/{address}/archive/limits", SetArchiveLimits::NEEDS, limit),
+        Route::post("/accounts/{address}/archive/delete", DeleteArchive::NEEDS, delete),
     ]
 }
 
@@ -29,13 +33,13 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     nav: AccountNav,
-    archive: ArchiveInfo,
+    archive: Archive,
     /// Contents of the search form.
     with: String,
     text: String,
     since: String,
     until: String,
-    found: Option<ArchivedMessages>,
+    found: Option<ArchivePage>,
     limits: LimitFields,
     error: Option<String>,
 }
@@ -47,17 +51,17 @@ pub(super) struct LimitFields {
 }
 
 impl LimitFields {
-    pub(super) fn of(limits: OwnArchiveLimits) -> Self {
+    pub(super) fn of(limits: ArchiveLimits) -> Self {
         let text = |limit: Option<u32>| limit.map(|limit| limit.to_string()).unwrap_or_default();
         Self {
-            days: text(limits.max_days),
+            days: text(limits.keep_days),
             messages: text(limits.max_messages),
         }
     }
 }
 
 /// Reads the form for the limits of archives.
-pub(super) fn read_limits(request: &PageRequest) -> Result<OwnArchiveLimits, OpsError> {
+pub(super) fn read_limits(request: &PageRequest) -> Result<ArchiveLimits, OpsError> {
     let limit = |name: &str| match request.form.get(name).as_str() {
         "" => Ok(None),
         text => text
@@ -65,14 +69,14 @@ pub(super) fn read_limits(request: &PageRequest) -> Result<OwnArchiveLimits, Ops
             .map(Some)
             .map_err(|_| OpsError::Field(text!("a limit is a whole number, or empty"))),
     };
-    Ok(OwnArchiveLimits {
-        max_days: limit("days")?,
+    Ok(ArchiveLimits {
+        keep_days: limit("days")?,
         max_messages: limit("messages")?,
     })
 }
 
 /// Reads the form of a search.
-pub(super) fn read_search(request: &PageRequest) -> Result<ArchiveSearch, OpsError> {
+pub(super) fn read_search(request: &PageRequest) -> Result<MessageSearch, OpsError> {
     let day = |name: &str, days_later| match request.form.get(name).as_str() {
         "" => Ok(None),
         day => {
@@ -80,30 +84,32 @@ pub(super) fn read_search(request: &PageRequest) -> Result<ArchiveSearch, OpsErr
             format::day_start(day, days_later).ok_or_else(wrong).map(Some)
         }
     };
-    Ok(ArchiveSearch {
+    Ok(MessageSearch {
         with: request.form.get("with"),
         text: request.form.get("text"),
         since: day("since", 0)?,
         until: day("until", 1)?,
-        before: request.form.raw("before").parse().ok(),
+        before: request.form.raw("before").parse().ok().map(|id: i64| id.to_string()),
     })
 }
 
 const SUBPAGE: &str = "/archive";
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
 /// Shows messages. The audit log records who searched.
-async fn search(request: PageRequest) -> Response {
+async fn search(request: PageRequest) -> Answer {
     let search = match read_search(&request) {
         Ok(search) => search,
         Err(error) => return show(&request, None, Some(error)).await,
     };
-    let accounts = &request.services().accounts;
-    let found = accounts
-        .search_archive(request.actor(), request.param("address"), &search)
+    let found = request
+        .call(SearchArchive {
+            jid: request.param("address").to_owned(),
+            body: search,
+        })
         .await;
     match found {
         Ok(found) => show(&request, Some(found), None).await,
@@ -111,48 +117,47 @@ async fn search(request: PageRequest) -> Response {
     }
 }
 
-async fn limit(request: PageRequest) -> Response {
+async fn limit(request: PageRequest) -> Answer {
     let limits = match read_limits(&request) {
         Ok(limits) => limits,
         Err(error) => return show(&request, None, Some(error)).await,
     };
-    let accounts = &request.services().accounts;
-    let saved = accounts
-        .set_archive_limits(request.actor(), request.param("address"), limits)
+    let saved = request
+        .call(SetArchiveLimits {
+            jid: request.param("address").to_owned(),
+            body: limits,
+        })
         .await;
     after(&request, saved, Label("The limits were saved.")).await
 }
 
 /// Deletes the archive, if the box was ticked.
-async fn delete(request: PageRequest) -> Response {
+async fn delete(request: PageRequest) -> Answer {
     if !request.form.is_set("sure") {
         let why = OpsError::Refused(text!("tick the box to confirm that all messages should be deleted"));
         return show(&request, None, Some(why)).await;
     }
-    let accounts = &request.services().accounts;
-    let deleted = accounts.delete_archive(request.actor(), request.param("address")).await;
-    after(&request, deleted.map(|_| ()), Label("The archive was deleted.")).await
+    let deleted = request
+        .call(DeleteArchive {
+            jid: request.param("address").to_owned(),
+        })
+        .await;
+    after(&request, deleted.map(drop), Label("The archive was deleted.")).await
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
+async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
     match result {
         Ok(()) => {
             let path = super::account::path(request.param("address"));
-            request.done(&format!("{path}{SUBPAGE}"), notice)
+            Ok(request.done(&format!("{path}{SUBPAGE}"), notice))
         }
         Err(error) => show(request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, found: Option<ArchivedMessages>, wrong: Option<OpsError>) -> Response {
-    let nav = match AccountNav::find(request, SUBPAGE).await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
-    let archive = match request.services().accounts.archive(request.actor(), &nav.jid).await {
-        Ok(archive) => archive,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, found: Option<ArchivePage>, wrong: Option<OpsError>) -> Answer {
+    let nav = AccountNav::find(request, SUBPAGE).await?;
+    let archive = request.call(ShowArchive { jid: nav.jid.clone() }).await?;
     let page = Page {
         frame: request.frame(&nav.jid).await,
         with: request.form.get("with"),
@@ -165,5 +170,5 @@ async fn show(request: &PageRequest, found: Option<ArchivedMessages>, wrong: Opt
         found,
         nav,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

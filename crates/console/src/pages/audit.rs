@@ -1,11 +1,11 @@
 //! `/audit`: the log of all administrative actions, from every interface.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _,
+    audit::{AuditEntry, ListAuditLog},
 };
-use ops::{AuditInfo, AuditPage, Needs, cut_page};
 
 use crate::{
     error_page::rendered,
@@ -13,24 +13,24 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/audit", Needs::Server, page)]
+    vec![Route::get("/audit", ListAuditLog::NEEDS, page)]
 }
 
 #[derive(Template)]
 #[template(path = "audit.html")]
 struct Page {
     frame: Frame,
-    search: AuditPage,
+    search: ListAuditLog,
     since: String,
     until: String,
     date_error: Option<&'static str>,
-    rows: Vec<AuditInfo>,
+    rows: Vec<AuditEntry>,
     paging: Paging,
     is_filtered: bool,
     csv: String,
@@ -41,41 +41,36 @@ struct Page {
 const PAGE: u32 = 50;
 
 /// Parses the search fields. The error is set if a date is invalid.
-pub(super) fn parse_search(query: &Fields) -> (AuditPage, Option<&'static str>) {
+pub(super) fn parse_search(query: &Fields) -> (ListAuditLog, Option<&'static str>) {
     let day = |name: &str, later: i64| match query.get(name) {
         text if text.is_empty() => Ok(None),
         text => format::day_start(&text, later).map(Some).ok_or(()),
     };
     let (since, until) = (day("since", 0), day("until", 1));
     let error = (since.is_err() || until.is_err()).then(|| t("Write a date like 2026-11-28."));
-    let page = AuditPage {
+    let page = ListAuditLog {
         actor: query.get("actor"),
-        act: query.get("act"),
+        operation: query.get("act"),
         target: query.get("target"),
         text: query.get("text"),
         host: query.get("host"),
         since: since.unwrap_or_default(),
         until: until.unwrap_or_default(),
-        before: None,
-        limit: PAGE + 1,
+        page: ops::Page::first(PAGE),
     };
     (page, error)
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     let (mut search, date_error) = parse_search(&request.query);
-    search.before = match request.cursor("before") {
-        Ok(before) => before,
-        Err(error) => return request.refuse(&error).await,
+    search.page = request.page("before", PAGE);
+    let (rows, next) = match date_error {
+        Some(_) => (Vec::new(), None),
+        None => request
+            .call(search.clone())
+            .await
+            .map(|page| (page.entries, page.next))?,
     };
-    let mut rows = match date_error {
-        Some(_) => Vec::new(),
-        None => match request.services().audit.list(request.actor(), &search).await {
-            Ok(rows) => rows,
-            Err(error) => return request.refuse(&error).await,
-        },
-    };
-    let next = cut_page(&mut rows, PAGE).map(|row| row.id);
     let names = ["actor", "act", "target", "text", "host", "since", "until"];
     let fields = names.map(|name| (name, request.query.get(name)));
     let url = |path: &str, name: &str, value: &str| {
@@ -98,5 +93,5 @@ async fn page(request: PageRequest) -> Response {
         search,
     };
     let status = date_error.map_or(StatusCode::OK, |_| StatusCode::BAD_REQUEST);
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

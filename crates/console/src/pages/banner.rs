@@ -1,11 +1,10 @@
 //! `/banner/events`: live updates of the banner, for pages without other updates.
 
-use axum::response::Response;
 use ops::Needs;
 
 use crate::{
     event_stream::{self, Source, SseUpdates},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
@@ -16,8 +15,8 @@ pub(crate) fn routes() -> Vec<Route> {
 /// A source without changes.
 struct Still;
 
-async fn events(request: PageRequest) -> Response {
-    event_stream::stream_banner(request, Still)
+async fn events(request: PageRequest) -> Answer {
+    Ok(event_stream::stream_banner(request, Still))
 }
 
 impl Source for Still {

@@ -1,10 +1,13 @@
 //! `/blocklist`: the block list of the server, and the shared lists that it follows.
 
 use askama::Template;
-use axum::response::Response;
 use ops::{
-    BlockCheck, BlockInfo, BlockResult, DEFAULT_LIST_NODE, Needs, OpsError, Removed, SharedListInfo, SharedListState,
-    cut_page,
+    Operation as _, OpsError, SharedListState,
+    abuse::{
+        Block, BlockCheck, BlockResult, BlocklistEntry, BlocklistPage, CheckBlocklist, DEFAULT_LIST_NODE, Exempt,
+        FollowBlocklist, ListBlocklist, ListSharedBlocklists, RemoveFromBlocklist, SharedBlocklist, UnfollowBlocklist,
+    },
+    hosts::ListDomains,
 };
 
 use crate::{
@@ -13,19 +16,19 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, n, t, t1, t2, t3, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get(PATH, Needs::Server, page),
-        Route::post("/blocklist/add", Needs::Owner, block),
-        Route::post("/blocklist/exempt", Needs::Owner, exempt),
-        Route::post("/blocklist/remove", Needs::Owner, remove),
-        Route::post("/blocklist/follow", Needs::Owner, follow),
-        Route::post("/blocklist/unfollow", Needs::Owner, unfollow),
+        Route::get(PATH, ListBlocklist::NEEDS, page),
+        Route::post("/blocklist/add", Block::NEEDS, block),
+        Route::post("/blocklist/exempt", Exempt::NEEDS, exempt),
+        Route::post("/blocklist/remove", RemoveFromBlocklist::NEEDS, remove),
+        Route::post("/blocklist/follow", FollowBlocklist::NEEDS, follow),
+        Route::post("/blocklist/unfollow", UnfollowBlocklist::NEEDS, unfollow),
     ]
 }
 
@@ -33,9 +36,9 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "blocklist.html")]
 struct Page {
     frame: Frame,
-    entries: Vec<BlockInfo>,
+    entries: Vec<BlocklistEntry>,
     paging: Paging,
-    lists: Vec<SharedListInfo>,
+    lists: Vec<SharedBlocklist>,
     /// Enabled hosts, one of which subscribes to a list.
     hosts: Vec<String>,
     typed: Typed,
@@ -59,17 +62,20 @@ const SOURCES: [&str; 2] = ["/abuse", "/reports"];
 /// Entries per page.
 const PAGE: u32 = 100;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn block(request: PageRequest) -> Response {
-    let (blocklist, form) = (&request.services().blocklist, &request.form);
-    match blocklist
-        .block(request.actor(), &form.get("jid"), &form.get("reason"))
+async fn block(request: PageRequest) -> Answer {
+    let form = &request.form;
+    match request
+        .call(Block {
+            address: form.get("jid"),
+            reason: Some(form.get("reason")),
+        })
         .await
     {
-        Ok(result) => request.done_saying(source(&request).unwrap_or(PATH), &summary(&result)),
+        Ok(result) => Ok(request.done_saying(source(&request).unwrap_or(PATH), &summary(&result))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -79,24 +85,36 @@ pub(super) fn source(request: &PageRequest) -> Option<&'static str> {
     SOURCES.into_iter().find(|path| *path == request.form.raw("back"))
 }
 
-async fn exempt(request: PageRequest) -> Response {
-    let (blocklist, form) = (&request.services().blocklist, &request.form);
-    let exempted = blocklist
-        .exempt(request.actor(), &form.get("jid"), &form.get("reason"))
+async fn exempt(request: PageRequest) -> Answer {
+    let form = &request.form;
+    let exempted = request
+        .call(Exempt {
+            address: form.get("jid"),
+            reason: Some(form.get("reason")),
+        })
         .await;
     after(&request, exempted, Label("The address is exempt from the block list.")).await
 }
 
-async fn remove(request: PageRequest) -> Response {
-    let blocklist = &request.services().blocklist;
-    let removed = blocklist.remove(request.actor(), &request.form.get("entry")).await;
+async fn remove(request: PageRequest) -> Answer {
+    let removed = request
+        .call(RemoveFromBlocklist {
+            address: request.form.get("entry"),
+            keeps_exemption: false,
+        })
+        .await;
     after(&request, removed, Label("The entry was removed from the block list.")).await
 }
 
-async fn follow(request: PageRequest) -> Response {
+async fn follow(request: PageRequest) -> Answer {
     let [service, node, host] = ["service", "node", "host"].map(|name| request.form.get(name));
-    let blocklist = &request.services().blocklist;
-    let followed = blocklist.follow(request.actor(), &service, &node, &host).await;
+    let followed = request
+        .call(FollowBlocklist {
+            service: service.clone(),
+            node: node.clone(),
+            host: Some(host.clone()),
+        })
+        .await;
     after(
         &request,
         followed,
@@ -105,10 +123,13 @@ async fn follow(request: PageRequest) -> Response {
     .await
 }
 
-async fn unfollow(request: PageRequest) -> Response {
-    let (blocklist, form) = (&request.services().blocklist, &request.form);
-    let unfollowed = blocklist
-        .unfollow(request.actor(), form.raw("service"), form.raw("node"))
+async fn unfollow(request: PageRequest) -> Answer {
+    let form = &request.form;
+    let unfollowed = request
+        .call(UnfollowBlocklist {
+            service: form.raw("service").to_owned(),
+            node: form.raw("node").to_owned(),
+        })
         .await;
     after(
         &request,
@@ -118,36 +139,26 @@ async fn unfollow(request: PageRequest) -> Response {
     .await
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
+async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
     match result {
-        Ok(()) => request.done(PATH, notice),
+        Ok(()) => Ok(request.done(PATH, notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Response {
-    let (blocklist, actor, after) = (
-        &request.services().blocklist,
-        request.actor(),
-        request.query.raw("after"),
-    );
-    let read = async {
-        let entries = blocklist.list(actor, after, PAGE + 1).await?;
-        let hosts = request.services().accounts.hosts(actor).await?;
-        Ok::<_, OpsError>((entries, blocklist.shared_lists(actor).await?, hosts))
-    };
-    let (mut entries, lists, hosts) = match read.await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
+    let after = request.query.raw("after");
+    let page = request.page("after", PAGE);
+    let BlocklistPage { entries, next } = request.call(ListBlocklist { page }).await?;
+    let hosts = request.call(ListDomains).await?;
+    let lists = request.call(ListSharedBlocklists {}).await?.lists;
     let (check, mut checked) = (request.query.get("check"), None);
     if !check.is_empty() {
-        match blocklist.check(actor, &check).await {
+        match request.call(CheckBlocklist { address: check.clone() }).await {
             Ok(answer) => checked = Some(explain(&answer)),
             Err(error) => wrong = wrong.or(Some(error)),
         }
     }
-    let next = cut_page(&mut entries, PAGE).map(|entry| entry.jid.clone());
     let page = Page {
         frame: request.frame(t("Block list")).await,
         entries,
@@ -164,42 +175,39 @@ async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Response {
         checked,
         error: wrong.as_ref().map(translate_message),
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }
 
 /// Says what a block has done.
 fn summary(result: &BlockResult) -> String {
     let mut sentences = vec![t1("{0} is blocked.", &result.jid)];
-    sentences.extend(removal(result.removed, result.is_finished));
+    let counts = [
+        result.messages,
+        result.held_messages,
+        result.contact_requests,
+        result.subscriptions,
+        result.occupants,
+    ];
+    sentences.extend(removal(counts, result.is_finished));
     if !result.is_everywhere {
         sentences.push(t("A server of the cluster has not confirmed the block.").to_owned());
     }
     sentences.join(" ")
 }
 
-/// Sentences that say what was removed.
-pub(super) fn removal(removed: Removed, is_finished: bool) -> Vec<String> {
-    let counts = [
-        (
-            removed.messages,
-            n("{0} waiting message|{0} waiting messages", removed.messages),
-        ),
-        (removed.held, n("{0} held message|{0} held messages", removed.held)),
-        (
-            removed.requests,
-            n("{0} contact request|{0} contact requests", removed.requests),
-        ),
-        (
-            removed.subscriptions,
-            n("{0} subscription|{0} subscriptions", removed.subscriptions),
-        ),
-        (
-            removed.occupants,
-            n("{0} occupant of a room|{0} occupants of rooms", removed.occupants),
-        ),
+/// Sentences that say what was removed. The counts are in the order of the sentences.
+pub(super) fn removal(counts: [u64; 5], is_finished: bool) -> Vec<String> {
+    let [messages, held, requests, subscriptions, occupants] = counts;
+    let texts = [
+        n("{0} waiting message|{0} waiting messages", messages),
+        n("{0} held message|{0} held messages", held),
+        n("{0} contact request|{0} contact requests", requests),
+        n("{0} subscription|{0} subscriptions", subscriptions),
+        n("{0} occupant of a room|{0} occupants of rooms", occupants),
     ];
     let counts: Vec<String> = counts
         .into_iter()
+        .zip(texts)
         .filter(|(count, _)| *count > 0)
         .map(|(_, text)| text)
         .collect();
@@ -214,7 +222,7 @@ pub(super) fn removal(removed: Removed, is_finished: bool) -> Vec<String> {
 }
 
 fn explain(check: &BlockCheck) -> String {
-    match (&check.entry, &check.list) {
+    match (&check.entry, check.service.as_ref().zip(check.node.as_ref())) {
         (Some(entry), _) if check.is_blocked => t2("{0} is blocked by the entry {1}.", &check.jid, entry),
         (Some(entry), _) => t2("{0} is exempt by the entry {1}.", &check.jid, entry),
         (None, Some((service, node))) => t3(
@@ -228,7 +236,7 @@ fn explain(check: &BlockCheck) -> String {
 }
 
 /// Severity of the state of a list, for its colour.
-fn severity(list: &SharedListInfo) -> &'static str {
+fn severity(list: &SharedBlocklist) -> &'static str {
     match list.state {
         SharedListState::Current => "good",
         SharedListState::Failed | SharedListState::Deleted => "bad",

@@ -1,11 +1,11 @@
 //! `/cluster/nodes/{node}/caches/{cache}`: the entries of a cache, as one server sees them.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    cluster::{ClearCache, EntryInfo, FindNode, ListCacheEntries, ListCaches},
 };
-use ops::{EntriesFilter, EntryInfo, Needs, OpsError};
 
 use super::{node::CacheRow, server_state};
 use crate::{
@@ -14,15 +14,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest, Refusal},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/cluster/nodes/{node}/caches/{cache}", Needs::Server, page),
-        Route::post("/cluster/nodes/{node}/caches/{cache}/clear", Needs::Owner, clear),
+        Route::get("/cluster/nodes/{node}/caches/{cache}", ListCacheEntries::NEEDS, page),
+        Route::post("/cluster/nodes/{node}/caches/{cache}/clear", ClearCache::NEEDS, clear),
     ]
 }
 
@@ -48,58 +48,62 @@ struct Entry {
 /// Entries per page.
 const PAGE: u32 = 50;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Removes all entries.
-async fn clear(request: PageRequest) -> Response {
+async fn clear(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
         let why = t("tick the box to confirm that all entries should be removed").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     let cache = request.param("cache");
-    match request.services().clustering.clear_cache(request.actor(), cache).await {
+    match request
+        .call(ClearCache {
+            cache: cache.to_owned(),
+        })
+        .await
+    {
         Ok(_) => {
             let node = segment(request.param("node"));
             let path = format!("/cluster/nodes/{node}/caches/{}", segment(cache));
-            request.done(&path, Label("The cache was cleared, on all servers."))
+            Ok(request.done(&path, Label("The cache was cleared, on all servers.")))
         }
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Response {
-    let (clustering, actor, cache) = (&request.services().clustering, request.actor(), request.param("cache"));
-    let node = match clustering.find(actor, request.param("node")).await {
-        Ok(node) => node,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+    let cache = request.param("cache");
+    let node = request
+        .call(FindNode {
+            node: request.param("node").to_owned(),
+        })
+        .await?;
     let (text, after) = (request.query.get("text"), request.query.raw("after").to_owned());
-    let filter = EntriesFilter {
-        cache: cache.to_owned(),
-        text: text.clone(),
-        after: after.clone(),
-        limit: PAGE,
-    };
     let (caches, found, names) = tokio::join!(
-        clustering.caches_at(actor, node.id),
-        clustering.entries(actor, node.id, filter),
+        request.call(ListCaches { node: node.id }),
+        request.call(ListCacheEntries {
+            node: node.id,
+            cache: cache.to_owned(),
+            text: text.clone(),
+            page: request.page("after", PAGE)
+        }),
         super::sessions::node_names(request),
     );
-    let row = caches.map(|caches| caches.into_iter().find(|info| info.name == cache));
+    let row = caches.map(|list| list.caches.into_iter().find(|info| info.name == cache));
     let (info, found) = match (row, found) {
         (Ok(Some(info)), Ok(found)) => (info, found),
-        (Ok(None), _) => return request.refuse(&OpsError::NoCache(cache.to_owned())).await,
+        (Ok(None), _) => return Err(OpsError::NoCache(cache.to_owned()).into()),
         (Err(error), _) | (_, Err(error)) => {
             let why = server_state::explain(&node, &error);
-            return request.refuse_with(error_page::status(&error), &why).await;
+            return Err(Refusal::new(error_page::status(&error), &why));
         }
     };
     let row = CacheRow::of(info, &node);
-    let last = found.entries.last().filter(|_| found.has_more);
     let url = |after: &str| address(&row.path, &[("text", &text), ("after", after)]);
-    let paging = Paging::new(&after, last.map(|last| &last.key), url);
+    let paging = Paging::new(&after, found.next, url);
     let name = |node| super::sessions::name(&names, node);
     let entries = found.entries.into_iter().map(|info| Entry {
         owner: info
@@ -119,5 +123,5 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Res
         row,
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

@@ -1,8 +1,11 @@
 //! `/certificates/host/{host}`: the certificate of one host, and forms to replace it.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{CertificateSource, CsrRequest, KeyAlgorithm, Needs, OpsError};
+use jiff::Timestamp;
+use ops::{
+    Operation as _, OpsError,
+    certificates::{CertificateSource, CreateSelfSigned, KeyAlgorithm, ReadCertificates, RequestCertificate, ShowAcme},
+};
 use text::text;
 
 use super::certificates::{Row, ServerChoice};
@@ -12,15 +15,19 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/certificates/host/{host}", Needs::Server, page),
-        Route::post("/certificates/host/{host}/self-signed", Needs::Owner, self_signed),
-        Route::post("/certificates/host/{host}/request", Needs::Owner, request),
+        Route::get("/certificates/host/{host}", ReadCertificates::NEEDS, page),
+        Route::post(
+            "/certificates/host/{host}/self-signed",
+            CreateSelfSigned::NEEDS,
+            self_signed,
+        ),
+        Route::post("/certificates/host/{host}/request", RequestCertificate::NEEDS, request),
     ]
 }
 
@@ -56,43 +63,40 @@ const PARTS: [(&str, Label); 5] = [
     ("country", Label("Country, in two capital letters")),
 ];
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Creates a self-signed certificate.
-async fn self_signed(request: PageRequest) -> Response {
-    let server = match ServerChoice::find(&request).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn self_signed(request: PageRequest) -> Answer {
+    let server = ServerChoice::find(&request).await?;
     if !request.form.is_set("sure") {
         let why = text!("tick the box to confirm that the present certificate should be replaced");
         let why = OpsError::Refused(why);
         return show(&request, Some(why)).await;
     }
-    let certificates = &request.services().certificates;
-    match certificates
-        .self_signed(request.actor(), request.param("host"), server.node)
+    match request
+        .call(CreateSelfSigned {
+            host: request.param("host").to_owned(),
+            node: server.node,
+        })
         .await
     {
-        Ok(_) => request.done(
+        Ok(_) => Ok(request.done(
             &server.link("/certificates"),
             Label("The certificate is installed. New connections use it."),
-        ),
+        )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
 /// Creates a signing request. The next page shows it.
-async fn request(request: PageRequest) -> Response {
-    let server = match ServerChoice::find(&request).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn request(request: PageRequest) -> Answer {
+    let server = ServerChoice::find(&request).await?;
     let form = &request.form;
     let names = form.raw("names").split([',', ' ', '\r', '\n', '\t']);
-    let params = CsrRequest {
+    let params = RequestCertificate {
+        node: server.node,
         host: request.param("host").to_owned(),
         names: names.filter(|name| !name.is_empty()).map(str::to_owned).collect(),
         key: match form.raw("key") {
@@ -106,16 +110,11 @@ async fn request(request: PageRequest) -> Response {
         state: form.get("state"),
         country: form.get("country"),
     };
-    match request
-        .services()
-        .certificates
-        .request(request.actor(), params, server.node)
-        .await
-    {
-        Ok(_) => request.done(
+    match request.call(params).await {
+        Ok(_) => Ok(request.done(
             &server.link(&path(&request)),
             Label("The signing request was created; it is shown below. Its private key stays on the server."),
-        ),
+        )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
@@ -124,19 +123,10 @@ fn path(request: &PageRequest) -> String {
     format!("/certificates/host/{}", segment(request.param("host")))
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let server = match ServerChoice::find(request).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let hosts = match request.services().certificates.list(request.actor(), server.node).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let acme = match request.services().acme.status(request.actor()).await {
-        Ok(status) => status,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let server = ServerChoice::find(request).await?;
+    let hosts = request.call(ReadCertificates { node: server.node }).await?;
+    let acme = request.call(ShowAcme {}).await?;
     let name = request.param("host");
     let known: Vec<String> = hosts.iter().map(|info| info.host.clone()).collect();
     let Some(info) = hosts.into_iter().find(|info| info.host == name) else {
@@ -144,7 +134,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
             domain: name.to_owned(),
             hosts: known.join(", "),
         };
-        return request.refuse(&error).await;
+        return Err(error.into());
     };
     let field_error = |field: &str| match &wrong {
         Some(OpsError::Certificate(refusal)) if refusal.field == field => Some(translate_message(&refusal.why)),
@@ -167,7 +157,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
             CertificateSource::Configuration(by) if !info.chain.is_empty() => Some(by.clone()),
             _ => None,
         },
-        row: Row::of(info, &server, format::now()).with_orders(&acme),
+        row: Row::of(info, &server, Timestamp::now()).with_orders(&acme),
         names: request.form.raw("names").to_owned(),
         key: request.form.get("key"),
         parts,
@@ -175,5 +165,5 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         error: wrong.as_ref().filter(|_| !is_shown_at_field).map(translate_message),
         server,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

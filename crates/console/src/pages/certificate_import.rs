@@ -1,25 +1,27 @@
 //! `/certificates/import`: import of a certificate from an authority.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    accounts::Password,
+    certificates::{ImportCertificate, InstalledCertificate, ShowAcme},
+    hosts::ListDomains,
 };
-use ops::{ImportRequest, Installed, Needs, OpsError, Password};
 
 use super::certificates::ServerChoice;
 use crate::{
     error_page::{self, rendered},
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/certificates/import", Needs::Owner, page),
-        Route::post("/certificates/import", Needs::Owner, import),
+        Route::get("/certificates/import", ImportCertificate::NEEDS, page),
+        Route::post("/certificates/import", ImportCertificate::NEEDS, import),
     ]
 }
 
@@ -39,42 +41,36 @@ struct Page {
     key_error: Option<String>,
     error: Option<String>,
     /// The result, if some servers could not install the certificate.
-    partly: Option<Installed>,
+    partly: Option<InstalledCertificate>,
 }
 
 enum Outcome {
     Nothing,
-    Partly(Installed),
+    Partly(InstalledCertificate),
     Failed(OpsError),
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, Outcome::Nothing).await
 }
 
-async fn import(request: PageRequest) -> Response {
-    let server = match ServerChoice::find(&request).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn import(request: PageRequest) -> Answer {
+    let server = ServerChoice::find(&request).await?;
     let key = text_or_file(&request, "key");
-    let params = ImportRequest {
+    let params = ImportCertificate {
+        node: server.node,
+        everywhere: request.form.is_set("everywhere"),
         host: Some(request.form.get("host")).filter(|host| !host.is_empty()),
         chain: text_or_file(&request, "chain").to_owned(),
         key: Some(key)
             .filter(|key| !key.trim().is_empty())
             .map(|key| Password::new(key.to_owned())),
     };
-    let is_everywhere = request.form.is_set("everywhere");
-    let certificates = &request.services().certificates;
-    match certificates
-        .import(request.actor(), params, server.node, is_everywhere)
-        .await
-    {
-        Ok(installed) if installed.failed.is_empty() => request.done(
+    match request.call(params).await {
+        Ok(installed) if installed.failed.is_empty() => Ok(request.done(
             &server.link("/certificates"),
             Label("The certificate is installed. New connections use it."),
-        ),
+        )),
         Ok(installed) => show(&request, Outcome::Partly(installed)).await,
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
@@ -88,20 +84,10 @@ fn text_or_file<'a>(request: &'a PageRequest, field: &str) -> &'a str {
     }
 }
 
-async fn show(request: &PageRequest, outcome: Outcome) -> Response {
-    let (services, actor) = (request.services(), request.actor());
-    let server = match ServerChoice::find(request).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let hosts = match services.accounts.hosts(actor).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let is_ordered = match services.acme.status(actor).await {
-        Ok(status) => status.is_enabled,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
+    let server = ServerChoice::find(request).await?;
+    let hosts = request.call(ListDomains).await?;
+    let is_ordered = request.call(ShowAcme {}).await?.enabled;
     let is_sent = request.form.sent("csrf").is_some();
     let host = if is_sent {
         request.form.get("host")
@@ -144,7 +130,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Response {
             *slot = Some(text);
         }
     }
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 /// The sent chain, for the next try. A private key is never shown, and nobody can correct a binary file.

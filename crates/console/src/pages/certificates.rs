@@ -1,10 +1,14 @@
 //! `/certificates`: the certificates of all hosts, on this server or on another one of the cluster.
 
 use askama::Template;
-use axum::response::Response;
+use jiff::Timestamp;
 use ops::{
-    AcmeState, AcmeStatus, CertificateSource, HostCertificate, Needs, NodeInfo, NodeState, OpsError,
-    RevocationListInfo, Severity,
+    Operation as _, OpsError,
+    certificates::{
+        AcmeOverview, AcmeState, CertificateSource, HostCertificate, ListRevocations, ReadCertificates,
+        RevocationListInfo, Severity, ShowAcme,
+    },
+    cluster::{FindNode, ListNodes, Node, NodeState, ShowCluster},
 };
 
 use crate::{
@@ -13,12 +17,12 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/certificates", Needs::Server, page)]
+    vec![Route::get("/certificates", ReadCertificates::NEEDS, page)]
 }
 
 #[derive(Template)]
@@ -54,54 +58,49 @@ pub(super) struct ServerChoice {
     /// Its name for links; empty for this server.
     link_name: String,
     /// All servers, for their names.
-    nodes: Vec<NodeInfo>,
+    nodes: Vec<Node>,
     /// The other servers of the cluster: URL and name.
     pub(super) others: Vec<(String, String)>,
 }
 
-async fn page(request: PageRequest) -> Response {
-    let (services, actor) = (request.services(), request.actor());
-    let server = match ServerChoice::find(&request).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let hosts = match services.certificates.list(actor, server.node).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let console_names = match services.certificates.console_names(actor, &hosts).await {
-        Ok(names) => names,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let acme = match services.acme.status(actor).await {
-        Ok(status) => status,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let now = format::now();
-    let (revocations, revocations_error) = match services.certificates.revocations(actor, server.node).await {
+async fn page(request: PageRequest) -> Answer {
+    let server = ServerChoice::find(&request).await?;
+    let hosts = request.call(ReadCertificates { node: server.node }).await?;
+    let console_names = console_names(&request, &hosts).await?;
+    let acme = request.call(ShowAcme {}).await?;
+    let now = Timestamp::now();
+    let (revocations, revocations_error) = match request.call(ListRevocations { node: server.node }).await {
         Ok(lists) => (with_ages(lists, now), None),
         Err(error) => (Vec::new(), Some(translate_message(&error))),
     };
     let row = |info: HostCertificate| Row::of(info, &server, now).with_orders(&acme);
-    rendered(&Page {
+    Ok(rendered(&Page {
         frame: request.frame(t("Certificates")).await,
         rows: hosts.into_iter().map(row).collect(),
-        ordered_at: acme.is_enabled.then(|| acme.directory.clone()),
+        ordered_at: acme.enabled.then(|| acme.directory_url.clone()),
         console_names,
         revocations,
         revocations_error,
         server,
-    })
+    }))
+}
+
+/// Names of the console (`console.hosts`), each with whether one of these certificates covers it.
+async fn console_names(request: &PageRequest, served: &[HostCertificate]) -> Result<Vec<(String, bool)>, OpsError> {
+    let values = request.services().properties.effective_values().await?;
+    let names = values.get("console.hosts").and_then(|names| names.value.as_list());
+    let with_cover = |name: &String| (name.clone(), served.iter().any(|host| host.covers(name)));
+    Ok(names.unwrap_or_default().iter().map(with_cover).collect())
 }
 
 /// Says for each list whether its authority must have issued a newer one.
-fn with_ages(lists: Vec<RevocationListInfo>, now: i64) -> Vec<(bool, RevocationListInfo)> {
+fn with_ages(lists: Vec<RevocationListInfo>, now: Timestamp) -> Vec<(bool, RevocationListInfo)> {
     let is_old = |list: &RevocationListInfo| list.next_at.is_some_and(|next| next < now);
     lists.into_iter().map(|list| (is_old(&list), list)).collect()
 }
 
 impl Row {
-    pub(super) fn of(info: HostCertificate, server: &ServerChoice, now: i64) -> Self {
+    pub(super) fn of(info: HostCertificate, server: &ServerChoice, now: Timestamp) -> Self {
         let advice = info.advice(now).into_iter();
         Self {
             source: source(&info),
@@ -115,7 +114,7 @@ impl Row {
     }
 
     /// Adds the state of automatic orders.
-    pub(super) fn with_orders(self, acme: &AcmeStatus) -> Self {
+    pub(super) fn with_orders(self, acme: &AcmeOverview) -> Self {
         let host = acme.hosts.iter().find(|host| host.host == self.info.host);
         let shown = host.filter(|host| host.state != AcmeState::Off);
         let state = shown.map(|host| host.describe(&|at| format::time(&at)));
@@ -129,14 +128,13 @@ impl Row {
 impl ServerChoice {
     /// Reads the server from the query string or the form.
     pub(super) async fn find(request: &PageRequest) -> Result<Self, OpsError> {
-        let (clustering, actor) = (&request.services().clustering, request.actor());
-        let here = clustering.status(actor).await?.node;
+        let here = request.call(ShowCluster {}).await?.node;
         let chosen = match (request.query.raw("node"), request.form.raw("node")) {
             ("", "") => None,
-            ("", text) | (text, _) => Some(clustering.find(actor, text).await?),
+            ("", text) | (text, _) => Some(request.call(FindNode { node: text.to_owned() }).await?),
         };
         let chosen = chosen.filter(|node| Some(node.id) != here);
-        let nodes = clustering.nodes(actor).await?;
+        let nodes = request.call(ListNodes {}).await?.nodes;
         let shown = chosen.as_ref().map(|node| node.id).or(here);
         let name = nodes.iter().find(|node| Some(node.id) == shown);
         let others = nodes

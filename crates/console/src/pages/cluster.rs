@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use jiff::Timestamp;
+use ops::{
+    Operation as _, OpsError,
+    cluster::{Cluster, ClusterSnapshot, Node, NodeReport, NodeState, ShowCluster, SwitchCluster, TakeSnapshot},
 };
-use ops::{ClusterSnapshot, ClusterStatus, Needs, NodeInfo, NodeReport, NodeState, OpsError};
 
 use super::server_state::{self, is_silent};
 use crate::{
@@ -16,15 +17,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, t2, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest, Refusal},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/cluster", Needs::Server, page),
-        Route::get("/cluster/off", Needs::Owner, ask_off),
-        Route::post("/cluster/switch", Needs::Owner, switch),
+        Route::get("/cluster", TakeSnapshot::NEEDS, page),
+        Route::get("/cluster/off", SwitchCluster::NEEDS, ask_off),
+        Route::post("/cluster/switch", SwitchCluster::NEEDS, switch),
     ]
 }
 
@@ -40,7 +41,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "cluster_live.html")]
 pub(crate) struct View {
-    status: ClusterStatus,
+    status: Cluster,
     database: &'static str,
     node_status: String,
     senior: Option<String>,
@@ -59,7 +60,7 @@ pub(crate) struct View {
 
 /// A server in the table.
 struct Row {
-    info: NodeInfo,
+    info: Node,
     path: String,
     is_here: bool,
     /// State as text, and its severity: `good`, `warn`, `bad` or `calm`.
@@ -85,66 +86,57 @@ struct OffPage {
     members: usize,
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Turns clustering on or off for all servers that share the database.
-async fn switch(request: PageRequest) -> Response {
+async fn switch(request: PageRequest) -> Answer {
     if request.form.raw("to") == "off" && !request.form.is_set("confirm") {
         return ask_off(request).await;
     }
-    let clustering = &request.services().clustering;
     let (switched, notice) = match request.form.raw("to") {
         "on" => (
-            clustering.enable(request.actor()).await,
+            request.call(SwitchCluster { enabled: true }).await,
             Label("Clustering was switched on for every server that shares the database."),
         ),
         "off" => (
-            clustering.disable(request.actor()).await,
+            request.call(SwitchCluster { enabled: false }).await,
             Label("Clustering was switched off for every server that shares the database."),
         ),
         _ => {
-            return request
-                .refuse_with(
-                    StatusCode::BAD_REQUEST,
-                    t("Clustering can only be on or off. Nothing was done."),
-                )
-                .await;
+            return Err(Refusal::new(
+                StatusCode::BAD_REQUEST,
+                t("Clustering can only be on or off. Nothing was done."),
+            ));
         }
     };
     match switched {
         // The setting is saved. The page shows the progress.
-        Ok(_) | Err(OpsError::ClusterTimeout { .. }) => request.done("/cluster", notice),
+        Ok(_) => Ok(request.done("/cluster", notice)),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
 /// Says what happens without a cluster, and asks whether to go on.
-async fn ask_off(request: PageRequest) -> Response {
-    let status = match request.services().clustering.status(request.actor()).await {
-        Ok(status) => status,
-        Err(error) => return request.refuse(&error).await,
-    };
-    rendered(&OffPage {
+async fn ask_off(request: PageRequest) -> Answer {
+    let status = request.call(ShowCluster {}).await?;
+    Ok(rendered(&OffPage {
         frame: request.frame(t("Switch clustering off?")).await,
         is_enabled: status.enabled,
         members: status.members,
-    })
+    }))
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let snapshot = match request.services().clustering.snapshot(request.actor()).await {
-        Ok(snapshot) => snapshot,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let snapshot = request.call(TakeSnapshot).await?;
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Clustering")).await,
         view: View::of(&snapshot, request),
         error: wrong.map(|error| translate_message(&error)),
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 impl View {
@@ -166,7 +158,7 @@ impl View {
                 .push(node.name.clone());
         }
         let senior = nodes.iter().find(|node| node.senior).map(|node| node.name.clone());
-        let now = format::now();
+        let now = Timestamp::now();
         let rows = nodes.into_iter().map(|node| Row::of(node, snapshot, total, now));
         let (members, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.info.voter.is_some());
         let (silent, others) = others.into_iter().partition(|row| is_silent(&row.info));
@@ -181,7 +173,7 @@ impl View {
             others,
             unknown,
             versions,
-            may_switch: matches!(request.actor().role(), ops::Role::Owner),
+            may_switch: request.may::<SwitchCluster>(),
             csrf: request.user.token.csrf(),
             status,
         }
@@ -197,7 +189,7 @@ impl View {
 }
 
 impl Row {
-    fn of(info: NodeInfo, snapshot: &ClusterSnapshot, total: u64, now: i64) -> Self {
+    fn of(info: Node, snapshot: &ClusterSnapshot, total: u64, now: Timestamp) -> Self {
         let status = &snapshot.status;
         let (severity, state) = server_state::describe(&info, status.enabled, now);
         let report = match snapshot.reports.get(&info.id) {
@@ -248,7 +240,7 @@ fn database_wait(report: &NodeReport) -> String {
     t1("database: {0}", format::micros(report.now.database_wait_micros))
 }
 
-fn node_status(status: &ClusterStatus) -> String {
+fn node_status(status: &Cluster) -> String {
     match (status.state, status.enabled) {
         (Some(NodeState::Member), _) if status.members == 1 => t("the only member: no failover").to_owned(),
         (Some(NodeState::Member), _) => t1("one of {0} members", status.members),

@@ -6,7 +6,7 @@ use axum::{
     http::{HeaderMap, StatusCode, header::SET_COOKIE},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::LoginError;
+use ops::logins::LoginError;
 
 use super::login;
 use crate::{

@@ -1,23 +1,25 @@
 //! `/components`: programs that serve a domain of their own (XEP-0114), such as gateways to other networks.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{ComponentInfo, Needs, OpsError};
+use ops::{
+    Operation as _, OpsError,
+    federation::{AddComponent, Component, ListComponents, RemoveComponent},
+};
 
 use super::sessions::{name, node_names};
 use crate::{
     error_page::rendered_with,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/components", Needs::Server, page),
-        Route::post("/components", Needs::Owner, add),
-        Route::post("/components/remove", Needs::Owner, remove),
+        Route::get("/components", ListComponents::NEEDS, page),
+        Route::post("/components", AddComponent::NEEDS, add),
+        Route::post("/components/remove", RemoveComponent::NEEDS, remove),
     ]
 }
 
@@ -38,34 +40,35 @@ struct Row {
     node: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
 /// Adds a component. The response itself shows its secret, which no page shows again.
-async fn add(request: PageRequest) -> Response {
+async fn add(request: PageRequest) -> Answer {
     let domain = request.form.get("domain");
-    match request.services().components.add(request.actor(), &domain).await {
+    match request
+        .call(AddComponent { domain: domain.clone() })
+        .await
+        .map(|it| it.secret)
+    {
         Ok(secret) => show(&request, Some((domain, secret)), None).await,
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
 
-async fn remove(request: PageRequest) -> Response {
+async fn remove(request: PageRequest) -> Answer {
     let domain = request.form.get("domain");
-    match request.services().components.remove(request.actor(), &domain).await {
-        Ok(()) => request.done("/components", Label("The component was removed.")),
+    match request.call(RemoveComponent { domain: domain.clone() }).await {
+        Ok(()) => Ok(request.done("/components", Label("The component was removed."))),
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: Option<OpsError>) -> Response {
-    let components = match request.services().components.list(request.actor()).await {
-        Ok(components) => components,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: Option<OpsError>) -> Answer {
+    let components = request.call(ListComponents {}).await?.components;
     let names = node_names(request).await;
-    let row = |ComponentInfo { domain, node }| Row {
+    let row = |Component { domain, node }| Row {
         domain,
         node: node.map(|node| name(&names, node)),
     };
@@ -76,5 +79,5 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: O
         created,
         error: wrong.as_ref().map(translate_message),
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

@@ -1,8 +1,10 @@
 //! `/accounts/{address}/contacts`: the roster of an account.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{ContactInfo, ContactPage, Needs, OpsError};
+use ops::{
+    Operation as _, OpsError,
+    accounts::{Contact, ContactPage, ListContacts, RemoveContact, SetContact},
+};
 
 use super::{account::path, account_nav::AccountNav};
 use crate::{
@@ -10,16 +12,16 @@ use crate::{
     fields::address,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/contacts", Needs::Login, page),
-        Route::post("/accounts/{address}/contacts", Needs::Change, put),
-        Route::post("/accounts/{address}/contacts/remove", Needs::Change, remove),
+        Route::get("/accounts/{address}/contacts", ListContacts::NEEDS, page),
+        Route::post("/accounts/{address}/contacts", SetContact::NEEDS, put),
+        Route::post("/accounts/{address}/contacts/remove", RemoveContact::NEEDS, remove),
     ]
 }
 
@@ -28,7 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     nav: AccountNav,
-    contacts: Vec<ContactInfo>,
+    contacts: Vec<Contact>,
     text: String,
     paging: Paging,
     contact: String,
@@ -41,16 +43,20 @@ struct Page {
 const PAGE: u32 = 50;
 const SUBPAGE: &str = "/contacts";
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Adds or changes a contact.
-async fn put(request: PageRequest) -> Response {
+async fn put(request: PageRequest) -> Answer {
     let groups = groups(&request);
     let (contact, name) = (request.form.get("contact"), request.form.get("name"));
-    let accounts = &request.services().accounts;
-    let put = accounts.put_contact(request.actor(), request.param("address"), &contact, &name, &groups);
+    let put = request.call(SetContact {
+        jid: request.param("address").to_owned(),
+        contact: contact.clone(),
+        name: name.clone(),
+        groups,
+    });
     after(
         &request,
         put.await,
@@ -59,11 +65,13 @@ async fn put(request: PageRequest) -> Response {
     .await
 }
 
-async fn remove(request: PageRequest) -> Response {
+async fn remove(request: PageRequest) -> Answer {
     // The address is from the list, which may have addresses that nobody could enter today.
     let contact = request.form.raw("contact");
-    let accounts = &request.services().accounts;
-    let removed = accounts.remove_contact(request.actor(), request.param("address"), contact);
+    let removed = request.call(RemoveContact {
+        jid: request.param("address").to_owned(),
+        contact: contact.to_owned(),
+    });
     let notice = Label(
         "The contact was removed from the user’s own list; shared groups can still show it. The user’s clients are \
          notified.",
@@ -77,34 +85,28 @@ fn groups(request: &PageRequest) -> Vec<String> {
     lines.filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
+async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
     match result {
-        Ok(()) => request.done(&format!("{}{SUBPAGE}", path(request.param("address"))), notice),
+        Ok(()) => Ok(request.done(&format!("{}{SUBPAGE}", path(request.param("address"))), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let nav = match AccountNav::find(request, SUBPAGE).await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let nav = AccountNav::find(request, SUBPAGE).await?;
     let text = request.query.get("text");
-    let page_query = ContactPage {
-        text: text.clone(),
-        after: request.query.raw("after").to_owned(),
-        limit: PAGE,
-    };
-    let accounts = &request.services().accounts;
-    let (contacts, next) = match accounts.contacts(request.actor(), &nav.jid, &page_query).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let ContactPage { contacts, next } = request
+        .call(ListContacts {
+            jid: nav.jid.clone(),
+            text: text.clone(),
+            page: request.page("after", PAGE),
+        })
+        .await?;
     let path = nav.url();
     let at = |after: &str| address(&path, &[("text", text.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        paging: Paging::new(&page_query.after, next, at),
+        paging: Paging::new(request.query.raw("after"), next, at),
         contact: request.form.get("contact"),
         name: request.form.get("name"),
         groups: request.form.raw("groups").to_owned(),
@@ -113,5 +115,5 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         text: text.clone(),
         nav,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

@@ -4,23 +4,28 @@ use askama::Template;
 use axum::{
     body::Body,
     http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
-    response::{IntoResponse, Response},
+    response::IntoResponse,
 };
-use ops::{COUNTED_ROWS_MAX, DatabaseInfo, Known, Needs};
+use jiff::Timestamp;
+use ops::{
+    COUNTED_ROWS_MAX, Known, Operation as _,
+    backup::CreateBackup,
+    server::{DatabaseInfo, ShowDatabase},
+};
 
 use crate::{
     error_page::rendered,
     format,
     frame::Frame,
     language::{filters, t, t1, t2},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/database", Needs::Server, page),
-        Route::post("/database/backup", Needs::Owner, backup),
+        Route::get("/database", ShowDatabase::NEEDS, page),
+        Route::post("/database/backup", CreateBackup::NEEDS, backup),
     ]
 }
 
@@ -45,7 +50,7 @@ struct SlowRow {
     statement: &'static str,
     count: u64,
     worst: String,
-    last_at: i64,
+    last_at: Timestamp,
 }
 
 /// A requirement of clustering.
@@ -58,11 +63,8 @@ struct Need {
 /// Maximum difference between the clocks of database and server, in milliseconds.
 const CLOCKS_APART_MILLIS: u64 = 1_000;
 
-async fn page(request: PageRequest) -> Response {
-    let info = match request.services().databases.info(request.actor()).await {
-        Ok(info) => info,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn page(request: PageRequest) -> Answer {
+    let info = request.call(ShowDatabase).await?;
     let health = &info.health;
     // Only databases that report table sizes estimate the number of rows.
     let row = |table: &ops::TableUsage| TableRow {
@@ -78,33 +80,35 @@ async fn page(request: PageRequest) -> Response {
         statement: it.statement,
         count: it.count,
         worst: format::micros(it.worst_micros),
-        last_at: it.last_at,
+        last_at: ops::time(it.last_at),
     });
-    rendered(&Page {
+    Ok(rendered(&Page {
         frame: request.frame(t("Database")).await,
         kind: format::database(&info.kind),
         tables: health.tables.clone().map(|tables| tables.iter().map(row).collect()),
         slow: slow.collect(),
         needs: health.shared.as_ref().map(needs),
         info,
-    })
+    }))
 }
 
 /// Sends a backup as a file.
-async fn backup(request: PageRequest) -> Response {
+async fn backup(request: PageRequest) -> Answer {
     let with_files = request.form.is_set("files");
-    let backup = request.services().backups.start(request.actor(), with_files).await;
-    match backup {
-        Ok(backup) => {
-            let name = format!("attachment; filename=\"hearth-{}.tar.gz\"", format::day(&format::now()));
-            let head = [
-                (CONTENT_TYPE, "application/gzip".to_owned()),
-                (CONTENT_DISPOSITION, name),
-            ];
-            (head, Body::from_stream(backup)).into_response()
-        }
-        Err(error) => request.refuse(&error).await,
-    }
+    let backup = request
+        .call(CreateBackup {
+            files: Some(with_files),
+        })
+        .await?;
+    let name = format!(
+        "attachment; filename=\"hearth-{}.tar.gz\"",
+        format::day(&Timestamp::now())
+    );
+    let head = [
+        (CONTENT_TYPE, "application/gzip".to_owned()),
+        (CONTENT_DISPOSITION, name),
+    ];
+    Ok((head, Body::from_stream(backup)).into_response())
 }
 
 fn needs(shared: &ops::Shared) -> Vec<Need> {

@@ -1,8 +1,10 @@
 //! `/rooms/destroyed`: addresses of destroyed chat rooms.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{DestroyedRoomInfo, Needs, OpsError};
+use ops::{
+    Operation as _, OpsError,
+    rooms::{DestroyedRoom, DestroyedRoomPage, ListDestroyedRooms, ReleaseRoom},
+};
 
 use crate::{
     error_page::rendered_with,
@@ -10,15 +12,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/destroyed", Needs::Login, page),
-        Route::post("/rooms/destroyed", Needs::Change, release),
+        Route::get("/rooms/destroyed", ListDestroyedRooms::NEEDS, page),
+        Route::post("/rooms/destroyed", ReleaseRoom::NEEDS, release),
     ]
 }
 
@@ -28,7 +30,7 @@ struct Page {
     frame: Frame,
     hosts: Vec<String>,
     host: String,
-    rooms: Vec<DestroyedRoomInfo>,
+    rooms: Vec<DestroyedRoom>,
     paging: Paging,
     error: Option<String>,
 }
@@ -37,31 +39,34 @@ const PATH: &str = "/rooms/destroyed";
 /// Rooms per page.
 const PAGE: u32 = 100;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn release(request: PageRequest) -> Response {
-    let rooms = &request.services().rooms;
-    match rooms.release(request.actor(), request.form.raw("room")).await {
+async fn release(request: PageRequest) -> Answer {
+    match request
+        .call(ReleaseRoom {
+            room: request.form.raw("room").to_owned(),
+        })
+        .await
+    {
         Ok(()) => {
             let host = request.form.get("host");
-            request.done(&address(PATH, &[("host", &host)]), Label("The address was released."))
+            Ok(request.done(&address(PATH, &[("host", &host)]), Label("The address was released.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let (hosts, host) = match request.hosts().await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let (rooms, after) = (&request.services().rooms, request.query.raw("after"));
-    let (rooms, next) = match rooms.destroyed(request.actor(), &host, after, PAGE).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let (hosts, host) = request.hosts().await?;
+    let after = request.query.raw("after");
+    let DestroyedRoomPage { rooms, next } = request
+        .call(ListDestroyedRooms {
+            host: host.clone(),
+            page: request.page("after", PAGE),
+        })
+        .await?;
     let url = |after: &str| address(PATH, &[("host", host.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(t("Destroyed chat rooms")).await,
@@ -71,5 +76,5 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         hosts,
         host,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

@@ -1,24 +1,31 @@
 //! `/hosts/{host}/directory`: the directory (LDAP) with the accounts of a host.
 
 use askama::Template;
-use axum::{http::StatusCode, response::Response};
-use ops::{DirectorySample, DirectorySettings, Needs, OpsError, Password};
+use axum::http::StatusCode;
+use ops::{
+    Operation as _, OpsError,
+    accounts::Password,
+    directories::{
+        Directory, DirectoryChange, FoundInDirectory, ListDirectories, RemoveDirectory, SetDirectory, TestDirectory,
+    },
+    hosts::ListDomains,
+};
 
 use super::host_remove;
 use crate::{
     error_page::rendered_with,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest, Refusal},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/hosts/{host}/directory", Needs::Owner, page),
-        Route::post("/hosts/{host}/directory", Needs::Owner, save),
-        Route::post("/hosts/{host}/directory/test", Needs::Owner, test),
-        Route::post("/hosts/{host}/directory/remove", Needs::Owner, remove),
+        Route::get("/hosts/{host}/directory", SetDirectory::NEEDS, page),
+        Route::post("/hosts/{host}/directory", SetDirectory::NEEDS, save),
+        Route::post("/hosts/{host}/directory/test", TestDirectory::NEEDS, test),
+        Route::post("/hosts/{host}/directory/remove", RemoveDirectory::NEEDS, remove),
     ]
 }
 
@@ -32,7 +39,7 @@ struct Page {
     allows_unencrypted: bool,
     /// Whether the host has a directory.
     is_set: bool,
-    found: Option<DirectorySample>,
+    found: Option<FoundInDirectory>,
     error: Option<String>,
 }
 
@@ -98,7 +105,7 @@ const FIELDS: [(&str, Label, Label); 10] = [
     ),
 ];
 
-fn texts(directory: &mut DirectorySettings) -> [&mut String; 10] {
+fn texts(directory: &mut Directory) -> [&mut String; 10] {
     [
         &mut directory.urls,
         &mut directory.base_dn,
@@ -113,31 +120,40 @@ fn texts(directory: &mut DirectorySettings) -> [&mut String; 10] {
     ]
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn save(request: PageRequest) -> Response {
-    let (directory, password) = typed(&request);
-    let directories = &request.services().directories;
-    match directories.set(request.actor(), &directory, password.as_ref()).await {
-        Ok(()) => request.done(&path(&request), Label("The directory was saved.")),
+async fn save(request: PageRequest) -> Answer {
+    let host = request.param("host").to_owned();
+    match request
+        .call(SetDirectory {
+            host,
+            body: change(&request),
+        })
+        .await
+    {
+        Ok(()) => Ok(request.done(&path(&request), Label("The directory was saved."))),
         Err(error) => show(&request, Some(Err(error))).await,
     }
 }
 
 /// Shows some people and groups that the typed settings find.
-async fn test(request: PageRequest) -> Response {
-    let (directory, password) = typed(&request);
-    let directories = &request.services().directories;
-    let found = directories.test(request.actor(), &directory, password.as_ref()).await;
+async fn test(request: PageRequest) -> Answer {
+    let host = request.param("host").to_owned();
+    let found = request
+        .call(TestDirectory {
+            host,
+            body: change(&request),
+        })
+        .await;
     show(&request, Some(found)).await
 }
 
-async fn remove(request: PageRequest) -> Response {
-    let (directories, host) = (&request.services().directories, request.param("host"));
-    match directories.remove(request.actor(), host).await {
-        Ok(()) => request.done(&path(&request), Label("The directory was removed.")),
+async fn remove(request: PageRequest) -> Answer {
+    let host = request.param("host");
+    match request.call(RemoveDirectory { host: host.to_owned() }).await {
+        Ok(()) => Ok(request.done(&path(&request), Label("The directory was removed."))),
         Err(error) => show(&request, Some(Err(error))).await,
     }
 }
@@ -146,39 +162,41 @@ fn path(request: &PageRequest) -> String {
     format!("{}/directory", host_remove::path(request.param("host")))
 }
 
-/// The settings in the form, and the password if one was typed.
-fn typed(request: &PageRequest) -> (DirectorySettings, Option<Password>) {
-    let mut directory = DirectorySettings {
+/// The settings in the form.
+fn typed(request: &PageRequest) -> Directory {
+    let mut directory = Directory {
         host: request.param("host").to_owned(),
         allows_unencrypted: request.form.is_set("allows_unencrypted"),
-        ..DirectorySettings::default()
+        ..Directory::default()
     };
     for ((name, ..), value) in FIELDS.iter().zip(texts(&mut directory)) {
         *value = request.form.get(name);
     }
+    directory
+}
+
+/// The settings in the form, with the password if one was typed.
+fn change(request: &PageRequest) -> DirectoryChange {
     let password = request.form.raw("bind_password");
-    let password = (!password.is_empty()).then(|| Password::new(password.to_owned()));
-    (directory, password)
+    DirectoryChange::to(
+        typed(request),
+        (!password.is_empty()).then(|| Password::new(password.to_owned())),
+    )
 }
 
 /// Shows the page. After a test or an error, the fields keep what was typed.
-async fn show(request: &PageRequest, result: Option<Result<DirectorySample, OpsError>>) -> Response {
-    let (services, actor, host) = (request.services(), request.actor(), request.param("host"));
-    let (hosts, known) = match (
-        services.accounts.hosts(actor).await,
-        services.directories.list(actor).await,
-    ) {
-        (Ok(hosts), Ok(known)) => (hosts, known),
-        (Err(error), _) | (_, Err(error)) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, result: Option<Result<FoundInDirectory, OpsError>>) -> Answer {
+    let host = request.param("host");
+    let hosts = request.call(ListDomains).await?;
+    let known = request.call(ListDirectories {}).await?.directories;
     if !hosts.iter().any(|known| known == host) {
         let why = t("There is no page at this address.");
-        return request.refuse_with(StatusCode::NOT_FOUND, why).await;
+        return Err(Refusal::new(StatusCode::NOT_FOUND, why));
     }
     let stored = known.into_iter().find(|directory| directory.host == host);
     let is_set = stored.is_some();
     let mut directory = match result {
-        Some(_) => typed(request).0,
+        Some(_) => typed(request),
         None => stored.unwrap_or_default(),
     };
     let fields = FIELDS.into_iter().zip(texts(&mut directory));
@@ -202,5 +220,5 @@ async fn show(request: &PageRequest, result: Option<Result<DirectorySample, OpsE
         found,
         error: wrong.as_ref().map(translate_message),
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
-use axum::response::Response;
-use ops::{ClusterSnapshot, Needs};
+use ops::{
+    Operation as _,
+    cluster::{ClusterSnapshot, WatchCluster},
+};
 use tokio::sync::watch;
 
 use crate::{
     event_stream::{self, Source, SseUpdates},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     pages::cluster::View,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/cluster/events", Needs::Server, stream)]
+    vec![Route::get("/cluster/events", WatchCluster::NEEDS, stream)]
 }
 
 /// One browser's page as last sent.
@@ -23,17 +25,15 @@ struct Page {
     view: String,
 }
 
-async fn stream(request: PageRequest) -> Response {
-    match request.services().clustering.watch(request.actor()) {
-        Ok(snapshots) => event_stream::stream(
-            request,
-            Page {
-                snapshots,
-                view: String::new(),
-            },
-        ),
-        Err(error) => request.refuse(&error).await,
-    }
+async fn stream(request: PageRequest) -> Answer {
+    let snapshots = request.call(WatchCluster).await?;
+    Ok(event_stream::stream(
+        request,
+        Page {
+            snapshots,
+            view: String::new(),
+        },
+    ))
 }
 
 impl Source for Page {

@@ -8,16 +8,24 @@ use axum::{
         StatusCode,
         header::{CONTENT_DISPOSITION, CONTENT_TYPE},
     },
-    response::{IntoResponse, Response},
+    response::IntoResponse,
 };
 use futures_util::stream;
-use ops::{AuditInfo, AuditPage, Needs, OpsError, PAGE_MAX};
+use ops::{
+    Operation as _, OpsError, PAGE_MAX, Page,
+    audit::{AuditEntry, AuditPage, ListAuditLog},
+};
 
 use super::audit::parse_search;
-use crate::{format, language::t, page_request::PageRequest, routes::Route};
+use crate::{
+    format,
+    language::t,
+    page_request::{Answer, PageRequest, Refusal},
+    routes::Route,
+};
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/audit/export", Needs::Server, file)]
+    vec![Route::get("/audit/export", ListAuditLog::NEEDS, file)]
 }
 
 /// Format of the file.
@@ -34,32 +42,29 @@ const CSV_HEAD: &str = "id,time,actor,address,node,act,target,before,after,outco
 /// State of an export.
 struct Export {
     request: PageRequest,
-    search: AuditPage,
+    search: ListAuditLog,
     format: Format,
     /// Next entries to send. `None` at the end.
-    next: Option<Vec<AuditInfo>>,
+    next: Option<AuditPage>,
     has_started: bool,
 }
 
-async fn file(request: PageRequest) -> Response {
+async fn file(request: PageRequest) -> Answer {
     let (format, kind, name) = match request.query.raw("form") {
         "jsonl" => (Format::JsonLines, "application/jsonl; charset=utf-8", "audit.jsonl"),
         "csv" | "" => (Format::Csv, "text/csv; charset=utf-8", "audit.csv"),
         _ => {
             let why = t("The audit log can be exported as csv or jsonl.");
-            return request.refuse_with(StatusCode::BAD_REQUEST, why).await;
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
         }
     };
     let (mut search, date_error) = parse_search(&request.query);
     if let Some(why) = date_error {
-        return request.refuse_with(StatusCode::BAD_REQUEST, why).await;
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
     }
-    search.limit = PAGE_MAX;
+    search.page = Page::first(PAGE_MAX);
     // The first entries are read before the response begins. So an error gives an error page, not a broken file.
-    let first = match request.services().audit.list(request.actor(), &search).await {
-        Ok(rows) => rows,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let first = request.call(search.clone()).await?;
     let export = Export {
         request,
         search,
@@ -73,43 +78,43 @@ async fn file(request: PageRequest) -> Response {
     });
     let disposition = format!("attachment; filename=\"{name}\"");
     let head = [(CONTENT_TYPE, kind.to_owned()), (CONTENT_DISPOSITION, disposition)];
-    (head, Body::from_stream(parts)).into_response()
+    Ok((head, Body::from_stream(parts)).into_response())
 }
 
 impl Export {
     /// Returns the next part of the file. If the database fails in the middle, the response is aborted, so that the
     /// file does not look complete.
     async fn part(&mut self) -> Result<Option<String>, OpsError> {
-        let Some(rows) = self.next.take() else { return Ok(None) };
+        let Some(page) = self.next.take() else { return Ok(None) };
         let mut text = match self.format {
             Format::Csv if !self.has_started => CSV_HEAD.to_owned(),
             Format::Csv | Format::JsonLines => String::new(),
         };
         self.has_started = true;
-        for row in &rows {
+        for row in &page.entries {
             match self.format {
                 Format::Csv => text += &csv(row),
                 Format::JsonLines => text += &json(row),
             }
         }
-        if let Some(last) = rows.last().filter(|_| rows.len() == PAGE_MAX as usize) {
-            self.search.before = Some(last.id);
-            let (audit, actor) = (&self.request.services().audit, self.request.actor());
-            self.next = Some(audit.list(actor, &self.search).await?);
+        if let Some(next) = page.next {
+            self.search.page.after = next;
+            self.next = Some(self.request.call(self.search.clone()).await?);
         }
         Ok(Some(text))
     }
 }
 
-fn json(row: &AuditInfo) -> String {
-    // This cannot fail: the entry has only strings and numbers.
-    let mut line = serde_json::to_string(row).unwrap_or_default();
-    line.push('\n');
-    line
+/// Unlike in the REST API, the ID and the time (in microseconds since 1970) are numbers.
+fn json(row: &AuditEntry) -> String {
+    let mut entry = serde_json::json!(row);
+    entry["id"] = row.id.parse::<i64>().ok().into();
+    entry["at"] = row.at.as_microsecond().into();
+    format!("{entry}\n")
 }
 
-fn csv(row: &AuditInfo) -> String {
-    let (id, time) = (row.id.to_string(), format::exact_time(row.at));
+fn csv(row: &AuditEntry) -> String {
+    let (id, time) = (row.id.clone(), format::exact_time(row.at));
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let fields = [
         id,
@@ -117,7 +122,7 @@ fn csv(row: &AuditInfo) -> String {
         row.actor.clone(),
         text(&row.address),
         row.node.clone(),
-        row.act.clone(),
+        row.operation.clone(),
         row.target.clone(),
         text(&row.before),
         text(&row.after),

@@ -1,11 +1,11 @@
 //! `/files`: files that users have uploaded (XEP-0363), the largest first.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    files::{DeleteFile, FilePage, ListFiles},
 };
-use ops::{FileList, FilePage, Needs, OpsError};
 
 use crate::{
     error_page::{self, rendered},
@@ -13,15 +13,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/files", Needs::Login, page),
-        Route::post("/files/delete", Needs::Change, delete),
+        Route::get("/files", ListFiles::NEEDS, page),
+        Route::post("/files/delete", DeleteFile::NEEDS, delete),
     ]
 }
 
@@ -32,7 +32,7 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     owner: String,
-    list: FileList,
+    list: FilePage,
     paging: Paging,
     error: Option<String>,
 }
@@ -40,53 +40,47 @@ struct Page {
 /// Files per page.
 const PAGE: u32 = 50;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn delete(request: PageRequest) -> Response {
-    let files = &request.services().files;
-    match files.delete(request.actor(), request.form.raw("id")).await {
+async fn delete(request: PageRequest) -> Answer {
+    match request
+        .call(DeleteFile {
+            id: request.form.raw("id").to_owned(),
+        })
+        .await
+    {
         Ok(()) => {
             let host = request.form.get("host");
-            request.done(&address("/files", &[("host", &host)]), Label("The file was deleted."))
+            Ok(request.done(&address("/files", &[("host", &host)]), Label("The file was deleted.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let (hosts, host) = match request.hosts().await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let (hosts, host) = request.hosts().await?;
+    let owner = request.query.get("owner");
+    let files = ListFiles {
+        host: Some(host.clone()),
+        owner: owner.clone(),
+        page: request.page("after", PAGE),
     };
-    let page = FilePage {
-        host: host.clone(),
-        owner: request.query.get("owner"),
-        after: request.query.raw("after").to_owned(),
-        limit: PAGE,
-    };
-    let list = match request.services().files.list(request.actor(), &page).await {
-        Ok(list) => list,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let list = request.call(files).await?;
     let url = |after: &str| {
-        let fields = [
-            ("host", host.as_str()),
-            ("owner", page.owner.as_str()),
-            ("after", after),
-        ];
+        let fields = [("host", host.as_str()), ("owner", owner.as_str()), ("after", after)];
         address("/files", &fields)
     };
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Files")).await,
-        paging: Paging::new(&page.after, list.next.as_deref(), url),
+        paging: Paging::new(request.query.raw("after"), list.next.as_deref(), url),
         error: wrong.map(|error| translate_message(&error)),
-        owner: page.owner,
+        owner,
         host,
         hosts,
         list,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

@@ -1,27 +1,28 @@
 //! `/groups`: the groups of a host, and the form for a new one.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError, PAGE_MAX,
+    groups::{CreateGroup, Group, GroupPage, ListGroups, Sharing, Shown},
+    hosts::ListDomains,
 };
-use ops::{GroupForm, GroupInfo, GroupPage, GroupShown, Needs, OpsError, PAGE_MAX};
 
 use crate::{
     error_page::{self, rendered},
     fields::{Fields, address, segment},
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/groups", Needs::Login, page),
-        Route::get("/groups/new", Needs::Change, new),
-        Route::post("/groups/new", Needs::Change, add),
+        Route::get("/groups", ListGroups::NEEDS, page),
+        Route::get("/groups/new", CreateGroup::NEEDS, new),
+        Route::post("/groups/new", CreateGroup::NEEDS, add),
     ]
 }
 
@@ -32,7 +33,7 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     text: String,
-    groups: Vec<GroupInfo>,
+    groups: Vec<Group>,
     paging: Paging,
 }
 
@@ -50,15 +51,22 @@ struct NewPage {
     error: Option<String>,
 }
 
+/// The settings of a group in a form.
+pub(crate) struct GroupForm {
+    pub(crate) display_name: String,
+    pub(crate) description: String,
+    pub(crate) sharing: Sharing,
+}
+
 /// Groups per page.
 const PAGE: u32 = 50;
 
 /// The users whose rosters show a group: form value, type and label.
-pub(crate) const SHOWN: [(&str, GroupShown, Label); 4] = [
-    ("nobody", GroupShown::Nobody, Label("nobody")),
-    ("members", GroupShown::Members, Label("its members")),
-    ("host", GroupShown::Host, Label("all users of the host")),
-    ("groups", GroupShown::Groups, Label("its members and chosen groups")),
+pub(crate) const SHOWN: [(&str, Shown, Label); 4] = [
+    ("nobody", Shown::Nobody, Label("nobody")),
+    ("members", Shown::Members, Label("its members")),
+    ("host", Shown::Host, Label("all users of the host")),
+    ("groups", Shown::Groups, Label("its members and chosen groups")),
 ];
 
 /// Path of a group's page.
@@ -67,10 +75,10 @@ pub(crate) fn path(host: &str, name: &str) -> String {
 }
 
 /// Description of the users whose rosters show a group.
-pub(crate) fn shown(form: &GroupForm) -> String {
-    match form.shown_to {
-        GroupShown::Groups if form.viewers.is_empty() => t("its members").to_owned(),
-        GroupShown::Groups => t1("its members and {0}", form.viewers.join(", ")),
+pub(crate) fn shown(sharing: &Sharing) -> String {
+    match sharing.shown_to {
+        Shown::Groups if sharing.viewers.is_empty() => t("its members").to_owned(),
+        Shown::Groups => t1("its members and {0}", sharing.viewers.join(", ")),
         other => SHOWN
             .iter()
             .find(|(_, shown, _)| *shown == other)
@@ -86,8 +94,10 @@ pub(crate) fn form(fields: &Fields) -> GroupForm {
     GroupForm {
         display_name: fields.get("display_name"),
         description: fields.get("description"),
-        shown_to: shown.map(|(_, shown, _)| *shown).unwrap_or_default(),
-        viewers: lines(fields.raw("viewers")),
+        sharing: Sharing {
+            shown_to: shown.map(|(_, shown, _)| *shown).unwrap_or_default(),
+            viewers: lines(fields.raw("viewers")),
+        },
     }
 }
 
@@ -98,80 +108,82 @@ fn lines(text: &str) -> Vec<String> {
 
 /// Names of all groups of a host, for lists in forms.
 pub(super) async fn names(request: &PageRequest, host: &str) -> Result<Vec<String>, OpsError> {
-    let mut page = GroupPage {
-        host: host.to_owned(),
-        limit: PAGE_MAX,
-        ..GroupPage::default()
+    let mut list = ListGroups {
+        host: Some(host.to_owned()),
+        text: String::new(),
+        page: ops::Page::first(PAGE_MAX),
     };
     let mut names = Vec::new();
     loop {
-        let (groups, next) = request.services().groups.list(request.actor(), &page).await?;
+        let GroupPage { groups, next } = request.call(list.clone()).await?;
         names.extend(groups.into_iter().map(|group| group.name));
         match next {
-            Some(after) => page.after = after,
+            Some(after) => list.page.after = after,
             None => return Ok(names),
         }
     }
 }
 
-async fn page(request: PageRequest) -> Response {
-    let (hosts, host) = match request.hosts().await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn page(request: PageRequest) -> Answer {
+    let (hosts, host) = request.hosts().await?;
     let text = request.query.get("text");
-    let page_query = GroupPage {
-        host: host.clone(),
+    let list = ListGroups {
+        host: Some(host.clone()),
         text: text.clone(),
-        after: request.query.raw("after").to_owned(),
-        limit: PAGE,
+        page: request.page("after", PAGE),
     };
-    let (groups, next) = match request.services().groups.list(request.actor(), &page_query).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let GroupPage { groups, next } = request.call(list).await?;
     let url = |after: &str| {
         let fields = [("host", host.as_str()), ("text", text.as_str()), ("after", after)];
         address("/groups", &fields)
     };
-    rendered(&Page {
+    Ok(rendered(&Page {
         frame: request.frame(t("Groups")).await,
-        paging: Paging::new(&page_query.after, next, url),
+        paging: Paging::new(request.query.raw("after"), next, url),
         groups,
         hosts,
         text,
         host: host.clone(),
-    })
+    }))
 }
 
 /// The form for a new group.
-async fn new(request: PageRequest) -> Response {
+async fn new(request: PageRequest) -> Answer {
     show_new(&request, None).await
 }
 
 /// Creates the group.
-async fn add(request: PageRequest) -> Response {
-    let host = match request.hosts().await {
-        Ok((_, host)) => host,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let name = request.form.get("name");
-    let groups = &request.services().groups;
-    match groups.create(request.actor(), &host, &name, &form(&request.form)).await {
-        Ok(()) => request.done(&path(&host, &name), Label("The group was created.")),
+async fn add(request: PageRequest) -> Answer {
+    let (_, host) = request.hosts().await?;
+    let (
+        name,
+        GroupForm {
+            display_name,
+            description,
+            sharing,
+        },
+    ) = (request.form.get("name"), form(&request.form));
+    match request
+        .call(CreateGroup {
+            host: host.clone(),
+            name: name.clone(),
+            display_name,
+            description,
+            sharing,
+        })
+        .await
+        .map(drop)
+    {
+        Ok(()) => Ok(request.done(&path(&host, &name), Label("The group was created."))),
         Err(error) => show_new(&request, Some(error)).await,
     }
 }
 
-async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let hosts = match request.services().accounts.hosts(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let hosts = request.call(ListDomains).await?;
     let (mut name_error, mut viewers_error, mut error) = (None, None, None);
     let status = match &wrong {
         None => StatusCode::OK,
-        Some(OpsError::NoGroup(_)) => StatusCode::UNPROCESSABLE_ENTITY,
         Some(error) => error_page::status(error),
     };
     match wrong {
@@ -179,7 +191,12 @@ async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         Some(failed @ (OpsError::GroupExists(_) | OpsError::BadGroupName | OpsError::NoHost { .. })) => {
             name_error = Some(translate_message(&failed));
         }
-        Some(failed @ OpsError::NoGroup(_)) => viewers_error = Some(translate_message(&failed)),
+        Some(
+            failed @ OpsError::Invalid {
+                field: "sharing.viewers",
+                ..
+            },
+        ) => viewers_error = Some(translate_message(&failed)),
         Some(failed) => error = Some(translate_message(&failed)),
     }
     let page = NewPage {
@@ -193,5 +210,5 @@ async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         viewers_error,
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

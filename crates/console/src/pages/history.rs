@@ -1,8 +1,10 @@
 //! `/history`: past changes of properties, and undo.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, OpsError, PropertyChangeInfo, PropertyEdit, cut_page};
+use ops::{
+    Operation as _, OpsError,
+    properties::{ChangePage, ListPropertyChanges, PropertyChange, PropertyEdit, UndoPropertyChange},
+};
 
 use super::setting_loss::require_confirmation;
 use crate::{
@@ -11,15 +13,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/history", Needs::Server, page),
-        Route::post("/history/undo", Needs::Owner, undo),
+        Route::get("/history", ListPropertyChanges::NEEDS, page),
+        Route::post("/history/undo", UndoPropertyChange::NEEDS, undo),
     ]
 }
 
@@ -28,47 +30,39 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     name: String,
-    rows: Vec<PropertyChangeInfo>,
+    rows: Vec<PropertyChange>,
     paging: Paging,
 }
 
 /// Changes per page.
 const PAGE: u32 = 50;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     let name = request.query.get("name");
-    let before = match request.cursor("before") {
-        Ok(before) => before,
-        Err(error) => return request.refuse(&error).await,
+    let list = ListPropertyChanges {
+        name: Some(name.clone()).filter(|name| !name.is_empty()),
+        page: request.page("before", PAGE),
     };
-    let of = (!name.is_empty()).then_some(name.as_str());
-    let history = request
-        .services()
-        .properties
-        .history(request.actor(), of, before, PAGE + 1);
-    let mut rows = match history.await {
-        Ok(rows) => rows,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let next = cut_page(&mut rows, PAGE).map(|row| row.id);
+    let ChangePage { changes: rows, next } = request.call(list).await?;
     let url = |before: &str| address("/history", &[("name", name.as_str()), ("before", before)]);
-    rendered(&Page {
+    Ok(rendered(&Page {
         frame: request.frame(t("History of changes")).await,
         paging: Paging::new(request.query.raw("before"), next, url),
         rows,
         name,
-    })
+    }))
 }
 
-async fn undo(request: PageRequest) -> Response {
+async fn undo(request: PageRequest) -> Answer {
     let Ok(id) = request.form.raw("id").parse() else {
-        return request.refuse(&OpsError::BadCursor).await;
+        return Err(OpsError::BadCursor.into());
     };
-    if let Err(response) = require_confirmation(&request, PropertyEdit::Undo(id)).await {
-        return response;
-    }
-    match request.services().properties.undo(request.actor(), id).await {
-        Ok(info) => request.done(&format!("/properties/{}", info.name), Label("The change was undone.")),
-        Err(error) => request.refuse(&error).await,
-    }
+    require_confirmation(&request, PropertyEdit::Undo(id)).await?;
+    let info = request
+        .call(UndoPropertyChange {
+            change: id.to_string(),
+            confirmed: true,
+        })
+        .await?;
+    Ok(request.done(&format!("/properties/{}", info.name), Label("The change was undone.")))
 }

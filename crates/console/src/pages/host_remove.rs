@@ -1,11 +1,11 @@
 //! `/hosts/{host}`: the archives of a host's users, and disabling and deleting the host.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    hosts::{DeleteHost, DisableHost, EnableHost, Host, ListHosts, SetHostArchiveLimits, ShowHostArchiveLimits},
 };
-use ops::{HostInfo, Needs, OpsError};
 
 use super::archive::{LimitFields, read_limits};
 use crate::{
@@ -13,17 +13,17 @@ use crate::{
     fields::segment,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/hosts/{host}", Needs::Owner, page),
-        Route::post("/hosts/{host}/archive", Needs::Owner, limit_archives),
-        Route::post("/hosts/{host}/disable", Needs::Owner, disable),
-        Route::post("/hosts/{host}/enable", Needs::Owner, enable),
-        Route::post("/hosts/{host}/delete", Needs::Owner, delete),
+        Route::get("/hosts/{host}", DeleteHost::NEEDS, page),
+        Route::post("/hosts/{host}/archive", SetHostArchiveLimits::NEEDS, limit_archives),
+        Route::post("/hosts/{host}/disable", DisableHost::NEEDS, disable),
+        Route::post("/hosts/{host}/enable", EnableHost::NEEDS, enable),
+        Route::post("/hosts/{host}/delete", DeleteHost::NEEDS, delete),
     ]
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "host_remove.html")]
 struct Page {
     frame: Frame,
-    host: HostInfo,
+    host: Host,
     path: String,
     limits: LimitFields,
     archive_error: Option<String>,
@@ -51,22 +51,26 @@ pub(crate) fn path(domain: &str) -> String {
     format!("/hosts/{}", segment(domain))
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Sets how long the archives of the host's users keep messages.
-async fn limit_archives(request: PageRequest) -> Response {
+async fn limit_archives(request: PageRequest) -> Answer {
     let domain = request.param("host");
     let saved = match read_limits(&request) {
         Ok(limits) => {
-            let hosts = &request.services().hosts;
-            hosts.set_archive_limits(request.actor(), domain, limits).await
+            request
+                .call(SetHostArchiveLimits {
+                    host: domain.to_owned(),
+                    body: limits,
+                })
+                .await
         }
         Err(error) => Err(error),
     };
     match saved {
-        Ok(()) => request.done(&path(domain), Label("The limits were saved.")),
+        Ok(()) => Ok(request.done(&path(domain), Label("The limits were saved."))),
         Err(error) => {
             let wrong = FormError::Archive(error_page::status(&error), translate_message(&error));
             show(&request, Some(wrong)).await
@@ -75,7 +79,7 @@ async fn limit_archives(request: PageRequest) -> Response {
 }
 
 /// Disables the host.
-async fn disable(request: PageRequest) -> Response {
+async fn disable(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
         let why = t("tick the box to confirm that this host should be disabled").to_owned();
         return show(
@@ -85,15 +89,15 @@ async fn disable(request: PageRequest) -> Response {
         .await;
     }
     match request
-        .services()
-        .hosts
-        .disable(request.actor(), request.param("host"))
+        .call(DisableHost {
+            host: request.param("host").to_owned(),
+        })
         .await
     {
-        Ok(()) => request.done(
+        Ok(()) => Ok(request.done(
             "/hosts",
             Label("The host is disabled: every server closes its sessions within seconds."),
-        ),
+        )),
         Err(error) => {
             show(
                 &request,
@@ -108,30 +112,33 @@ async fn disable(request: PageRequest) -> Response {
 }
 
 /// Enables the host.
-async fn enable(request: PageRequest) -> Response {
-    match request
-        .services()
-        .hosts
-        .enable(request.actor(), request.param("host"))
-        .await
-    {
-        Ok(()) => request.done(
-            "/hosts",
-            Label("The host is enabled: every server serves it within seconds."),
-        ),
-        Err(error) => request.refuse(&error).await,
-    }
+async fn enable(request: PageRequest) -> Answer {
+    request
+        .call(EnableHost {
+            host: request.param("host").to_owned(),
+        })
+        .await?;
+    Ok(request.done(
+        "/hosts",
+        Label("The host is enabled: every server serves it within seconds."),
+    ))
 }
 
 /// Deletes the host, if its name was typed to confirm.
-async fn delete(request: PageRequest) -> Response {
+async fn delete(request: PageRequest) -> Answer {
     let domain = request.param("host");
     if request.form.get("domain") != domain {
         let why = t1("type {0} to confirm", domain);
         return show(&request, Some(FormError::Delete(StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
-    match request.services().hosts.delete(request.actor(), domain).await {
-        Ok(_) => request.done("/hosts", Label("The host was deleted with its accounts and groups.")),
+    match request
+        .call(DeleteHost {
+            host: domain.to_owned(),
+            confirm: Some(domain.to_owned()),
+        })
+        .await
+    {
+        Ok(_) => Ok(request.done("/hosts", Label("The host was deleted with its accounts and groups."))),
         Err(error) => {
             show(
                 &request,
@@ -142,11 +149,8 @@ async fn delete(request: PageRequest) -> Response {
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
-    let hosts = match request.services().hosts.list(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
+    let hosts = request.call(ListHosts {}).await?.hosts;
     let domain = request.param("host");
     let names = hosts.iter().map(|host| host.domain.clone()).collect::<Vec<_>>();
     let Some(host) = hosts.into_iter().find(|host| host.domain == domain) else {
@@ -154,12 +158,13 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
             domain: domain.to_owned(),
             hosts: names.join(", "),
         };
-        return request.refuse(&error).await;
+        return Err(error.into());
     };
-    let limits = match request.services().hosts.archive_limits(request.actor(), domain).await {
-        Ok(limits) => limits,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let limits = request
+        .call(ShowHostArchiveLimits {
+            host: domain.to_owned(),
+        })
+        .await?;
     let (status, archive_error, disable_error, delete_error) = match wrong {
         None => (StatusCode::OK, None, None, None),
         Some(FormError::Archive(status, why)) => (status, Some(why), None, None),
@@ -175,5 +180,5 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Response {
         disable_error,
         delete_error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

@@ -1,11 +1,13 @@
 //! `/hosts`: the domains served here, and the form for a new one.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use jiff::Timestamp;
+use ops::{
+    Operation as _, OpsError,
+    hosts::{AddHost, Host, ListHosts},
+    server::{Certificate, ShowServer},
 };
-use ops::{CertificateInfo, HostInfo, Needs, OpsError};
 
 use super::overview::CertificateRow;
 use crate::{
@@ -13,14 +15,14 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/hosts", Needs::Login, page),
-        Route::post("/hosts/add", Needs::Owner, add),
+        Route::get("/hosts", ListHosts::NEEDS, page),
+        Route::post("/hosts/add", AddHost::NEEDS, add),
     ]
 }
 
@@ -35,7 +37,7 @@ struct Page {
 }
 
 struct Row {
-    info: HostInfo,
+    info: Host,
     /// Path of its page.
     path: String,
     /// `good`, `warn` or `bad`.
@@ -43,32 +45,29 @@ struct Row {
     certificate: String,
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn add(request: PageRequest) -> Response {
+async fn add(request: PageRequest) -> Answer {
     match request
-        .services()
-        .hosts
-        .add(request.actor(), request.form.raw("domain"))
+        .call(AddHost {
+            domain: request.form.raw("domain").to_owned(),
+        })
         .await
     {
-        Ok(_) => request.done(
+        Ok(_) => Ok(request.done(
             "/hosts",
             Label("The host was added. All running servers serve it within seconds."),
-        ),
+        )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let (services, actor) = (request.services(), request.actor());
-    let (hosts, server) = match (services.hosts.list(actor).await, services.servers.here(actor).await) {
-        (Ok(hosts), Ok(server)) => (hosts, server),
-        (Err(error), _) | (_, Err(error)) => return request.refuse(&error).await,
-    };
-    let now = format::now();
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let hosts = request.call(ListHosts {}).await?.hosts;
+    let server = request.call(ShowServer {}).await?;
+    let now = Timestamp::now();
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Hosts")).await,
@@ -79,11 +78,11 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         domain: request.form.raw("domain").to_owned(),
         error: wrong.map(|error| translate_message(&error)),
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 impl Row {
-    fn of(info: HostInfo, certificates: &[CertificateInfo], now: i64) -> Self {
+    fn of(info: Host, certificates: &[Certificate], now: Timestamp) -> Self {
         let covering = certificates.iter().find(|certificate| certificate.covers(&info.domain));
         let (severity, certificate) = match covering {
             Some(certificate) => {

@@ -1,11 +1,14 @@
 //! `/invitations`: links with which people create an account, and links for new passwords.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    invitations::{
+        CreateInvitation, CreatePasswordLink, CreatedInvitation, Invitation, InvitationFor, InvitationPage,
+        ListInvitations, PASSWORD_LINK_DAYS, RevokeInvitation,
+    },
 };
-use ops::{InvitationInfo, InvitationKind, InvitationLinks, Needs, NewInvitation, OpsError, PASSWORD_LINK_DAYS};
 
 use crate::{
     error_page::{self, rendered},
@@ -13,7 +16,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     qr_code::{self, Picture},
     routes::Route,
@@ -21,10 +24,15 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/invitations", Needs::Login, page),
-        Route::post("/invitations", Needs::Change, make),
-        Route::post("/invitations/revoke", Needs::Change, revoke),
-        Route::post("/accounts/{address}/password-link", Needs::Change, make_password_link).with_reauth(),
+        Route::get("/invitations", ListInvitations::NEEDS, page),
+        Route::post("/invitations", CreateInvitation::NEEDS, make),
+        Route::post("/invitations/revoke", RevokeInvitation::NEEDS, revoke),
+        Route::post(
+            "/accounts/{address}/password-link",
+            CreatePasswordLink::NEEDS,
+            make_password_link,
+        )
+        .with_reauth(),
     ]
 }
 
@@ -50,13 +58,13 @@ struct PasswordLinkPage {
 }
 
 struct Row {
-    info: InvitationInfo,
+    info: Invitation,
     purpose: String,
 }
 
 /// A new link. It is shown only once.
 struct NewLink {
-    links: InvitationLinks,
+    links: CreatedInvitation,
     picture: Option<Picture>,
 }
 
@@ -72,87 +80,79 @@ struct InvitationForm {
 /// Result of a form.
 enum Outcome {
     Nothing,
-    Made(InvitationLinks),
+    Made(CreatedInvitation),
     Failed(OpsError),
 }
 
 /// Invitations per page.
 const PAGE: u32 = 50;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, Outcome::Nothing).await
 }
 
 /// Makes an invitation. The response itself shows the link: there is no redirect, because the link is not stored.
-async fn make(request: PageRequest) -> Response {
-    let host = match request.hosts().await {
-        Ok((_, host)) => host,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn make(request: PageRequest) -> Answer {
+    let (_, host) = request.hosts().await?;
     let form = &request.form;
     let groups = form.raw("groups").lines().map(str::trim);
-    let new = NewInvitation {
+    let new = CreateInvitation {
         host,
         name: form.get("name"),
         contact: form.get("contact"),
         groups: groups.filter(|group| !group.is_empty()).map(str::to_owned).collect(),
         // The error for 0 says which numbers are allowed.
-        uses: form.get("uses").parse().unwrap_or(0),
-        days: form.get("days").parse().unwrap_or(0),
+        uses: Some(form.get("uses").parse().unwrap_or(0)),
+        days: Some(form.get("days").parse().unwrap_or(0)),
     };
-    match request.services().invitations.make(request.actor(), &new).await {
+    match request.call(new).await {
         Ok(links) => show(&request, Outcome::Made(links)).await,
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
 }
 
-async fn revoke(request: PageRequest) -> Response {
-    let invitations = &request.services().invitations;
-    let revoked = match request.form.raw("id").parse() {
-        Ok(id) => invitations.revoke(request.actor(), id).await,
+async fn revoke(request: PageRequest) -> Answer {
+    let revoked = match request.form.raw("id").parse::<i64>() {
+        Ok(id) => request.call(RevokeInvitation { id: id.to_string() }).await,
         Err(_) => Err(OpsError::NoInvitation),
     };
     match revoked {
         Ok(()) => {
             let host = request.form.get("host");
             let path = address("/invitations", &[("host", &host)]);
-            request.done(&path, Label("The invitation was revoked."))
+            Ok(request.done(&path, Label("The invitation was revoked.")))
         }
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
 }
 
 /// Makes a link with which the user of an account sets a new password.
-async fn make_password_link(request: PageRequest) -> Response {
+async fn make_password_link(request: PageRequest) -> Answer {
     let jid = request.param("address");
-    let invitations = &request.services().invitations;
-    match invitations
-        .make_password_link(request.actor(), jid, PASSWORD_LINK_DAYS)
-        .await
-    {
-        Ok(links) => rendered(&PasswordLinkPage {
-            frame: request.frame(t("Link for a new password")).await,
+    let links = request
+        .call(CreatePasswordLink {
             jid: jid.to_owned(),
-            made: Some(links.into()),
-        }),
-        Err(error) => request.refuse(&error).await,
-    }
+            days: Some(PASSWORD_LINK_DAYS),
+        })
+        .await?;
+    Ok(rendered(&PasswordLinkPage {
+        frame: request.frame(t("Link for a new password")).await,
+        jid: jid.to_owned(),
+        made: Some(links.into()),
+    }))
 }
 
-async fn show(request: &PageRequest, outcome: Outcome) -> Response {
-    let before = match request.cursor("before") {
-        Ok(before) => before,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let (hosts, host) = match request.hosts().await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let invitations = &request.services().invitations;
-    let (rows, next) = match invitations.list(request.actor(), &host, before, PAGE).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
+    let (hosts, host) = request.hosts().await?;
+    let InvitationPage {
+        invitations: rows,
+        next,
+    } = request
+        .call(ListInvitations {
+            host: Some(host.clone()),
+            page: request.page("before", PAGE),
+        })
+        .await?;
     let (mut made, mut error, mut form) = (None, None, InvitationForm::of(request));
     let mut status = StatusCode::OK;
     match outcome {
@@ -178,7 +178,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Response {
         error,
         host,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 impl InvitationForm {
@@ -201,8 +201,8 @@ impl InvitationForm {
     }
 }
 
-impl From<InvitationLinks> for NewLink {
-    fn from(links: InvitationLinks) -> Self {
+impl From<CreatedInvitation> for NewLink {
+    fn from(links: CreatedInvitation) -> Self {
         Self {
             picture: qr_code::of(&links.page),
             links,
@@ -210,14 +210,14 @@ impl From<InvitationLinks> for NewLink {
     }
 }
 
-impl From<InvitationInfo> for Row {
-    fn from(info: InvitationInfo) -> Self {
+impl From<Invitation> for Row {
+    fn from(info: Invitation) -> Self {
         let account = info.account.as_deref().unwrap_or_default();
-        let purpose = match (info.kind, &info.name) {
-            (InvitationKind::Account, Some(name)) => t1("the new account {0}", format!("{name}@{}", info.host)),
-            (InvitationKind::Account, None) => t("a new account").to_owned(),
-            (InvitationKind::Contact, _) => t1("a new contact of {0}", account),
-            (InvitationKind::Password, _) => t1("a new password for {0}", account),
+        let purpose = match (info.purpose, &info.name) {
+            (InvitationFor::Account, Some(name)) => t1("the new account {0}", format!("{name}@{}", info.host)),
+            (InvitationFor::Account, None) => t("a new account").to_owned(),
+            (InvitationFor::Contact, _) => t1("a new contact of {0}", account),
+            (InvitationFor::Password, _) => t1("a new password for {0}", account),
         };
         Self { purpose, info }
     }

@@ -1,25 +1,25 @@
 //! `/lockouts`: addresses that are blocked or delayed after failed logins.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    access::{ClearLockout, ListLockouts, Lockout, LockoutKind},
 };
-use ops::{LockoutInfo, LoginKind, Needs, OpsError};
 
 use crate::{
     error_page::{self, rendered},
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/lockouts", Needs::Server, page),
-        Route::post("/lockouts/clear", Needs::Owner, clear),
+        Route::get("/lockouts", ListLockouts::NEEDS, page),
+        Route::post("/lockouts/clear", ClearLockout::NEEDS, clear),
     ]
 }
 
@@ -27,30 +27,32 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "lockouts.html")]
 struct Page {
     frame: Frame,
-    rows: Vec<LockoutInfo>,
+    rows: Vec<Lockout>,
     /// Number of addresses that are not in `rows`.
     more: u64,
     error: Option<String>,
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Lets an address log in again.
-async fn clear(request: PageRequest) -> Response {
+async fn clear(request: PageRequest) -> Answer {
     let address = request.form.get("address");
-    match request.services().lockouts.clear(request.actor(), &address).await {
-        Ok(()) => request.done("/lockouts", Label("The address can log in again.")),
+    match request
+        .call(ClearLockout {
+            address: address.clone(),
+        })
+        .await
+    {
+        Ok(()) => Ok(request.done("/lockouts", Label("The address can log in again."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, error: Option<OpsError>) -> Response {
-    let found = match request.services().lockouts.list(request.actor()).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, error: Option<OpsError>) -> Answer {
+    let found = request.call(ListLockouts {}).await?;
     let status = error.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Blocked logins")).await,
@@ -58,14 +60,14 @@ async fn show(request: &PageRequest, error: Option<OpsError>) -> Response {
         rows: found.lockouts,
         error: error.map(|error| translate_message(&error)),
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 /// Kind of the logins from an address.
-fn kind(info: &LockoutInfo) -> &'static str {
-    match info.kind {
-        LoginKind::Xmpp => t("chat"),
-        LoginKind::Console => t("the console"),
-        LoginKind::Api => t("the REST API"),
+fn kind(info: &Lockout) -> &'static str {
+    match info.login {
+        LockoutKind::Xmpp => t("chat"),
+        LockoutKind::Console => t("the console"),
+        LockoutKind::Api => t("the REST API"),
     }
 }

@@ -7,15 +7,24 @@ use axum::{
         StatusCode,
         header::{CONTENT_DISPOSITION, CONTENT_TYPE},
     },
-    response::{IntoResponse, Response},
+    response::IntoResponse,
 };
-use ops::{LogFilter, LogLine, Needs, OpsError};
+use jiff::Timestamp;
+use ops::{
+    Operation as _, OpsError,
+    server::{LogFilter, LogLine, ReadLog},
+};
 
 use super::logs::{Server, parse_search};
-use crate::{error_page, format, language::t1, page_request::PageRequest, routes::Route};
+use crate::{
+    error_page, format,
+    language::t1,
+    page_request::{Answer, PageRequest, Refusal},
+    routes::Route,
+};
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/logs/download", Needs::Server, file)]
+    vec![Route::get("/logs/download", ReadLog::NEEDS, file)]
 }
 
 /// Maximum size of the file. It has the latest lines.
@@ -23,14 +32,11 @@ const BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Maximum time for reading the log. It is shorter than the timeout of a request.
 const READING_TIME_MAX: Duration = Duration::from_secs(10);
 
-async fn file(request: PageRequest) -> Response {
-    let server = match Server::selected(&request, &request.query).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn file(request: PageRequest) -> Answer {
+    let server = Server::selected(&request, &request.query).await?;
     let (search, filter_error) = parse_search(&request.query);
     if let Some(why) = filter_error {
-        return request.refuse_with(StatusCode::BAD_REQUEST, &why).await;
+        return Err(Refusal::new(StatusCode::BAD_REQUEST, &why));
     }
     match read(&request, server.id, search).await {
         Ok(text) => {
@@ -38,11 +44,11 @@ async fn file(request: PageRequest) -> Response {
                 (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
                 (CONTENT_DISPOSITION, disposition(&server.link_name)),
             ];
-            (head, text).into_response()
+            Ok((head, text).into_response())
         }
         Err(error) => {
             let why = server.explain(&error);
-            request.refuse_with(error_page::status(&error), &why).await
+            Err(Refusal::new(error_page::status(&error), &why))
         }
     }
 }
@@ -51,8 +57,12 @@ async fn file(request: PageRequest) -> Response {
 async fn read(request: &PageRequest, node: u64, mut search: LogFilter) -> Result<String, OpsError> {
     let (began, mut pages, mut bytes) = (Instant::now(), Vec::new(), 0);
     loop {
-        let logs = &request.services().logs;
-        let page = logs.lines(request.actor(), node, search.clone()).await?;
+        let page = request
+            .call(ReadLog {
+                node,
+                filter: search.clone(),
+            })
+            .await?;
         let text: String = page.lines.iter().map(written).collect();
         bytes += text.len();
         pages.push(text);
@@ -78,7 +88,7 @@ fn written(line: &LogLine) -> String {
         ..
     } = line;
     // A line without a time is no event, but for example the message of a panic.
-    if *at == 0 {
+    if *at == Timestamp::UNIX_EPOCH {
         return format!("{text}\n");
     }
     let level = level.name().to_uppercase();
@@ -94,7 +104,7 @@ fn disposition(server: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ops::LogLevel;
+    use ops::server::LogLevel;
 
     use super::*;
 
@@ -102,7 +112,7 @@ mod tests {
     fn lines_look_like_those_of_the_server() {
         let line = |at| LogLine {
             number: 1,
-            at,
+            at: ops::time(at),
             level: LogLevel::Warn,
             target: "c2s".to_owned(),
             text: "words".to_owned(),

@@ -6,7 +6,11 @@ use axum::{
     http::{HeaderMap, StatusCode, header::SET_COOKIE},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{LoginError, LoginStep, Needs, OpsError, Password, Token};
+use ops::{
+    Needs, OpsError,
+    accounts::Password,
+    logins::{LoginError, LoginStep, Token},
+};
 
 use crate::{
     Console, assets, auth,
@@ -15,7 +19,7 @@ use crate::{
     fields::{Fields, address},
     kept_form::KeptForm,
     language::{self, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     request_checks,
     routes::Route,
 };
@@ -125,20 +129,20 @@ pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: 
 }
 
 /// Ends the login.
-async fn log_out(request: PageRequest) -> Response {
+async fn log_out(request: PageRequest) -> Answer {
     let ended: Result<(), OpsError> = request
         .services()
         .logins
         .log_out(request.actor(), &request.user.token)
         .await;
     if let Err(error) = ended {
-        return error_page::bare(error_page::status(&error), &translate_message(&error));
+        return Ok(error_page::bare(error_page::status(&error), &translate_message(&error)));
     }
     let mut response = Redirect::to("/login").into_response();
     if let Some(cookie) = Cookie::Login.unset(request.console.channel) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
-    response
+    Ok(response)
 }
 
 fn show(

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
-};
+use axum::{http::StatusCode, response::IntoResponse};
 use ops::{
-    LEVEL_MINUTES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogLine, LogPage, Needs, NodeInfo, OpsError,
-    SwitchedLevel,
+    Operation as _, OpsError,
+    cluster::{FindNode, Node},
+    server::{
+        LEVEL_MINUTES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogLine, LogPage, ReadLog, SetLogLevel,
+        SwitchedLevel,
+    },
 };
 
 use super::server_state;
@@ -20,15 +21,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/logs", Needs::Server, page),
-        Route::get("/logs/events", Needs::Server, events),
-        Route::post("/logs/level", Needs::Owner, switch),
+        Route::get("/logs", ReadLog::NEEDS, page),
+        Route::get("/logs/events", ReadLog::NEEDS, events),
+        Route::post("/logs/level", SetLogLevel::NEEDS, switch),
     ]
 }
 
@@ -64,10 +65,10 @@ struct Page {
 /// The server whose log is shown.
 pub(super) struct Server {
     pub(super) id: u64,
-    /// Name for links, as [`NodeInfo::link_name`].
+    /// Name for links, as [`Node::link_name`].
     pub(super) link_name: String,
     /// All servers that can be selected.
-    nodes: Vec<NodeInfo>,
+    nodes: Vec<Node>,
 }
 
 /// Links to other views of the same search.
@@ -110,17 +111,14 @@ struct LevelRow {
 /// Interval between two updates of a page.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(700);
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Changes the log level of a part of a server for a limited time.
-async fn switch(request: PageRequest) -> Response {
-    let (form, logs) = (&request.form, &request.services().logs);
-    let server = match Server::selected(&request, form).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn switch(request: PageRequest) -> Answer {
+    let form = &request.form;
+    let server = Server::selected(&request, form).await?;
     let level = match form.raw("level") {
         "as-configured" => Ok(None),
         name => name.parse().map(Some),
@@ -129,7 +127,14 @@ async fn switch(request: PageRequest) -> Response {
         Ok(level) => {
             let minutes = form.raw("minutes").trim().parse().unwrap_or(0);
             let target = form.raw("target").trim();
-            logs.switch(request.actor(), server.id, &server.link_name, target, level, minutes)
+            request
+                .call(SetLogLevel {
+                    node: server.id,
+                    name: server.link_name.clone(),
+                    target: target.to_owned(),
+                    level,
+                    minutes,
+                })
                 .await
         }
         Err(error) => Err(error),
@@ -137,27 +142,29 @@ async fn switch(request: PageRequest) -> Response {
     match switched {
         Ok(()) => {
             let page = address("/logs", &[("node", &server.link_name)]);
-            request.done(&page, Label("The log level was changed."))
+            Ok(request.done(&page, Label("The log level was changed.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     // After an error in the form, the server of the form is shown.
     let fields = match wrong {
         Some(_) => &request.form,
         None => &request.query,
     };
-    let server = match Server::selected(request, fields).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let server = Server::selected(request, fields).await?;
     let (search, filter_error) = parse_search(&request.query);
-    let logs = &request.services().logs;
-    let (found, unknown) = match logs.lines(request.actor(), server.id, search.clone()).await {
+    let (found, unknown) = match request
+        .call(ReadLog {
+            node: server.id,
+            filter: search.clone(),
+        })
+        .await
+    {
         Ok(page) => (page, None),
-        Err(error @ OpsError::Denied { .. }) => return request.refuse(&error).await,
+        Err(error @ OpsError::Denied { .. }) => return Err(error.into()),
         Err(error) => (LogPage::default(), Some(server.explain(&error))),
     };
     let status = match (&wrong, &filter_error) {
@@ -189,18 +196,17 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         error: wrong.as_ref().map(translate_message),
         unknown,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 impl Server {
     /// The selected server, by default this one.
     pub(super) async fn selected(request: &PageRequest, fields: &Fields) -> Result<Self, OpsError> {
-        let services = request.services();
-        let here = services.logs.here().ok_or(OpsError::NoServer)?;
+        let here = request.services().clustering.node().ok_or(OpsError::NoServer)?;
         let mut nodes = super::sessions::node_names(request).await;
         let node = match fields.raw("node") {
             "" => nodes.iter().find(|node| node.id == here).cloned(),
-            text => Some(services.clustering.find(request.actor(), text).await?),
+            text => Some(request.call(FindNode { node: text.to_owned() }).await?),
         };
         // Without the database, the log of this server can still be read.
         let (id, link_name) = node.map_or_else(|| (here, here.to_string()), |node| (node.id, node.link_name));
@@ -270,11 +276,8 @@ struct Live {
     state: String,
 }
 
-async fn events(request: PageRequest) -> Response {
-    let server = match Server::selected(&request, &request.query).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn events(request: PageRequest) -> Answer {
+    let server = Server::selected(&request, &request.query).await?;
     let search = LogFilter {
         before: 0,
         is_file: false,
@@ -285,7 +288,7 @@ async fn events(request: PageRequest) -> Response {
         search,
         state: String::new(),
     };
-    event_stream::stream(request, source)
+    Ok(event_stream::stream(request, source))
 }
 
 impl Source for Live {
@@ -295,10 +298,10 @@ impl Source for Live {
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
-        let found = request
-            .services()
-            .logs
-            .lines(request.actor(), self.server.id, self.search.clone());
+        let found = request.call(ReadLog {
+            node: self.server.id,
+            filter: self.search.clone(),
+        });
         let Ok(found) = found.await else {
             return self.find_restarted(request).await;
         };
@@ -315,8 +318,11 @@ impl Source for Live {
 impl Live {
     /// Looks for the server after it has not answered. It may have another number now, or answer the next time.
     async fn find_restarted(&mut self, request: &PageRequest) {
-        let clustering = &request.services().clustering;
-        let found = clustering.find(request.actor(), &self.server.link_name).await;
+        let found = request
+            .call(FindNode {
+                node: self.server.link_name.clone(),
+            })
+            .await;
         if let Ok(node) = found
             && node.id != self.server.id
         {
@@ -346,7 +352,7 @@ impl Levels {
             node: server.link_name.clone(),
             configured: page.configured.clone(),
             switched: switched.collect(),
-            may_switch: matches!(request.actor().role(), ops::Role::Owner),
+            may_switch: request.may::<SetLogLevel>(),
             csrf: request.user.token.csrf(),
         }
     }

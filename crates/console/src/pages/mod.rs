@@ -33,6 +33,7 @@ pub(crate) mod history;
 pub(crate) mod host_remove;
 pub(crate) mod hosts;
 pub(crate) mod invitations;
+pub(crate) mod jobs;
 pub(crate) mod language;
 pub(crate) mod lockouts;
 pub(crate) mod log_download;

@@ -1,8 +1,7 @@
 //! New passwords of users: typed by the administrator, or generated.
 
 use askama::Template;
-use axum::response::Response;
-use ops::Password;
+use ops::accounts::Password;
 
 use super::account::path;
 use crate::{
@@ -10,7 +9,7 @@ use crate::{
     fields::Fields,
     frame::Frame,
     language::{Label, filters},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
 };
 
 /// The page with a generated password. It is shown only once.
@@ -38,15 +37,15 @@ pub(super) fn read(form: &Fields) -> Option<Password> {
 
 /// Answers after the password was set. The response itself shows a generated password: there is no redirect, because it
 /// is not stored.
-pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: Label) -> Response {
+pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: Label) -> Answer {
     if !is_generated(&request.form) {
-        return request.done(&path(jid), notice);
+        return Ok(request.done(&path(jid), notice));
     }
     let mut frame = request.frame(jid).await;
     frame.notice = Some(notice.translate().to_owned());
-    rendered(&Page {
+    Ok(rendered(&Page {
         frame,
         jid,
         password: password.reveal(),
-    })
+    }))
 }

@@ -5,9 +5,16 @@ use std::time::Duration;
 use askama::Template;
 use axum::{
     http::StatusCode,
-    response::{IntoResponse, Redirect, Response},
+    response::{IntoResponse, Redirect},
 };
-use ops::{CacheInfo, HISTORY_RETENTION, Needs, NodeInfo, NodeMetrics, NodeReport, OpsError, Role};
+use jiff::{SignedDuration, Timestamp};
+use ops::{
+    Operation as _, OpsError,
+    cluster::{
+        CacheInfo, DrainNode, FindNode, HISTORY_RETENTION, ListCaches, Node, NodeMetrics, NodeReport, ReadNodeReport,
+        RemoveNode, RestartNode, ShowCluster, ShowNodeHistory,
+    },
+};
 
 use super::server_state;
 use crate::{
@@ -18,17 +25,17 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/cluster/nodes/{node}", Needs::Server, page),
-        Route::post("/cluster/nodes/{node}/drain", Needs::Owner, drain),
-        Route::post("/cluster/nodes/{node}/restart", Needs::Owner, restart),
-        Route::post("/cluster/nodes/{node}/remove", Needs::Owner, remove),
-        Route::get("/cluster/nodes/{node}/events", Needs::Server, events),
+        Route::get("/cluster/nodes/{node}", ReadNodeReport::NEEDS, page),
+        Route::post("/cluster/nodes/{node}/drain", DrainNode::NEEDS, drain),
+        Route::post("/cluster/nodes/{node}/restart", RestartNode::NEEDS, restart),
+        Route::post("/cluster/nodes/{node}/remove", RemoveNode::NEEDS, remove),
+        Route::get("/cluster/nodes/{node}/events", ReadNodeReport::NEEDS, events),
     ]
 }
 
@@ -51,7 +58,7 @@ struct Page {
 #[derive(Template)]
 #[template(path = "node_info.html")]
 struct Facts {
-    node: NodeInfo,
+    node: Node,
     is_here: bool,
     /// State as text, and its severity: `good`, `warn`, `bad` or `calm`.
     state: String,
@@ -105,93 +112,91 @@ struct Snapshot {
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Updates between two of the 24-hour charts: one minute.
 const REFRESHES_PER_DAY_CHART: u32 = 30;
-/// Time range of the current charts, in microseconds.
-const RECENT_MICROS: i64 = 3 * 60 * 1_000_000;
+/// Time range of the current charts.
+const RECENT: SignedDuration = SignedDuration::from_mins(3);
 
 /// An address with a number leads to the one with the name, which stays the same when the server restarts.
-async fn page(request: PageRequest) -> Response {
-    let found = request
-        .services()
-        .clustering
-        .find(request.actor(), request.param("node"));
+async fn page(request: PageRequest) -> Answer {
+    let found = request.call(FindNode {
+        node: request.param("node").to_owned(),
+    });
     match found.await {
-        Ok(node) if node.link_name != request.param("node") => Redirect::to(&server_state::path(&node)).into_response(),
+        Ok(node) if node.link_name != request.param("node") => {
+            Ok(Redirect::to(&server_state::path(&node)).into_response())
+        }
         Ok(_) => show(&request, None).await,
-        Err(error) => request.refuse(&error).await,
+        Err(error) => Err(error.into()),
     }
 }
 
 /// Drains the server: it hands over its sessions, then stops.
-async fn drain(request: PageRequest) -> Response {
+async fn drain(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
         let why = t("tick the box to confirm that this server should stop").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     match request
-        .services()
-        .clustering
-        .drain(request.actor(), request.param("node"))
+        .call(DrainNode {
+            node: request.param("node").to_owned(),
+        })
         .await
     {
-        Ok(_) => request.done("/cluster", Label("The server hands over its sessions and then stops.")),
+        Ok(_) => Ok(request.done("/cluster", Label("The server hands over its sessions and then stops."))),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
 
 /// Restarts the server. Before, it hands over its sessions.
-async fn restart(request: PageRequest) -> Response {
+async fn restart(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
         let why = t("tick the box to confirm that this server should restart").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     match request
-        .services()
-        .clustering
-        .restart(request.actor(), request.param("node"))
+        .call(RestartNode {
+            node: request.param("node").to_owned(),
+        })
         .await
     {
-        Ok(_) => request.done(
+        Ok(_) => Ok(request.done(
             "/cluster",
             Label("The server hands over its sessions and then restarts."),
-        ),
+        )),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
 
 /// Removes a failed server from the list.
-async fn remove(request: PageRequest) -> Response {
+async fn remove(request: PageRequest) -> Answer {
     if !request.form.is_set("confirm") {
         let why = t("tick the box to confirm that this server will not come back").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     match request
-        .services()
-        .clustering
-        .remove(request.actor(), request.param("node"))
+        .call(RemoveNode {
+            node: request.param("node").to_owned(),
+        })
         .await
     {
-        Ok(()) => request.done("/cluster", Label("The failed server was removed from the list.")),
+        Ok(()) => Ok(request.done("/cluster", Label("The failed server was removed from the list."))),
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Response {
-    let (clustering, actor) = (&request.services().clustering, request.actor());
-    let node = match clustering.find(actor, request.param("node")).await {
-        Ok(node) => node,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+    let node = request
+        .call(FindNode {
+            node: request.param("node").to_owned(),
+        })
+        .await?;
     let (snapshot, day, caches) = tokio::join!(
         Snapshot::of(request, node.clone()),
         day(request, &node),
-        clustering.caches_at(actor, node.id),
+        request.call(ListCaches { node: node.id }),
     );
-    let Snapshot { facts, actions, now } = match snapshot {
-        Ok(snapshot) => snapshot,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let Snapshot { facts, actions, now } = snapshot?;
     let (caches, unknown) = match caches {
-        Ok(caches) => (caches, None),
+        Ok(list) => (list.caches, None),
         Err(error) => (Vec::new(), Some(server_state::explain(&node, &error))),
     };
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
@@ -206,13 +211,15 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Res
         unknown,
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 impl Snapshot {
-    async fn of(request: &PageRequest, mut node: NodeInfo) -> Result<Self, OpsError> {
-        let (clustering, actor) = (&request.services().clustering, request.actor());
-        let (report, status) = tokio::join!(clustering.report(actor, node.id), clustering.status(actor));
+    async fn of(request: &PageRequest, mut node: Node) -> Result<Self, OpsError> {
+        let (report, status) = tokio::join!(
+            request.call(ReadNodeReport { node: node.id }),
+            request.call(ShowCluster {})
+        );
         let status = status?;
         let (report, silent) = match report {
             Ok(report) => (Some(report), None),
@@ -222,14 +229,14 @@ impl Snapshot {
         node.sessions = node
             .sessions
             .or_else(|| report.as_ref().map(|report| report.now.sessions));
-        let now = format::now();
+        let now = Timestamp::now();
         let (severity, state) = server_state::describe(&node, status.enabled, now);
         Ok(Self {
             now: recent(report.as_ref(), silent, now),
             actions: Actions {
                 name: node.name.clone(),
                 path: server_state::path(&node),
-                is_owner: matches!(actor.role(), Role::Owner),
+                is_owner: request.may::<DrainNode>(),
                 is_silent: server_state::is_silent(&node),
                 is_removable: node.is_removable(),
                 csrf: request.user.token.csrf(),
@@ -251,13 +258,13 @@ impl Snapshot {
 }
 
 /// Charts of the last minutes. Without a report there are none.
-fn recent(report: Option<&NodeReport>, silent: Option<String>, now: i64) -> Charts {
+fn recent(report: Option<&NodeReport>, silent: Option<String>, now: Timestamp) -> Charts {
     let time = TimeRange {
         id: "now",
         span: Label("the last 3 minutes"),
-        from: now - RECENT_MICROS,
+        from: now - RECENT,
         to: now,
-        gap: 10_000_000,
+        gap: SignedDuration::from_secs(10),
         clock: format::clock_second,
     };
     let charts = report.map(|report| chart::all(&report.recent, time.since_first(&report.recent)));
@@ -269,10 +276,13 @@ fn recent(report: Option<&NodeReport>, silent: Option<String>, now: i64) -> Char
 }
 
 /// Charts of the last 24 hours. Those of a silent server end with its last report.
-async fn day(request: &PageRequest, node: &NodeInfo) -> Charts {
-    let now = format::now();
-    let clustering = &request.services().clustering;
-    let samples = match clustering.history(request.actor(), node.id, now).await {
+async fn day(request: &PageRequest, node: &Node) -> Charts {
+    let now = Timestamp::now();
+    let samples = match request
+        .call(ShowNodeHistory { node: node.id })
+        .await
+        .map(|it| it.metrics)
+    {
         Ok(samples) => samples,
         Err(error) => {
             return Charts {
@@ -282,22 +292,21 @@ async fn day(request: &PageRequest, node: &NodeInfo) -> Charts {
             };
         }
     };
-    let silent_micros = i64::try_from(node.silent_secs).unwrap_or(0).saturating_mul(1_000_000);
     let end = if server_state::is_silent(node) {
-        now.saturating_sub(silent_micros)
+        now.checked_sub(Duration::from_secs(node.silent_secs)).unwrap_or(now)
     } else {
         now
     };
-    let time = last_day("day", end, 150_000_000);
+    let time = last_day("day", end, SignedDuration::from_secs(150));
     Charts::since_first(&samples, time, chart::all)
 }
 
-/// The 24 hours before `end`. `gap` is the maximum distance of two samples that a line connects. Both in microseconds.
-pub(super) fn last_day(id: &'static str, end: i64, gap: i64) -> TimeRange {
+/// The 24 hours before `end`. `gap` is the maximum distance of two samples that a line connects.
+pub(super) fn last_day(id: &'static str, end: Timestamp, gap: SignedDuration) -> TimeRange {
     TimeRange {
         id,
         span: Label("the last 24 hours"),
-        from: end - i64::try_from(HISTORY_RETENTION.as_micros()).unwrap_or(i64::MAX),
+        from: end - HISTORY_RETENTION,
         to: end,
         gap,
         clock: format::clock_minute,
@@ -321,7 +330,7 @@ impl Charts {
 }
 
 impl CacheRow {
-    pub(super) fn of(info: CacheInfo, node: &NodeInfo) -> Self {
+    pub(super) fn of(info: CacheInfo, node: &Node) -> Self {
         let entries = info.max_entries.map(|max| t1("{0} entries", max));
         let used = |max| {
             format::share(info.bytes, max).map_or_else(String::new, |used| t1(", {0} used", format::percent(used)))
@@ -355,20 +364,19 @@ struct Live {
     day: String,
 }
 
-async fn events(request: PageRequest) -> Response {
-    let found = request
-        .services()
-        .clustering
-        .find(request.actor(), request.param("node"));
+async fn events(request: PageRequest) -> Answer {
+    let found = request.call(FindNode {
+        node: request.param("node").to_owned(),
+    });
     match found.await {
         Ok(node) => {
             let source = Live {
                 name: node.link_name,
                 ..Live::default()
             };
-            event_stream::stream(request, source)
+            Ok(event_stream::stream(request, source))
         }
-        Err(error) => request.refuse(&error).await,
+        Err(error) => Err(error.into()),
     }
 }
 
@@ -380,8 +388,12 @@ impl Source for Live {
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
         // A server that was stopped is not in the list until it starts again.
-        let clustering = &request.services().clustering;
-        let Ok(node) = clustering.find(request.actor(), &self.name).await else {
+        let Ok(node) = request
+            .call(FindNode {
+                node: self.name.clone(),
+            })
+            .await
+        else {
             return;
         };
         if self.refreshes.is_multiple_of(REFRESHES_PER_DAY_CHART) {

@@ -1,8 +1,10 @@
 //! `/accounts/{address}/offline`: the offline messages of an account.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, OpsError, Waiting, WaitingMessage};
+use ops::{
+    Operation as _, OpsError,
+    accounts::{DeleteOfflineMessages, ListOfflineMessages, ReadMessage, ReadOfflineMessage, WaitingPage},
+};
 use text::text;
 
 use super::account_nav::AccountNav;
@@ -12,16 +14,20 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/offline", Needs::Login, page),
-        Route::post("/accounts/{address}/offline/read", Needs::Owner, read),
-        Route::post("/accounts/{address}/offline/delete", Needs::Change, delete),
+        Route::get("/accounts/{address}/offline", ListOfflineMessages::NEEDS, page),
+        Route::post("/accounts/{address}/offline/read", ReadOfflineMessage::NEEDS, read),
+        Route::post(
+            "/accounts/{address}/offline/delete",
+            DeleteOfflineMessages::NEEDS,
+            delete,
+        ),
     ]
 }
 
@@ -30,8 +36,8 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     nav: AccountNav,
-    waiting: Waiting,
-    read: Option<WaitingMessage>,
+    waiting: WaitingPage,
+    read: Option<ReadMessage>,
     paging: Paging,
     error: Option<String>,
 }
@@ -40,16 +46,18 @@ struct Page {
 const PAGE: u32 = 50;
 const SUBPAGE: &str = "/offline";
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
 /// Shows the content of one message. The audit log records who read it.
-async fn read(request: PageRequest) -> Response {
-    let accounts = &request.services().accounts;
-    let number = request.form.raw("message").parse().unwrap_or(-1);
-    match accounts
-        .read_waiting(request.actor(), request.param("address"), number)
+async fn read(request: PageRequest) -> Answer {
+    let number = request.form.raw("message").parse().unwrap_or(-1_i64);
+    match request
+        .call(ReadOfflineMessage {
+            jid: request.param("address").to_owned(),
+            message: number.to_string(),
+        })
         .await
     {
         Ok(message) => show(&request, Some(message), None).await,
@@ -58,38 +66,36 @@ async fn read(request: PageRequest) -> Response {
 }
 
 /// Deletes all messages, if the box was ticked.
-async fn delete(request: PageRequest) -> Response {
+async fn delete(request: PageRequest) -> Answer {
     if !request.form.is_set("sure") {
         let why = OpsError::Refused(text!("tick the box to confirm that all messages should be deleted"));
         return show(&request, None, Some(why)).await;
     }
-    let accounts = &request.services().accounts;
-    match accounts.delete_waiting(request.actor(), request.param("address")).await {
+    match request
+        .call(DeleteOfflineMessages {
+            jid: request.param("address").to_owned(),
+        })
+        .await
+    {
         Ok(_) => {
             let path = super::account::path(request.param("address"));
-            request.done(&format!("{path}{SUBPAGE}"), Label("The offline messages were deleted."))
+            Ok(request.done(&format!("{path}{SUBPAGE}"), Label("The offline messages were deleted.")))
         }
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, read: Option<WaitingMessage>, wrong: Option<OpsError>) -> Response {
-    let nav = match AccountNav::find(request, SUBPAGE).await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
-    let after = match request.cursor("after") {
-        Ok(after) => after,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let accounts = &request.services().accounts;
-    let waiting = match accounts.waiting(request.actor(), &nav.jid, after, PAGE).await {
-        Ok(waiting) => waiting,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, read: Option<ReadMessage>, wrong: Option<OpsError>) -> Answer {
+    let nav = AccountNav::find(request, SUBPAGE).await?;
+    let waiting = request
+        .call(ListOfflineMessages {
+            jid: nav.jid.clone(),
+            page: request.page("after", PAGE),
+        })
+        .await?;
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        paging: Paging::new(request.query.raw("after"), waiting.next, |after| {
+        paging: Paging::new(request.query.raw("after"), waiting.next.as_ref(), |after| {
             address(&nav.url(), &[("after", after)])
         }),
         error: wrong.as_ref().map(translate_message),
@@ -97,5 +103,5 @@ async fn show(request: &PageRequest, read: Option<WaitingMessage>, wrong: Option
         read,
         nav,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

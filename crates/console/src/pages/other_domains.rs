@@ -1,8 +1,11 @@
 //! `/s2s`: connections with the servers of other domains, and tests of them.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{DomainProof, Needs, OpsError, RemoteConnection, RemoteConnectionState};
+use ops::{
+    Operation as _, OpsError,
+    abuse::ListSenders,
+    federation::{CloseConnections, ConnectionState, DomainProof, ListConnections, RemoteConnection, TestConnection},
+};
 
 use super::sessions::{name, node_names};
 use crate::{
@@ -10,15 +13,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/s2s", Needs::Server, page),
-        Route::post("/s2s/test", Needs::Owner, test),
-        Route::post("/s2s/close", Needs::Owner, close),
+        Route::get("/s2s", ListConnections::NEEDS, page),
+        Route::post("/s2s/test", TestConnection::NEEDS, test),
+        Route::post("/s2s/close", CloseConnections::NEEDS, close),
     ]
 }
 
@@ -48,40 +51,33 @@ struct Row {
 /// Maximum number of connections on the page.
 const ROWS_MAX: usize = 500;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn test(request: PageRequest) -> Response {
-    let (servers, domain) = (&request.services().remote_servers, request.form.get("tested"));
-    let answer = servers.test(request.actor(), &domain).await.map(|_| ());
+async fn test(request: PageRequest) -> Answer {
+    let domain = request.form.get("tested");
+    let answer = request.call(TestConnection { domain }).await.map(drop);
     let notice = Label("The server of this domain answers. Messages get through in both directions.");
     after(&request, answer, notice).await
 }
 
-async fn close(request: PageRequest) -> Response {
-    let (servers, domain) = (&request.services().remote_servers, request.form.get("domain"));
-    let closed = servers.close(request.actor(), &domain).await.map(|_| ());
+async fn close(request: PageRequest) -> Answer {
+    let domain = request.form.get("domain");
+    let closed = request.call(CloseConnections { domain }).await.map(drop);
     after(&request, closed, Label("The connections with the domain are closed.")).await
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
+async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
     match result {
-        Ok(()) => request.done("/s2s", notice),
+        Ok(()) => Ok(request.done("/s2s", notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let servers = &request.services().remote_servers;
-    let found = match servers.connections(request.actor()).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let senders = match request.services().senders.list(request.actor()).await {
-        Ok(senders) => senders,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let found = request.call(ListConnections {}).await?;
+    let senders = request.call(ListSenders {}).await?;
     let names = node_names(request).await;
     let more = found.connections.len().saturating_sub(ROWS_MAX) as u64;
     let rows = found.connections.into_iter().take(ROWS_MAX).map(|connection| Row {
@@ -98,23 +94,23 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         tested: request.form.get("tested"),
         error: wrong.as_ref().map(translate_message),
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }
 
 /// Severity of the state of a connection, for its colour.
 fn severity(connection: &RemoteConnection) -> &'static str {
     match connection.state {
-        RemoteConnectionState::Open if connection.is_encrypted => "good",
-        RemoteConnectionState::Open | RemoteConnectionState::Connecting => "warn",
-        RemoteConnectionState::Failed => "bad",
+        ConnectionState::Open if connection.is_encrypted => "good",
+        ConnectionState::Open | ConnectionState::Connecting => "warn",
+        ConnectionState::Failed => "bad",
     }
 }
 
 fn state(connection: &RemoteConnection) -> &'static str {
     match connection.state {
-        RemoteConnectionState::Open => t("open##a connection"),
-        RemoteConnectionState::Connecting => t("connecting"),
-        RemoteConnectionState::Failed => t("failed##a connection"),
+        ConnectionState::Open => t("open##a connection"),
+        ConnectionState::Connecting => t("connecting"),
+        ConnectionState::Failed => t("failed##a connection"),
     }
 }
 

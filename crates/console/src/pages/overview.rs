@@ -3,8 +3,15 @@
 use std::time::Duration;
 
 use askama::Template;
-use axum::response::Response;
-use ops::{CertificateInfo, ClusterSnapshot, Needs, NodeReport, ServerInfo, SessionFilter, Severity};
+use jiff::{SignedDuration, Timestamp};
+use ops::{
+    Operation as _,
+    accounts::{CountAccounts, CountFailedLogins},
+    certificates::Severity,
+    cluster::{ClusterSnapshot, NodeReport, ShowTotalHistory, TakeSnapshot},
+    server::{Certificate, NotReady, Server, ShowServer},
+    sessions::{FilterSessions, SessionFilter},
+};
 
 use super::{
     node::{Charts, last_day},
@@ -17,14 +24,14 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t, t1},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/", Needs::Login, page),
-        Route::get("/overview/events", Needs::Login, events),
+        Route::get("/", ShowServer::NEEDS, page),
+        Route::get("/overview/events", ShowServer::NEEDS, events),
     ]
 }
 
@@ -32,7 +39,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "overview.html")]
 struct Page {
     frame: Frame,
-    server: ServerInfo,
+    server: Server,
     up: String,
     figures: Figures,
     /// `None` if the user may not see the whole server.
@@ -46,7 +53,7 @@ struct Page {
 #[template(path = "overview_figures.html")]
 struct Figures {
     /// Reasons why this server is not ready for clients: part and reason.
-    not_ready: Vec<(String, String)>,
+    not_ready: Vec<NotReady>,
     sessions: u64,
     /// Number of servers that did not answer.
     silent: usize,
@@ -78,7 +85,7 @@ struct Load {
 
 /// A certificate with its state.
 pub(super) struct CertificateRow {
-    info: CertificateInfo,
+    info: Certificate,
     /// `good`, `warn` or `bad`.
     pub(super) severity: &'static str,
     pub(super) text: String,
@@ -89,22 +96,18 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Updates between two of the charts: five minutes, as between two of their samples.
 const REFRESHES_PER_CHART: u32 = 60;
 /// Maximum distance of two samples that a line connects: two samples may be missing.
-const GAP_MICROS: i64 = 15 * 60 * 1_000_000;
+const GAP: SignedDuration = SignedDuration::from_mins(15);
 
-async fn page(request: PageRequest) -> Response {
-    let services = request.services();
-    let server = match services.servers.here(request.actor()).await {
-        Ok(server) => server,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn page(request: PageRequest) -> Answer {
+    let server = request.call(ShowServer {}).await?;
     let (figures, warnings, day) = tokio::join!(
         Figures::of(&request, &server),
         WarningsView::of(&request),
         day(&request)
     );
-    let now = format::now();
+    let now = Timestamp::now();
     let certificates = server.certificates.iter().map(|info| CertificateRow::of(info, now));
-    rendered(&Page {
+    Ok(rendered(&Page {
         frame: request.frame(t("Overview")).await,
         up: format::minutes(format::secs_between(server.started_at, now)),
         certificates: certificates.collect(),
@@ -112,25 +115,30 @@ async fn page(request: PageRequest) -> Response {
         warnings,
         day,
         server,
-    })
+    }))
 }
 
 impl Figures {
-    async fn of(request: &PageRequest, server: &ServerInfo) -> Self {
-        let (services, actor) = (request.services(), request.actor());
+    async fn of(request: &PageRequest, server: &Server) -> Self {
         let filter = SessionFilter {
             limit: 1,
             ..SessionFilter::default()
         };
         let (sessions, failed_logins, snapshot) = tokio::join!(
-            services.sessions.everywhere(actor, &filter),
-            services.accounts.failed_logins_last_hour(actor),
-            services.clustering.snapshot(actor),
+            request.call(FilterSessions { node: None, filter }),
+            request.call(CountFailedLogins),
+            request.call(TakeSnapshot),
         );
+        let sessions = sessions.unwrap_or_default();
         let mut hosts = Vec::new();
         for domain in &server.hosts {
             // A host that was deleted meanwhile is left out.
-            if let Ok(accounts) = services.accounts.count(actor, domain).await {
+            if let Ok(accounts) = request
+                .call(CountAccounts {
+                    host: domain.to_owned(),
+                })
+                .await
+            {
                 hosts.push(HostRow {
                     domain: domain.clone(),
                     accounts,
@@ -181,15 +189,15 @@ impl Load {
 
 /// Charts of the last 24 hours, over all servers. `None` if the user may not see the whole server.
 async fn day(request: &PageRequest) -> Option<Charts> {
-    let now = format::now();
-    let samples = request.services().clustering.total_history(request.actor(), now).await;
-    let time = last_day("total", now, GAP_MICROS);
+    let now = Timestamp::now();
+    let samples = request.call(ShowTotalHistory).await;
+    let time = last_day("total", now, GAP);
     Some(Charts::since_first(&samples.ok()?, time, chart::totals))
 }
 
 impl CertificateRow {
-    /// State of a certificate at the time `now`, in microseconds since 1970.
-    pub(super) fn of(info: &CertificateInfo, now: i64) -> Self {
+    /// State of a certificate at the time `now`.
+    pub(super) fn of(info: &Certificate, now: Timestamp) -> Self {
         let left = format::secs_between(now, info.not_after);
         let urgency = info.expiry().severity(now);
         let (severity, text) = if now < info.not_before {
@@ -222,8 +230,8 @@ struct Live {
     day: String,
 }
 
-async fn events(request: PageRequest) -> Response {
-    event_stream::stream(request, Live::default())
+async fn events(request: PageRequest) -> Answer {
+    Ok(event_stream::stream(request, Live::default()))
 }
 
 impl Source for Live {
@@ -233,7 +241,7 @@ impl Source for Live {
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
-        let Ok(server) = request.services().servers.here(request.actor()).await else {
+        let Ok(server) = request.call(ShowServer {}).await else {
             return;
         };
         let (figures, warnings) = tokio::join!(Figures::of(request, &server), WarningsView::of(request));
@@ -252,21 +260,21 @@ impl Source for Live {
 
 #[cfg(test)]
 mod tests {
-    use ops::NodeMetrics;
+    use ops::{cluster::NodeMetrics, time};
 
     use super::*;
 
     const DAY: i64 = 86_400_000_000;
 
     fn check(from: i64, until: i64, is_self_signed: bool, expected: (&str, &str)) {
-        let info = CertificateInfo {
+        let info = Certificate {
             names: Vec::new(),
-            not_before: from,
-            not_after: until,
+            not_before: time(from),
+            not_after: time(until),
             is_self_signed,
             is_ordered: false,
         };
-        let row = CertificateRow::of(&info, 100 * DAY);
+        let row = CertificateRow::of(&info, time(100 * DAY));
         assert_eq!((row.severity, row.text.as_str()), expected);
     }
 

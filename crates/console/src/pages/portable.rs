@@ -3,35 +3,33 @@
 use axum::{
     body::Body,
     http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
-    response::{IntoResponse, Response},
+    response::IntoResponse,
 };
-use ops::Needs;
+use ops::{Operation as _, accounts::ExportAccount};
 
-use crate::{page_request::PageRequest, routes::Route};
+use crate::{
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::post("/accounts/{address}/export", Needs::Owner, export)]
+    vec![Route::post("/accounts/{address}/export", ExportAccount::NEEDS, export)]
 }
 
 /// Sends the file.
-async fn export(request: PageRequest) -> Response {
+async fn export(request: PageRequest) -> Answer {
     let address = request.param("address");
-    match request
-        .services()
-        .accounts
-        .export_portable(request.actor(), address)
-        .await
-    {
-        Ok(document) => {
-            let name = format!("attachment; filename=\"{}.xml\"", file_name(address));
-            let headers = [
-                (CONTENT_TYPE, "application/xml; charset=utf-8".to_owned()),
-                (CONTENT_DISPOSITION, name),
-            ];
-            (headers, Body::from_stream(document)).into_response()
-        }
-        Err(error) => request.refuse(&error).await,
-    }
+    let document = request
+        .call(ExportAccount {
+            jid: address.to_owned(),
+        })
+        .await?;
+    let name = format!("attachment; filename=\"{}.xml\"", file_name(address));
+    let headers = [
+        (CONTENT_TYPE, "application/xml; charset=utf-8".to_owned()),
+        (CONTENT_DISPOSITION, name),
+    ];
+    Ok((headers, Body::from_stream(document)).into_response())
 }
 
 /// A file name from the account's address, without special characters.

@@ -3,9 +3,13 @@
 use askama::Template;
 use axum::{
     http::header::SET_COOKIE,
-    response::{IntoResponse, Redirect, Response},
+    response::{IntoResponse, Redirect},
 };
-use ops::{FactorInfo, LoginInfo, Needs};
+use ops::{
+    Needs, Operation as _,
+    access::{FactorInfo, ShowSecondFactor},
+    logins::LoginInfo,
+};
 
 use crate::{
     cookies::Cookie,
@@ -13,13 +17,13 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/me", Needs::Login, page),
+        Route::get("/me", ShowSecondFactor::NEEDS, page),
         Route::post("/me/logout-everywhere", Needs::Login, log_out_everywhere),
     ]
 }
@@ -34,34 +38,26 @@ struct Page {
     logins: Vec<LoginInfo>,
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     let (services, actor) = (request.services(), request.actor());
-    let factor = match services.second_factors.own(actor).await {
-        Ok(factor) => factor,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let logins = match services.logins.list(&request.user.token).await {
-        Ok(logins) => logins,
-        Err(error) => return request.refuse(&error).await,
-    };
-    rendered(&Page {
+    let factor = request.call(ShowSecondFactor).await?;
+    let logins = services.logins.list(&request.user.token).await?;
+    Ok(rendered(&Page {
         frame: request.frame(t("Your account")).await,
         account: super::account::path(&actor.to_string()),
         factor,
         is_required: request.user.is_factor_required,
         logins,
-    })
+    }))
 }
 
 /// Ends all logins of the user, including this one.
-async fn log_out_everywhere(request: PageRequest) -> Response {
+async fn log_out_everywhere(request: PageRequest) -> Answer {
     let logins = &request.services().logins;
-    if let Err(error) = logins.log_out_everywhere(request.actor(), &request.user.token).await {
-        return request.refuse(&error).await;
-    }
+    logins.log_out_everywhere(request.actor(), &request.user.token).await?;
     let mut response = Redirect::to("/login").into_response();
     if let Some(cookie) = Cookie::Login.unset(request.console.channel) {
         response.headers_mut().append(SET_COOKIE, cookie);
     }
-    response
+    Ok(response)
 }

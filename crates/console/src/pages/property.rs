@@ -1,11 +1,14 @@
 //! `/properties/{name}`: a setting, with its value and history.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    properties::{
+        ChangePage, EncryptProperty, ListPropertyChanges, Property, PropertyChange, PropertyEdit, PropertySource,
+        SetProperty, ShowProperty, UnsetProperty, ValueScope,
+    },
 };
-use ops::{Applies, Needs, OpsError, PropertyChangeInfo, PropertyEdit, PropertyInfo, Source, ValueScope, cut_page};
 use text::text;
 
 use super::{
@@ -17,7 +20,7 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
     setting_field::{SettingField, in_words, sent_value, source},
     topics::Topic,
@@ -25,10 +28,10 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/properties/{name}", Needs::Server, page),
-        Route::post("/properties/{name}", Needs::Owner, set),
-        Route::post("/properties/{name}/unset", Needs::Owner, unset),
-        Route::post("/properties/{name}/encrypt", Needs::Owner, encrypt),
+        Route::get("/properties/{name}", ListPropertyChanges::NEEDS, page),
+        Route::post("/properties/{name}", SetProperty::NEEDS, set),
+        Route::post("/properties/{name}/unset", UnsetProperty::NEEDS, unset),
+        Route::post("/properties/{name}/encrypt", EncryptProperty::NEEDS, encrypt),
     ]
 }
 
@@ -46,7 +49,7 @@ struct Page {
     is_set: bool,
     is_for_node: bool,
     /// The latest changes.
-    rows: Vec<PropertyChangeInfo>,
+    rows: Vec<PropertyChange>,
     has_more: bool,
 }
 
@@ -64,15 +67,12 @@ const CHANGES: u32 = 10;
 /// Name and id of the field for the value.
 const VALUE: &str = "value";
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn set(request: PageRequest) -> Response {
-    let info = match find(&request).await {
-        Ok(info) => info,
-        Err(response) => return response,
-    };
+async fn set(request: PageRequest) -> Answer {
+    let info = find(&request).await?;
     let value = sent_value(&request.form, VALUE, &info).unwrap_or_default();
     if let Some(text) = conflict(&request, VALUE, &info, &value).await {
         return show(&request, Some(Refused::Conflict(text))).await;
@@ -81,47 +81,52 @@ async fn set(request: PageRequest) -> Response {
         return show(&request, Some(Refused::Unconfirmed(text))).await;
     }
     let set = request
-        .services()
-        .properties
-        .set(request.actor(), scope(&request), &info.name, &value)
+        .call(SetProperty {
+            scope: scope(&request),
+            ..SetProperty::of(&info.name, &value)
+        })
         .await;
     match set {
-        Ok(info) if info.applies == Applies::Restart => request.done(
+        Ok(info) if info.needs_restart => Ok(request.done(
             &path(&info.name),
             Label("The setting was saved. It takes effect after a restart."),
-        ),
-        Ok(info) => request.done(&path(&info.name), Label("The setting was saved.")),
+        )),
+        Ok(info) => Ok(request.done(&path(&info.name), Label("The setting was saved."))),
         Err(error) => show(&request, Some(Refused::Failed(error))).await,
     }
 }
 
-async fn unset(request: PageRequest) -> Response {
+async fn unset(request: PageRequest) -> Answer {
     let edit = PropertyEdit::Unset(scope(&request), request.param("name"));
-    if let Err(response) = require_confirmation(&request, edit).await {
-        return response;
-    }
+    require_confirmation(&request, edit).await?;
     let unset = request
-        .services()
-        .properties
-        .unset(request.actor(), scope(&request), request.param("name"))
+        .call(UnsetProperty {
+            name: request.param("name").to_owned(),
+            scope: scope(&request),
+            confirmed: true,
+        })
         .await;
     match unset {
-        Ok(info) => request.done(&path(&info.name), Label("The setting was reset.")),
+        Ok(info) => Ok(request.done(&path(&info.name), Label("The setting was reset."))),
         Err(error) => show(&request, Some(Refused::Failed(error))).await,
     }
 }
 
-async fn encrypt(request: PageRequest) -> Response {
+async fn encrypt(request: PageRequest) -> Answer {
     if !request.form.is_set("sure") {
         let why = OpsError::Refused(text!("tick the box to confirm that the value should be hidden"));
         return show(&request, Some(Refused::Failed(why))).await;
     }
-    let properties = &request.services().properties;
-    match properties.encrypt(request.actor(), request.param("name")).await {
-        Ok(info) => request.done(
+    match request
+        .call(EncryptProperty {
+            name: request.param("name").to_owned(),
+        })
+        .await
+    {
+        Ok(info) => Ok(request.done(
             &path(&info.name),
             Label("The value is encrypted now and is not shown any more."),
-        ),
+        )),
         Err(error) => show(&request, Some(Refused::Failed(error))).await,
     }
 }
@@ -139,34 +144,27 @@ pub(super) fn path(name: &str) -> String {
 }
 
 /// The setting in the path.
-async fn find(request: &PageRequest) -> Result<PropertyInfo, Response> {
-    let properties = &request.services().properties;
-    match properties.get(request.actor(), request.param("name")).await {
-        Ok(info) => Ok(info),
-        Err(error) => Err(request.refuse(&error).await),
-    }
+async fn find(request: &PageRequest) -> Result<Property, OpsError> {
+    request
+        .call(ShowProperty {
+            name: request.param("name").to_owned(),
+        })
+        .await
 }
 
-async fn show(request: &PageRequest, refused: Option<Refused>) -> Response {
-    let info = match find(request).await {
-        Ok(info) => info,
-        Err(response) => return response,
+async fn show(request: &PageRequest, refused: Option<Refused>) -> Answer {
+    let info = find(request).await?;
+    let list = ListPropertyChanges {
+        name: Some(info.name.clone()),
+        page: ops::Page::first(CHANGES),
     };
-    let history = request
-        .services()
-        .properties
-        .history(request.actor(), Some(&info.name), None, CHANGES + 1);
-    let mut rows = match history.await {
-        Ok(rows) => rows,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let has_more = cut_page(&mut rows, CHANGES).is_some();
+    let ChangePage { changes: rows, next } = request.call(list).await?;
     let status = match &refused {
         None => StatusCode::OK,
         Some(Refused::Conflict(_) | Refused::Unconfirmed(_)) => StatusCode::CONFLICT,
         Some(Refused::Failed(error)) => error_page::status(error),
     };
-    let now = in_words(&info.name, &info.value);
+    let now = in_words(&info, &info.value);
     let without_spaces = |text: &str| text.replace(' ', "");
     let is_same = without_spaces(&now) == without_spaces(&info.value.to_string());
     let field = field(info, request, refused.as_ref());
@@ -177,23 +175,20 @@ async fn show(request: &PageRequest, refused: Option<Refused>) -> Response {
         path: path(&info.name),
         in_words: Some(now).filter(|_| !is_same),
         source: source(info),
-        pinned: match &info.source {
-            Source::Pinned(by) => Some(by.clone()),
-            _ => None,
-        },
-        is_set: matches!(info.source, Source::Cluster | Source::Node),
+        pinned: info.pinned_by.clone(),
+        is_set: matches!(info.source, PropertySource::Cluster | PropertySource::Node),
         is_for_node: match refused {
             Some(_) => scope(request) == ValueScope::Node,
-            None => info.source == Source::Node,
+            None => info.source == PropertySource::Node,
         },
         rows,
-        has_more,
+        has_more: next.is_some(),
         field,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
-fn field(info: PropertyInfo, request: &PageRequest, refused: Option<&Refused>) -> SettingField {
+fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> SettingField {
     let mut field = SettingField::new(info, VALUE);
     let now = field.was.clone();
     if refused.is_some() {

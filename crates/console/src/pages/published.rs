@@ -2,8 +2,10 @@
 //! at the service of a host (XEP-0060).
 
 use askama::Template;
-use axum::response::Response;
-use ops::{ContactPage, Needs, OpsError, PublishedNode};
+use ops::{
+    Operation as _, OpsError,
+    pubsub::{DeletePubsubNode, ListPubsubNodes, Published, PublishedPage},
+};
 
 use super::{account_nav::AccountNav, host_remove};
 use crate::{
@@ -12,17 +14,25 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/published", Needs::Login, of_account),
-        Route::post("/accounts/{address}/published/delete", Needs::Change, delete_of_account),
-        Route::get("/hosts/{host}/published", Needs::Login, of_host),
-        Route::post("/hosts/{host}/published/delete", Needs::Change, delete_of_host),
+        Route::get("/accounts/{address}/published", ListPubsubNodes::NEEDS, of_account),
+        Route::post(
+            "/accounts/{address}/published/delete",
+            DeletePubsubNode::NEEDS,
+            delete_of_account,
+        ),
+        Route::get("/hosts/{host}/published", ListPubsubNodes::NEEDS, of_host),
+        Route::post(
+            "/hosts/{host}/published/delete",
+            DeletePubsubNode::NEEDS,
+            delete_of_host,
+        ),
     ]
 }
 
@@ -41,7 +51,7 @@ struct Page {
 }
 
 struct Row {
-    node: PublishedNode,
+    node: Published,
     access: &'static str,
 }
 
@@ -58,7 +68,7 @@ const PAGE: u32 = 100;
 const SUBPAGE: &str = "/published";
 
 impl Owner {
-    pub(super) async fn account(request: &PageRequest) -> Result<Self, Response> {
+    pub(super) async fn account(request: &PageRequest) -> Result<Self, OpsError> {
         let nav = AccountNav::find(request, SUBPAGE).await?;
         Ok(Self {
             name: nav.jid.clone(),
@@ -77,48 +87,47 @@ impl Owner {
     }
 }
 
-async fn of_account(request: PageRequest) -> Response {
-    match Owner::account(&request).await {
-        Ok(owner) => show(&request, owner, None).await,
-        Err(response) => response,
-    }
+async fn of_account(request: PageRequest) -> Answer {
+    let owner = Owner::account(&request).await?;
+    show(&request, owner, None).await
 }
 
-async fn of_host(request: PageRequest) -> Response {
+async fn of_host(request: PageRequest) -> Answer {
     show(&request, Owner::host(&request), None).await
 }
 
-async fn delete_of_account(request: PageRequest) -> Response {
-    match Owner::account(&request).await {
-        Ok(owner) => delete(&request, owner).await,
-        Err(response) => response,
-    }
+async fn delete_of_account(request: PageRequest) -> Answer {
+    let owner = Owner::account(&request).await?;
+    delete(&request, owner).await
 }
 
-async fn delete_of_host(request: PageRequest) -> Response {
+async fn delete_of_host(request: PageRequest) -> Answer {
     delete(&request, Owner::host(&request)).await
 }
 
-async fn delete(request: &PageRequest, owner: Owner) -> Response {
-    let (accounts, node) = (&request.services().accounts, request.form.raw("node"));
-    match accounts.delete_published(request.actor(), &owner.name, node).await {
-        Ok(()) => request.done(&owner.path, Label("The data was deleted.")),
+async fn delete(request: &PageRequest, owner: Owner) -> Answer {
+    let node = request.form.raw("node");
+    match request
+        .call(DeletePubsubNode {
+            owner: owner.name.clone(),
+            node: node.to_owned(),
+        })
+        .await
+    {
+        Ok(()) => Ok(request.done(&owner.path, Label("The data was deleted."))),
         Err(error) => show(request, owner, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, owner: Owner, wrong: Option<OpsError>) -> Response {
+async fn show(request: &PageRequest, owner: Owner, wrong: Option<OpsError>) -> Answer {
     let text = request.query.get("text");
-    let page_query = ContactPage {
-        text: text.clone(),
-        after: request.query.raw("after").to_owned(),
-        limit: PAGE,
-    };
-    let accounts = &request.services().accounts;
-    let (nodes, next) = match accounts.published(request.actor(), &owner.name, &page_query).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let PublishedPage { nodes, next } = request
+        .call(ListPubsubNodes {
+            owner: owner.name.clone(),
+            text: text.clone(),
+            page: request.page("after", PAGE),
+        })
+        .await?;
     let at = |after: &str| address(&owner.path, &[("text", text.as_str()), ("after", after)]);
     let title = match owner.nav {
         Some(_) => owner.name,
@@ -126,18 +135,18 @@ async fn show(request: &PageRequest, owner: Owner, wrong: Option<OpsError>) -> R
     };
     let page = Page {
         frame: request.frame(&title).await,
-        paging: Paging::new(&page_query.after, next, at),
+        paging: Paging::new(request.query.raw("after"), next, at),
         error: wrong.as_ref().map(translate_message),
         rows: nodes.into_iter().map(Row::from).collect(),
         text,
         nav: owner.nav,
         path: owner.path,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }
 
-impl From<PublishedNode> for Row {
-    fn from(node: PublishedNode) -> Self {
+impl From<Published> for Row {
+    fn from(node: Published) -> Self {
         let access = match node.access.as_str() {
             "open" => t("everybody"),
             "presence" => t("contacts"),

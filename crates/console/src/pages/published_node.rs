@@ -2,8 +2,13 @@
 //! followers, affiliations and items. The query has its name.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, OpsError, PublishedItem, PublishedPeople};
+use ops::{
+    Operation as _, OpsError,
+    pubsub::{
+        DeletePubsubItem, ListPubsubItems, ListSubscribers, PublishedAffiliation, PublishedItem, PublishedItemPage,
+        Subscriber, Subscribers,
+    },
+};
 
 use super::published::Owner;
 use crate::{
@@ -12,17 +17,21 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/published/node", Needs::Login, of_account),
-        Route::post("/accounts/{address}/published/node", Needs::Change, delete_of_account),
-        Route::get("/hosts/{host}/published/node", Needs::Login, of_host),
-        Route::post("/hosts/{host}/published/node", Needs::Change, delete_of_host),
+        Route::get("/accounts/{address}/published/node", ListSubscribers::NEEDS, of_account),
+        Route::post(
+            "/accounts/{address}/published/node",
+            DeletePubsubItem::NEEDS,
+            delete_of_account,
+        ),
+        Route::get("/hosts/{host}/published/node", ListSubscribers::NEEDS, of_host),
+        Route::post("/hosts/{host}/published/node", DeletePubsubItem::NEEDS, delete_of_host),
     ]
 }
 
@@ -35,7 +44,7 @@ struct Page {
     /// Path of the list of nodes.
     list: String,
     node: String,
-    people: PublishedPeople,
+    subscribers: Subscribers,
     items: Vec<PublishedItem>,
     paging: Paging,
     error: Option<String>,
@@ -63,67 +72,65 @@ fn in_words(name: &str) -> &str {
     }
 }
 
-async fn of_account(request: PageRequest) -> Response {
-    match Owner::account(&request).await {
-        Ok(owner) => show(&request, &owner, None).await,
-        Err(response) => response,
-    }
+async fn of_account(request: PageRequest) -> Answer {
+    let owner = Owner::account(&request).await?;
+    show(&request, &owner, None).await
 }
 
-async fn of_host(request: PageRequest) -> Response {
+async fn of_host(request: PageRequest) -> Answer {
     show(&request, &Owner::host(&request), None).await
 }
 
-async fn delete_of_account(request: PageRequest) -> Response {
-    match Owner::account(&request).await {
-        Ok(owner) => delete(&request, &owner).await,
-        Err(response) => response,
-    }
+async fn delete_of_account(request: PageRequest) -> Answer {
+    let owner = Owner::account(&request).await?;
+    delete(&request, &owner).await
 }
 
-async fn delete_of_host(request: PageRequest) -> Response {
+async fn delete_of_host(request: PageRequest) -> Answer {
     delete(&request, &Owner::host(&request)).await
 }
 
-async fn delete(request: &PageRequest, owner: &Owner) -> Response {
-    let (accounts, form) = (&request.services().accounts, &request.form);
+async fn delete(request: &PageRequest, owner: &Owner) -> Answer {
+    let form = &request.form;
     let (node, item) = (form.raw("node"), form.raw("item"));
-    let deleted = accounts.delete_published_item(request.actor(), [&owner.name, node], item);
+    let deleted = request.call(DeletePubsubItem {
+        owner: owner.name.clone(),
+        node: node.to_owned(),
+        item: item.to_owned(),
+    });
     match deleted.await {
-        Ok(()) => request.done(&path(&owner.path, node), Label("The entry was deleted.")),
+        Ok(()) => Ok(request.done(&path(&owner.path, node), Label("The entry was deleted."))),
         Err(error) => show(request, owner, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, owner: &Owner, wrong: Option<OpsError>) -> Response {
+async fn show(request: &PageRequest, owner: &Owner, wrong: Option<OpsError>) -> Answer {
     let node = match request.form.raw("node") {
         "" => request.query.raw("node"),
         node => node,
     };
-    let (accounts, actor) = (&request.services().accounts, request.actor());
-    let people = match accounts.published_people(actor, &owner.name, node).await {
-        Ok(people) => people,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let before = match request.cursor("before") {
-        Ok(before) => before,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let items = accounts.items_of_published(actor, [&owner.name, node], before, PAGE);
-    let (items, next) = match items.await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+    let subscribers = request
+        .call(ListSubscribers {
+            owner: owner.name.clone(),
+            node: node.to_owned(),
+        })
+        .await?;
+    let items = request.call(ListPubsubItems {
+        owner: owner.name.clone(),
+        node: node.to_owned(),
+        page: request.page("before", PAGE),
+    });
+    let PublishedItemPage { items, next } = items.await?;
     let url = |before: &str| address(&path(&owner.path, node), &[("before", before)]);
     let page = Page {
         frame: request.frame(node).await,
         owner: owner.name.clone(),
         list: owner.path.clone(),
         node: node.to_owned(),
-        people,
+        subscribers,
         items,
         paging: Paging::new(request.query.raw("before"), next, url),
         error: wrong.as_ref().map(translate_message),
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

@@ -2,8 +2,13 @@
 //! that they cannot have.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, OpsError, RegistrationInfo, RegistrationPage};
+use ops::{
+    Operation as _, OpsError,
+    accounts::{
+        ApproveAccount, DeletedAccount, DeletedAccountPage, LiftLimits, ListDeletedAccounts, ListRegistrations,
+        Registration, RejectAccount, ReleaseAccountName,
+    },
+};
 
 use crate::{
     error_page::rendered_with,
@@ -11,19 +16,19 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get(PATH, Needs::Login, page),
-        Route::post("/registrations/approve", Needs::Change, approve),
-        Route::post("/registrations/reject", Needs::Change, reject),
-        Route::post("/registrations/lift-limits", Needs::Change, lift_limits),
-        Route::get(DELETED, Needs::Login, deleted_page),
-        Route::post(DELETED, Needs::Change, release),
+        Route::get(PATH, ListRegistrations::NEEDS, page),
+        Route::post("/registrations/approve", ApproveAccount::NEEDS, approve),
+        Route::post("/registrations/reject", RejectAccount::NEEDS, reject),
+        Route::post("/registrations/lift-limits", LiftLimits::NEEDS, lift_limits),
+        Route::get(DELETED, ListDeletedAccounts::NEEDS, deleted_page),
+        Route::post(DELETED, ReleaseAccountName::NEEDS, release),
     ]
 }
 
@@ -33,7 +38,7 @@ struct Page {
     frame: Frame,
     network: String,
     is_waiting: bool,
-    registrations: Vec<RegistrationInfo>,
+    registrations: Vec<Registration>,
     paging: Paging,
     error: Option<String>,
 }
@@ -44,8 +49,7 @@ struct DeletedPage {
     frame: Frame,
     hosts: Vec<String>,
     host: String,
-    /// JIDs, each with the time of its deletion.
-    accounts: Vec<(String, i64)>,
+    accounts: Vec<DeletedAccount>,
     paging: Paging,
     error: Option<String>,
 }
@@ -60,100 +64,95 @@ pub(crate) fn path_from(client: &std::net::IpAddr) -> String {
     address(PATH, &[("network", &client.to_string())])
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn approve(request: PageRequest) -> Response {
-    let (accounts, jid) = (&request.services().accounts, request.form.raw("jid"));
-    let approved = accounts.approve(request.actor(), jid).await;
+async fn approve(request: PageRequest) -> Answer {
+    let jid = request.form.raw("jid");
+    let approved = request.call(ApproveAccount { jid: jid.to_owned() }).await;
     after_decision(&request, approved, Label("The account was approved.")).await
 }
 
-async fn reject(request: PageRequest) -> Response {
-    let (accounts, jid) = (&request.services().accounts, request.form.raw("jid"));
-    let rejected = accounts.reject(request.actor(), jid).await;
+async fn reject(request: PageRequest) -> Answer {
+    let jid = request.form.raw("jid");
+    let rejected = request.call(RejectAccount { jid: jid.to_owned() }).await;
     after_decision(&request, rejected, Label("The account was rejected and deleted.")).await
 }
 
-async fn after_decision(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
+async fn after_decision(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
     match result {
-        Ok(()) => request.done(&address(PATH, &[("waiting", "yes")]), notice),
+        Ok(()) => Ok(request.done(&address(PATH, &[("waiting", "yes")]), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn lift_limits(request: PageRequest) -> Response {
-    let (accounts, jid) = (&request.services().accounts, request.form.raw("jid"));
-    match accounts.lift_limits(request.actor(), jid).await {
-        Ok(()) => request.done(
+async fn lift_limits(request: PageRequest) -> Answer {
+    let jid = request.form.raw("jid");
+    match request.call(LiftLimits { jid: jid.to_owned() }).await {
+        Ok(()) => Ok(request.done(
             &super::account::path(jid),
             Label("The account has the usual limits now."),
-        ),
+        )),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Response {
+async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
     let (network, waiting) = (request.query.get("network"), request.query.raw("waiting"));
-    let found = async {
-        let page = RegistrationPage {
-            host: "",
-            network: &network,
-            is_waiting: !waiting.is_empty(),
-            before: request.cursor("before")?,
-            limit: PAGE,
-        };
-        request.services().accounts.registrations(request.actor(), page).await
+    let list = ListRegistrations {
+        host: None,
+        network: Some(network.clone()).filter(|network| !network.is_empty()),
+        waiting: !waiting.is_empty(),
+        page: request.page("before", PAGE),
     };
-    let (registrations, next) = match found.await {
-        Ok(found) => found,
+    let (registrations, next) = match request.call(list).await {
+        Ok(found) => (found.registrations, found.next),
         Err(error @ OpsError::Field(_)) => {
             wrong = Some(error);
             (Vec::new(), None)
         }
-        Err(error) => return request.refuse(&error).await,
+        Err(error) => return Err(error.into()),
     };
     let url = |before: &str| address(PATH, &[("network", &network), ("waiting", waiting), ("before", before)]);
     let page = Page {
         frame: request.frame(t("Registrations")).await,
         is_waiting: !waiting.is_empty(),
         registrations,
-        paging: Paging::new(request.query.raw("before"), next.map(|next| next.to_string()), url),
+        paging: Paging::new(request.query.raw("before"), next, url),
         error: wrong.as_ref().map(translate_message),
         network,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }
 
-async fn deleted_page(request: PageRequest) -> Response {
+async fn deleted_page(request: PageRequest) -> Answer {
     show_deleted(&request, None).await
 }
 
-async fn release(request: PageRequest) -> Response {
-    let (accounts, jid) = (&request.services().accounts, request.form.raw("jid"));
-    match accounts.release(request.actor(), jid).await {
+async fn release(request: PageRequest) -> Answer {
+    let jid = request.form.raw("jid");
+    match request.call(ReleaseAccountName { jid: jid.to_owned() }).await {
         Ok(()) => {
             let host = request.form.get("host");
-            request.done(
+            Ok(request.done(
                 &address(DELETED, &[("host", &host)]),
                 Label("The address was released."),
-            )
+            ))
         }
         Err(error) => show_deleted(&request, Some(error)).await,
     }
 }
 
-async fn show_deleted(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let (hosts, host) = match request.hosts().await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let (accounts, after) = (&request.services().accounts, request.query.raw("after"));
-    let (accounts, next) = match accounts.deleted(request.actor(), &host, after, PAGE).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show_deleted(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let (hosts, host) = request.hosts().await?;
+    let after = request.query.raw("after");
+    let DeletedAccountPage { accounts, next } = request
+        .call(ListDeletedAccounts {
+            host: host.clone(),
+            page: request.page("after", PAGE),
+        })
+        .await?;
     let url = |after: &str| address(DELETED, &[("host", host.as_str()), ("after", after)]);
     let page = DeletedPage {
         frame: request.frame(t("Deleted accounts")).await,
@@ -163,5 +162,5 @@ async fn show_deleted(request: &PageRequest, wrong: Option<OpsError>) -> Respons
         hosts,
         host,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

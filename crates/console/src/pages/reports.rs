@@ -1,11 +1,13 @@
 //! `/reports`: reports of spam and abuse by users (XEP-0377).
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    abuse::{BlockCheck, CheckBlocklist, DismissReport, ListReports, Report, ReportPage},
+    accounts::ShowAccount,
+    hosts::ListDomains,
 };
-use ops::{BlockCheck, Needs, OpsError, ReportInfo, cut_page};
 
 use crate::{
     error_page::{self, rendered},
@@ -13,15 +15,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/reports", Needs::Login, page),
-        Route::post("/reports/dismiss", Needs::Change, dismiss),
+        Route::get("/reports", ListReports::NEEDS, page),
+        Route::post("/reports/dismiss", DismissReport::NEEDS, dismiss),
     ]
 }
 
@@ -35,7 +37,7 @@ struct Page {
 }
 
 struct Row {
-    info: ReportInfo,
+    info: Report,
     reason: String,
     /// The reported address without its resource.
     bare: String,
@@ -50,40 +52,28 @@ struct Row {
 /// Reports per page.
 const PAGE: u32 = 50;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn dismiss(request: PageRequest) -> Response {
-    let accounts = &request.services().accounts;
-    let dismissed = match request.form.raw("id").parse() {
-        Ok(id) => accounts.dismiss_report(request.actor(), id).await,
+async fn dismiss(request: PageRequest) -> Answer {
+    let dismissed = match request.form.raw("id").parse::<i64>() {
+        Ok(id) => request.call(DismissReport { report: id.to_string() }).await,
         Err(_) => Err(OpsError::NoReport),
     };
     match dismissed {
-        Ok(()) => request.done("/reports", Label("The report was dismissed.")),
+        Ok(()) => Ok(request.done("/reports", Label("The report was dismissed."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let before = match request.cursor("before") {
-        Ok(before) => before,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let accounts = &request.services().accounts;
-    let mut rows = match accounts.reports(request.actor(), before, PAGE + 1).await {
-        Ok(rows) => rows,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let hosts = match accounts.hosts(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let next = cut_page(&mut rows, PAGE).map(|row| row.id);
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let page = request.page("before", PAGE);
+    let ReportPage { reports, next } = request.call(ListReports { page }).await?;
+    let hosts = request.call(ListDomains).await?;
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let mut shown = Vec::new();
-    for info in rows {
+    for info in reports {
         shown.push(Row::new(request, info, &hosts).await);
     }
     let page = Page {
@@ -94,11 +84,11 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         error: wrong.map(|error| translate_message(&error)),
         rows: shown,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 impl Row {
-    async fn new(request: &PageRequest, info: ReportInfo, hosts: &[String]) -> Self {
+    async fn new(request: &PageRequest, info: Report, hosts: &[String]) -> Self {
         let bare = info.jid.split_once('/').map_or(info.jid.as_str(), |(bare, _)| bare);
         let domain = bare.split_once('@').map_or(bare, |(_, domain)| domain);
         let reason = match info.reason.as_str() {
@@ -107,16 +97,23 @@ impl Row {
             // Clients can send reasons of their own.
             other => other,
         };
-        let (services, actor) = (request.services(), request.actor());
         let is_local = hosts.iter().any(|host| host == domain);
         // These only choose the buttons. If a lookup fails, the button is there.
         let (is_stopped, is_domain_blocked) = if is_local {
-            let account = services.accounts.get(actor, bare).await;
+            let account = request.call(ShowAccount { jid: bare.to_owned() }).await;
             let is_deleted = matches!(account, Err(OpsError::NoAccount(_)));
             (is_deleted || account.is_ok_and(|account| account.lock.is_some()), false)
         } else {
-            let of_address = services.blocklist.check(actor, bare).await;
-            let of_domain = services.blocklist.check(actor, domain).await;
+            let of_address = request
+                .call(CheckBlocklist {
+                    address: bare.to_owned(),
+                })
+                .await;
+            let of_domain = request
+                .call(CheckBlocklist {
+                    address: domain.to_owned(),
+                })
+                .await;
             let blocks = |check: Result<BlockCheck, _>| check.is_ok_and(|check| check.is_blocked);
             (blocks(of_address), blocks(of_domain))
         };

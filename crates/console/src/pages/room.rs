@@ -1,11 +1,15 @@
 //! `/rooms/{room}`: a chat room, the people in it, and the affiliations of people and groups.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    hosts::ListDomains,
+    rooms::{
+        Affiliated, Affiliation, AffiliationPage, DestroyRoom, KickOccupant, ListAffiliations, ListOccupants,
+        ListRoomGroups, Occupant, RoomGroup, SetAffiliation, SetRoomGroup,
+    },
 };
-use ops::{Affiliation, AffiliationInfo, AffiliationPage, Needs, OccupantInfo, OccupantRole, OpsError, RoomGroupInfo};
 use text::text;
 
 use super::{groups, room_nav::RoomNav};
@@ -15,19 +19,19 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}", Needs::Login, page),
-        Route::post("/rooms/{room}/kick", Needs::Change, kick),
-        Route::post("/rooms/{room}/affiliations", Needs::Change, set_affiliation),
-        Route::post("/rooms/{room}/groups", Needs::Change, set_group),
-        Route::get("/rooms/{room}/delete", Needs::Change, ask_to_delete),
-        Route::post("/rooms/{room}/delete", Needs::Change, delete),
+        Route::get("/rooms/{room}", ListAffiliations::NEEDS, page),
+        Route::post("/rooms/{room}/kick", KickOccupant::NEEDS, kick),
+        Route::post("/rooms/{room}/affiliations", SetAffiliation::NEEDS, set_affiliation),
+        Route::post("/rooms/{room}/groups", SetRoomGroup::NEEDS, set_group),
+        Route::get("/rooms/{room}/delete", DestroyRoom::NEEDS, ask_to_delete),
+        Route::post("/rooms/{room}/delete", DestroyRoom::NEEDS, delete),
     ]
 }
 
@@ -36,10 +40,10 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     nav: RoomNav,
-    occupants: Vec<OccupantInfo>,
+    occupants: Vec<Occupant>,
     /// Reason why the people in the room are unknown.
     silence: Option<String>,
-    affiliations: Vec<AffiliationInfo>,
+    affiliations: Vec<Affiliated>,
     /// Part of an address that the affiliations are searched for.
     text: String,
     paging: Paging,
@@ -47,7 +51,7 @@ struct Page {
     person: String,
     chosen: Affiliation,
     why: String,
-    groups: Vec<RoomGroupInfo>,
+    groups: Vec<RoomGroup>,
     /// Host whose groups can have an affiliation, its groups, and the one that was chosen.
     host: String,
     offered: Vec<String>,
@@ -94,41 +98,64 @@ fn affiliation(affiliation: &Affiliation) -> &'static str {
 }
 
 /// A role in words.
-fn role(role: &OccupantRole) -> &'static str {
+fn role(role: &str) -> &'static str {
     match role {
-        OccupantRole::None => t("none##affiliation"),
-        OccupantRole::Visitor => t("visitor"),
-        OccupantRole::Participant => t("participant"),
-        OccupantRole::Moderator => t("moderator"),
+        "visitor" => t("visitor"),
+        "participant" => t("participant"),
+        "moderator" => t("moderator"),
+        _ => t("none##affiliation"),
     }
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn kick(request: PageRequest) -> Response {
-    let (rooms, nick) = (&request.services().rooms, request.form.raw("nick"));
-    let kicked = rooms.kick(request.actor(), request.param("room"), nick, "").await;
+async fn kick(request: PageRequest) -> Answer {
+    let nick = request.form.raw("nick");
+    let kicked = request
+        .call(KickOccupant {
+            room: request.param("room").to_owned(),
+            nick: nick.to_owned(),
+            reason: String::new(),
+        })
+        .await;
     after(&request, kicked, Label("This person had to leave the room.")).await
 }
 
-async fn set_affiliation(request: PageRequest) -> Response {
-    let (rooms, form) = (&request.services().rooms, &request.form);
+async fn set_affiliation(request: PageRequest) -> Answer {
+    let form = &request.form;
     let (person, why) = (form.get("person"), form.get("why"));
-    let (actor, room) = (request.actor(), request.param("room"));
+    let room = request.param("room");
     let set = match sent_affiliation(&request) {
-        Ok(affiliation) => rooms.set_affiliation(actor, room, &person, affiliation, &why).await,
+        Ok(affiliation) => {
+            request
+                .call(SetAffiliation {
+                    room: room.to_owned(),
+                    address: person.clone(),
+                    affiliation,
+                    reason: why.clone(),
+                })
+                .await
+        }
         Err(error) => Err(error),
     };
     after(&request, set, Label("The affiliation was saved.")).await
 }
 
-async fn set_group(request: PageRequest) -> Response {
-    let (rooms, group) = (&request.services().rooms, request.form.get("group"));
-    let (actor, room) = (request.actor(), request.param("room"));
+async fn set_group(request: PageRequest) -> Answer {
+    let group = request.form.get("group");
+    let room = request.param("room");
     let set = match sent_affiliation(&request) {
-        Ok(affiliation) => rooms.set_group(actor, room, &group, affiliation).await,
+        Ok(affiliation) => {
+            request
+                .call(SetRoomGroup {
+                    room: room.to_owned(),
+                    group: group.clone(),
+                    affiliation,
+                })
+                .await
+        }
         Err(error) => Err(error),
     };
     after(&request, set, Label("The affiliation was saved.")).await
@@ -140,39 +167,38 @@ fn sent_affiliation(request: &PageRequest) -> Result<Affiliation, OpsError> {
     affiliation.ok_or_else(|| OpsError::Field(text!("choose an affiliation")))
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
+async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
     match result {
-        Ok(()) => request.done(&path(request.param("room")), notice),
+        Ok(()) => Ok(request.done(&path(request.param("room")), notice)),
         Err(error) => show(request, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let nav = match RoomNav::find(request, "").await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
-    let (rooms, actor) = (&request.services().rooms, request.actor());
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let nav = RoomNav::find(request, "").await?;
     let text = request.query.get("text");
-    let wanted = AffiliationPage {
-        affiliation: None,
-        text: text.clone(),
-        after: request.query.raw("after").to_owned(),
-        limit: PAGE,
-    };
-    let (affiliations, next) = match rooms.affiliations(actor, &nav.room.jid, &wanted).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let groups = match rooms.groups(actor, &nav.room.jid).await {
-        Ok(groups) => groups,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let (host, offered) = match host_groups(request, &nav.room.jid).await {
-        Ok(found) => found,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let (occupants, silence) = match rooms.occupants(actor, &nav.room.jid).await {
+    let AffiliationPage { affiliations, next } = request
+        .call(ListAffiliations {
+            room: nav.room.jid.clone(),
+            affiliation: None,
+            text: text.clone(),
+            page: request.page("after", PAGE),
+        })
+        .await?;
+    let groups = request
+        .call(ListRoomGroups {
+            room: nav.room.jid.clone(),
+        })
+        .await?
+        .groups;
+    let (host, offered) = host_groups(request, &nav.room.jid).await?;
+    let (occupants, silence) = match request
+        .call(ListOccupants {
+            room: nav.room.jid.clone(),
+        })
+        .await
+        .map(|it| it.occupants)
+    {
         Ok(occupants) => (occupants, None),
         Err(error) => (Vec::new(), Some(translate_message(&error))),
     };
@@ -182,7 +208,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         occupants,
         silence,
         affiliations,
-        paging: Paging::new(&wanted.after, next, url),
+        paging: Paging::new(request.query.raw("after"), next, url),
         person: request.form.get("person"),
         chosen: Affiliation::parse(request.form.raw("affiliation")).unwrap_or(Affiliation::Member),
         why: request.form.get("why"),
@@ -194,12 +220,12 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         nav,
         text,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }
 
 /// The host of a room, and its groups: they can have an affiliation with the room.
 async fn host_groups(request: &PageRequest, room: &str) -> Result<(String, Vec<String>), OpsError> {
-    let hosts = request.services().accounts.hosts(request.actor()).await?;
+    let hosts = request.call(ListDomains).await?;
     let hosts = hosts.iter().filter(|host| room.ends_with(&format!(".{host}")));
     match hosts.max_by_key(|host| host.len()) {
         Some(host) => Ok((host.clone(), groups::names(request, host).await?)),
@@ -207,30 +233,33 @@ async fn host_groups(request: &PageRequest, room: &str) -> Result<(String, Vec<S
     }
 }
 
-async fn ask_to_delete(request: PageRequest) -> Response {
+async fn ask_to_delete(request: PageRequest) -> Answer {
     show_delete(&request, None, StatusCode::OK).await
 }
 
 /// Deletes the room, if its address was typed to confirm.
-async fn delete(request: PageRequest) -> Response {
+async fn delete(request: PageRequest) -> Answer {
     let (form, room) = (&request.form, request.param("room"));
     if form.get("confirm") != room {
         let why = t1("type {0} to confirm", room);
         return show_delete(&request, Some(why), StatusCode::UNPROCESSABLE_ENTITY).await;
     }
     let (why, alternate) = (form.get("why"), form.get("alternate"));
-    let rooms = &request.services().rooms;
-    match rooms.destroy(request.actor(), room, &why, &alternate).await {
-        Ok(()) => request.done("/rooms", Label("The room was deleted.")),
+    match request
+        .call(DestroyRoom {
+            room: room.to_owned(),
+            reason: why.clone(),
+            alternate: alternate.clone(),
+        })
+        .await
+    {
+        Ok(()) => Ok(request.done("/rooms", Label("The room was deleted."))),
         Err(error) => show_delete(&request, Some(translate_message(&error)), error_page::status(&error)).await,
     }
 }
 
-async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Response {
-    let nav = match RoomNav::find(request, "/delete").await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
+async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Answer {
+    let nav = RoomNav::find(request, "/delete").await?;
     let page = DeletePage {
         frame: request.frame(t("Delete a chat room")).await,
         nav,
@@ -238,5 +267,5 @@ async fn show_delete(request: &PageRequest, error: Option<String>, status: Statu
         alternate: request.form.get("alternate"),
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

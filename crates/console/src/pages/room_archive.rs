@@ -1,11 +1,12 @@
 //! `/rooms/{room}/archive`: the messages of a chat room.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    accounts::ArchivePage,
+    rooms::{DeleteRoomArchive, RetractMessage, RoomArchive, SearchRoomArchive, ShowRoomArchive},
 };
-use ops::{ArchivedMessages, Needs, OpsError, RoomArchive};
 use text::text;
 
 use super::{archive::read_search, room_nav::RoomNav};
@@ -14,16 +15,16 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}/archive", Needs::Login, page),
-        Route::post("/rooms/{room}/archive/search", Needs::Owner, search),
-        Route::post("/rooms/{room}/archive/retract", Needs::Change, retract),
-        Route::post("/rooms/{room}/archive/delete", Needs::Change, delete),
+        Route::get("/rooms/{room}/archive", ShowRoomArchive::NEEDS, page),
+        Route::post("/rooms/{room}/archive/search", SearchRoomArchive::NEEDS, search),
+        Route::post("/rooms/{room}/archive/retract", RetractMessage::NEEDS, retract),
+        Route::post("/rooms/{room}/archive/delete", DeleteRoomArchive::NEEDS, delete),
     ]
 }
 
@@ -38,25 +39,27 @@ struct Page {
     text: String,
     since: String,
     until: String,
-    found: Option<ArchivedMessages>,
+    found: Option<ArchivePage>,
     error: Option<String>,
 }
 
 const SUBPAGE: &str = "/archive";
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
 /// Shows messages. The audit log records who searched.
-async fn search(request: PageRequest) -> Response {
+async fn search(request: PageRequest) -> Answer {
     let search = match read_search(&request) {
         Ok(search) => search,
         Err(error) => return show(&request, None, Some(error)).await,
     };
-    let rooms = &request.services().rooms;
-    match rooms
-        .search_messages(request.actor(), request.param("room"), &search)
+    match request
+        .call(SearchRoomArchive {
+            room: request.param("room").to_owned(),
+            body: search,
+        })
         .await
     {
         Ok(found) => show(&request, Some(found), None).await,
@@ -65,46 +68,54 @@ async fn search(request: PageRequest) -> Response {
 }
 
 /// Retracts one message.
-async fn retract(request: PageRequest) -> Response {
-    let (rooms, room) = (&request.services().rooms, request.param("room"));
-    let retracted = match request.form.raw("message").parse() {
-        Ok(id) => rooms.retract_message(request.actor(), room, id, "").await,
+async fn retract(request: PageRequest) -> Answer {
+    let room = request.param("room");
+    let retracted = match request.form.raw("message").parse::<i64>() {
+        Ok(id) => {
+            request
+                .call(RetractMessage {
+                    room: room.to_owned(),
+                    message: id.to_string(),
+                    reason: String::new(),
+                })
+                .await
+        }
         Err(_) => Err(OpsError::NoMessage),
     };
     after(&request, retracted, Label("The message was deleted.")).await
 }
 
 /// Deletes all messages, if the box was ticked.
-async fn delete(request: PageRequest) -> Response {
+async fn delete(request: PageRequest) -> Answer {
     if !request.form.is_set("sure") {
         let why = OpsError::Refused(text!("tick the box to confirm that all messages should be deleted"));
         return show(&request, None, Some(why)).await;
     }
-    let rooms = &request.services().rooms;
-    let deleted = rooms.delete_messages(request.actor(), request.param("room")).await;
-    after(&request, deleted.map(|_| ()), Label("The archive was deleted.")).await
+    let deleted = request
+        .call(DeleteRoomArchive {
+            room: request.param("room").to_owned(),
+        })
+        .await;
+    after(&request, deleted.map(drop), Label("The archive was deleted.")).await
 }
 
-async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
+async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
     match result {
         Ok(()) => {
             let path = super::room::path(request.param("room"));
-            request.done(&format!("{path}{SUBPAGE}"), notice)
+            Ok(request.done(&format!("{path}{SUBPAGE}"), notice))
         }
         Err(error) => show(request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, found: Option<ArchivedMessages>, wrong: Option<OpsError>) -> Response {
-    let nav = match RoomNav::find(request, SUBPAGE).await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
-    let rooms = &request.services().rooms;
-    let archive = match rooms.archive(request.actor(), &nav.room.jid).await {
-        Ok(archive) => archive,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, found: Option<ArchivePage>, wrong: Option<OpsError>) -> Answer {
+    let nav = RoomNav::find(request, SUBPAGE).await?;
+    let archive = request
+        .call(ShowRoomArchive {
+            room: nav.room.jid.clone(),
+        })
+        .await?;
     let page = Page {
         frame: request.frame(&nav.room.jid).await,
         nav,
@@ -117,5 +128,5 @@ async fn show(request: &PageRequest, found: Option<ArchivedMessages>, wrong: Opt
         error: wrong.as_ref().map(translate_message),
     };
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

@@ -1,14 +1,16 @@
 //! Navigation between the pages of one chat room.
 
-use axum::response::Response;
-use ops::{Role, RoomInfo};
+use ops::{
+    OpsError,
+    rooms::{Room, SearchVisits, ShowRoom},
+};
 
 use super::room::path;
 use crate::{language::Label, page_request::PageRequest};
 
 /// Data for the navigation.
 pub(crate) struct RoomNav {
-    pub(crate) room: RoomInfo,
+    pub(crate) room: Room,
     /// Path of the room's main page.
     pub(crate) path: String,
     /// Suffix of the current page's path.
@@ -29,17 +31,15 @@ const VISITS: &str = "/visits";
 
 impl RoomNav {
     /// Finds the room in the request's path.
-    pub(crate) async fn find(request: &PageRequest, here: &'static str) -> Result<Self, Response> {
-        let rooms = &request.services().rooms;
-        match rooms.get(request.actor(), request.param("room")).await {
-            Ok(room) => Ok(Self {
-                path: path(&room.jid),
-                room,
-                here,
-                sees_visits: *request.actor().role() == Role::Owner,
-            }),
-            Err(error) => Err(request.refuse(&error).await),
-        }
+    pub(crate) async fn find(request: &PageRequest, here: &'static str) -> Result<Self, OpsError> {
+        let room = request.param("room").to_owned();
+        let room = request.call(ShowRoom { room }).await?;
+        Ok(Self {
+            path: path(&room.jid),
+            room,
+            here,
+            sees_visits: request.may::<SearchVisits>(),
+        })
     }
 
     /// Links to all pages: path, label, and whether it is the current page.

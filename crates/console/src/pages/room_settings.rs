@@ -1,8 +1,11 @@
 //! `/rooms/{room}/settings`: the settings of a chat room.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, OpsError, RoomChange, RoomSetting, RoomSettingKind};
+use ops::{
+    Operation as _, OpsError,
+    rooms::{ConfigureRoom, RoomSetting, RoomSettingKind, ShowRoomSettings},
+};
+use std::collections::BTreeMap;
 
 use super::room_nav::RoomNav;
 use crate::{
@@ -10,14 +13,14 @@ use crate::{
     fields::{Choice, Fields},
     frame::Frame,
     language::{Label, filters, translate_label, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}/settings", Needs::Login, page),
-        Route::post("/rooms/{room}/settings", Needs::Change, save),
+        Route::get("/rooms/{room}/settings", ShowRoomSettings::NEEDS, page),
+        Route::post("/rooms/{room}/settings", ConfigureRoom::NEEDS, save),
     ]
 }
 
@@ -50,43 +53,43 @@ const SUBPAGE: &str = "/settings";
 /// Values of a switch.
 const SWITCH: [&str; 2] = ["0", "1"];
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Changes the settings that differ from those in the form when it was opened. Others may have changed the rest.
-async fn save(request: PageRequest) -> Response {
-    let (rooms, actor, room) = (&request.services().rooms, request.actor(), request.param("room"));
-    let settings = match rooms.settings(actor, room).await {
-        Ok(settings) => settings,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let changes: Vec<RoomChange> = settings
+async fn save(request: PageRequest) -> Answer {
+    let room = request.param("room");
+    let settings = request.call(ShowRoomSettings { room: room.to_owned() }).await?.settings;
+    let changes: BTreeMap<_, _> = settings
         .iter()
         .filter_map(|setting| change(&request.form, setting))
         .collect();
     let saved = if changes.is_empty() {
         Ok(())
     } else {
-        rooms.configure(actor, room, &changes).await
+        request
+            .call(ConfigureRoom {
+                room: room.to_owned(),
+                settings: changes,
+            })
+            .await
+            .map(drop)
     };
     match saved {
         Ok(()) => {
             let path = super::room::path(room);
-            request.done(&format!("{path}{SUBPAGE}"), Label("The settings were saved."))
+            Ok(request.done(&format!("{path}{SUBPAGE}"), Label("The settings were saved.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
 /// The change that a form makes to a setting, if it makes one.
-fn change(form: &Fields, setting: &RoomSetting) -> Option<RoomChange> {
+fn change(form: &Fields, setting: &RoomSetting) -> Option<(String, Vec<String>)> {
     let was = form.sent(&value_before(&setting.name))?;
     let values = sent_values(form, setting);
-    (values.join(" ") != was).then(|| RoomChange {
-        name: setting.name.clone(),
-        values,
-    })
+    (values.join(" ") != was).then(|| (setting.name.clone(), values))
 }
 
 /// Values of a setting in a form that was sent.
@@ -104,16 +107,14 @@ fn value_before(name: &str) -> String {
     format!("was:{name}")
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let nav = match RoomNav::find(request, SUBPAGE).await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
-    let rooms = &request.services().rooms;
-    let settings = match rooms.settings(request.actor(), &nav.room.jid).await {
-        Ok(settings) => settings,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let nav = RoomNav::find(request, SUBPAGE).await?;
+    let settings = request
+        .call(ShowRoomSettings {
+            room: nav.room.jid.clone(),
+        })
+        .await?
+        .settings;
     let page = Page {
         frame: request.frame(&nav.room.jid).await,
         nav,
@@ -123,7 +124,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
             .collect(),
         error: wrong.as_ref().map(translate_message),
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }
 
 impl SettingField {
@@ -138,7 +139,12 @@ impl SettingField {
             label: translate_label(&label),
             value,
         };
-        let mut choices: Vec<Choice> = setting.options.into_iter().map(choice).collect();
+        let mut choices: Vec<Choice> = setting
+            .options
+            .into_iter()
+            .zip(setting.option_labels)
+            .map(choice)
+            .collect();
         // A number may differ from those that the room suggests.
         if setting.kind == RoomSettingKind::Choice && choices.iter().all(|choice| !choice.is_selected) {
             choices.extend(values.iter().map(|value| Choice {

@@ -1,8 +1,11 @@
 //! `/rooms/{room}/visits`: who was in a chat room, and when.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{ArchiveSearch, Needs, OpsError, RoomVisits, VisitSearch};
+use ops::{
+    Operation as _, OpsError,
+    accounts::MessageSearch,
+    rooms::{SearchVisits, VisitPage},
+};
 
 use super::{archive::read_search, room_nav::RoomNav};
 use crate::{
@@ -10,14 +13,14 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms/{room}/visits", Needs::Owner, page),
-        Route::post("/rooms/{room}/visits", Needs::Owner, search),
+        Route::get("/rooms/{room}/visits", SearchVisits::NEEDS, page),
+        Route::post("/rooms/{room}/visits", SearchVisits::NEEDS, search),
     ]
 }
 
@@ -30,20 +33,20 @@ struct Page {
     with: String,
     since: String,
     until: String,
-    found: Option<RoomVisits>,
+    found: Option<VisitPage>,
     error: Option<String>,
 }
 
 /// Visits per page.
 const PAGE: u32 = 100;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
 }
 
 /// Shows visits. The audit log records who searched.
-async fn search(request: PageRequest) -> Response {
-    let ArchiveSearch {
+async fn search(request: PageRequest) -> Answer {
+    let MessageSearch {
         with,
         since,
         until,
@@ -53,25 +56,22 @@ async fn search(request: PageRequest) -> Response {
         Ok(search) => search,
         Err(error) => return show(&request, None, Some(error)).await,
     };
-    let search = VisitSearch {
+    let search = SearchVisits {
+        room: request.param("room").to_owned(),
         with,
         since,
         until,
         before,
-        limit: PAGE,
+        limit: Some(PAGE),
     };
-    let rooms = &request.services().rooms;
-    match rooms.visits(request.actor(), request.param("room"), &search).await {
+    match request.call(search).await {
         Ok(found) => show(&request, Some(found), None).await,
         Err(error) => show(&request, None, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, found: Option<RoomVisits>, wrong: Option<OpsError>) -> Response {
-    let nav = match RoomNav::find(request, "/visits").await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
+async fn show(request: &PageRequest, found: Option<VisitPage>, wrong: Option<OpsError>) -> Answer {
+    let nav = RoomNav::find(request, "/visits").await?;
     let page = Page {
         frame: request.frame(&nav.room.jid).await,
         nav,
@@ -81,5 +81,5 @@ async fn show(request: &PageRequest, found: Option<RoomVisits>, wrong: Option<Op
         found,
         error: wrong.as_ref().map(translate_message),
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

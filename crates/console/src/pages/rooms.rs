@@ -1,11 +1,12 @@
 //! `/rooms`: the chat rooms, and the form for a new one.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    hosts::ListDomains,
+    rooms::{CreateRoom, ListRoomDomains, ListRooms, Room, RoomOrder, RoomPage},
 };
-use ops::{Needs, NewRoom, OpsError, RoomChange, RoomInfo, RoomPage, RoomSort};
 
 use super::{
     accounts::{Column, aria_sort},
@@ -17,16 +18,16 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/rooms", Needs::Login, page),
-        Route::get("/rooms/new", Needs::Change, new),
-        Route::post("/rooms/new", Needs::Change, add),
+        Route::get("/rooms", ListRooms::NEEDS, page),
+        Route::get("/rooms/new", CreateRoom::NEEDS, new),
+        Route::post("/rooms/new", CreateRoom::NEEDS, add),
     ]
 }
 
@@ -37,7 +38,7 @@ struct Page {
     hosts: Vec<String>,
     params: ListQuery,
     columns: Vec<Column>,
-    rooms: Vec<RoomInfo>,
+    rooms: Vec<Room>,
     /// Whether the server has no rooms at all.
     is_off: bool,
     paging: Paging,
@@ -51,10 +52,8 @@ struct ListQuery {
     host: String,
     is_without_owner: bool,
     order: &'static str,
-    by: RoomSort,
+    by: RoomOrder,
     is_descending: bool,
-    /// Number of rooms on the previous pages.
-    skip: u32,
 }
 
 #[derive(Template)]
@@ -73,128 +72,105 @@ struct NewPage {
 
 /// Rooms per page.
 const PAGE: u32 = 50;
-const ORDERS: [(&str, RoomSort, Label); 4] = [
-    ("name", RoomSort::Name, Label("Room")),
-    ("people", RoomSort::Occupants, Label("People")),
-    ("message", RoomSort::LastMessage, Label("Last message")),
-    ("made", RoomSort::Created, Label("Created")),
+const ORDERS: [(&str, RoomOrder, Label); 4] = [
+    ("name", RoomOrder::Name, Label("Room")),
+    ("people", RoomOrder::Occupants, Label("People")),
+    ("message", RoomOrder::LastMessage, Label("Last message")),
+    ("made", RoomOrder::Created, Label("Created")),
 ];
 /// Value of the field that shows only rooms without an owner.
 const WITHOUT_OWNER: &str = "none";
 
-async fn page(request: PageRequest) -> Response {
-    match list(&request).await {
-        Ok(page) => rendered(&page),
-        Err(error) => request.refuse(&error).await,
-    }
-}
-
-async fn list(request: &PageRequest) -> Result<Page, OpsError> {
-    let (services, actor) = (request.services(), request.actor());
-    let params = ListQuery::of(request)?;
-    let (rooms, has_more) = services.rooms.list(actor, &params.page()).await?;
-    let next = has_more.then(|| params.skip.saturating_add(PAGE));
-    Ok(Page {
+async fn page(request: PageRequest) -> Answer {
+    let params = ListQuery::of(&request);
+    let RoomPage { rooms, next } = request.call(params.list(request.page("after", PAGE))).await?;
+    Ok(rendered(&Page {
         frame: request.frame(t("Chat rooms")).await,
-        hosts: services.accounts.hosts(actor).await?,
+        hosts: request.call(ListDomains).await?,
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
         rooms,
-        is_off: services.rooms.domains(actor, None).await?.is_empty(),
-        paging: Paging {
-            is_first: params.skip == 0,
-            first: params.url(params.order, params.is_descending, 0),
-            next: next.map(|skip| params.url(params.order, params.is_descending, skip)),
-        },
+        is_off: request.call(ListRoomDomains { host: None }).await?.is_empty(),
+        paging: Paging::new(request.query.raw("after"), next, |after| {
+            params.url(params.order, params.is_descending, after)
+        }),
         params,
-    })
+    }))
 }
 
 impl ListQuery {
-    fn of(request: &PageRequest) -> Result<Self, OpsError> {
+    fn of(request: &PageRequest) -> Self {
         let query = &request.query;
         let named = query.raw("order");
         let order = ORDERS.into_iter().find(|(name, ..)| *name == named);
         let (order, by, _) = order.unwrap_or(ORDERS[0]);
-        Ok(Self {
+        Self {
             text: query.get("text"),
             host: query.get("host"),
             is_without_owner: query.raw("owner") == WITHOUT_OWNER,
             order,
             by,
             is_descending: query.raw("direction") == "down",
-            skip: match query.raw("after") {
-                "" => 0,
-                after => after.parse().map_err(|_| OpsError::BadCursor)?,
-            },
-        })
-    }
-
-    fn page(&self) -> RoomPage {
-        RoomPage {
-            host: Some(self.host.clone()).filter(|host| !host.is_empty()),
-            text: self.text.clone(),
-            is_without_owner: self.is_without_owner,
-            order: self.by,
-            is_descending: self.is_descending,
-            skip: self.skip,
-            limit: PAGE,
         }
     }
 
-    fn url(&self, order: &str, is_descending: bool, skip: u32) -> String {
-        let after = if skip == 0 { String::new() } else { skip.to_string() };
+    fn list(&self, page: ops::Page) -> ListRooms {
+        ListRooms {
+            host: Some(self.host.clone()).filter(|host| !host.is_empty()),
+            text: self.text.clone(),
+            without_owner: self.is_without_owner,
+            order: self.by,
+            descending: self.is_descending,
+            page,
+        }
+    }
+
+    fn url(&self, order: &str, is_descending: bool, after: &str) -> String {
         let fields = [
             ("text", self.text.as_str()),
             ("host", &self.host),
             ("owner", if self.is_without_owner { WITHOUT_OWNER } else { "" }),
             ("order", order),
             ("direction", if is_descending { "down" } else { "" }),
-            ("after", &after),
+            ("after", after),
         ];
         address("/rooms", &fields)
     }
 
-    fn column(&self, (name, by, label): (&'static str, RoomSort, Label)) -> Column {
+    fn column(&self, (name, by, label): (&'static str, RoomOrder, Label)) -> Column {
         let is_this = name == self.order;
         // The fullest rooms always come first.
-        let is_one_way = by == RoomSort::Occupants;
+        let is_one_way = by == RoomOrder::Occupants;
         Column {
             label,
-            address: self.url(name, is_this && !self.is_descending && !is_one_way, 0),
+            address: self.url(name, is_this && !self.is_descending && !is_one_way, ""),
             sort: aria_sort(is_this, self.is_descending || is_one_way),
         }
     }
 }
 
 /// The form for a new room.
-async fn new(request: PageRequest) -> Response {
+async fn new(request: PageRequest) -> Answer {
     show_new(&request, None).await
 }
 
 /// Creates the room.
-async fn add(request: PageRequest) -> Response {
+async fn add(request: PageRequest) -> Answer {
     let form = &request.form;
     let title = Some(form.get("title")).filter(|title| !title.is_empty());
-    let settings = title.map(|title| RoomChange {
-        name: "muc#roomconfig_roomname".to_owned(),
-        values: vec![title],
-    });
-    let room = NewRoom {
+    let settings = title.map(|title| ("muc#roomconfig_roomname".to_owned(), vec![title]));
+    let room = CreateRoom {
         jid: format!("{}@{}", form.get("name"), form.get("domain")),
         owner: form.get("owner"),
         settings: settings.into_iter().collect(),
     };
-    match request.services().rooms.create(request.actor(), &room).await {
-        Ok(()) => request.done(&room::path(&room.jid), Label("The room was created.")),
+    match request.call(room).await {
+        Ok(room) => Ok(request.done(&room::path(&room.jid), Label("The room was created."))),
         Err(error) => show_new(&request, Some(error)).await,
     }
 }
 
-async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let domains = match request.services().rooms.domains(request.actor(), None).await {
-        Ok(domains) => domains,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let domains = request.call(ListRoomDomains { host: None }).await?;
     let (mut name_error, mut owner_error, mut error, mut status) = (None, None, None, StatusCode::OK);
     if let Some(wrong) = wrong {
         let text = Some(translate_message(&wrong));
@@ -220,5 +196,5 @@ async fn show_new(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         owner_error,
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

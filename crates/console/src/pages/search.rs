@@ -1,8 +1,13 @@
 //! `/search`: the box on every page. It finds accounts, rooms, sessions, settings and pages.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{AccountSearch, Needs, OpsError, RoomPage, SessionFilter};
+use ops::{
+    Operation as _, OpsError,
+    accounts::FindAccounts,
+    properties::ListProperties,
+    rooms::{ListRooms, RoomPage},
+    sessions::{FilterSessions, SessionFilter},
+};
 
 use super::{account, property, room, session, settings};
 use crate::{
@@ -11,12 +16,12 @@ use crate::{
     frame::Frame,
     language::{Label, filters, t, t1},
     menu,
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/search", Needs::Login, page)]
+    vec![Route::get("/search", FilterSessions::NEEDS, page)]
 }
 
 #[derive(Template)]
@@ -44,18 +49,15 @@ struct Hit {
 /// Maximum number of hits of one kind.
 const HITS: u32 = 10;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     let text = request.query.get("text");
     let frame = request.frame(t("Search")).await;
     let mut sections = Vec::new();
     if !text.is_empty() {
-        sections = match find(&request, &text).await {
-            Ok(sections) => sections,
-            Err(error) => return request.refuse(&error).await,
-        };
+        sections = find(&request, &text).await?;
         sections.retain(|section| !section.hits.is_empty());
     }
-    rendered(&Page { frame, text, sections })
+    Ok(rendered(&Page { frame, text, sections }))
 }
 
 async fn find(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsError> {
@@ -63,9 +65,9 @@ async fn find(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsErro
         pages(request, text),
         accounts(request, text).await?,
         rooms(request, text).await?,
-        sessions(request, text).await,
+        sessions(request, text).await?,
     ];
-    if Needs::Server.allows(request.actor().role()) {
+    if request.may::<ListProperties>() {
         sections.push(found_settings(request, text).await?);
     }
     Ok(sections)
@@ -86,12 +88,12 @@ fn pages(request: &PageRequest, text: &str) -> Section {
 }
 
 async fn accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
-    let search = AccountSearch {
+    let search = FindAccounts {
         text: text.to_owned(),
-        limit: HITS as usize,
-        ..AccountSearch::default()
+        page: ops::Page::first(HITS),
+        ..FindAccounts::default()
     };
-    let found = request.services().accounts.search(request.actor(), &search).await?;
+    let found = request.call(search).await?;
     let hits = found.accounts.iter().map(|account| {
         let state = account.is_online.then(|| t("online now").to_owned());
         let about: Vec<String> = account.person().into_iter().chain(state).collect();
@@ -109,13 +111,13 @@ async fn accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError
 }
 
 async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
-    let page = RoomPage {
+    let page = ListRooms {
         text: text.to_owned(),
-        limit: HITS,
-        ..RoomPage::default()
+        page: ops::Page::first(HITS),
+        ..ListRooms::default()
     };
-    let (found, has_more) = request.services().rooms.list(request.actor(), &page).await?;
-    let hits = found.into_iter().map(|found| Hit {
+    let RoomPage { rooms, next } = request.call(page).await?;
+    let hits = rooms.into_iter().map(|found| Hit {
         path: Some(room::path(&found.jid)),
         label: found.jid,
         about: found.title,
@@ -123,7 +125,7 @@ async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     Ok(Section {
         title: Label("Chat rooms"),
         hits: hits.collect(),
-        more: has_more.then(|| Hit {
+        more: next.map(|_| Hit {
             label: t("All of them").to_owned(),
             about: String::new(),
             path: Some(address("/rooms", &[("text", text)])),
@@ -131,28 +133,28 @@ async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     })
 }
 
-async fn sessions(request: &PageRequest, text: &str) -> Section {
+async fn sessions(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let filter = SessionFilter {
         text: text.to_owned(),
         limit: HITS,
         ..SessionFilter::default()
     };
-    let found = request.services().sessions.everywhere(request.actor(), &filter).await;
+    let found = request.call(FilterSessions { node: None, filter }).await?;
     let total = usize::try_from(found.total).unwrap_or(usize::MAX);
     let hits = found.sessions.into_iter().map(|on| Hit {
-        path: Some(session::path(&on.session.jid)),
-        about: t1("from {0}", on.session.address),
-        label: on.session.jid,
+        path: Some(session::path(&on.info.jid)),
+        about: t1("from {0}", on.info.address),
+        label: on.info.jid,
     });
-    Section {
+    Ok(Section {
         title: Label("Sessions"),
         hits: hits.collect(),
         more: more(total, address("/sessions", &[("text", text)])),
-    }
+    })
 }
 
 async fn found_settings(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
-    let infos = request.services().properties.list(request.actor()).await?;
+    let infos = request.call(ListProperties::default()).await?.properties;
     let found = settings::found(infos, text);
     let total = found.len();
     let hits = found.into_iter().take(HITS as usize).map(|row| Hit {

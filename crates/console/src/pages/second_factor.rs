@@ -3,26 +3,31 @@
 use askama::Template;
 use axum::{
     http::StatusCode,
-    response::{IntoResponse, Redirect, Response},
+    response::{IntoResponse, Redirect},
 };
-use ops::{Enrolment, Needs, OpsError};
+use ops::{
+    Operation as _, OpsError,
+    access::{
+        BeginSecondFactor, ConfirmSecondFactor, Enrolment, RemoveOwnSecondFactor, RenewRecoveryCodes, ShowEnrolment,
+    },
+};
 
 use crate::{
     error_page::{self, rendered},
     frame::Frame,
     language::{Label, filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     qr_code::{self, Picture},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/me/second-factor", Needs::Login, page),
-        Route::post("/me/second-factor", Needs::Login, begin).with_reauth(),
-        Route::post("/me/second-factor/confirm", Needs::Login, confirm),
-        Route::post("/me/second-factor/codes", Needs::Login, renew_codes).with_reauth(),
-        Route::post("/me/second-factor/remove", Needs::Login, remove).with_reauth(),
+        Route::get("/me/second-factor", ShowEnrolment::NEEDS, page),
+        Route::post("/me/second-factor", BeginSecondFactor::NEEDS, begin).with_reauth(),
+        Route::post("/me/second-factor/confirm", ConfirmSecondFactor::NEEDS, confirm),
+        Route::post("/me/second-factor/codes", RenewRecoveryCodes::NEEDS, renew_codes).with_reauth(),
+        Route::post("/me/second-factor/remove", RemoveOwnSecondFactor::NEEDS, remove).with_reauth(),
     ]
 }
 
@@ -46,50 +51,40 @@ struct CodesPage {
 }
 
 /// Shows the new secret to confirm, or a button to start the setup.
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     if request.user.has_second_factor {
-        return Redirect::to("/me").into_response();
+        return Ok(Redirect::to("/me").into_response());
     }
     show(&request, None).await
 }
 
-async fn begin(request: PageRequest) -> Response {
-    match request.services().second_factors.begin(request.actor()).await {
-        Ok(()) => Redirect::to("/me/second-factor").into_response(),
-        Err(error) => request.refuse(&error).await,
-    }
+async fn begin(request: PageRequest) -> Answer {
+    request.call(BeginSecondFactor).await?;
+    Ok(Redirect::to("/me/second-factor").into_response())
 }
 
 /// Checks the first code, and shows the recovery codes. They are never shown again.
-async fn confirm(request: PageRequest) -> Response {
+async fn confirm(request: PageRequest) -> Answer {
     let code = request.form.raw("code");
-    match request.services().second_factors.confirm(request.actor(), code).await {
+    match request.call(ConfirmSecondFactor { code: code.to_owned() }).await {
         Ok(codes) => show_codes(&request, codes, true).await,
         Err(error @ (OpsError::WrongCode | OpsError::TooManyCodes)) => show(&request, Some(error)).await,
-        Err(error) => request.refuse(&error).await,
+        Err(error) => Err(error.into()),
     }
 }
 
-async fn renew_codes(request: PageRequest) -> Response {
-    match request.services().second_factors.renew_recovery(request.actor()).await {
-        Ok(codes) => show_codes(&request, codes, false).await,
-        Err(error) => request.refuse(&error).await,
-    }
+async fn renew_codes(request: PageRequest) -> Answer {
+    let codes = request.call(RenewRecoveryCodes).await?;
+    show_codes(&request, codes, false).await
 }
 
-async fn remove(request: PageRequest) -> Response {
-    let own = request.actor().to_string();
-    match request.services().second_factors.remove(request.actor(), &own).await {
-        Ok(()) => request.done("/me", Label("The second factor was removed.")),
-        Err(error) => request.refuse(&error).await,
-    }
+async fn remove(request: PageRequest) -> Answer {
+    request.call(RemoveOwnSecondFactor).await?;
+    Ok(request.done("/me", Label("The second factor was removed.")))
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let enrolment = match request.services().second_factors.pending(request.actor()).await {
-        Ok(enrolment) => enrolment,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let enrolment = request.call(ShowEnrolment).await?;
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Set up a second factor")).await,
@@ -98,13 +93,13 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         is_required: request.user.is_factor_required,
         error: wrong.map(|error| translate_message(&error)),
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
-async fn show_codes(request: &PageRequest, codes: Vec<String>, is_first: bool) -> Response {
-    rendered(&CodesPage {
+async fn show_codes(request: &PageRequest, codes: Vec<String>, is_first: bool) -> Answer {
+    Ok(rendered(&CodesPage {
         frame: request.frame(t("Recovery codes")).await,
         codes,
         is_first,
-    })
+    }))
 }

@@ -1,6 +1,10 @@
 //! State of a server as text. The pages of the cluster and of a server show the same.
 
-use ops::{NodeInfo, NodeState, OpsError, SlowCause};
+use jiff::Timestamp;
+use ops::{
+    OpsError,
+    cluster::{Node, NodeState, SlowCause},
+};
 
 use crate::{
     fields::segment,
@@ -9,27 +13,26 @@ use crate::{
 };
 
 /// Path of a server's page. It uses the name, because a server gets a new number at each start.
-pub(super) fn path(info: &NodeInfo) -> String {
+pub(super) fn path(info: &Node) -> String {
     format!("/cluster/nodes/{}", segment(&info.link_name))
 }
 
 /// Whether the server does not report any more.
-pub(super) fn is_silent(info: &NodeInfo) -> bool {
+pub(super) fn is_silent(info: &Node) -> bool {
     info.state == NodeState::Silent
 }
 
-/// Severity (`good`, `warn`, `bad` or `calm`) and text. `is_clustered`: clustering is on. `now`: microseconds since
-/// 1970.
-pub(super) fn describe(info: &NodeInfo, is_clustered: bool, now: i64) -> (&'static str, String) {
+/// Severity (`good`, `warn`, `bad` or `calm`) and text. `is_clustered`: clustering is on.
+pub(super) fn describe(info: &Node, is_clustered: bool, now: Timestamp) -> (&'static str, String) {
     let (severity, state) = describe_membership(info, is_clustered, now);
-    match (severity, info.slowness.map(|slowness| slowness.cause)) {
+    match (severity, info.slow.map(|slow| slow.waits_for)) {
         ("good" | "calm", Some(SlowCause::Processor)) => ("warn", t("slow: waits for the processor").to_owned()),
         ("good" | "calm", Some(SlowCause::Database)) => ("warn", t("slow: waits for the database").to_owned()),
         _ => (severity, state),
     }
 }
 
-fn describe_membership(info: &NodeInfo, is_clustered: bool, now: i64) -> (&'static str, String) {
+fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'static str, String) {
     match info.state {
         NodeState::Member if info.voter.is_some() => ("good", t("live").to_owned()),
         NodeState::Member => ("warn", t("in no cluster that this server knows").to_owned()),
@@ -47,7 +50,7 @@ fn describe_membership(info: &NodeInfo, is_clustered: bool, now: i64) -> (&'stat
 }
 
 /// Message of an error that concerns this server, with its name instead of its number.
-pub(super) fn explain(info: &NodeInfo, error: &OpsError) -> String {
+pub(super) fn explain(info: &Node, error: &OpsError) -> String {
     match error {
         OpsError::NoAnswer { node, why } if *node == info.id => {
             t2("{0} does not answer: {1}", &info.name, translate_message(why))
@@ -58,10 +61,12 @@ pub(super) fn explain(info: &NodeInfo, error: &OpsError) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ops::cluster::Slow;
+
     use super::*;
 
-    fn info(state: NodeState, voter: Option<bool>, silent_secs: u64) -> NodeInfo {
-        NodeInfo {
+    fn info(state: NodeState, voter: Option<bool>, silent_secs: u64) -> Node {
+        Node {
             id: 7,
             name: "chat2.example.org".to_owned(),
             link_name: "chat2.example.org".to_owned(),
@@ -74,7 +79,7 @@ mod tests {
             voter,
             up_secs: 0,
             silent_secs,
-            slowness: None,
+            slow: None,
         }
     }
 
@@ -88,7 +93,7 @@ mod tests {
             (info(NodeState::Alone, None, 0), true, "warn", "not in the cluster"),
             (info(NodeState::Alone, None, 0), false, "calm", "standalone"),
         ] {
-            let (found, text) = describe(&info, is_clustered, 0);
+            let (found, text) = describe(&info, is_clustered, Timestamp::now());
             assert!(found == severity && text.starts_with(words), "{found} {text}: {info:?}");
         }
     }
@@ -112,11 +117,14 @@ mod tests {
             ),
             (NodeState::Fenced, true, SlowCause::Database, "bad", "cut off"),
         ] {
-            let info = NodeInfo {
-                slowness: Some(ops::Slowness { cause, since: 0 }),
+            let info = Node {
+                slow: Some(Slow {
+                    waits_for: cause,
+                    since: Timestamp::UNIX_EPOCH,
+                }),
                 ..info(state, Some(true), 0)
             };
-            let (found, text) = describe(&info, is_clustered, 0);
+            let (found, text) = describe(&info, is_clustered, Timestamp::now());
             assert!(found == severity && text.starts_with(words), "{found} {text}: {info:?}");
         }
     }

@@ -5,9 +5,16 @@ use std::time::Duration;
 use askama::Template;
 use axum::{
     http::StatusCode,
-    response::{IntoResponse, Redirect, Response},
+    response::{IntoResponse, Redirect},
 };
-use ops::{Acks, INSPECTION_MINUTES_MAX, Inspected, InspectedStanza, Needs, OpsError, Role, SessionInfo, SessionOn};
+use jiff::Timestamp;
+use ops::{
+    Operation as _, OpsError,
+    sessions::{
+        Acks, EndInspection, INSPECTION_MINUTES_MAX, InspectSession, Inspected, InspectedStanza, ReadInspection,
+        Session, SessionInfo, ShowSession,
+    },
+};
 
 use crate::{
     error_page::{self, rendered},
@@ -16,15 +23,15 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest, Refusal},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sessions/one", Needs::Login, page),
-        Route::get("/sessions/one/events", Needs::Login, events),
-        Route::post("/sessions/one/inspect", Needs::Owner, inspect),
+        Route::get("/sessions/one", ShowSession::NEEDS, page),
+        Route::get("/sessions/one/events", ShowSession::NEEDS, events),
+        Route::post("/sessions/one/inspect", InspectSession::NEEDS, inspect),
     ]
 }
 
@@ -80,42 +87,45 @@ pub(crate) fn path(jid: &str) -> String {
     address("/sessions/one", &[("jid", jid)])
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     let jid = request.query.raw("jid").to_owned();
     show(&request, &jid, None).await
 }
 
 /// Starts or ends the inspection.
-async fn inspect(request: PageRequest) -> Response {
-    let (sessions, actor, jid) = (&request.services().sessions, request.actor(), request.form.raw("jid"));
+async fn inspect(request: PageRequest) -> Answer {
+    let jid = request.form.raw("jid");
     let result = match request.form.raw("to") {
         "begin" => {
             let minutes = request.form.raw("minutes").parse().unwrap_or(0);
             let shows_text = request.form.is_set("text");
-            sessions.inspect(actor, jid, minutes, shows_text).await
+            request
+                .call(InspectSession {
+                    jid: jid.to_owned(),
+                    minutes,
+                    shows_text,
+                })
+                .await
         }
-        "end" => sessions.end_inspection(actor, jid).await,
+        "end" => request.call(EndInspection { jid: jid.to_owned() }).await,
         _ => {
             let why = t("An inspection can only begin or end. Nothing was done.");
-            return request.refuse_with(StatusCode::BAD_REQUEST, why).await;
+            return Err(Refusal::new(StatusCode::BAD_REQUEST, why));
         }
     };
     match result {
-        Ok(()) => Redirect::to(&path(jid)).into_response(),
+        Ok(()) => Ok(Redirect::to(&path(jid)).into_response()),
         Err(error) => show(&request, jid, Some(error)).await,
     }
 }
 
-async fn show(request: &PageRequest, jid: &str, wrong: Option<OpsError>) -> Response {
+async fn show(request: &PageRequest, jid: &str, wrong: Option<OpsError>) -> Answer {
     let (found, inspection, names) = tokio::join!(
-        request.services().sessions.find(request.actor(), jid),
+        request.call(ShowSession { jid: jid.to_owned() }),
         inspection(request, jid, 0),
         super::sessions::node_names(request),
     );
-    let view = match found {
-        Ok(on) => View::of(on, |node| super::sessions::name(&names, node)),
-        Err(error) => return request.refuse(&error).await,
-    };
+    let view = View::of(found?, |node| super::sessions::name(&names, node));
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Session")).await,
@@ -126,15 +136,20 @@ async fn show(request: &PageRequest, jid: &str, wrong: Option<OpsError>) -> Resp
         view,
         error: wrong.as_ref().map(translate_message),
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 /// Stanzas captured after this number. `None` if the user may not use the inspector.
 async fn inspection(request: &PageRequest, jid: &str, after: u64) -> Option<Inspected> {
-    if *request.actor().role() != Role::Owner {
+    if !request.may::<ReadInspection>() {
         return None;
     }
-    let inspected = request.services().sessions.inspected(request.actor(), jid, after).await;
+    let inspected = request
+        .call(ReadInspection {
+            jid: jid.to_owned(),
+            after,
+        })
+        .await;
     Some(inspected.unwrap_or_default())
 }
 
@@ -147,11 +162,9 @@ struct Live {
     is_over: bool,
 }
 
-async fn events(request: PageRequest) -> Response {
+async fn events(request: PageRequest) -> Answer {
     let jid = request.query.raw("jid").to_owned();
-    if let Err(error) = request.services().sessions.find(request.actor(), &jid).await {
-        return request.refuse(&error).await;
-    }
+    request.call(ShowSession { jid: jid.clone() }).await?;
     let source = Live {
         jid,
         seen: 0,
@@ -159,7 +172,7 @@ async fn events(request: PageRequest) -> Response {
         inspection: String::new(),
         is_over: false,
     };
-    event_stream::stream(request, source)
+    Ok(event_stream::stream(request, source))
 }
 
 impl Source for Live {
@@ -170,7 +183,7 @@ impl Source for Live {
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
         let (found, inspected) = tokio::join!(
-            request.services().sessions.find(request.actor(), &self.jid),
+            request.call(ShowSession { jid: self.jid.clone() }),
             inspection(request, &self.jid, self.seen),
         );
         match found {
@@ -205,8 +218,8 @@ impl Source for Live {
 }
 
 impl View {
-    fn of(on: SessionOn, name: impl Fn(u64) -> String) -> Self {
-        let session = on.session;
+    fn of(on: Session, name: impl Fn(u64) -> String) -> Self {
+        let session = on.info;
         Self {
             node: name(on.node),
             acks: match session.acks {
@@ -214,7 +227,7 @@ impl View {
                 Acks::On => t("on: stanzas are acknowledged"),
                 Acks::Resumable => t("on: stanzas are acknowledged, and the client may resume the session"),
             },
-            idle: format::span(format::secs_between(session.heard_at, format::now())),
+            idle: format::span(format::secs_between(session.heard_at, Timestamp::now())),
             session,
             gone: None,
         }
@@ -225,7 +238,7 @@ impl View {
             jid: jid.to_owned(),
             ..SessionInfo::default()
         };
-        let mut view = Self::of(SessionOn { node: 0, session }, |_| String::new());
+        let mut view = Self::of(Session { node: 0, info: session }, |_| String::new());
         view.gone = Some(why);
         view
     }

@@ -1,11 +1,14 @@
 //! `/sessions`: client sessions on all servers of the cluster.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use jiff::Timestamp;
+use ops::{
+    Operation as _,
+    cluster::{ListNodes, Node},
+    hosts::ListDomains,
+    sessions::{CloseSessions, FilterSessions, SessionFilter, SessionInfo, SessionOrder, Silent, StateFilter},
 };
-use ops::{Needs, NodeInfo, SessionFilter, SessionInfo, SessionOrder, StateFilter};
 
 use crate::{
     error_page::{self, rendered},
@@ -13,15 +16,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/sessions", Needs::Login, page),
-        Route::post("/sessions/close", Needs::Change, close),
+        Route::get("/sessions", FilterSessions::NEEDS, page),
+        Route::post("/sessions/close", CloseSessions::NEEDS, close),
     ]
 }
 
@@ -30,7 +33,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     hosts: Vec<String>,
-    nodes: Vec<NodeInfo>,
+    nodes: Vec<Node>,
     params: SessionQuery,
     kinds: Vec<(&'static str, Label, bool)>,
     columns: Vec<Column>,
@@ -95,12 +98,12 @@ const COLUMNS: [(Label, &str, Option<SessionOrder>); 6] = [
     (Label("Since"), "since", Some(SessionOrder::Since)),
 ];
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
 /// Closes the selected sessions, or the one whose button was pressed.
-async fn close(request: PageRequest) -> Response {
+async fn close(request: PageRequest) -> Answer {
     let one = request.form.raw("one");
     let chosen = if one.is_empty() {
         request.form.all("jid")
@@ -112,35 +115,42 @@ async fn close(request: PageRequest) -> Response {
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     }
     let mut failed = None;
-    for jid in &chosen {
-        if let Err(error) = request.services().sessions.close(request.actor(), jid, REASON).await {
+    for &jid in &chosen {
+        if let Err(error) = request
+            .call(CloseSessions {
+                jid: jid.to_owned(),
+                reason: REASON.to_owned(),
+            })
+            .await
+        {
             failed = Some((error_page::status(&error), translate_message(&error)));
         }
     }
     match failed {
-        None if chosen.len() == 1 => request.done("/sessions", Label("The session is being closed.")),
-        None => request.done("/sessions", Label("The sessions are being closed.")),
+        None if chosen.len() == 1 => Ok(request.done("/sessions", Label("The session is being closed."))),
+        None => Ok(request.done("/sessions", Label("The sessions are being closed."))),
         Some(failed) => show(&request, Some(failed)).await,
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Response {
-    let hosts = match request.services().accounts.hosts(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+    let hosts = request.call(ListDomains).await?;
     let names = node_names(request).await;
     let params = SessionQuery::of(request, &names);
-    let sessions = &request.services().sessions;
-    let found = sessions.on(request.actor(), params.node_id, &params.filter).await;
-    let now = format::now();
-    let last = found.sessions.last().filter(|_| found.has_more);
-    let next = last.map(|on| params.address_after(&on.session));
+    let found = request
+        .call(FilterSessions {
+            node: params.node_id,
+            filter: params.filter.clone(),
+        })
+        .await?;
+    let now = Timestamp::now();
+    let last = found.sessions.last().filter(|_| found.next.is_some());
+    let next = last.map(|on| params.address_after(&on.info));
     let rows = found.sessions.into_iter().map(|on| Row {
-        path: super::session::path(&on.session.jid),
+        path: super::session::path(&on.info.jid),
         node: name(&names, on.node),
-        idle: format::span(format::secs_between(on.session.heard_at, now)),
-        session: on.session,
+        idle: format::span(format::secs_between(on.info.heard_at, now)),
+        session: on.info,
     });
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
@@ -158,7 +168,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Res
         silent: found
             .silent
             .iter()
-            .map(|(node, why)| format!("{}: {}", name(&names, *node), translate_message(why)))
+            .map(|Silent { node, reason }| format!("{}: {}", name(&names, *node), translate_message(reason)))
             .collect(),
         paging: Paging {
             is_first: params.filter.after.is_empty(),
@@ -168,11 +178,11 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Res
         params,
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
 impl SessionQuery {
-    fn of(request: &PageRequest, names: &[NodeInfo]) -> Self {
+    fn of(request: &PageRequest, names: &[Node]) -> Self {
         let query = &request.query;
         let (node, node_id) = selected_server(query.raw("node"), names);
         let (only, kind) = (query.raw("only"), query.raw("order"));
@@ -239,9 +249,9 @@ impl SessionQuery {
 }
 
 /// The selected server: its name for links, and its number. An unknown name selects none.
-fn selected_server(text: &str, names: &[NodeInfo]) -> (String, Option<u64>) {
+fn selected_server(text: &str, names: &[Node]) -> (String, Option<u64>) {
     let number = text.parse().ok();
-    let is_selected = |node: &&NodeInfo| node.link_name == text || Some(node.id) == number;
+    let is_selected = |node: &&Node| node.link_name == text || Some(node.id) == number;
     match (names.iter().find(is_selected), number) {
         (Some(node), _) => (node.link_name.clone(), Some(node.id)),
         (None, Some(number)) => (number.to_string(), Some(number)),
@@ -250,16 +260,11 @@ fn selected_server(text: &str, names: &[NodeInfo]) -> (String, Option<u64>) {
 }
 
 /// The servers with their names. Administrators of a single host may not see them, and get numbers instead.
-pub(super) async fn node_names(request: &PageRequest) -> Vec<NodeInfo> {
-    request
-        .services()
-        .clustering
-        .nodes(request.actor())
-        .await
-        .unwrap_or_default()
+pub(super) async fn node_names(request: &PageRequest) -> Vec<Node> {
+    request.call(ListNodes {}).await.map(|it| it.nodes).unwrap_or_default()
 }
 
-pub(super) fn name(names: &[NodeInfo], node: u64) -> String {
+pub(super) fn name(names: &[Node], node: u64) -> String {
     let named = names.iter().find(|info| info.id == node);
     named.map_or_else(|| t1("server {0}", node), |info| info.name.clone())
 }

@@ -1,17 +1,17 @@
 //! Warning before a lower age limit is saved, because it deletes data permanently.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    OpsError,
+    properties::{Property, PropertyEdit, deletes_messages},
 };
-use ops::{OpsError, PropertyEdit, PropertyInfo, deletes_messages};
 
 use crate::{
     error_page::rendered,
     frame::Frame,
     language::{filters, n, t},
-    page_request::PageRequest,
+    page_request::{PageRequest, Refusal},
     setting_field::{confirmation_field, sent_value},
 };
 
@@ -26,7 +26,7 @@ struct Page<'a> {
 }
 
 /// Warning about messages that the new value deletes. None if there are none, or if the form confirms this value.
-pub(super) fn loss(request: &PageRequest, id: &str, info: &PropertyInfo) -> Option<String> {
+pub(super) fn loss(request: &PageRequest, id: &str, info: &Property) -> Option<String> {
     let value = sent_value(&request.form, id, info)?;
     let (before, days) = (info.value.as_int()?, value.parse::<i64>().ok()?);
     if !deletes_messages(&info.name, before, days) || request.form.sent(&confirmation_field(id)) == Some(value.as_str())
@@ -43,14 +43,14 @@ pub(super) fn loss(request: &PageRequest, id: &str, info: &PropertyInfo) -> Opti
 
 /// Checks that a change deletes nothing, or that its form was sent with a confirmation. Otherwise, the response asks
 /// for one.
-pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEdit<'_>) -> Result<(), Response> {
+pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEdit<'_>) -> Result<(), Refusal> {
     if request.form.is_set("confirmed") {
         return Ok(());
     }
     let days = match request.services().properties.require_no_loss(edit).await {
         Ok(()) => return Ok(()),
         Err(OpsError::DeletesMessages(days)) => days,
-        Err(error) => return Err(request.refuse(&error).await),
+        Err(error) => return Err(error.into()),
     };
     let fields = request.form.iter().filter(|(name, _)| *name != "csrf");
     let page = Page {
@@ -63,5 +63,6 @@ pub(super) async fn require_confirmation(request: &PageRequest, edit: PropertyEd
             days.unsigned_abs(),
         ),
     };
-    Err((StatusCode::CONFLICT, rendered(&page)).into_response())
+    let question = (StatusCode::CONFLICT, rendered(&page)).into_response();
+    Err(Refusal::Question(Box::new(question)))
 }

@@ -1,23 +1,24 @@
 //! `/settings`: all settings that can be changed while the server runs, by topic, and a search for them.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, PropertyInfo, Source};
+use ops::{
+    Operation as _,
+    properties::{ListProperties, Property, PropertySource},
+};
 
 use crate::{
     error_page::rendered,
     frame::Frame,
     language::{filters, t, translate_message},
     menu,
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
     setting_field::{in_words, source},
-    setting_labels::{label, place},
     topics::{TOPICS, Topic},
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/settings", Needs::Server, page)]
+    vec![Route::get("/settings", ListProperties::NEEDS, page)]
 }
 
 #[derive(Template)]
@@ -43,14 +44,11 @@ pub(super) struct SettingRow {
     pub(super) topic: &'static Topic,
     pub(super) value: String,
     pub(super) source: String,
-    pub(super) info: PropertyInfo,
+    pub(super) info: Property,
 }
 
-async fn page(request: PageRequest) -> Response {
-    let infos = match request.services().properties.list(request.actor()).await {
-        Ok(infos) => infos,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn page(request: PageRequest) -> Answer {
+    let infos = request.call(ListProperties::default()).await?.properties;
     let text = request.query.get("text");
     let topics = if text.is_empty() { topics(&infos) } else { Vec::new() };
     let rows = if text.is_empty() {
@@ -58,12 +56,12 @@ async fn page(request: PageRequest) -> Response {
     } else {
         found(infos, &text)
     };
-    rendered(&Page {
+    Ok(rendered(&Page {
         frame: request.frame(t("Settings")).await,
         text,
         topics,
         rows,
-    })
+    }))
 }
 
 /// Words that people search for, with those that the texts have instead.
@@ -77,18 +75,18 @@ const SYNONYMS: [(&str, &str); 5] = [
 
 /// Settings that have every word of this text in their label, help, topic or name, in any case. Those that have the
 /// text itself, or have it in their label, are first.
-pub(super) fn found(infos: Vec<PropertyInfo>, text: &str) -> Vec<SettingRow> {
+pub(super) fn found(infos: Vec<Property>, text: &str) -> Vec<SettingRow> {
     let text = text.trim().to_lowercase();
     let rows = infos.into_iter().map(SettingRow::of);
     let mut found: Vec<(usize, SettingRow)> = rows.filter_map(|row| Some((rank(&row, &text)?, row))).collect();
-    found.sort_by_key(|(rank, row)| (*rank, place(&row.info.name)));
+    found.sort_by_key(|(rank, row)| (*rank, row.info.place));
     found.into_iter().map(|(_, row)| row).collect()
 }
 
 /// Place of a setting among the results of a search; the best is 0. `None` if it does not match. `text` is in lower
 /// case.
 fn rank(row: &SettingRow, text: &str) -> Option<usize> {
-    let help = translate_message(&row.info.doc);
+    let help = translate_message(&row.info.description);
     let (label, topic) = (row.label.to_lowercase(), row.topic.title.translate());
     let all = [label.as_str(), &help, topic, &row.info.name].join("\n").to_lowercase();
     let matches = [
@@ -110,7 +108,7 @@ fn has_words(text: &str, search: &str) -> bool {
     words.into_iter().all(|word| text.contains(word) || has_synonym(word))
 }
 
-fn topics(infos: &[PropertyInfo]) -> Vec<TopicRow> {
+fn topics(infos: &[Property]) -> Vec<TopicRow> {
     let row = |topic: &'static Topic| {
         let members = infos.iter().filter(|info| Topic::of(&info.name).slug == topic.slug);
         TopicRow {
@@ -122,16 +120,16 @@ fn topics(infos: &[PropertyInfo]) -> Vec<TopicRow> {
     TOPICS.iter().map(row).filter(|row| row.count > 0).collect()
 }
 
-fn is_changed(info: &PropertyInfo) -> bool {
-    info.source != Source::Default || info.problem.is_some()
+fn is_changed(info: &Property) -> bool {
+    info.source != PropertySource::Default || info.problem.is_some()
 }
 
 impl SettingRow {
-    fn of(info: PropertyInfo) -> Self {
+    fn of(info: Property) -> Self {
         Self {
-            label: label(&info.name),
+            label: translate_message(&info.label),
             topic: Topic::of(&info.name),
-            value: in_words(&info.name, &info.value),
+            value: in_words(&info, &info.value),
             source: source(&info),
             info,
         }

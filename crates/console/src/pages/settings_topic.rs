@@ -1,30 +1,29 @@
 //! `/settings/{topic}`: one form for the settings of a topic. If one value is wrong, nothing is saved.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    properties::{ListProperties, Property, PropertySource, SetProperties},
 };
-use ops::{Applies, Needs, NotSet, OpsError, PropertyInfo, Source};
 
 use super::{setting_conflict::conflict, setting_loss::loss};
 use crate::{
     error_page::{self, rendered},
     frame::Frame,
     language::{Label, filters, n, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest, Refusal},
     routes::Route,
     setting_field::{SettingField, sent_value, value_before},
-    setting_labels::place,
     topics::Topic,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/settings/{topic}", Needs::Server, page),
-        Route::post("/settings/{topic}", Needs::Owner, save),
+        Route::get("/settings/{topic}", ListProperties::NEEDS, page),
+        Route::post("/settings/{topic}", SetProperties::NEEDS, save),
     ]
 }
 
@@ -42,7 +41,7 @@ struct Page {
 /// Reason why nothing was saved.
 enum Refused {
     /// Errors by name of the setting.
-    Wrong(HashMap<String, OpsError>),
+    Wrong(BTreeMap<String, OpsError>),
     /// Changes of somebody else, by name of the setting.
     Conflicts(HashMap<String, String>),
     /// Warnings about deleted data, by name of the setting.
@@ -52,21 +51,18 @@ enum Refused {
     Other(OpsError),
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, request.param("topic"), None).await
 }
 
 /// Shows the mail settings with the reason why the test mail was not sent.
-pub(super) async fn mail_test_failed(request: &PageRequest, error: OpsError) -> Response {
+pub(super) async fn mail_test_failed(request: &PageRequest, error: OpsError) -> Answer {
     show(request, "mail", Some(Refused::Test(error))).await
 }
 
-async fn save(request: PageRequest) -> Response {
+async fn save(request: PageRequest) -> Answer {
     let slug = request.param("topic");
-    let infos = match of_topic(&request, slug).await {
-        Ok((_, infos)) => infos,
-        Err(response) => return response,
-    };
+    let (_, infos) = of_topic(&request, slug).await?;
     let (mut values, mut conflicts, mut warnings) = (Vec::new(), HashMap::new(), HashMap::new());
     let mut needs_restart = false;
     for info in &infos {
@@ -82,7 +78,7 @@ async fn save(request: PageRequest) -> Response {
         if let Some(text) = loss(&request, &info.name, info) {
             warnings.insert(info.name.clone(), text);
         }
-        needs_restart |= info.applies == Applies::Restart;
+        needs_restart |= info.needs_restart;
         values.push((info.name.clone(), value));
     }
     if !conflicts.is_empty() {
@@ -91,11 +87,11 @@ async fn save(request: PageRequest) -> Response {
     if !warnings.is_empty() {
         return show(&request, slug, Some(Refused::Unconfirmed(warnings))).await;
     }
-    let path = format!("/settings/{slug}");
-    let refused = match request.services().properties.set_all(request.actor(), &values).await {
-        Ok(()) => return request.done(&path, notice(values.len(), needs_restart)),
-        Err(NotSet::Values(errors)) => Refused::Wrong(errors),
-        Err(NotSet::Other(error)) => Refused::Other(error),
+    let (path, notice) = (format!("/settings/{slug}"), notice(values.len(), needs_restart));
+    let refused = match request.call(SetProperties::of(values)).await {
+        Ok(()) => return Ok(request.done(&path, notice)),
+        Err(OpsError::Values(errors)) => Refused::Wrong(errors),
+        Err(error) => Refused::Other(error),
     };
     show(&request, slug, Some(refused)).await
 }
@@ -109,27 +105,22 @@ fn notice(changed: usize, needs_restart: bool) -> Label {
 }
 
 /// The topic with this name in paths, with its properties.
-async fn of_topic(request: &PageRequest, slug: &str) -> Result<(&'static Topic, Vec<PropertyInfo>), Response> {
-    let mut infos = match request.services().properties.list(request.actor()).await {
-        Ok(infos) => infos,
-        Err(error) => return Err(request.refuse(&error).await),
-    };
+async fn of_topic(request: &PageRequest, slug: &str) -> Result<(&'static Topic, Vec<Property>), Refusal> {
+    let mut infos = request.call(ListProperties::default()).await?.properties;
     let topic = Topic::find(slug);
     infos.retain(|info| topic.is_some_and(|topic| Topic::of(&info.name).slug == topic.slug));
-    infos.sort_by_key(|info| place(&info.name));
+    infos.sort_by_key(|info| info.place);
     match topic.filter(|_| !infos.is_empty()) {
         Some(topic) => Ok((topic, infos)),
-        None => Err(request
-            .refuse_with(StatusCode::NOT_FOUND, t("There are no settings of this name."))
-            .await),
+        None => Err(Refusal::new(
+            StatusCode::NOT_FOUND,
+            t("There are no settings of this name."),
+        )),
     }
 }
 
-async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> Response {
-    let (topic, infos) = match of_topic(request, slug).await {
-        Ok(found) => found,
-        Err(response) => return response,
-    };
+async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> Answer {
+    let (topic, infos) = of_topic(request, slug).await?;
     let (status, error) = match &refused {
         None => (StatusCode::OK, None),
         Some(Refused::Other(error)) => (error_page::status(error), Some(translate_message(error))),
@@ -161,16 +152,20 @@ async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> Re
         receiver: request.form.get("address"),
         error,
     };
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }
 
-fn field(info: PropertyInfo, request: &PageRequest, refused: Option<&Refused>) -> SettingField {
+fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> SettingField {
     let name = info.name.clone();
     let mut field = SettingField::new(info, &name);
-    field.locked = match &field.info.source {
-        Source::Pinned(by) => Some(t1("Locked: it is pinned by {0}. Change it there.", by)),
-        Source::Node => Some(t("This server has its own value. Change it on the setting’s page.").to_owned()),
-        Source::Default | Source::Cluster => None,
+    field.locked = match field.info.source {
+        PropertySource::Pinned => field
+            .info
+            .pinned_by
+            .as_ref()
+            .map(|by| t1("Locked: it is pinned by {0}. Change it there.", by)),
+        PropertySource::Node => Some(t("This server has its own value. Change it on the setting’s page.").to_owned()),
+        PropertySource::Default | PropertySource::Cluster => None,
     };
     let Some(refused) = refused else {
         return field;

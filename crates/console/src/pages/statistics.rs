@@ -3,9 +3,13 @@
 use askama::Template;
 use axum::{
     http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
-    response::{IntoResponse, Response},
+    response::IntoResponse,
 };
-use ops::{DayStatistics, Needs, OpsError};
+use jiff::{SignedDuration, Timestamp};
+use ops::{
+    Operation as _, OpsError,
+    hosts::{HostDay, ShowStatistics},
+};
 
 use crate::{
     chart::{self, Chart, TimeRange},
@@ -14,14 +18,14 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/statistics", Needs::Login, page),
-        Route::get("/statistics/export", Needs::Login, export),
+        Route::get("/statistics", ShowStatistics::NEEDS, page),
+        Route::get("/statistics/export", ShowStatistics::NEEDS, export),
     ]
 }
 
@@ -39,7 +43,7 @@ struct Page {
 
 /// Time ranges to choose from, in days.
 const RANGES: [(u32, Label); 3] = [(30, Label("30 days")), (90, Label("90 days")), (365, Label("one year"))];
-const DAY_MICROS: i64 = 86_400_000_000;
+const DAY: SignedDuration = SignedDuration::from_hours(24);
 const CSV_HEAD: &str = "day,active_accounts,new_accounts,messages,sessions\r\n";
 
 /// Selection in the query string.
@@ -47,21 +51,18 @@ struct Shown {
     hosts: Vec<String>,
     host: String,
     days: u32,
-    statistics: Vec<DayStatistics>,
+    statistics: Vec<HostDay>,
 }
 
-async fn page(request: PageRequest) -> Response {
-    let shown = match Shown::read(&request).await {
-        Ok(shown) => shown,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let today = format::now().div_euclid(DAY_MICROS) * DAY_MICROS;
+async fn page(request: PageRequest) -> Answer {
+    let shown = Shown::read(&request).await?;
+    let today = format::day_start(&format::day(&Timestamp::now()), 0).unwrap_or_default();
     let time = TimeRange {
         id: "days",
         span: Label("these days"),
-        from: today - (i64::from(shown.days) - 1) * DAY_MICROS,
+        from: today - DAY * (shown.days.cast_signed() - 1),
         to: today,
-        gap: DAY_MICROS,
+        gap: DAY,
         clock: format::day,
     };
     let days = shown.days.to_string();
@@ -73,26 +74,23 @@ async fn page(request: PageRequest) -> Response {
         host: shown.host,
         days: shown.days,
     };
-    rendered(&page)
+    Ok(rendered(&page))
 }
 
-async fn export(request: PageRequest) -> Response {
-    let shown = match Shown::read(&request).await {
-        Ok(shown) => shown,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn export(request: PageRequest) -> Answer {
+    let shown = Shown::read(&request).await?;
     let rows = shown.statistics.iter().map(csv);
     let file = std::iter::once(CSV_HEAD.to_owned()).chain(rows).collect::<String>();
     let head = [
         (CONTENT_TYPE, "text/csv; charset=utf-8"),
         (CONTENT_DISPOSITION, "attachment; filename=\"statistics.csv\""),
     ];
-    (head, file).into_response()
+    Ok((head, file).into_response())
 }
 
-fn csv(day: &DayStatistics) -> String {
-    let DayStatistics {
-        at,
+fn csv(day: &HostDay) -> String {
+    let HostDay {
+        day: at,
         active_accounts,
         new_accounts,
         messages,
@@ -109,10 +107,12 @@ impl Shown {
         let days = wanted.filter(|wanted| RANGES.iter().any(|(days, _)| days == wanted));
         let days = days.unwrap_or(RANGES[0].0);
         let statistics = request
-            .services()
-            .hosts
-            .statistics(request.actor(), &host, days)
-            .await?;
+            .call(ShowStatistics {
+                host: host.clone(),
+                days: Some(days),
+            })
+            .await?
+            .days;
         Ok(Self {
             hosts,
             host,

@@ -1,21 +1,24 @@
 //! `/abuse/strangers`: the policy of each host for the messages of strangers.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, OpsError, StrangerPolicy, parse_stranger_policy};
+use ops::{
+    Operation as _, StrangerPolicy,
+    accounts::PolicyName,
+    hosts::{Host, ListHosts, SetHostStrangerPolicy},
+};
 
 use crate::{
     error_page::rendered,
     frame::Frame,
     language::{Label, filters, t},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/abuse/strangers", Needs::Login, page),
-        Route::post("/hosts/{host}/strangers", Needs::Change, set),
+        Route::get("/abuse/strangers", ListHosts::NEEDS, page),
+        Route::post("/hosts/{host}/strangers", SetHostStrangerPolicy::NEEDS, set),
     ]
 }
 
@@ -38,35 +41,30 @@ pub(super) struct Choice {
     pub(super) is_chosen: bool,
 }
 
-async fn page(request: PageRequest) -> Response {
-    match rows(&request).await {
-        Ok(rows) => rendered(&Page {
-            frame: request.frame(t("Messages of strangers")).await,
-            rows,
-        }),
-        Err(error) => request.refuse(&error).await,
-    }
+async fn page(request: PageRequest) -> Answer {
+    let hosts = request.call(ListHosts {}).await?.hosts;
+    let row = |host: Host| Row {
+        host: host.domain,
+        choices: choices(Some(host.strangers)),
+    };
+    Ok(rendered(&Page {
+        frame: request.frame(t("Messages of strangers")).await,
+        rows: hosts.into_iter().map(row).collect(),
+    }))
 }
 
-async fn rows(request: &PageRequest) -> Result<Vec<Row>, OpsError> {
-    let hosts = request.services().hosts.stranger_policies(request.actor()).await?;
-    let row = |(host, policy)| Row {
-        host,
-        choices: choices(Some(policy)),
-    };
-    Ok(hosts.into_iter().map(row).collect())
-}
-
-async fn set(request: PageRequest) -> Response {
-    let saved = async {
-        let policy = parse_stranger_policy(request.form.raw("policy"))?;
-        let (hosts, host) = (&request.services().hosts, request.param("host"));
-        hosts.set_stranger_policy(request.actor(), host, policy).await
-    };
-    match saved.await {
-        Ok(()) => request.done("/abuse/strangers", Label("The policy was saved.")),
-        Err(error) => request.refuse(&error).await,
-    }
+async fn set(request: PageRequest) -> Answer {
+    let (host, policy) = (
+        request.param("host").to_owned(),
+        Some(request.form.raw("policy").to_owned()),
+    );
+    request
+        .call(SetHostStrangerPolicy {
+            host,
+            body: PolicyName { policy },
+        })
+        .await?;
+    Ok(request.done("/abuse/strangers", Label("The policy was saved.")))
 }
 
 /// All policies.

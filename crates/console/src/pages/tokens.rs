@@ -1,11 +1,13 @@
 //! `/tokens`: tokens for the REST API.
 
 use askama::Template;
-use axum::{
-    http::StatusCode,
-    response::{IntoResponse, Response},
+use axum::{http::StatusCode, response::IntoResponse};
+use jiff::{SignedDuration, Timestamp};
+use ops::{
+    Operation as _, OpsError,
+    access::{CreateToken, ListTokens, RevokeToken, RoleName, TokenInfo},
+    hosts::ListDomains,
 };
-use ops::{Needs, NewTokenRequest, OpsError, TokenInfo};
 
 use super::roles;
 use crate::{
@@ -14,15 +16,15 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest, Refusal},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/tokens", Needs::Server, page),
-        Route::post("/tokens", Needs::Owner, add),
-        Route::post("/tokens/revoke", Needs::Owner, revoke),
+        Route::get("/tokens", ListTokens::NEEDS, page),
+        Route::post("/tokens", CreateToken::NEEDS, add),
+        Route::post("/tokens/revoke", RevokeToken::NEEDS, revoke),
     ]
 }
 
@@ -51,60 +53,56 @@ enum Outcome {
 
 /// Maximum lifetime of a token in days: ten years.
 const DAYS_MAX: i64 = 3_650;
-const DAY_MICROS: i64 = 86_400_000_000;
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, Outcome::Nothing).await
 }
 
 /// Creates a token. The response itself shows it: there is no redirect, because the token is not stored.
-async fn add(request: PageRequest) -> Response {
+async fn add(request: PageRequest) -> Answer {
     let Some(role) = roles::read(&request.form) else {
-        return request
-            .refuse_with(StatusCode::BAD_REQUEST, t("There is no such role. Nothing was done."))
-            .await;
+        return Err(Refusal::new(
+            StatusCode::BAD_REQUEST,
+            t("There is no such role. Nothing was done."),
+        ));
     };
     let Ok(expires_at) = expiry(&request.form.get("days")) else {
         return show(&request, Outcome::BadDays).await;
     };
-    let params = NewTokenRequest {
+    let (role, host) = RoleName::of(&role);
+    let params = CreateToken {
         name: request.form.get("name"),
         role,
+        host,
         expires_at,
         owner: None,
     };
-    match request.services().tokens.make(request.actor(), &params).await {
-        Ok((token, _)) => show(&request, Outcome::Created(token)).await,
+    match request.call(params).await {
+        Ok(created) => show(&request, Outcome::Created(created.token)).await,
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
 }
 
-async fn revoke(request: PageRequest) -> Response {
+async fn revoke(request: PageRequest) -> Answer {
     let name = request.form.get("name");
-    match request.services().tokens.revoke(request.actor(), &name).await {
-        Ok(()) => request.done("/tokens", Label("The token was revoked.")),
+    match request.call(RevokeToken { name: name.clone() }).await {
+        Ok(()) => Ok(request.done("/tokens", Label("The token was revoked."))),
         Err(error) => show(&request, Outcome::Failed(error)).await,
     }
 }
 
 /// Expiry time of a token with this lifetime in days. `None` for an empty field: it does not expire.
-fn expiry(days: &str) -> Result<Option<i64>, ()> {
+fn expiry(days: &str) -> Result<Option<Timestamp>, ()> {
     match days.parse() {
         _ if days.is_empty() => Ok(None),
-        Ok(days @ 1..=DAYS_MAX) => Ok(Some(format::now() + days * DAY_MICROS)),
+        Ok(days @ 1..=DAYS_MAX) => Ok(Some(Timestamp::now() + SignedDuration::from_hours(days * 24))),
         _ => Err(()),
     }
 }
 
-async fn show(request: &PageRequest, outcome: Outcome) -> Response {
-    let rows = match request.services().tokens.list(request.actor()).await {
-        Ok(rows) => rows,
-        Err(error) => return request.refuse(&error).await,
-    };
-    let hosts = match request.services().accounts.hosts(request.actor()).await {
-        Ok(hosts) => hosts,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
+    let rows = request.call(ListTokens {}).await?.tokens;
+    let hosts = request.call(ListDomains).await?;
     let mut page = Page {
         frame: request.frame(t("API tokens")).await,
         rows,
@@ -139,5 +137,5 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Response {
             page.error = Some(translate_message(&error));
         }
     }
-    (status, rendered(&page)).into_response()
+    Ok((status, rendered(&page)).into_response())
 }

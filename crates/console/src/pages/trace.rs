@@ -1,9 +1,12 @@
 //! `/trace`: "Where is my message?" The way of each message between two addresses, without its text.
 
 use askama::Template;
-use axum::response::Response;
-use jiff::{civil::DateTime, tz::TimeZone};
-use ops::{Needs, OpsError, Severity, TraceOutcome, TraceReport, TraceSearch};
+use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use ops::{
+    Operation as _, OpsError,
+    certificates::Severity,
+    sessions::{MessageTraces, TraceMessages, TraceOutcome},
+};
 use text::text;
 
 use crate::{
@@ -12,14 +15,14 @@ use crate::{
     format,
     frame::Frame,
     language::{filters, t, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/trace", Needs::Owner, page),
-        Route::post("/trace/search", Needs::Owner, search),
+        Route::get("/trace", TraceMessages::NEEDS, page),
+        Route::post("/trace/search", TraceMessages::NEEDS, search),
     ]
 }
 
@@ -32,8 +35,8 @@ struct Page {
     to: String,
     day: String,
     time: String,
-    now: i64,
-    report: Option<TraceReport>,
+    now: Timestamp,
+    report: Option<MessageTraces>,
     error: Option<String>,
 }
 
@@ -42,42 +45,42 @@ pub(crate) fn path(to: &str) -> String {
     crate::fields::address("/trace", &[("to", to)])
 }
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, &request.query, None).await
 }
 
 /// Shows the messages. The audit log records who searched.
-async fn search(request: PageRequest) -> Response {
+async fn search(request: PageRequest) -> Answer {
     let found = match read_search(&request.form) {
-        Ok(search) => request.services().traces.search(request.actor(), &search).await,
+        Ok(search) => request.call(search).await,
         Err(error) => Err(error),
     };
     show(&request, &request.form, Some(found)).await
 }
 
-fn read_search(form: &Fields) -> Result<TraceSearch, OpsError> {
+fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
     let (day, time) = (form.get("day"), form.get("time"));
     // The form begins with the present day.
-    let at = if time.is_empty() && (day.is_empty() || day == format::day(&format::now())) {
+    let at = if time.is_empty() && (day.is_empty() || day == format::day(&Timestamp::now())) {
         None
     } else {
         let at = format!("{day}T{time}").parse::<DateTime>();
         let at = at.and_then(|at| at.to_zoned(TimeZone::UTC));
         let at = at.map_err(|_| OpsError::Field(text!("enter a day and a time, such as 2026-11-28 and 14:30")))?;
-        Some(at.timestamp().as_microsecond())
+        Some(at.timestamp())
     };
-    Ok(TraceSearch {
+    Ok(TraceMessages {
         from: form.get("from"),
         to: form.get("to"),
         at,
     })
 }
 
-async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<TraceReport, OpsError>>) -> Response {
+async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<MessageTraces, OpsError>>) -> Answer {
     let (report, wrong) = found
         .transpose()
         .map_or_else(|error| (None, Some(error)), |it| (it, None));
-    let now = format::now();
+    let now = Timestamp::now();
     let page = Page {
         frame: request.frame(t("Where is my message?")).await,
         from: fields.get("from"),
@@ -90,7 +93,7 @@ async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<Trace
         report,
         error: wrong.as_ref().map(translate_message),
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }
 
 /// Class of the dot before an outcome.

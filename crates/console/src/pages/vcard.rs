@@ -1,8 +1,10 @@
 //! `/accounts/{address}/vcard`: the vCard of an account (XEP-0054).
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, OpsError, VcardEdit, VcardInfo};
+use ops::{
+    Operation as _, OpsError,
+    accounts::{SetVcard, ShowVcard, Vcard, VcardFields},
+};
 
 use super::account_nav::AccountNav;
 use crate::{
@@ -11,14 +13,14 @@ use crate::{
     format,
     frame::Frame,
     language::{Label, filters, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/accounts/{address}/vcard", Needs::Login, page),
-        Route::post("/accounts/{address}/vcard", Needs::Change, set),
+        Route::get("/accounts/{address}/vcard", ShowVcard::NEEDS, page),
+        Route::post("/accounts/{address}/vcard", SetVcard::NEEDS, set),
     ]
 }
 
@@ -27,7 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     nav: AccountNav,
-    info: VcardInfo,
+    info: Vcard,
     fields: Vec<Field>,
     error: Option<String>,
 }
@@ -41,26 +43,29 @@ struct Field {
 
 const SUBPAGE: &str = "/vcard";
 
-async fn page(request: PageRequest) -> Response {
+async fn page(request: PageRequest) -> Answer {
     show(&request, None).await
 }
 
-async fn set(request: PageRequest) -> Response {
-    let accounts = &request.services().accounts;
-    let set = accounts
-        .set_card(request.actor(), request.param("address"), &card(&request.form))
-        .await;
+async fn set(request: PageRequest) -> Answer {
+    let set = request
+        .call(SetVcard {
+            jid: request.param("address").to_owned(),
+            body: card(&request.form),
+        })
+        .await
+        .map(drop);
     match set {
         Ok(()) => {
             let path = super::account::path(request.param("address"));
-            request.done(&format!("{path}{SUBPAGE}"), Label("The vCard was saved."))
+            Ok(request.done(&format!("{path}{SUBPAGE}"), Label("The vCard was saved.")))
         }
         Err(error) => show(&request, Some(error)).await,
     }
 }
 
-fn card(form: &Fields) -> VcardEdit {
-    VcardEdit {
+fn card(form: &Fields) -> VcardFields {
+    VcardFields {
         full_name: form.get("full_name"),
         nickname: form.get("nickname"),
         email: form.get("email"),
@@ -73,7 +78,7 @@ fn card(form: &Fields) -> VcardEdit {
     }
 }
 
-fn fields(card: &VcardEdit) -> Vec<Field> {
+fn fields(card: &VcardFields) -> Vec<Field> {
     let field = |(name, label, value): (&'static str, Label, &String)| Field {
         name,
         label,
@@ -94,18 +99,12 @@ fn fields(card: &VcardEdit) -> Vec<Field> {
     .into()
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
-    let nav = match AccountNav::find(request, SUBPAGE).await {
-        Ok(nav) => nav,
-        Err(response) => return response,
-    };
-    let info = match request.services().accounts.card(request.actor(), &nav.jid).await {
-        Ok(info) => info,
-        Err(error) => return request.refuse(&error).await,
-    };
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let nav = AccountNav::find(request, SUBPAGE).await?;
+    let info = request.call(ShowVcard { jid: nav.jid.clone() }).await?;
     let shown = match wrong {
         Some(_) => card(&request.form),
-        None => info.card.clone(),
+        None => info.fields.clone(),
     };
     let page = Page {
         frame: request.frame(&nav.jid).await,
@@ -114,5 +113,5 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Response {
         info,
         nav,
     };
-    rendered_with(&page, wrong.as_ref())
+    Ok(rendered_with(&page, wrong.as_ref()))
 }

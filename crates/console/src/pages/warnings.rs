@@ -1,22 +1,25 @@
 //! `/warnings/…`: warnings on the overview, which each administrator can dismiss.
 
 use askama::Template;
-use axum::response::Response;
-use ops::{Needs, OpsError, Warning};
+use jiff::Timestamp;
+use ops::{
+    Operation as _, OpsError,
+    server::{CheckAgain, DismissWarning, ReadWarnings, RestoreWarning, Warning},
+};
 
 use crate::{
     fields::segment,
     format,
     language::{Label, filters, translate_message},
-    page_request::PageRequest,
+    page_request::{Answer, PageRequest},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::post("/warnings/dismiss", Needs::Server, dismiss),
-        Route::post("/warnings/restore", Needs::Server, restore),
-        Route::post("/warnings/check", Needs::Server, check),
+        Route::post("/warnings/dismiss", DismissWarning::NEEDS, dismiss),
+        Route::post("/warnings/restore", RestoreWarning::NEEDS, restore),
+        Route::post("/warnings/check", CheckAgain::NEEDS, check),
     ]
 }
 
@@ -45,8 +48,8 @@ struct Row {
 impl WarningsView {
     /// Lists the warnings. `None` if the user may not see the whole server, or the database does not answer.
     pub(super) async fn of(request: &PageRequest) -> Option<Self> {
-        let list = request.services().warnings.list(request.actor()).await.ok()?;
-        let now = format::now();
+        let list = request.call(ReadWarnings).await.ok()?;
+        let now = Timestamp::now();
         let (dismissed, shown): (Vec<_>, Vec<_>) = list.warnings.iter().partition(|warning| warning.is_dismissed);
         Some(Self {
             shown: shown.into_iter().map(Row::of).collect(),
@@ -60,7 +63,7 @@ impl WarningsView {
 
 impl Row {
     fn of(warning: &Warning) -> Self {
-        let finding = warning.describe(&|micros| format::minute(&micros));
+        let finding = warning.describe(&|time| format::minute(&time));
         Self {
             id: warning.id.clone(),
             severity: finding.severity,
@@ -75,39 +78,36 @@ impl Row {
     }
 }
 
-async fn dismiss(request: PageRequest) -> Response {
+async fn dismiss(request: PageRequest) -> Answer {
     let dismissed = request
-        .services()
-        .warnings
-        .dismiss(request.actor(), request.form.raw("warning"))
+        .call(DismissWarning {
+            warning: request.form.raw("warning").to_owned(),
+        })
         .await;
     answer(
         &request,
         dismissed,
         Label("The warning is hidden from you until it changes."),
     )
-    .await
 }
 
-async fn restore(request: PageRequest) -> Response {
+async fn restore(request: PageRequest) -> Answer {
     let restored = request
-        .services()
-        .warnings
-        .restore(request.actor(), request.form.raw("warning"))
+        .call(RestoreWarning {
+            warning: request.form.raw("warning").to_owned(),
+        })
         .await;
-    answer(&request, restored, Label("The warning is shown again.")).await
+    answer(&request, restored, Label("The warning is shown again."))
 }
 
 /// Starts the health checks again.
-async fn check(request: PageRequest) -> Response {
-    let started = request.services().servers.check_again(request.actor());
+async fn check(request: PageRequest) -> Answer {
+    let started = request.call(CheckAgain {}).await;
     let notice = Label("The checks have started. Their results appear here within seconds.");
-    answer(&request, started, notice).await
+    answer(&request, started, notice)
 }
 
-async fn answer(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Response {
-    match result {
-        Ok(()) => request.done("/", notice),
-        Err(error) => request.refuse(&error).await,
-    }
+fn answer(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
+    result?;
+    Ok(request.done("/", notice))
 }

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use super::query::Archive;
 use protocol::{Element, ns};
-use router::{Archive, Context, Session};
+use router::{Context, Session};
 use storage::{LogId, StorageError};
 use tokio::time::timeout;
 

@@ -1,10 +1,11 @@
 //! XEP-0313: Message Archive Management. Users read the messages that their account has received and sent.
 //!
-//! The message log is the archive. The router writes the messages, and reads the pages (`router/src/archive.rs`).
+//! The message log is the archive. The router writes the messages.
 //!
 //! | to find | look in |
 //! |---|---|
-//! | which messages are archived, queries | this file |
+//! | which messages are archived, and requests | this file |
+//! | reading a page; full-text search (XEP-0431) | `query`; `search` |
 //! | a user's own choice (XEP-0441) | `preferences` |
 //! | clients that read the archive at their login (XEP-0386) | `login` |
 //! | retracted messages (XEP-0424) | `retraction` |
@@ -13,9 +14,11 @@
 
 mod login;
 mod preferences;
+pub(crate) mod query;
 pub(crate) mod quota;
 pub(crate) mod retraction;
 pub(crate) mod rooms;
+mod search;
 
 use std::sync::Arc;
 
@@ -24,11 +27,12 @@ use protocol::{
     xep::{full_text, mam, retraction::TOMBSTONES, stanza_id},
 };
 use router::{
-    Account, Answer, Archive, Context, Feature, IqPayload, Profile, Request, Session, To, Xep, async_trait,
+    Account, Answer, Context, Disco, Feature, IqPayload, Ports, Profile, Request, Session, To, Xep, async_trait,
     should_archive,
 };
 use storage::{ArchiveRule, LogDirection, LogId, LogOwner, LogRow, TextOf};
 
+use query::Archive;
 use quota::Quotas;
 use retraction::Retractions;
 pub use rooms::RoomArchives;
@@ -40,6 +44,8 @@ pub(crate) struct Archives {
     settings: LiveSettings,
     quotas: Arc<Quotas>,
     retractions: Arc<Retractions>,
+    /// Pages that are being read, of accounts and of rooms.
+    reads: limits::Budget<String>,
 }
 
 impl Archives {
@@ -48,6 +54,7 @@ impl Archives {
             settings: settings.clone(),
             quotas: Quotas::new(settings),
             retractions: Retractions::new(),
+            reads: query::reads(),
         })
     }
 }
@@ -69,11 +76,7 @@ impl Feature for Archives {
         ]
     }
 
-    fn is_announced(&self) -> bool {
-        self.settings.load().archive.is_enabled
-    }
-
-    fn own_account_features(&self) -> &'static [&'static str] {
+    fn disco(&self) -> Disco {
         const ALL: &[&str] = &[
             mam::EXTENDED,
             mam::GROUPCHAT_FIELD,
@@ -81,9 +84,13 @@ impl Feature for Archives {
             TOMBSTONES,
             ns::FULL_TEXT,
         ];
-        match self.settings.load().archive.has_full_text {
-            true => ALL,
-            false => &ALL[..ALL.len() - 1],
+        Disco {
+            is_off: !self.settings.load().archive.is_enabled,
+            own_account: match self.settings.load().archive.has_full_text {
+                true => ALL,
+                false => &ALL[..ALL.len() - 1],
+            },
+            ..Disco::default()
         }
     }
 
@@ -116,10 +123,20 @@ impl Feature for Archives {
         }
     }
 
-    fn archives_messages(&self) -> bool {
-        true
+    async fn bound_inline(&self, cx: &Context, session: &Arc<Session>, request: &Element) -> Option<Element> {
+        let settings = self.settings.load().archive.clone();
+        match settings.is_enabled && !session.account.is_anonymous {
+            true => login::bound(&settings, cx, session, request).await,
+            false => None,
+        }
     }
 
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.archive = Some(self);
+    }
+}
+
+impl router::Archive for Archives {
     fn should_archive(&self, account: &Account, message: &Stanza, direction: LogDirection) -> bool {
         let settings = self.settings.load();
         let settings = &settings.archive;
@@ -147,14 +164,6 @@ impl Feature for Archives {
         self.quotas
             .add(cx, owner, Some(&account.jid), message.size(), is_stranger);
         self.retractions.add(cx, account, message, row);
-    }
-
-    async fn bound_inline(&self, cx: &Context, session: &Arc<Session>, request: &Element) -> Option<Element> {
-        let settings = self.settings.load().archive.clone();
-        match settings.is_enabled && !session.account.is_anonymous {
-            true => login::bound(&settings, cx, session, request).await,
-            false => None,
-        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use super::query::Archive;
 use limits::{Bound, Budget, Full, Limit, Unit};
 use muc::{ArchivedRoom, RoomArchive, archived_message};
 use protocol::{
@@ -11,7 +12,7 @@ use protocol::{
         muc::{Item, user_element},
     },
 };
-use router::{Archive, Context, InboxPermit, Session, async_trait};
+use router::{Context, InboxPermit, Session, async_trait};
 use storage::{LogRow, RoomNumber};
 use tokio::time::timeout;
 

@@ -7,8 +7,8 @@ use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, AckGuard, ClaimError, Context, Delivery, Feature, FilterResult, LogCursor, ReplayEnd, Session, Step,
-    UndeliveredMessage, Xep, async_trait, read_stored, should_store,
+    Account, AckGuard, ClaimError, Context, Delivery, Disco, Feature, FilterResult, LogCursor, MessageStore, Ports,
+    ReplayEnd, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
 };
 use storage::{LogId, LogRow};
 
@@ -48,14 +48,20 @@ impl Feature for Offline {
         &[Xep(160, "1.0.1"), Xep(203, "2.0")]
     }
 
-    fn host_features(&self) -> &'static [&'static str] {
-        &["msgoffline"]
+    fn disco(&self) -> Disco {
+        Disco {
+            host: &["msgoffline"],
+            ..Disco::default()
+        }
     }
 
-    fn stores_messages(&self) -> bool {
-        true
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.message_store = Some(self);
     }
+}
 
+#[async_trait]
+impl MessageStore for Offline {
     async fn store_message(
         &self,
         cx: &Context,

@@ -11,7 +11,9 @@ use protocol::{
     Condition, Jid, StanzaError, ns,
     xep::push_notifications::{PRIORITY, PushRequest, Summary},
 };
-use router::{Account, Alert, Answer, Context, Feature, IqPayload, Request, Session, Step, To, Xep, async_trait};
+use router::{
+    Account, Alert, Answer, Context, Disco, Feature, IqPayload, Ports, Request, Session, Step, To, Xep, async_trait,
+};
 use storage::{PushDevice, PushService, PushServiceId, StorageError};
 
 use crate::{LiveSettings, PushSettings, PushText, errors};
@@ -71,8 +73,11 @@ impl Feature for Push {
         ]
     }
 
-    fn own_account_features(&self) -> &'static [&'static str] {
-        &[PRIORITY]
+    fn disco(&self) -> Disco {
+        Disco {
+            own_account: &[PRIORITY],
+            ..Disco::default()
+        }
     }
 
     async fn answer(&self, request: &Request) -> Answer {
@@ -103,6 +108,12 @@ impl Feature for Push {
         }
     }
 
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.push = Some(self);
+    }
+}
+
+impl router::Push for Push {
     fn wake_devices(&self, cx: &Context, account: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
         let summary = summary(alert, &self.settings.load().push);
         for device in devices {

@@ -8,7 +8,7 @@ use std::sync::{
 };
 
 use protocol::{Kind, MessageType, Stanza, StanzaError, ns, xep::delay::Delay};
-use router::{Account, Alert, Context, Feature, Flow, Released, Service, async_trait};
+use router::{Account, Alert, Context, Feature, Flow, Ports, Released, Service, async_trait};
 use storage::{
     PushDevice, PushService,
     StrangerPolicy::{self, Deliver, Hold, HoldRemote, Refuse, RefuseRemote},
@@ -254,6 +254,12 @@ impl Feature for Waiting {
         "waiting"
     }
 
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.push = Some(self);
+    }
+}
+
+impl router::Push for Waiting {
     fn wake_devices(&self, _: &Context, _: &Arc<Account>, _: &[Arc<PushService>], _: &Alert) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }

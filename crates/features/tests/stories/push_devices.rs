@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use protocol::Stanza;
-use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, Feature, LostStream};
+use router::{Account, Alert, ClientInfo, ConflictPolicy, Context, Delivery, Feature, LostStream, Ports};
 use storage::PushService;
 use testkit::{
     other_servers::OtherServers,
@@ -36,6 +36,12 @@ impl Feature for Woken {
         "woken"
     }
 
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.push = Some(self);
+    }
+}
+
+impl router::Push for Woken {
     fn wake_devices(&self, _: &Context, _: &Arc<Account>, devices: &[Arc<PushService>], alert: &Alert) {
         for _ in 0..alert.count {
             self.0.lock().extend(devices.iter().map(|device| device.node.clone()));

@@ -13,7 +13,7 @@ mod http;
 mod object_writer;
 mod pieces;
 
-use std::{fs::File, io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
+use std::{io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use futures_util::StreamExt;
@@ -26,7 +26,6 @@ use storage::{AccountId, DatabaseKind, FilePlace, Storage, StorageError};
 use crate::{Content, S3Settings, Settings, StoreChoice, TlsSource};
 use directory::Directory;
 use file_writer::FileWriter;
-use http::Connector;
 pub(crate) use object_writer::PARTS;
 use object_writer::{ObjectWriter, PartPermits};
 use pieces::{PieceReader, PieceWriter};
@@ -134,11 +133,6 @@ impl Stores {
         })
     }
 
-    /// Opens a content in the directory.
-    pub(crate) async fn open(&self, id: &str) -> io::Result<File> {
-        self.directory.open(id).await
-    }
-
     /// Reads a part of a content.
     pub(crate) async fn read(&self, place: FilePlace, id: &str, range: Range<u64>) -> Result<Content, StoreError> {
         Ok(match place {
@@ -196,7 +190,7 @@ fn s3_client(settings: &S3Settings, tls: &TlsSource) -> object_store::Result<obj
         // Not every server can delete several objects at once, and that is not needed here.
         .with_disable_bulk_delete(true)
         .with_retry(retry)
-        .with_http_connector(Connector(Arc::clone(tls)));
+        .with_http_connector(http::Client(http_client::Client::new(Arc::clone(tls))));
     if !settings.endpoint.is_empty() {
         builder = builder.with_endpoint(&settings.endpoint);
     }

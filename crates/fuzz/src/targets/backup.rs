@@ -9,15 +9,15 @@
 
 use std::{fs, io::Write, path::Path, sync::Arc};
 
+use backup::BackupFile;
 use data_encoding::HEXLOWER;
 use files::{Files, KeyReply, Parts, SigningKey};
 use flate2::{Compression, write::GzEncoder};
-use ops::{Audit, BackupFile};
 use sha2::{Digest, Sha256};
 use storage::{Options, Storage};
 use transport::PublicUrl;
 
-use crate::{runtime, script, server::root};
+use crate::{runtime, script};
 
 /// Size of a header of tar. Contents are padded to a multiple of it.
 const BLOCK: usize = 512;
@@ -74,9 +74,7 @@ async fn restore(backup: &BackupFile, folder: &Path) -> bool {
             directory: folder.join("files"),
             tls: Arc::new(|| Err("there is no network here".to_owned())),
         });
-        let audit = Audit::new(storage.clone(), "here".into());
-        let restored = ops::restore_files(backup, &storage, &files, &audit, &root()).await;
-        restored.is_ok()
+        backup.restore_files(&storage, &files).await.is_ok()
     };
     storage.close().await.expect("the database closes");
     is_restored

@@ -2,7 +2,7 @@
 
 use cluster::{Task, Tasks};
 use nix::sys::signal::{Signal, raise};
-use ops::AfterDrain;
+use ops::cluster::AfterDrain;
 use serde::{Deserialize, Serialize};
 use text::text;
 

@@ -25,7 +25,7 @@ use tokio::{
 };
 
 use super::{
-    SESSIONS, entry,
+    SESSIONS, WRITERS, entry,
     peers::{ClusterPeers, FenceGate},
 };
 
@@ -39,6 +39,7 @@ pub(crate) struct ClusterHost {
     next_seq: Arc<AtomicU64>,
     losses: mpsc::UnboundedSender<NodeLossEvent>,
     current: ArcSwapOption<Membership>,
+    writers: Arc<cluster::Placement<String>>,
 }
 
 /// Description of the session table for administrators.
@@ -82,7 +83,12 @@ enum NodeLossEvent {
 
 impl ClusterHost {
     /// Creates the handler. Must be called within the tokio runtime.
-    pub(crate) fn new(router: &Arc<Router>, settings: watch::Receiver<cluster::Settings>) -> Arc<Self> {
+    pub(crate) fn new(
+        router: &Arc<Router>,
+        caches: &cluster::Caches,
+        settings: watch::Receiver<cluster::Settings>,
+    ) -> Arc<Self> {
+        let domain = |key: &[u8], _: &[u8]| (postcard::from_bytes(key).unwrap_or_default(), String::new());
         let (losses, lost) = mpsc::unbounded_channel();
         let runtime = Handle::current();
         runtime.spawn(handle_losses(Arc::clone(router), lost));
@@ -93,6 +99,7 @@ impl ClusterHost {
             next_seq: Arc::default(),
             losses,
             current: ArcSwapOption::empty(),
+            writers: Arc::new(cluster::Placement::new(caches, WRITERS, "pubsub services", domain)),
         })
     }
 
@@ -106,6 +113,7 @@ impl ClusterHost {
             membership: Arc::clone(membership),
             next_seq: Arc::clone(&self.next_seq),
             updates: Arc::default(),
+            writers: Arc::clone(&self.writers),
             runtime: self.runtime.clone(),
         }
     }

@@ -8,7 +8,6 @@
 //! | format of a session in the cluster's session table | `entry` |
 //! | cluster operations for administrators, on this and other nodes | `operations`, `tasks`, `drain` |
 //! | failed logins, shared by all nodes | `failed_logins` |
-//! | warnings of the other nodes | `warnings` |
 //! | start options of the cluster | `options` |
 
 mod bosh;
@@ -21,20 +20,23 @@ mod options;
 mod peers;
 mod session_updates;
 mod tasks;
-pub(crate) mod warnings;
 
 pub(crate) use bosh::BoshForwarding;
 pub(crate) use failed_logins::FailedLogins;
 pub(crate) use host::{ClusterHost, set_standalone};
 pub(crate) use operations::LocalCluster;
 pub(crate) use options::options;
+pub(crate) use tasks::register_jobs;
 
 use std::sync::Arc;
 
 use cluster::{Caches, ClusterServices, Tasks, state::CacheId};
 use router::Router;
 
-use crate::{certificates::CertificateManager, logs::Logs, node_metrics::NodeMetrics, secret_key::KeyFile};
+use crate::node_metrics::NodeMetrics;
+use certificates::CertificateManager;
+use logs::Logs;
+use sealing::KeyFile;
 
 // Cache IDs are never reused.
 
@@ -46,6 +48,8 @@ const FAILED_LOGINS: CacheId = CacheId(2);
 pub(crate) const ROOMS: CacheId = CacheId(10);
 /// Components by domain. Each entry belongs to the node that the component is connected to.
 pub(crate) const COMPONENTS: CacheId = CacheId(11);
+/// Pubsub services by domain. Each entry belongs to the node that makes the changes of the service.
+const WRITERS: CacheId = CacheId(12);
 
 /// Services of this server for the cluster. Must be called within the tokio runtime.
 pub(crate) fn services(

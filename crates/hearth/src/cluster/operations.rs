@@ -4,9 +4,13 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use cluster::{Caches, Cluster, MemberStatus, NodeId, Task, TaskError, TaskTargets};
 use ops::{
-    AfterDrain, Announcement, CacheInfo, CertificateAction, CertificateAnswer, CertificateRefusal, ClusterLive,
-    ClusterMember, EntriesFilter, EntriesPage, Inspected, Inspection, LocalClusterState, LogFilter, LogLevelChange,
-    LogPage, NodeReplies, NodeReply, NodeReport, RefusedServer, SessionFilter, SessionList,
+    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
+    cluster::{
+        AfterDrain, CacheInfo, ClusterLive, ClusterMember, EntriesFilter, EntriesPage, LocalClusterState, NodeReplies,
+        NodeReply, NodeReport, RefusedServer,
+    },
+    server::{JobInfo, LogFilter, LogLevelChange, LogPage},
+    sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
 };
 use storage::NodeStatus;
 use text::{Text, Translatable};
@@ -17,7 +21,8 @@ use super::{
     failed_logins::{FailedLogins, ForgetFailures},
     host::ClusterHost,
     tasks::{
-        Announce, AskCaches, AskEntries, AskLog, AskReport, AskSessions, Certify, Inspect, SwitchLevel, cache_infos,
+        Announce, AskCaches, AskEntries, AskJobs, AskLog, AskReport, AskSessions, Certify, Inspect, SwitchLevel,
+        cache_infos,
     },
 };
 use crate::waits::Waits;
@@ -80,7 +85,7 @@ impl ClusterLive for LocalCluster {
         });
         let refused = here.refused.iter().map(|server| RefusedServer {
             address: server.address,
-            at_micros: server.at_micros,
+            at: ops::time(server.at_micros),
         });
         LocalClusterState {
             node_status: match here.member_status {
@@ -173,6 +178,10 @@ impl ClusterLive for LocalCluster {
         Box::pin(async move { self.ask_one(node, &SwitchLevel(params), TIMEOUT).await })
     }
 
+    fn jobs(&self) -> NodeReplies<'_, Vec<JobInfo>> {
+        Box::pin(self.ask(None, &AskJobs, PAGE_TIMEOUT))
+    }
+
     fn changed(&self) -> NodeReply<'_, ()> {
         let mut here = self.cluster.watch();
         here.mark_unchanged();
@@ -184,7 +193,7 @@ impl ClusterLive for LocalCluster {
         })
     }
 
-    fn drain(&self, node: u64, then: AfterDrain) -> ops::Drain<'_> {
+    fn drain(&self, node: u64, then: AfterDrain) -> NodeReply<'_, Result<(), Text>> {
         Box::pin(async move { self.ask_one(node, &Drain(then), TIMEOUT).await })
     }
 }

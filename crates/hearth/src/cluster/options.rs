@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs, UdpSocket};
 
 use cluster::Options;
 
-use crate::{config::Config, data_dir::DataDir, wiring};
+use config::{Config, DataDir};
 
 /// Creates the options from the configuration and the data directory.
 pub(crate) fn options(config: &Config, data_dir: &DataDir) -> anyhow::Result<Options> {
@@ -15,7 +15,7 @@ pub(crate) fn options(config: &Config, data_dir: &DataDir) -> anyhow::Result<Opt
         },
         name: config.node_name.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        links: wiring::link_settings(config),
+        links: config.link_settings(),
         local_address: local_address_to(&config.database.url),
         advertise: config.cluster.advertise.clone(),
         secret: config.cluster.secret.clone(),

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use cluster::{
-    AskOutcome, Fence, Membership, NodeId,
+    AskOutcome, Fence, Membership, NodeId, Placement,
     state::{Command, Expect, Outcome, Put, Remove},
 };
 use protocol::Jid;
@@ -29,6 +29,7 @@ pub(super) struct ClusterPeers {
     /// Sequence number for the next entry of an own session; the highest wins.
     pub(super) next_seq: Arc<AtomicU64>,
     pub(super) updates: Arc<SessionUpdates<Command>>,
+    pub(super) writers: Arc<Placement<String>>,
     pub(super) runtime: Handle,
 }
 
@@ -125,6 +126,11 @@ impl Peers for ClusterPeers {
 
     fn nodes(&self) -> Vec<u64> {
         self.membership.others().into_iter().map(|node| node.0).collect()
+    }
+
+    fn writer_of(&self, domain: &str) -> BoxFuture<Option<u64>> {
+        let (writers, domain) = (Arc::clone(&self.writers), domain.to_owned());
+        Box::pin(async move { Some(writers.owner_or_claim(&domain).await.ok()??.0) })
     }
 
     fn publish(&self, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {

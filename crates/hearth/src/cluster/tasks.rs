@@ -1,18 +1,23 @@
 //! Tasks that a node performs for administrators on other nodes.
 
+use ops::certificates::LocalCertificates as _;
 use std::sync::Arc;
 
 use cluster::{Caches, FoundEntries, Search, Task, Tasks};
+use jobs::Runner;
 use ops::{
-    Announcement, CacheInfo, CertificateAction, CertificateAnswer, CertificateRefusal, EntriesFilter, EntriesPage,
-    EntryInfo, Inspected, Inspection, LocalCertificates, LocalSessions, LogFilter, LogLevelChange, LogPage, NodeReport,
-    SessionFilter, SessionList,
+    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
+    cluster::{CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
+    server::{JobInfo, LogFilter, LogLevelChange, LogPage},
+    sessions::{Announcement, Inspected, Inspection, LocalSessions, SessionFilter, SessionList},
 };
 use router::Router;
 use serde::{Deserialize, Serialize};
 use text::{Text, text};
 
-use crate::{certificates::CertificateManager, logs::Logs, node_metrics::NodeMetrics};
+use crate::node_metrics::NodeMetrics;
+use certificates::CertificateManager;
+use logs::Logs;
 
 /// Returns the statistics of the node's caches.
 #[derive(Serialize, Deserialize)]
@@ -84,7 +89,7 @@ pub(super) fn register_certificates(tasks: &Tasks, manager: &CertificateManager)
     let manager = manager.clone();
     tasks.register(move |_, Certify(params)| {
         let manager = manager.clone();
-        async move { Ok(manager.act(params).await) }
+        async move { Ok(manager.handle(params).await) }
     });
 }
 
@@ -104,6 +109,20 @@ pub(super) struct SwitchLevel(pub(super) LogLevelChange);
 impl Task for SwitchLevel {
     const NAME: &'static str = "hearth.log-level";
     type Answer = ();
+}
+
+/// Returns the jobs of the node.
+#[derive(Serialize, Deserialize)]
+pub(super) struct AskJobs;
+
+impl Task for AskJobs {
+    const NAME: &'static str = "hearth.jobs";
+    type Answer = Vec<JobInfo>;
+}
+
+/// Registers the task for jobs.
+pub(crate) fn register_jobs(tasks: &Tasks, jobs: Runner) {
+    tasks.register(move |_, _: AskJobs| std::future::ready(Ok(jobs.reports().into_iter().map(Into::into).collect())));
 }
 
 /// Error of a node whose router is gone already.
@@ -140,13 +159,13 @@ pub(super) fn register(
         let router = weak_router.upgrade();
         async move {
             let router = router.ok_or_else(stopping)?;
-            Ok(ops::announce_here(&router, &announcement).await)
+            Ok(ops::sessions::announce_here(&router, &announcement).await)
         }
     });
     let weak_router = Arc::downgrade(router);
     tasks.register(move |_, Inspect(inspection)| {
         let router = weak_router.upgrade().ok_or_else(stopping);
-        std::future::ready(router.map(|router| ops::inspect_here(&router, &inspection)))
+        std::future::ready(router.map(|router| ops::sessions::inspect_here(&router, &inspection)))
     });
     let all_caches = caches.clone();
     tasks.register(move |_, AskEntries(filter)| {
@@ -163,7 +182,7 @@ pub(super) fn register(
     tasks.register(move |_, AskSessions(filter)| {
         let answer = weak_router
             .upgrade()
-            .map(|router| ops::answer(&LocalSessions(router), &filter));
+            .map(|router| ops::sessions::answer(&LocalSessions(router), &filter));
         std::future::ready(answer.ok_or_else(stopping))
     });
 }
@@ -198,7 +217,7 @@ fn entries(caches: &Caches, filter: EntriesFilter) -> Option<EntriesPage> {
         key: entry.key,
         value: entry.value,
         owner: entry.owner.map(|owner| owner.0),
-        until: entry.until_micros,
+        until: entry.until_micros.map(ops::time),
         bytes: entry.bytes as u64,
     });
     Some(EntriesPage {

@@ -5,15 +5,16 @@ mod write;
 use std::{path::PathBuf, sync::Arc};
 
 use anyhow::Context;
-use ops::{CheckResults, Configured, Install, Password, Setup, Written};
+use ops::{
+    accounts::Password,
+    logins::{CheckResults, Configured, Install, Setup, Written},
+};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::{
-    check::{self, Level, RunningServer},
-    config::{Configuration, DEFAULT_FILE, FirstAdmin, Origin, mask_url},
-    listeners::Addresses,
-};
+use crate::listeners::Addresses;
+use checks::RunningServer;
+use config::{Configuration, DEFAULT_FILE, FirstAdmin, Origin, mask_url};
 
 /// Implements [`Install`] for the set-up page.
 pub(crate) struct Installation {
@@ -86,8 +87,8 @@ impl Install for Installation {
 
     fn check_domain<'a>(&'a self, domain: &'a str) -> CheckResults<'a> {
         Box::pin(async move {
-            let found = check::domain(&self.configuration, &self.running, domain).await;
-            found.into_iter().map(finding).collect()
+            let found = checks::domain(&self.configuration, &self.running, domain).await;
+            found.into_iter().map(Into::into).collect()
         })
     }
 
@@ -95,7 +96,7 @@ impl Install for Installation {
         Box::pin(async move {
             let mut candidate = self.configuration.clone();
             url.clone_into(&mut candidate.config.database.url);
-            check::database(&candidate).await.into_iter().map(finding).collect()
+            checks::database(&candidate).await.into_iter().map(Into::into).collect()
         })
     }
 
@@ -120,18 +121,4 @@ pub(crate) async fn create_first_admin(setup: &Setup, admin: &FirstAdmin) -> any
         tracing::info!(account, "created the first administrator");
     }
     Ok(())
-}
-
-/// Converts a finding for the console's pages.
-pub(crate) fn finding(found: check::Finding) -> ops::Finding {
-    ops::Finding {
-        severity: match found.level {
-            Level::Ok | Level::Note => "good",
-            Level::Warning => "warn",
-            Level::Error => "bad",
-        },
-        subject: found.subject.into(),
-        message: found.message,
-        advice: found.advice,
-    }
 }

@@ -6,10 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use ops::{Value, Written};
+use ops::logins::Written;
+use setting::Value;
 use text::{Text, text};
 
-use crate::config::{is_toml, to_toml};
+use config::{is_toml, to_toml};
 
 /// Inserts the lines at the beginning, before any table. If the file cannot be written, or would no longer be valid
 /// TOML, returns the lines for the administrator to add.

@@ -6,18 +6,22 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use cluster::{Caches, Cluster};
 use monitoring::{Exporter, Scrape};
-use ops::{ClusterSummary, Clustering, NodeState, Services, WarningList};
+use ops::{
+    Services,
+    cluster::{ClusterSummary, Clustering, NodeState},
+    server::WarningList,
+};
 use router::Router;
 use transport::Certificates;
 use web::Readiness;
 
 use super::services::Startup;
 use crate::{
-    backup::{BackupSettings, LastBackup},
     cluster::ClusterHost,
-    health_monitor::HealthMonitor,
     node_metrics::{NodeMetrics, cpu_micros},
 };
+use backup::{BackupSettings, LastBackup};
+use checks::HealthMonitor;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -185,7 +189,7 @@ impl Sources {
         scrape.set(&monitoring::BACKUP_FAILED, self.last_backup.failure().is_some());
         scrape.set(
             &monitoring::BACKUP_LAST_SUCCESS,
-            timestamp(self.last_backup.made_at().unwrap_or(0)),
+            timestamp(self.last_backup.made_at().unwrap_or_default()),
         );
     }
 
@@ -210,6 +214,6 @@ impl Sources {
 }
 
 /// Whole seconds since 1970.
-fn timestamp(micros: i64) -> u64 {
-    u64::try_from(micros / 1_000_000).unwrap_or(0)
+fn timestamp(time: jiff::Timestamp) -> u64 {
+    u64::try_from(time.as_second()).unwrap_or(0)
 }

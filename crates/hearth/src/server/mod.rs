@@ -2,7 +2,7 @@
 //!
 //! | step | look in |
 //! |---|---|
-//! | data directory | [`crate::data_dir`] |
+//! | data directory | `DataDir` in the crate `config` |
 //! | listeners | [`crate::listeners`] |
 //! | database, settings | `store` |
 //! | TLS, logins, features, router, streams of clients, of other servers and of components | `xmpp` |
@@ -20,9 +20,9 @@ use std::sync::Arc;
 
 use ::cluster::Cluster;
 use anyhow::Context;
-use arc_swap::ArcSwap;
+use features::UploadService;
 use monitoring::Exporter;
-use ops::{ChatPage, Setup};
+use ops::{chat_page::ChatPage, logins::Setup};
 use router::Router;
 use storage::Storage;
 use tokio::sync::Notify;
@@ -31,16 +31,15 @@ use transport::{ConnectionLimiter, ConnectionLimits};
 use web::Readiness;
 
 use crate::{
-    config::{Configuration, Sources, warnings},
     control::ControlServer,
-    data_dir::{DataDir, DataDirLock},
     install::Restart,
     links::{Links, WebAddresses},
     listeners::{Addresses, Listeners},
-    logs::Logs,
     process,
     reload::Reload,
 };
+use config::{Configuration, DataDir, DataDirLock, Sources, warnings};
+use logs::Logs;
 use node::Node;
 use services::{Background, Startup};
 use store::Store;
@@ -93,9 +92,12 @@ impl Server {
         let limiter = ConnectionLimiter::new(ConnectionLimits::default());
         let mut listeners = Listeners::bind(config, &limiter)?;
         let store = Store::open(&configuration, data_dir).await?;
-        limiter.set_limits(store.settings.connection_limits());
+        let configured = Arc::clone(&limiter);
+        store
+            .settings
+            .apply(move |values| configured.set_limits(connection_limits(values)));
         listeners
-            .configure(&store.settings.listener)
+            .configure(&store.settings.read())
             .context("the listeners cannot be configured")?;
         let xmpp = Xmpp::build(&configuration, &store, &limiter).await?;
         let addresses = listeners.addresses.clone();
@@ -106,8 +108,14 @@ impl Server {
             encrypted: &addresses.http_tls,
         };
         let certificates = &xmpp.certificate_manager;
-        let links = Links::new(config, &web_addresses, &store.storage, &store.sealing, certificates);
-        links.configure(&store.settings);
+        let links = Links::new(
+            config,
+            &web_addresses,
+            &store.storage,
+            &store.sealing,
+            certificates,
+            &store.settings,
+        );
 
         let background = Background::default();
         let readiness = Arc::default();
@@ -118,28 +126,27 @@ impl Server {
             node: &node,
             addresses: &addresses,
             links: &links,
-            http_settings: Arc::new(ArcSwap::from_pointee(store.settings.http.clone())),
-            backup_settings: Arc::new(ArcSwap::from_pointee(store.settings.backup.clone())),
-            console_settings: Arc::new(ArcSwap::from_pointee(store.settings.console.clone())),
+            http_settings: store.settings.live(),
+            backup_settings: store.settings.live(),
             readiness: Arc::clone(&readiness),
             last_backup: Arc::default(),
             background: &background,
         };
-        let retention = Arc::new(ArcSwap::from_pointee(store.settings.keep.clone()));
         let pins_changed = Arc::new(Notify::new());
-        let file_proxy = startup.serve_file_proxy(listeners.proxy65);
-        let services = startup.services();
-        startup.order_certificates(&services, listeners.acme);
+        startup.serve_file_proxy(listeners.proxy65);
+        let services = Arc::new(startup.services());
+        startup.answer_challenges(&services, listeners.acme);
         let console = startup.serve_console(&services, &metrics, listeners.admin, listeners.admin_tls);
         let console = console.await?;
         startup.watch_secret_key(&pins_changed);
-        startup.watch_settings(Arc::clone(&limiter), &retention, &services, &pins_changed, file_proxy);
+        startup.serve_at_hosts(UploadService::PREFIX, UploadService::new(links.files.clone()));
+        startup.watch_settings(&pins_changed);
         // Clients come last: those that connect at once must find all services.
         startup.serve_clients(listeners.c2s, listeners.c2s_tls);
         startup.serve_remote_servers(listeners.s2s, listeners.s2s_tls);
         startup.serve_components(listeners.components);
         startup.serve_web_clients(&services, listeners.http, listeners.http_tls)?;
-        startup.maintain(&services, retention, limiter, metrics, &logs);
+        startup.maintain(&services, limiter, metrics, &logs);
         background.spawn(|stop| control.serve(console.control_api, stop));
 
         let reload = Reload {
@@ -165,7 +172,7 @@ impl Server {
             storage: store.storage,
             readiness,
             setup: console.setup,
-            chat_page: services.chat_page,
+            chat_page: services.chat_page.clone(),
             reload,
             restart: console.restart,
             stop: background.stop,
@@ -173,4 +180,14 @@ impl Server {
             _lock: lock,
         })
     }
+}
+
+/// Limits on connections. HTTP proxies have no limit per address, because their clients have.
+fn connection_limits(values: &setting::Values) -> ConnectionLimits {
+    let mut limits: ConnectionLimits = values.read();
+    limits.unlimited.extend(values.read::<web::HttpSettings>().proxies);
+    limits
+        .unlimited
+        .extend(values.read::<auth::Settings>().trusted_networks);
+    limits
 }

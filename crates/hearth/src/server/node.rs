@@ -3,29 +3,29 @@
 use std::sync::Arc;
 
 use ::cluster::Cluster;
-use ops::History;
+use ops::cluster::History;
 use tokio::sync::watch;
 use transport::ConnectionLimiter;
 
 use super::{store::Store, xmpp::Xmpp};
 use crate::{
     cluster::{self, BoshForwarding, ClusterHost},
-    config::Config,
-    health_monitor::HealthMonitor,
-    logs::Logs,
     node_metrics::NodeMetrics,
     waits::Waits,
 };
+use checks::HealthMonitor;
+use config::Config;
+use logs::Logs;
 
 /// Cluster membership and metrics of this node.
 pub(super) struct Node {
     pub(super) cluster: Arc<Cluster>,
     pub(super) host: Arc<ClusterHost>,
-    pub(super) settings: watch::Sender<::cluster::Settings>,
     pub(super) metrics: Arc<NodeMetrics>,
     pub(super) waits: Arc<Waits>,
     pub(super) history: History,
     pub(super) health: HealthMonitor,
+    pub(super) jobs: jobs::Runner,
 }
 
 impl Node {
@@ -37,8 +37,11 @@ impl Node {
         limiter: &Arc<ConnectionLimiter>,
         logs: &Arc<Logs>,
     ) -> anyhow::Result<Self> {
-        let (settings, current_settings) = watch::channel(store.settings.cluster.clone());
-        let host = ClusterHost::new(&xmpp.router, current_settings.clone());
+        let (sender, current_settings) = watch::channel(store.settings.read::<::cluster::Settings>());
+        store.settings.apply(move |values| {
+            sender.send_if_modified(|settings| std::mem::replace(settings, values.read()) != *settings);
+        });
+        let host = ClusterHost::new(&xmpp.router, &xmpp.caches, current_settings.clone());
         let waits = Arc::<Waits>::default();
         let metrics = NodeMetrics::new(&xmpp.router, &host, limiter, &waits);
         let options = cluster::options(config, &store.data_dir)?;
@@ -55,7 +58,9 @@ impl Node {
         );
         xmpp.failed_logins.register(&services.tasks);
         let health = HealthMonitor::new(&config.node_name);
-        cluster::warnings::register(&services.tasks, health.clone());
+        checks::members::register(&services.tasks, health.clone());
+        let jobs = jobs::Runner::default();
+        cluster::register_jobs(&services.tasks, jobs.clone());
         let bosh = BoshForwarding::register(&services.tasks, &xmpp.bosh);
         let registry = store.storage.cluster().clone();
         let cluster = Arc::new(Cluster::start(options, current_settings, registry, services).await?);
@@ -66,11 +71,11 @@ impl Node {
         Ok(Self {
             cluster,
             host,
-            settings,
             metrics,
             waits,
             history,
             health,
+            jobs,
         })
     }
 }

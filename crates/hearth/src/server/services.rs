@@ -5,44 +5,37 @@ use std::sync::Arc;
 use ::console::Channel;
 use arc_swap::ArcSwap;
 use c2s::Begin;
-use features::UploadService;
+use config::DataDir;
 use monitoring::Exporter;
-use ops::{ConsoleSettings, KeepSettings, LocalSessions, Services, Setup, Vault};
+use ops::{Services, certificates::Vault, logins::Setup, sessions::LocalSessions};
 use proxy65::Proxy;
 use rustls::ServerConfig;
-use storage::Host;
 use tokio::{net::TcpListener, sync::Notify};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{ConnectionLimiter, Listener};
-use web::{CHALLENGE_LIMITS, HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
+use web::{HttpLimits, HttpListener, HttpSettings, MonitoringPages, Readiness};
 
 use super::{node::Node, store::Store, xmpp::Xmpp};
 use crate::{
-    acme::{AcmeJob, AcmeLocal, ChallengeResponder, SharedCertificates},
-    backup::{BackupJob, BackupSettings, LastBackup, LocalFiles},
-    blocklist,
-    cluster::{self, LocalCluster},
-    config::Configuration,
+    cluster::LocalCluster,
     console::{self, LocalServer},
-    directories,
     failed_servers::log_failed_servers,
-    health_monitor::StoredState,
     host_services::HostServices,
     install::{self, Installation, Restart},
     links::Links,
     listeners::Addresses,
-    logs::Logs,
     maintenance, process,
-    properties::{PropertyWatch, Settings},
+    properties::PropertyWatch,
     remote_servers::{LocalComponents, LocalRemoteServers},
     rooms::LocalRooms,
-    secret_key,
-    statistics::StatisticsJob,
-    systemd,
-    warning_mails::WarningMails,
-    warning_messages::WarningMessages,
-    wiring,
+    statistics::Statistics,
+    systemd, wiring,
 };
+use backup::{BackupJob, BackupSettings, LastBackup, LocalFiles};
+use certificates::{AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates};
+use checks::StoredState;
+use config::Configuration;
+use logs::Logs;
 
 /// Background tasks, and the token that stops them.
 #[derive(Clone, Default)]
@@ -61,7 +54,6 @@ pub(super) struct Startup<'a> {
     pub(super) links: &'a Links,
     pub(super) http_settings: Arc<ArcSwap<HttpSettings>>,
     pub(super) backup_settings: Arc<ArcSwap<BackupSettings>>,
-    pub(super) console_settings: Arc<ArcSwap<ConsoleSettings>>,
     pub(super) readiness: Arc<Readiness>,
     pub(super) last_backup: Arc<LastBackup>,
     pub(super) background: &'a Background,
@@ -138,9 +130,17 @@ impl Startup<'_> {
     }
 
     /// Serves the proxy for files between clients, if it has an address.
-    pub(super) fn serve_file_proxy(&self, listeners: Vec<Listener>) -> Option<Arc<Proxy>> {
-        let port = listeners.first()?.local_addr().port();
-        let proxy = Proxy::new(self.store.settings.proxy65.clone(), port, self.background.stop.clone());
+    pub(super) fn serve_file_proxy(&self, listeners: Vec<Listener>) {
+        let Some(first) = listeners.first() else { return };
+        let proxy = Proxy::new(
+            self.store.settings.read(),
+            first.local_addr().port(),
+            self.background.stop.clone(),
+        );
+        let configured = Arc::clone(&proxy);
+        self.store
+            .settings
+            .apply(move |values| configured.configure(values.read()));
         for listener in listeners {
             let (proxy, fence) = (Arc::clone(&proxy), Arc::clone(self.node.cluster.fence()));
             self.background.spawn(|stop| async move {
@@ -149,7 +149,7 @@ impl Startup<'_> {
                 }
             });
         }
-        Some(proxy)
+        self.serve_at_hosts(Proxy::PREFIX, proxy);
     }
 
     /// Creates all operations for administrators.
@@ -187,48 +187,29 @@ impl Startup<'_> {
             answers_challenges: !self.addresses.acme.is_empty(),
             sealing: &store.sealing,
             links: self.links,
-            server_files: Arc::new(LocalFiles::new(&self.configuration.config, &store.key)),
-            console_settings: &self.console_settings,
+            server_files: Arc::new(LocalFiles::new(
+                &store.key,
+                DataDir::new(&self.configuration.config.data_dir).certificates(),
+            )),
+            settings: &store.settings,
             config: &self.configuration.config,
         })
     }
 
-    /// Orders certificates by ACME, answers the authority's challenges, and installs certificates shared by the cluster.
-    pub(super) fn order_certificates(&self, services: &Services, listeners: Vec<TcpListener>) {
-        let Self { store, xmpp, node, .. } = self;
-        let challenges = web::challenge_router(Arc::new(ChallengeResponder(services.acme.clone())));
+    /// Answers the challenges of certificate authorities.
+    pub(super) fn answer_challenges(&self, services: &Services, listeners: Vec<TcpListener>) {
+        let challenges = certificates::challenge_router(services.acme.clone());
         for listener in listeners {
             let listener = self.http_listener(listener, None);
             self.background
                 .spawn(|stop| web::serve(listener, challenges.clone(), CHALLENGE_LIMITS, stop));
         }
-        let vault = Vault::new(store.storage.clone(), store.sealing.clone());
-        let shared = SharedCertificates {
-            vault: vault.clone(),
-            certificates: xmpp.certificate_manager.clone(),
-            changes: store.storage.cluster().changes(),
-        };
-        self.background.spawn(|stop| shared.run(stop));
-        let job = AcmeJob {
-            acme: services.acme.clone(),
-            vault,
-            handler: AcmeLocal {
-                certificates: xmpp.certificate_manager.clone(),
-                is_listening: !self.addresses.acme.is_empty(),
-            },
-            clustering: services.clustering.clone(),
-            fence: Arc::clone(node.cluster.fence()),
-            node: self.configuration.config.node_name.clone(),
-            agrees_to_terms: self.configuration.config.acme.agree_to_terms,
-            changes: store.storage.cluster().changes(),
-        };
-        self.background.spawn(|stop| job.run(stop));
     }
 
     /// Serves the console, the REST API and the monitoring pages.
     pub(super) async fn serve_console(
         &self,
-        services: &Services,
+        services: &Arc<Services>,
         metrics: &Exporter,
         plain_listeners: Vec<TcpListener>,
         tls_listeners: Vec<TcpListener>,
@@ -236,16 +217,13 @@ impl Startup<'_> {
         let Self { store, xmpp, .. } = self;
         let restart = Restart::default();
         let setup = Setup::new(
-            store.storage.clone(),
-            services.accounts.clone(),
-            services.audit.clone(),
+            Services::clone(services),
             Arc::new(Installation::new(self.configuration, self.addresses, restart.clone())),
             process::setup_token(),
         );
         // Before `/readyz` answers: whoever waits for it may log in at once.
         install::create_first_admin(&setup, &self.configuration.config.first_admin).await?;
-        services.databases.set(&store.settings.database);
-        xmpp.commands.serve(console::command_services(services));
+        xmpp.commands.serve(Arc::clone(services));
 
         let monitoring = MonitoringPages {
             readiness: Arc::clone(&self.readiness),
@@ -260,7 +238,7 @@ impl Startup<'_> {
             .merge(pages(Channel::Plain))
             .nest(::api::PREFIX, api(::api::ListenerScope::ThisMachine));
         let encrypted = pages(Channel::Tls).nest(::api::PREFIX, api(::api::ListenerScope::Anywhere));
-        let tls = console::tls(&xmpp.certificates, &store.settings.tls)?;
+        let tls = console::tls(&xmpp.certificates, &store.settings.read())?;
         for (listeners, tls, pages) in [(plain_listeners, None, plain), (tls_listeners, Some(tls), encrypted)] {
             for listener in listeners {
                 let listener = self.http_listener(listener, tls.clone());
@@ -288,103 +266,100 @@ impl Startup<'_> {
         let (store, found) = (self.store, Arc::clone(found));
         let (key, sealing, pepper) = (store.key.clone(), store.sealing.clone(), store.token_pepper.clone());
         self.background
-            .spawn(|stop| secret_key::watch(key, sealing, pepper, found, stop));
+            .spawn(|stop| sealing::watch(key, sealing, pepper, found, stop));
+    }
+
+    /// Serves a service at a subdomain of each host.
+    pub(super) fn serve_at_hosts(&self, prefix: &'static str, service: Arc<dyn router::Service>) {
+        let services = HostServices::new(prefix, service, &self.xmpp.router);
+        let domains = Arc::clone(&self.xmpp.certificate_manager.domains);
+        // Changes of hosts come like those of properties.
+        self.store.settings.apply(move |_| services.serve(&domains.load()));
     }
 
     /// Applies changed properties and hosts to the running parts.
-    pub(super) fn watch_settings(
-        &self,
-        limiter: Arc<ConnectionLimiter>,
-        retention: &Arc<ArcSwap<KeepSettings>>,
-        services: &Services,
-        pins_changed: &Arc<Notify>,
-        file_proxy: Option<Arc<Proxy>>,
-    ) {
-        let Self { store, xmpp, .. } = self;
+    pub(super) fn watch_settings(&self, pins_changed: &Arc<Notify>) {
+        let Self {
+            store,
+            xmpp,
+            background,
+            ..
+        } = self;
         let watch = PropertyWatch {
             changes: store.storage.cluster().changes(),
             properties: store.properties.clone(),
-            hosts: store.storage.hosts().clone(),
+            settings: store.settings.clone(),
             version: store.properties_version,
             pins_changed: Arc::clone(pins_changed),
+            domains: Arc::clone(&xmpp.certificate_manager.domains),
+            authenticator: xmpp.authenticator.clone(),
+            router: Arc::clone(&xmpp.router),
         };
-        let domains = Arc::clone(&xmpp.certificate_manager.domains);
-        let (authenticator, router) = (xmpp.authenticator.clone(), Arc::clone(&xmpp.router));
-        let directories = xmpp.directories.clone();
-        let (client_settings, feature_settings) =
-            (Arc::clone(&xmpp.client_settings), Arc::clone(&xmpp.feature_settings));
-        let (rooms, room_settings) = (xmpp.rooms.clone(), Arc::clone(&xmpp.room_settings));
-        let remote_settings = Arc::clone(&xmpp.remote_settings);
-        let (components, component_settings) = (Arc::clone(&xmpp.components), Arc::clone(&xmpp.component_settings));
-        let (console_settings, databases) = (Arc::clone(&self.console_settings), services.databases.clone());
-        let (cluster_settings, retention) = (self.node.settings.clone(), Arc::clone(retention));
-        let (http_settings, backup_settings) = (Arc::clone(&self.http_settings), Arc::clone(&self.backup_settings));
-        let (background, links) = (self.background.clone(), self.links.clone());
-        let uploads = UploadService::new(links.files.clone());
-        let mut host_services = vec![HostServices::new(UploadService::PREFIX, uploads, &xmpp.router)];
-        let proxies = file_proxy.clone();
-        host_services.extend(proxies.map(|proxy| HostServices::new(Proxy::PREFIX, proxy, &xmpp.router)));
-        host_services.iter().for_each(|service| service.serve(&domains.load()));
-        let push = move |settings: Settings, hosts: Vec<Host>| {
-            // A new host gets its certificate with the next check of the certificate files.
-            domains.store(Arc::new(wiring::enabled_domains(&hosts)));
-            // Before the router accepts logins at a host that was deleted and added again.
-            authenticator.forget_hosts();
-            router.replace_hosts(hosts);
-            router.set_trust(settings.router.trust.clone());
-            router.set_trace(settings.router.trace);
-            router
-                .blocklist()
-                .set_configured(settings.blocked_domains.iter().map(ToString::to_string));
-            host_services.iter().for_each(|service| service.serve(&domains.load()));
-            links.configure(&settings);
-            limiter.set_limits(settings.connection_limits());
-            remote_settings.store(Arc::new(settings.remote_servers()));
-            room_settings.store(Arc::new(settings.muc));
-            rooms.serve(&router);
-            directories.configure(&settings.ldap);
-            authenticator.set_settings(settings.auth);
-            authenticator.set_password_rules(settings.passwords);
-            client_settings.store(Arc::new(settings.c2s));
-            feature_settings.store(Arc::new(settings.features));
-            component_settings.store(Arc::new(settings.components));
-            components.register();
-            if let Some(proxy) = &file_proxy {
-                proxy.configure(settings.proxy65);
-            }
-            let router = Arc::clone(&router);
-            background.spawn_until_stopped(async move {
-                router.announce_settings().await;
-                router.apply_blocklist().await;
-            });
-            console_settings.store(Arc::new(settings.console));
-            http_settings.store(Arc::new(settings.http));
-            retention.store(Arc::new(settings.keep));
-            backup_settings.store(Arc::new(settings.backup));
-            databases.set(&settings.database);
-            cluster_settings.send_if_modified(|before| {
-                let is_new = *before != settings.cluster;
-                before.clone_from(&settings.cluster);
-                is_new
-            });
-        };
-        self.background.spawn(|stop| watch.run(push, stop));
+        background.spawn(|stop| watch.run(background.tasks.clone(), stop));
     }
 
-    /// Keeps the block list and the shared lists current, and removes what blocked senders have left.
-    fn maintain_blocklist(&self, services: &Services) {
-        let (router, clustering) = (|| Arc::clone(&self.xmpp.router), || services.clustering.clone());
-        let (node, background) = (|| self.configuration.config.node_name.clone(), self.background);
-        background.spawn_until_stopped(router().follow_blocklist());
-        background.spawn_until_stopped(blocklist::fetch_shared_lists(router(), clustering(), node()));
-        background.spawn_until_stopped(blocklist::remove_waiting(router(), clustering(), node()));
+    /// Starts all jobs, once this server is active.
+    fn start_jobs(&self, services: &Arc<Services>) {
+        let Self {
+            store,
+            xmpp,
+            node,
+            background,
+            ..
+        } = self;
+        let (config, changes) = (&self.configuration.config, || store.storage.cluster().changes());
+        let (vault, fence) = (
+            Vault::new(store.storage.clone(), store.sealing.clone()),
+            Arc::clone(node.cluster.fence()),
+        );
+        let shared = SharedCertificates {
+            vault: vault.clone(),
+            certificates: xmpp.certificate_manager.clone(),
+        };
+        let orders = AcmeJob {
+            services: Arc::clone(services),
+            vault,
+            handler: AcmeLocal {
+                certificates: xmpp.certificate_manager.clone(),
+                is_listening: !self.addresses.acme.is_empty(),
+            },
+            fence: Arc::clone(&fence),
+            agrees_to_terms: config.acme.agree_to_terms,
+            stop: background.stop.clone(),
+        };
+        let backups = BackupJob {
+            source: services.clone(),
+            settings: Arc::clone(&self.backup_settings),
+            data_dir: config.data_dir.clone(),
+            last: Arc::clone(&self.last_backup),
+        };
+        let statistics = Statistics::new(&xmpp.message_counts, &xmpp.router, &services.clustering);
+        let mut jobs = vec![
+            backups.job(),
+            orders.job(changes()),
+            shared.job(changes()),
+            statistics.job(),
+            self.links.files.job(),
+            xmpp.rooms.job(&xmpp.router),
+        ];
+        jobs.extend(features::jobs(&xmpp.router, &xmpp.feature_settings));
+        jobs.extend(services.jobs());
+        background.spawn(|stop| statistics.finish(stop));
+        let (runner, clustering, Background { stop, tasks }) = (
+            node.jobs.clone(),
+            services.clustering.clone(),
+            Background::clone(background),
+        );
+        background.spawn_until_stopped(async move {
+            fence.opened().await;
+            runner.start(jobs, move || clustering.is_senior(), &tasks, &stop);
+        });
     }
 
-    /// Starts the regular checks and the maintenance tasks.
+    /// Starts the jobs, and the tasks that watch this server.
     pub(super) fn maintain(
         &self,
-        services: &Services,
-        retention: Arc<ArcSwap<KeepSettings>>,
+        services: &Arc<Services>,
         limiter: Arc<ConnectionLimiter>,
         metrics: Exporter,
         logs: &Arc<Logs>,
@@ -398,72 +373,14 @@ impl Startup<'_> {
             ..
         } = self;
         let storage = || store.storage.clone();
-        let fence = || Arc::clone(node.cluster.fence());
         let readiness = || Arc::clone(&self.readiness);
 
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_sharing());
         background.spawn_until_stopped(Arc::clone(&xmpp.router).adopt_sessions());
-        self.maintain_blocklist(services);
-        background.spawn(|stop| {
-            let node_name = configuration.config.node_name.clone();
-            let (audit, clustering) = (services.audit.clone(), services.clustering.clone());
-            maintenance::delete_old_records(audit, clustering, node_name, retention, stop)
-        });
-        background.spawn(|stop| {
-            let node_name = configuration.config.node_name.clone();
-            let features = Arc::clone(&xmpp.feature_settings);
-            maintenance::delete_expired(storage(), features, services.clustering.clone(), node_name, stop)
-        });
-        background.spawn(|stop| {
-            let node_name = configuration.config.node_name.clone();
-            maintenance::keep_traces(Arc::clone(&xmpp.router), services.clustering.clone(), node_name, stop)
-        });
-        background.spawn(|stop| {
-            let node_name = configuration.config.node_name.clone();
-            let features = Arc::clone(&xmpp.feature_settings);
-            maintenance::index_messages(storage(), features, services.clustering.clone(), node_name, stop)
-        });
-        background.spawn(|stop| {
-            let (files, invitations) = (self.links.files.clone(), services.invitations.clone());
-            let node_name = configuration.config.node_name.clone();
-            maintenance::delete_expired_links(files, invitations, services.clustering.clone(), node_name, stop)
-        });
-        background.spawn(|stop| {
-            let (rooms, node_name) = (xmpp.rooms.clone(), configuration.config.node_name.clone());
-            maintenance::clean_up_rooms(
-                rooms,
-                xmpp.router.context(),
-                services.clustering.clone(),
-                node_name,
-                stop,
-            )
-        });
-        let statistics = StatisticsJob {
-            messages: Arc::clone(&xmpp.message_counts),
-            router: Arc::clone(&xmpp.router),
-            clustering: services.clustering.clone(),
-            node: configuration.config.node_name.clone(),
-        };
-        background.spawn(|stop| statistics.run(stop));
-        background.spawn(|stop| maintenance::warn_of_expiring_certificates(services.certificates.clone(), stop));
-        background.spawn(|stop| {
-            let (properties, second_factors) = (store.properties.clone(), services.second_factors.clone());
-            maintenance::encrypt_old_secrets(properties, second_factors, fence(), stop)
-        });
-        background.spawn(|stop| {
-            let (directories, clustering) = (services.directories.clone(), services.clustering.clone());
-            directories::follow(directories, clustering, configuration.config.node_name.clone(), stop)
-        });
-        background.spawn(|stop| maintenance::index_lookalikes(storage(), fence(), stop));
-        background.spawn(|stop| maintenance::refresh_iteration_counts(xmpp.authenticator.clone(), stop));
-        let backup_job = BackupJob {
-            backups: services.backups.clone(),
-            clustering: services.clustering.clone(),
-            node: configuration.config.node_name.clone(),
-            settings: Arc::clone(&self.backup_settings),
-            data_dir: configuration.config.data_dir.clone(),
-            last: Arc::clone(&self.last_backup),
-        };
+        background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_blocklist());
+        background.spawn_until_stopped(services.directories.clone().follow_first_logins());
+        background.spawn(|stop| maintenance::write_traces(Arc::clone(&xmpp.router), stop));
+        self.start_jobs(services);
         background.spawn_until_stopped(node.health.clone().run(
             Configuration::clone(configuration),
             xmpp.certificate_manager.clone(),
@@ -475,27 +392,8 @@ impl Startup<'_> {
             Arc::clone(&self.last_backup),
         ));
         background.spawn_until_stopped(node.health.clone().watch_limits(xmpp.authenticator.clone(), limiter));
-        background.spawn_until_stopped(node.health.clone().watch_senders(services.senders.clone()));
-        background.spawn_until_stopped(cluster::warnings::collect(
-            Arc::clone(&node.cluster),
-            node.health.clone(),
-        ));
-        background.spawn(|stop| backup_job.run(stop));
-        let messages = WarningMessages {
-            warnings: services.warnings.clone(),
-            administrators: services.administrators.clone(),
-            clustering: services.clustering.clone(),
-            node: configuration.config.node_name.clone(),
-            settings: Arc::clone(&self.console_settings),
-            router: Arc::clone(&xmpp.router),
-            mails: WarningMails::new(services.mail.clone()),
-        };
-        background.spawn(|stop| messages.run(stop));
-        let node_name = || configuration.config.node_name.clone();
-        let (all, router) = (Services::clone(services), Arc::clone(&xmpp.router));
-        background.spawn(|stop| crate::approval_messages::run(all, router, node_name(), stop));
-        let (accounts, clustering) = (services.accounts.clone(), services.clustering.clone());
-        background.spawn(|stop| maintenance::expire_registrations(accounts, clustering, node_name(), stop));
+        background.spawn_until_stopped(node.health.clone().watch_senders(Arc::clone(services)));
+        background.spawn_until_stopped(checks::members::collect(Arc::clone(&node.cluster), node.health.clone()));
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
         background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));
         background.spawn(|stop| Arc::clone(&node.metrics).run(node.history.clone(), stop));

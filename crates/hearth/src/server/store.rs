@@ -3,18 +3,15 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use ops::{Pins, Properties, Sealing};
+use ops::properties::{Pins, Properties};
+use ops::server::DatabaseSettings;
+use sealing::Sealing;
 use storage::{Host, Storage};
 
-use crate::{
-    check,
-    config::Configuration,
-    data_dir::DataDir,
-    properties::{self, Settings},
-    secret_key::KeyFile,
-    token_pepper::KeyPepper,
-    wiring,
-};
+use crate::wiring;
+use config::{Configuration, DataDir};
+use sealing::{KeyFile, KeyPepper};
+use setting::Current;
 
 /// The data directory and the open database.
 pub(super) struct Store {
@@ -26,9 +23,9 @@ pub(super) struct Store {
     pub(super) token_pepper: KeyPepper,
     pub(super) properties: Properties,
     pub(super) pins: Arc<ArcSwap<Pins>>,
-    /// Version of the properties from which `settings` were made.
+    /// Version of the properties that `settings` had at the start.
     pub(super) properties_version: i64,
-    pub(super) settings: Settings,
+    pub(super) settings: Current,
 }
 
 impl Store {
@@ -38,16 +35,22 @@ impl Store {
         let options = storage::Options {
             // No other process changes the accounts: while the directory is locked, commands use the control socket.
             cache_logins: config.database.is_in(&config.data_dir),
-            ..wiring::storage_options(config)
+            ..config.storage_options()
         };
-        let storage = check::opened(config, Storage::open(&options).await).await?;
+        let storage = checks::opened(config, Storage::open(&options).await).await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
         wiring::warn_of_missing_hosts(configuration, &hosts);
-        let key = KeyFile::of_server(config);
-        let sealing = wiring::sealing(&storage, &key);
-        let (properties, pins) = wiring::properties(configuration, &storage, &sealing);
+        let key = config.key_file().of_server();
+        let sealing = key.sealing(&storage);
+        let (properties, pins) = configuration.properties(&storage, &sealing);
         let properties_version = storage.properties().version().await?;
-        let settings = properties::settings(&properties.effective_values().await?);
+        let settings = Current::default();
+        settings.replace(properties.values().await?);
+        let database = storage.clone();
+        settings.apply(move |values| {
+            let millis = values.read::<DatabaseSettings>().slow_statement_ms;
+            database.diagnostics().set_slow_millis(millis.into());
+        });
         Ok(Self {
             data_dir,
             storage,

@@ -15,7 +15,7 @@ impl Startup<'_> {
     /// Accepts web clients under the same conditions as others.
     pub(super) fn serve_web_clients(
         &self,
-        services: &Services,
+        services: &Arc<Services>,
         plain: Vec<Listener>,
         encrypted: Vec<Listener>,
     ) -> anyhow::Result<()> {
@@ -24,7 +24,7 @@ impl Startup<'_> {
             alpn: vec![b"http/1.1".to_vec()],
             // Browsers would ask their users for one.
             ask_for_certificate: false,
-            ..store.settings.tls.clone()
+            ..store.settings.read()
         };
         let tls = TlsServer::new(&xmpp.certificates, TrustAnchors::default(), &settings)?;
         let provider_file = web::provider_file_route(Arc::new(HostProviderFiles {

@@ -1,244 +1,278 @@
-//! Creating, changing and deleting accounts. The database changes first and live sessions are notified after it, so
-//! nobody can log in with the old data in between.
+//! Changing and deleting accounts. The database changes first and live sessions are notified after it, so nobody can log
+//! in with the old data in between.
 
-use std::{net::Ipv4Addr, time::Duration};
+use std::time::Duration;
 
 use auth::PasswordError;
-use protocol::Jid;
 use router::Removed;
-use storage::NewAccount;
-use text::text;
 
-use super::{Accounts, Found, account_address, require_account_change, require_account_opening};
-use crate::{Actor, CloseReason, Lock, OpsError, Password, audit::AuditAction};
+use super::{account_change, registrations::end_waiting};
+use crate::{
+    abuse::describe_removal,
+    accounts::{Lock, Password},
+    lookup::{FoundAccount, account_address},
+    operation::prelude::*,
+    parse_time,
+    sessions::{CloseReason, Closed},
+};
 
-/// Result of [`Accounts::stop`].
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Stopped {
-    /// Number of closed sessions.
-    pub sessions: usize,
-    /// Things that were removed.
-    pub removed: Removed,
+/// Change an account's password, and end its sessions.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetPassword {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// The new password.
+    #[schema(value_type = String, format = Password)]
+    pub password: Password,
+}
+
+impl Operation for SetPassword {
+    const NAME: &str = "account.password";
+    const ROUTE: Route = Route::put("/accounts/{jid}/password").body("NewPassword");
+    const NEEDS: Needs = Needs::Change;
+    type Output = Closed;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
+        let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
+        cx.require_account_opening(&account).await?;
+        let (password, is_administrator) = (self.password.reveal(), cx.is_administrator(&account).await?);
+        cx.authenticator
+            .check_new_password(&account.localpart, password, is_administrator)?;
+        // Tokens and push registrations end, too: they were based on the old password.
+        let changed = cx.authenticator.change_password(account.id, password).await;
+        changed.map_err(|error| match error {
+            PasswordError::NoAccount => OpsError::NoAccount(jid.clone()),
+            error => error.into(),
+        })?;
+        cx.sessions.profile_changed(&jid);
+        Ok(Closed {
+            closed_sessions: cx.sessions.close(&jid, &CloseReason::PasswordChanged),
+        })
+    }
+}
+
+/// Block logins to an account. Its sessions end.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct LockAccount {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+    /// Reason, shown to administrators.
+    #[arg(long)]
+    pub reason: Option<String>,
+    /// Time when the lock ends, such as 2027-01-31T12:00:00Z. For the command, a date means 00:00 UTC.
+    #[serde(default, deserialize_with = "read_time")]
+    #[arg(long, value_parser = parse_time)]
+    pub until: Option<Timestamp>,
+    /// Also delete its undelivered and held messages, its contact requests and its subscriptions. Works for a deleted
+    /// account, too.
+    #[serde(default)]
+    #[arg(long)]
+    pub remove_waiting: bool,
+}
+
+/// Result of a lock.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Locked {
+    /// Number of sessions ended, on all servers.
+    pub closed_sessions: usize,
+    /// Only with `remove_waiting`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed: Option<RemovedWaiting>,
+}
+
+/// Numbers of things that an account had sent, and that were removed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RemovedWaiting {
+    /// Messages that were not delivered yet.
+    pub messages: u64,
+    /// Held messages.
+    pub held_messages: u64,
+    /// Contact requests.
+    pub contact_requests: u64,
+    /// Subscriptions to publish-subscribe nodes.
+    pub subscriptions: u64,
     /// Whether the removal is over. If not, the server continues it while it runs.
     pub is_finished: bool,
 }
 
-impl Accounts {
-    /// Creates an account.
-    ///
-    /// # Errors
-    /// If the name is taken, looks like another or is in a directory, the host is unknown or the password cannot be used.
-    #[crate::boxed]
-    pub async fn add(&self, actor: &Actor, address: &str, password: &Password) -> Result<(), OpsError> {
-        self.add_for(actor, address, password, false).await
+impl Operation for LockAccount {
+    const NAME: &str = "account.lock";
+    const ROUTE: Route = Route::put("/accounts/{jid}/lock").body("NewLock");
+    const NEEDS: Needs = Needs::Change;
+    type Output = Locked;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let entry = match self.remove_waiting {
+            true => Entry::of(&self.jid).named("account.stop"),
+            false => account_change(&self.jid),
+        };
+        Some(entry.after(self.lock().to_string()))
     }
 
-    /// Creates an account that becomes an administrator right after it, whose password has stricter rules.
-    pub(crate) async fn add_for(
-        &self,
-        actor: &Actor,
-        address: &str,
-        password: &Password,
-        is_administrator: bool,
-    ) -> Result<(), OpsError> {
-        let work = async {
-            let (jid, local, host) = self.free_address(actor, address).await?;
-            self.authenticator
-                .check_new_password(&local, password.reveal(), is_administrator)?;
-            let credentials = self.authenticator.make_credentials(password.reveal()).await?;
-            let made = self.make(&jid, NewAccount::open(host, &local, &credentials)).await?;
-            made.ok_or_else(|| OpsError::Exists(jid.clone()))?;
-            self.live.forget(&jid);
-            tracing::info!(%actor, account = %jid, "an account was added");
-            Ok(())
+    async fn run(self, cx: Call<'_>) -> Result<Locked, OpsError> {
+        in_future(self.until, cx.now(), "until")?;
+        if self.remove_waiting {
+            return self.stop(cx).await;
+        }
+        let closed_sessions = lock(cx, &cx.account_to_change(&self.jid).await?, &self.lock()).await?;
+        Ok(Locked {
+            closed_sessions,
+            removed: None,
+        })
+    }
+}
+
+impl Command for LockAccount {
+    fn print(&self, locked: &Locked) -> Printout {
+        let Some(it) = &locked.removed else {
+            return Closed::line(&format!("{} locked", self.jid), locked.closed_sessions).into();
         };
-        let action = AuditAction {
-            after: self.lookalike_note(),
-            ..AuditAction::new("account.add", address)
-        };
-        self.audit.record(actor, action, work).await
+        let counts = [it.messages, it.held_messages, it.contact_requests, it.subscriptions];
+        describe_removal(format!("{} is stopped", self.jid), &counts, it.is_finished).into()
+    }
+}
+
+impl LockAccount {
+    fn lock(&self) -> Lock {
+        Lock {
+            reason: self.reason.clone(),
+            until: self.until.map(Timestamp::as_microsecond),
+        }
     }
 
-    /// Returns whether somebody on this machine can log in to the account with this password.
-    pub(crate) async fn has_password(&self, account: &Jid, password: &Password) -> bool {
-        let (name, from) = (account.local().unwrap_or_default(), Ipv4Addr::LOCALHOST.into());
-        let login = self
-            .authenticator
-            .check_password(account.domain(), name, password.reveal(), from);
-        login.await.is_ok()
-    }
-
-    /// Changes the password of an account and ends its sessions, tokens and push registrations, which were based on the
-    /// old one. Returns the number of sessions.
-    ///
-    /// # Errors
-    /// If there is no such account or the password cannot be used.
-    #[crate::boxed]
-    pub async fn set_password(&self, actor: &Actor, address: &str, password: &Password) -> Result<usize, OpsError> {
-        let change = |found: Found| async move {
-            require_account_opening(&self.storage, actor, found.account.id).await?;
-            let (id, password) = (found.account.id, password.reveal());
-            let is_administrator = self.storage.administrators().role(id).await?.is_some();
-            self.authenticator
-                .check_new_password(&found.account.localpart, password, is_administrator)?;
-            let changed = self.authenticator.change_password(id, password).await;
-            changed.map_err(|error| match error {
-                PasswordError::NoAccount => OpsError::NoAccount(found.jid.clone()),
-                error => error.into(),
-            })?;
-            self.live.profile_changed(&found.jid);
-            Ok(self.live.close(&found.jid, &CloseReason::PasswordChanged))
-        };
-        let action = AuditAction::new("account.password", address);
-        self.change(actor, action, change).await
-    }
-
-    /// Locks an account: nobody can log in, and its sessions and push registrations end. Returns the number of sessions.
-    ///
-    /// # Errors
-    /// If there is no such account.
-    #[crate::boxed]
-    pub async fn lock(&self, actor: &Actor, address: &str, lock: &Lock) -> Result<usize, OpsError> {
-        let change = |found: Found| async move {
-            let jid = found.jid.clone();
-            self.set_lock(found, Some(lock)).await?;
-            Ok(self.live.close(&jid, &CloseReason::Locked))
-        };
-        let action = AuditAction {
-            after: Some(lock.to_string()),
-            ..AuditAction::new("account.lock", address)
-        };
-        self.change(actor, action, change).await
-    }
-
-    /// Stops a spammer: locks the account, and removes its undelivered and held messages, its contact requests and its
-    /// subscriptions to nodes, at all hosts. A lock without a reason keeps that of an earlier one. What a deleted
-    /// account has left is removed, too.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, it is the actor's own account, or there is none and it has left nothing.
-    #[crate::boxed]
-    pub async fn stop(&self, actor: &Actor, address: &str, lock: &Lock) -> Result<Stopped, OpsError> {
-        let work = async {
-            let (jid, mut stopped) = (account_address(address)?.0, Stopped::default());
-            require_account_change(&self.storage, actor, &jid).await?;
-            if matches!(actor, Actor::Account { jid: own, .. } | Actor::Token { jid: own, .. } if *own == jid) {
-                return Err(OpsError::Refused(text!(
-                    "{jid} is your own account; you would lock yourself out"
-                )));
+    /// Stops a spammer: locks the account, and removes what it has sent, at all hosts. A lock without a reason keeps
+    /// that of an earlier one.
+    async fn stop(self, cx: Call<'_>) -> Result<Locked, OpsError> {
+        let (jid, _) = account_address(&self.jid)?;
+        cx.require_account_change(&jid).await?;
+        if matches!(cx.actor, Actor::Account { jid: own, .. } | Actor::Token { jid: own, .. } if *own == jid) {
+            return Err(OpsError::Refused(text!(
+                "{jid} is your own account; you would lock yourself out"
+            )));
+        }
+        let closed = match cx.account(&self.jid).await {
+            Ok(found) => {
+                let earlier = found.account.lock.as_ref().and_then(|lock| lock.reason.clone());
+                let reason = self.reason.clone().or(earlier);
+                Some(lock(cx, &found, &Lock { reason, ..self.lock() }).await?)
             }
-            let exists = match self.found(actor, address).await {
-                Ok(found) => {
-                    let earlier = found.account.lock.as_ref().and_then(|lock| lock.reason.clone());
-                    let (reason, until) = (lock.reason.clone().or(earlier), lock.until);
-                    self.set_lock(found, Some(&Lock { reason, until })).await?;
-                    stopped.sessions = self.live.close(&jid, &CloseReason::Locked);
-                    true
-                }
-                Err(OpsError::NoAccount(_)) => false,
-                Err(error) => return Err(error),
-            };
-            let removed = &mut stopped.removed;
-            stopped.is_finished = match self.live.remove_sent_by(&jid, removed).await {
-                Err(OpsError::NoServer) => removed.sweep_sender(&self.storage, None, &jid, Duration::MAX).await?,
-                outcome => outcome?,
-            };
-            if !exists && stopped.is_finished && stopped.removed == Removed::default() {
-                return Err(OpsError::NoAccount(jid));
-            }
-            tracing::info!(%actor, account = %jid, removed = ?stopped.removed, "an account was stopped");
-            Ok(stopped)
+            Err(OpsError::NoAccount(_)) => None,
+            Err(error) => return Err(error),
         };
-        let action = AuditAction {
-            after: Some(lock.to_string()),
-            ..AuditAction::new("account.stop", address)
+        let mut removed = Removed::default();
+        let is_finished = match cx.sessions.remove_sent_by(&jid, &mut removed).await {
+            Err(OpsError::NoServer) => removed.sweep_sender(&cx.storage, None, &jid, Duration::MAX).await?,
+            outcome => outcome?,
         };
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Unlocks an account. That [approves](Self::approve) one that waits.
-    ///
-    /// # Errors
-    /// If there is no such account.
-    #[crate::boxed]
-    pub async fn unlock(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
-        let action = AuditAction::new("account.unlock", address);
-        let change = |found: Found| async move {
-            require_account_opening(&self.storage, actor, found.account.id).await?;
-            if self.end_waiting(found.account.id).await? {
-                return Ok(());
-            }
-            self.set_lock(found, None).await
-        };
-        self.change(actor, action, change).await
-    }
-
-    /// Deletes an account with all its data and ends its sessions. Returns the number of sessions.
-    ///
-    /// # Errors
-    /// If there is no such account, or no owner would be left.
-    #[crate::boxed]
-    pub async fn delete(&self, actor: &Actor, address: &str) -> Result<usize, OpsError> {
-        let action = AuditAction::new("account.delete", address);
-        self.change(actor, action, |found| self.remove(found)).await
-    }
-
-    pub(super) async fn remove(&self, found: Found) -> Result<usize, OpsError> {
-        let (jid, id) = (&found.jid, found.account.id);
-        if self.storage.administrators().is_last_owner(id).await? {
-            return Err(OpsError::LastOwner(jid.to_string()));
+        if closed.is_none() && is_finished && removed == Removed::default() {
+            return Err(OpsError::NoAccount(jid));
         }
-        self.live.announce_deletion(jid, id).await;
-        // Without a running server, nobody has informed the contacts.
-        self.storage.roster().end_contact(jid.as_str(), None).await?;
-        let is_deleted = self.storage.accounts().delete(id).await?;
-        // Closes the remaining sessions, and those that logged in since the announcement.
-        let closed = self.live.close(jid, &CloseReason::Deleted);
-        self.live.forget(jid);
-        if !is_deleted {
-            return Err(OpsError::NoAccount(found.jid));
-        }
-        Ok(closed)
+        tracing::info!(actor = %cx.actor, account = %jid, ?removed, "an account was stopped");
+        Ok(Locked {
+            closed_sessions: closed.unwrap_or(0),
+            removed: Some(RemovedWaiting {
+                messages: removed.messages,
+                held_messages: removed.held,
+                contact_requests: removed.requests,
+                subscriptions: removed.subscriptions,
+                is_finished,
+            }),
+        })
     }
+}
 
-    async fn set_lock(&self, found: Found, lock: Option<&Lock>) -> Result<(), OpsError> {
-        let lock = lock.map(Lock::to_stored);
-        let accounts = self.storage.accounts();
-        if !accounts.set_lock(found.account.id, lock.as_ref()).await? {
-            return Err(OpsError::NoAccount(found.jid));
-        }
-        if lock.is_some() && self.storage.push_services().disable_all(found.account.id).await? {
-            self.live.profile_changed(&found.jid);
-        }
-        Ok(())
-    }
-
-    /// Changes an existing account, if the actor may do that. The audit log records it.
-    pub(super) async fn change<T, W>(
-        &self,
-        actor: &Actor,
-        action: AuditAction<'_>,
-        change: impl FnOnce(Found) -> W + Send,
-    ) -> Result<T, OpsError>
-    where
-        T: Send,
-        W: Future<Output = Result<T, OpsError>> + Send,
+/// Locks an account, and ends its push registrations and its sessions. Returns the number of sessions.
+async fn lock(cx: Call<'_>, found: &FoundAccount, lock: &Lock) -> Result<usize, OpsError> {
+    if !cx
+        .storage
+        .accounts()
+        .set_lock(found.account.id, Some(&lock.to_stored()))
+        .await?
     {
-        let (act, address) = (action.act, action.target);
-        let work = async {
-            let found = self.changeable(actor, address).await?;
-            let jid = found.jid.clone();
-            let result = change(found).await?;
-            tracing::info!(%actor, account = %jid, act, "an account was changed");
-            Ok(result)
-        };
-        self.audit.record(actor, action, work).await
+        return Err(OpsError::NoAccount(found.jid.clone()));
+    }
+    if cx.storage.push_services().disable_all(found.account.id).await? {
+        cx.sessions.profile_changed(&found.jid);
+    }
+    Ok(cx.sessions.close(&found.jid, &CloseReason::Locked))
+}
+
+/// Allow logins to a locked account again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct UnlockAccount {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+impl Operation for UnlockAccount {
+    const NAME: &str = "account.unlock";
+    const ROUTE: Route = Route::delete("/accounts/{jid}/lock");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid))
     }
 
-    /// Finds an account that the actor may change.
-    async fn changeable(&self, actor: &Actor, address: &str) -> Result<Found, OpsError> {
-        let found = self.found(actor, address).await?;
-        require_account_change(&self.storage, actor, &found.jid).await?;
-        Ok(found)
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
+        cx.require_account_opening(&account).await?;
+        // An account that waits for approval gets it.
+        let is_open = end_waiting(cx, account.id).await? || cx.storage.accounts().set_lock(account.id, None).await?;
+        is_open.then_some(()).ok_or(OpsError::NoAccount(jid))
     }
+}
+
+impl Command for UnlockAccount {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} unlocked", self.jid).into()
+    }
+}
+
+/// Delete an account with all its data, and end its sessions.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct DeleteAccount {
+    /// Bare JID of the account.
+    pub jid: String,
+}
+
+impl Operation for DeleteAccount {
+    const NAME: &str = "account.delete";
+    const ROUTE: Route = Route::delete("/accounts/{jid}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = Closed;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
+        let closed_sessions = delete(cx, cx.account_to_change(&self.jid).await?).await?;
+        Ok(Closed { closed_sessions })
+    }
+}
+
+/// Deletes an account. Returns the number of its sessions.
+pub(super) async fn delete(cx: Call<'_>, found: FoundAccount) -> Result<usize, OpsError> {
+    let (jid, id) = (&found.jid, found.account.id);
+    if cx.storage.administrators().is_last_owner(id).await? {
+        return Err(OpsError::LastOwner(jid.to_string()));
+    }
+    cx.sessions.announce_deletion(jid, id).await;
+    // Without a running server, nobody has informed the contacts.
+    cx.storage.roster().end_contact(jid.as_str(), None).await?;
+    let is_deleted = cx.storage.accounts().delete(id).await?;
+    // Closes the remaining sessions, and those that logged in since the announcement.
+    let closed = cx.sessions.close(jid, &CloseReason::Deleted);
+    cx.sessions.forget(jid);
+    if !is_deleted {
+        return Err(OpsError::NoAccount(found.jid));
+    }
+    Ok(closed)
 }

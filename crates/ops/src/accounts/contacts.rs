@@ -2,66 +2,75 @@
 //! and all its clients are notified.
 
 use protocol::{Element, Jid, ns};
-use storage::{RosterItem, Subscription};
-use text::{quoted, text};
+use storage::RosterItem;
+use text::quoted;
 
-use super::{Accounts, Found};
-use crate::{Actor, OpsError, PAGE_MAX, audit::AuditAction, cut_page};
+use super::account_change;
+use crate::{
+    lookup::{FoundAccount, logged_address},
+    operation::prelude::*,
+};
 
-/// A contact in the roster of an account.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ContactInfo {
+/// List an account's contacts, including those from shared groups.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListContacts {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// Only entries with this text in their address or name, in upper or lower case.
+    #[serde(default)]
+    pub text: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of contacts, by address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ContactPage {
+    /// The contacts.
+    pub contacts: Vec<Contact>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+/// A contact.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Contact {
     /// Bare JID.
     pub jid: String,
-    /// Name that the user gave the contact; empty: none.
+    /// The name that the user gave it. Empty: none.
     pub name: String,
-    /// The user's own roster groups with this contact.
+    /// The user's own roster groups for this contact.
     pub groups: Vec<String>,
-    /// Presence subscription: `none`, `to`, `from` or `both`.
+    /// Presence subscription (RFC 6121): `none`, `to`, `from` or `both`.
+    #[schema(example = "both")]
     pub subscription: String,
-    /// The user has asked to see the contact's presence.
+    /// The user has asked for the contact's presence.
     pub is_asking: bool,
-    /// The contact has asked to see the user's presence and has no answer yet.
+    /// The contact has asked for the user's presence; the user has not answered yet.
     pub is_asked: bool,
-    /// Whether the user's clients show the contact. A contact that has only sent a request is not shown.
+    /// Whether it is in the roster that the user's clients see.
     pub is_listed: bool,
-    /// Display names of the shared groups that put the contact into the roster, independent of the subscription.
+    /// Shared groups that put the contact into the user's roster, by display name.
     pub shared_by: Vec<String>,
-    /// Whether those groups also show the user to the contact.
+    /// Whether, through shared groups, the contact sees the user too.
     pub is_seen_by_groups: bool,
 }
 
-/// Page of a list of contacts or addresses.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct ContactPage {
-    /// Text to find in the address or name, ignoring case; empty: all.
-    pub text: String,
-    /// Last address of the previous page.
-    pub after: String,
-    /// Page size, at most [`PAGE_MAX`].
-    pub limit: u32,
-}
+impl Operation for ListContacts {
+    const NAME: &str = "account.contact.list";
+    const ROUTE: Route = Route::get("/accounts/{jid}/roster");
+    const NEEDS: Needs = Needs::Login;
+    type Output = ContactPage;
 
-impl Accounts {
-    /// Lists a page of contacts by address, including those from shared groups. Also returns the start of the next
-    /// page.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn contacts(
-        &self,
-        actor: &Actor,
-        address: &str,
-        page: &ContactPage,
-    ) -> Result<(Vec<ContactInfo>, Option<String>), OpsError> {
-        let found = self.found(actor, address).await?;
-        let (items, _) = self.storage.roster().load(found.account.id).await?;
-        let mut contacts: Vec<ContactInfo> = items.into_iter().map(ContactInfo::of).collect();
-        for (jid, share) in self.live.shared_contacts(&found.jid) {
+    async fn run(self, cx: Call<'_>) -> Result<ContactPage, OpsError> {
+        let (size, found) = (self.page.size()?, cx.account(&self.jid).await?);
+        let (items, _) = cx.storage.roster().load(found.account.id).await?;
+        let mut contacts: Vec<Contact> = items.into_iter().map(Contact::of).collect();
+        for (jid, share) in cx.sessions.shared_contacts(&found.jid) {
             let position = contacts.iter().position(|contact| contact.jid == jid.as_str());
             let position = position.unwrap_or_else(|| {
-                contacts.push(ContactInfo::of(RosterItem {
+                contacts.push(Contact::of(RosterItem {
                     jid: jid.to_string(),
                     ..RosterItem::default()
                 }));
@@ -73,152 +82,216 @@ impl Accounts {
             contact.is_seen_by_groups = share.from;
         }
         contacts.sort_by(|one, other| one.jid.cmp(&other.jid));
-        let text = page.text.to_lowercase();
+        let text = self.text.to_lowercase();
         contacts.retain(|contact| {
-            contact.jid > page.after
+            contact.jid > self.page.after
                 && (contact.jid.to_lowercase().contains(&text) || contact.name.to_lowercase().contains(&text))
         });
-        Ok(truncate_page(contacts, page.limit, |contact| &contact.jid))
+        let next = cut_page(&mut contacts, size).map(|contact| contact.jid.clone());
+        Ok(ContactPage { contacts, next })
     }
+}
 
-    /// Number of contacts that the user has added. Those from shared groups do not count.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn count_contacts(&self, actor: &Actor, address: &str) -> Result<usize, OpsError> {
-        let found = self.found(actor, address).await?;
-        let (items, _) = self.storage.roster().load(found.account.id).await?;
+/// Count the contacts that a user has added. Those from shared groups do not count.
+#[derive(Debug, Default)]
+pub struct CountContacts {
+    /// Bare JID of the account.
+    pub jid: String,
+}
+
+impl Operation for CountContacts {
+    const NAME: &str = "account.contact.count";
+    const NEEDS: Needs = Needs::Login;
+    type Output = usize;
+
+    async fn run(self, cx: Call<'_>) -> Result<usize, OpsError> {
+        let (items, _) = cx
+            .storage
+            .roster()
+            .load(cx.account(&self.jid).await?.account.id)
+            .await?;
         Ok(items.iter().filter(|item| item.listed).count())
     }
+}
 
-    /// Names of the groups of an account, sorted.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn groups_of(&self, actor: &Actor, address: &str) -> Result<Vec<String>, OpsError> {
-        let found = self.found(actor, address).await?;
-        let groups = self.storage.groups().of_account(found.account.id).await?;
-        Ok(groups.into_iter().map(|membership| membership.group).collect())
+/// Add a contact, or change its name and groups. Subscriptions stay as they are.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetContact {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// Bare JID of the contact.
+    pub contact: String,
+    /// The name that the user gives it.
+    #[serde(default)]
+    pub name: String,
+    /// The user's own roster groups for this contact.
+    #[serde(default)]
+    pub groups: Vec<String>,
+}
+
+impl Operation for SetContact {
+    const NAME: &str = "account.contact.set";
+    const ROUTE: Route = Route::put("/accounts/{jid}/roster/{contact}").body("ContactChange");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let (contact, groups) = (logged_address(&self.contact), self.groups.join(", "));
+        Some(account_change(&self.jid).after(format!("{contact} as {:?} in {groups}", self.name)))
     }
 
-    /// Adds a contact, or changes its name and groups. The subscription stays the same.
-    ///
-    /// # Errors
-    /// If there is no such account, no server runs, or the roster rules refuse the change.
-    #[crate::boxed]
-    pub async fn put_contact(
-        &self,
-        actor: &Actor,
-        address: &str,
-        contact: &str,
-        name: &str,
-        groups: &[String],
-    ) -> Result<(), OpsError> {
-        let action = AuditAction {
-            after: Some(format!(
-                "{} as {name:?} in {}",
-                logged_address(contact),
-                groups.join(", ")
-            )),
-            ..AuditAction::new("account.contact.set", address)
-        };
-        let groups = groups.iter().map(|group| Element::new("group", ns::ROSTER).text(group));
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        let groups = self
+            .groups
+            .iter()
+            .map(|group| Element::new("group", ns::ROSTER).text(group));
         let item = Element::new("item", ns::ROSTER)
-            .attr("jid", contact)
-            .attr("name", name)
+            .attr("jid", &self.contact)
+            .attr("name", &self.name)
             .children_from(groups);
-        let query = Element::new("query", ns::ROSTER).child(item);
-        self.change(actor, action, |found| self.send(found, query)).await
+        found.send(cx, Element::new("query", ns::ROSTER).child(item)).await
+    }
+}
+
+/// Remove a contact and its presence subscriptions.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RemoveContact {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// Bare JID of the contact.
+    pub contact: String,
+}
+
+impl Operation for RemoveContact {
+    const NAME: &str = "account.contact.remove";
+    const ROUTE: Route = Route::delete("/accounts/{jid}/roster/{contact}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid).before(logged_address(&self.contact)))
     }
 
-    /// Removes a contact and its subscriptions.
-    ///
-    /// # Errors
-    /// Same as [`Accounts::put_contact`]; also if the contact comes only from a shared group.
-    #[crate::boxed]
-    pub async fn remove_contact(&self, actor: &Actor, address: &str, contact: &str) -> Result<(), OpsError> {
-        let action = AuditAction {
-            before: Some(logged_address(contact)),
-            ..AuditAction::new("account.contact.remove", address)
-        };
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
         let item = Element::new("item", ns::ROSTER)
-            .attr("jid", contact)
+            .attr("jid", &self.contact)
             .attr("subscription", "remove");
-        let query = Element::new("query", ns::ROSTER).child(item);
-        self.change(actor, action, |found| self.send(found, query)).await
+        found.send(cx, Element::new("query", ns::ROSTER).child(item)).await
     }
+}
 
-    /// Lists a page of the addresses that an account blocks. Also returns the start of the next page.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn blocked(
-        &self,
-        actor: &Actor,
-        address: &str,
-        page: &ContactPage,
-    ) -> Result<(Vec<String>, Option<String>), OpsError> {
-        let found = self.found(actor, address).await?;
-        let mut blocked = self.storage.blocking().list(found.account.id).await?;
-        let text = page.text.to_lowercase();
+/// List the addresses that an account blocks.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListBlocked {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// Only addresses with this text, in upper or lower case.
+    #[serde(default)]
+    pub text: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of blocked addresses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BlockedPage {
+    /// JIDs or domains.
+    pub blocked: Vec<String>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+impl Operation for ListBlocked {
+    const NAME: &str = "account.blocked";
+    const ROUTE: Route = Route::get("/accounts/{jid}/blocked");
+    const NEEDS: Needs = Needs::Login;
+    type Output = BlockedPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<BlockedPage, OpsError> {
+        let (size, found) = (self.page.size()?, cx.account(&self.jid).await?);
+        let mut blocked = cx.storage.blocking().list(found.account.id).await?;
+        let text = self.text.to_lowercase();
         blocked.sort();
-        blocked.retain(|jid| *jid > page.after && jid.to_lowercase().contains(&text));
-        Ok(truncate_page(blocked, page.limit, |jid| jid))
+        blocked.retain(|jid| *jid > self.page.after && jid.to_lowercase().contains(&text));
+        let next = cut_page(&mut blocked, size).cloned();
+        Ok(BlockedPage { blocked, next })
+    }
+}
+
+/// Block an address for an account.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct BlockForAccount {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// A JID or domain.
+    pub address: String,
+}
+
+impl Operation for BlockForAccount {
+    const NAME: &str = "account.block";
+    const ROUTE: Route = Route::put("/accounts/{jid}/blocked/{address}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid).after(logged_address(&self.address)))
     }
 
-    /// Blocks a JID or a domain for an account.
-    ///
-    /// # Errors
-    /// Same as [`Accounts::put_contact`].
-    #[crate::boxed]
-    pub async fn block(&self, actor: &Actor, address: &str, blocked: &str) -> Result<(), OpsError> {
-        let action = AuditAction {
-            after: Some(logged_address(blocked)),
-            ..AuditAction::new("account.block", address)
-        };
-        let change = |found| async move {
-            let jid = parse_blocked(blocked)?;
-            self.send(found, block_list("block", jid.as_str())).await
-        };
-        self.change(actor, action, change).await
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        found
+            .send(cx, block_list("block", parse_blocked(&self.address)?.as_str()))
+            .await
+    }
+}
+
+/// Unblock an address.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct UnblockForAccount {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// A JID or domain.
+    pub address: String,
+}
+
+impl Operation for UnblockForAccount {
+    const NAME: &str = "account.unblock";
+    const ROUTE: Route = Route::delete("/accounts/{jid}/blocked/{address}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid).before(logged_address(&self.address)))
     }
 
-    /// Unblocks an address. The present rules may refuse it, if it has been on the list for long enough.
-    ///
-    /// # Errors
-    /// Same as [`Accounts::put_contact`].
-    #[crate::boxed]
-    pub async fn unblock(&self, actor: &Actor, address: &str, blocked: &str) -> Result<(), OpsError> {
-        let action = AuditAction {
-            before: Some(logged_address(blocked)),
-            ..AuditAction::new("account.unblock", address)
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        let listed = match parse_blocked(&self.address) {
+            Ok(jid) => jid.to_string(),
+            // The present rules may refuse an address that has been on the list for long enough.
+            Err(error) => {
+                let all = cx.storage.blocking().list(found.account.id).await?;
+                all.into_iter().find(|listed| *listed == self.address).ok_or(error)?
+            }
         };
-        let change = |found: Found| async move {
-            let listed = match parse_blocked(blocked) {
-                Ok(jid) => jid.to_string(),
-                Err(error) => {
-                    let all = self.storage.blocking().list(found.account.id).await?;
-                    all.into_iter().find(|listed| listed == blocked).ok_or(error)?
-                }
-            };
-            self.send(found, block_list("unblock", &listed)).await
-        };
-        self.change(actor, action, change).await
+        found.send(cx, block_list("unblock", &listed)).await
     }
+}
 
+impl FoundAccount {
     /// Sends a request to the server in the name of the account, as its own client would.
-    pub(super) async fn send(&self, found: Found, payload: Element) -> Result<(), OpsError> {
-        self.live.change(&found.jid, found.account.id, payload).await
+    pub(crate) async fn send(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
+        cx.sessions.change(&self.jid, self.account.id, payload).await
     }
 }
 
 /// Payload of XEP-0191 for one address.
-fn block_list(act: &str, blocked: &str) -> Element {
+fn block_list(command: &str, blocked: &str) -> Element {
     let item = Element::new("item", ns::BLOCKING).attr("jid", blocked);
-    Element::new(act, ns::BLOCKING).child(item)
+    Element::new(command, ns::BLOCKING).child(item)
 }
 
 fn parse_blocked(address: &str) -> Result<Jid, OpsError> {
@@ -226,41 +299,18 @@ fn parse_blocked(address: &str) -> Result<Jid, OpsError> {
     jid.map_err(|error| OpsError::Refused(text!("{blocked} is not an address: {error}", blocked = quoted(address))))
 }
 
-/// Normalised address for the audit log, or the text itself if it is not an address.
-pub(crate) fn logged_address(text: &str) -> String {
-    text.trim()
-        .parse::<Jid>()
-        .map_or_else(|_| text.to_owned(), |jid| jid.to_string())
-}
-
-/// Cuts a list to the page size. Also returns the start of the next page, if there is one.
-fn truncate_page<T>(mut list: Vec<T>, limit: u32, key: impl Fn(&T) -> &String) -> (Vec<T>, Option<String>) {
-    let next = cut_page(&mut list, limit.clamp(1, PAGE_MAX)).map(|last| key(last).clone());
-    (list, next)
-}
-
-impl ContactInfo {
+impl Contact {
     fn of(item: RosterItem) -> Self {
         Self {
             jid: item.jid,
             name: item.name,
             groups: item.groups,
-            subscription: subscription_name(item.subscription).to_owned(),
+            subscription: item.subscription.name().to_owned(),
             is_asking: item.ask,
             is_asked: item.pending_in.is_some(),
             is_listed: item.listed,
             shared_by: Vec::new(),
             is_seen_by_groups: false,
         }
-    }
-}
-
-/// Subscription state (RFC 6121 §2.1.2.5).
-pub(super) fn subscription_name(subscription: Subscription) -> &'static str {
-    match subscription {
-        Subscription::None => "none",
-        Subscription::To => "to",
-        Subscription::From => "from",
-        Subscription::Both => "both",
     }
 }

@@ -1,5 +1,4 @@
-//! Cache for the number of accounts of a host. Databases count row by row: with 100,000 accounts that is most of a
-//! page's time. So large counts are reused for a while.
+//! Numbers of accounts and of failed logins.
 
 use std::{
     collections::HashMap,
@@ -10,23 +9,81 @@ use std::{
 use parking_lot::Mutex;
 use storage::HostId;
 
+use crate::operation::prelude::*;
+
 /// Smaller counts are never cached.
 const UNCACHED_MAX: u64 = 2_000;
 /// Lifetime of a cached count.
 const CACHE_LIFETIME: Duration = Duration::from_secs(30);
 
-/// Large counts with the time of counting; at most one for each host.
-#[derive(Clone, Default)]
-pub(super) struct Counts(Arc<Mutex<HashMap<HostId, (Instant, u64)>>>);
+/// Count the accounts of a host. A large number may be up to 30 seconds old.
+#[derive(Debug, Default)]
+pub struct CountAccounts {
+    /// The host.
+    pub host: String,
+}
 
-impl Counts {
-    pub(super) fn known(&self, host: HostId) -> Option<u64> {
+impl Operation for CountAccounts {
+    const NAME: &str = "account.count";
+    const NEEDS: Needs = Needs::Login;
+    type Output = u64;
+
+    async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
+        let host = cx.host(&self.host).await?;
+        if let Some(count) = cx.account_counts.known(host) {
+            return Ok(count);
+        }
+        let count = cx.storage.accounts().count(host).await?;
+        cx.account_counts.remember(host, count);
+        Ok(count)
+    }
+}
+
+/// Count the locked accounts of a host.
+#[derive(Debug, Default)]
+pub struct CountLockedAccounts {
+    /// The host.
+    pub host: String,
+}
+
+impl Operation for CountLockedAccounts {
+    const NAME: &str = "account.locked.count";
+    const NEEDS: Needs = Needs::Login;
+    type Output = u64;
+
+    async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
+        Ok(cx.storage.accounts().count_locked(cx.host(&self.host).await?).await?)
+    }
+}
+
+/// Count the failed logins of the last hour at all accounts that the actor may see, on all servers.
+#[derive(Debug, Default)]
+pub struct CountFailedLogins;
+
+impl Operation for CountFailedLogins {
+    const NAME: &str = "account.failed-logins.count";
+    const NEEDS: Needs = Needs::Login;
+    type Output = u64;
+
+    async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
+        let (host, now) = (cx.only_host(None).await?, cx.storage.now_micros());
+        Ok(cx.storage.failed_logins().count_last_hour(host, now).await?)
+    }
+}
+
+/// Large numbers of accounts, each with the time of counting. Databases count row by row: with 100,000 accounts that is
+/// most of a page's time.
+#[derive(Clone, Default)]
+pub struct AccountCounts(Arc<Mutex<HashMap<HostId, (Instant, u64)>>>);
+
+impl AccountCounts {
+    fn known(&self, host: HostId) -> Option<u64> {
         let counts = self.0.lock();
         let (at, count) = counts.get(&host)?;
         (at.elapsed() < CACHE_LIFETIME).then_some(*count)
     }
 
-    pub(super) fn remember(&self, host: HostId, count: u64) {
+    fn remember(&self, host: HostId, count: u64) {
         if count > UNCACHED_MAX {
             self.0.lock().insert(host, (Instant::now(), count));
         }
@@ -39,7 +96,7 @@ mod tests {
 
     #[test]
     fn only_large_counts_are_cached() {
-        let counts = Counts::default();
+        let counts = AccountCounts::default();
         let host = HostId::new(1);
         counts.remember(host, UNCACHED_MAX);
         assert_eq!(counts.known(host), None);

@@ -1,13 +1,111 @@
-//! Creation of accounts in the database.
+//! Creation of accounts.
 
 use protocol::Jid;
 use storage::{AccountId, AccountSource, Creation, Credentials, HostId, Lookalikes, NewAccount};
 
-use super::{Accounts, account_address};
-use crate::{Actor, OpsError, Password};
+use super::{Account, ShowAccount};
+use crate::{Success, accounts::Password, lookup::account_address, operation::prelude::*};
 
 /// Accounts that an import creates in one transaction. Nobody else can create accounts of the host meanwhile.
 pub(super) const ACCOUNTS_AT_ONCE: usize = 100;
+
+/// Create an account.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct AddAccount {
+    /// Bare JID.
+    #[schema(example = "alice@example.org")]
+    pub jid: String,
+    /// Its password.
+    #[schema(value_type = String, format = Password)]
+    pub password: Password,
+    /// Create the account even if its name looks like that of another account of the host.
+    #[serde(default)]
+    pub allow_lookalike: bool,
+    /// Whether the account becomes an administrator, whose password has stricter rules.
+    #[serde(skip)]
+    pub is_administrator: bool,
+}
+
+impl Operation for AddAccount {
+    const NAME: &str = "account.add";
+    const ROUTE: Route = Route::post("/accounts")
+        .body("NewAccount")
+        .success(Success::Created("/accounts/{jid}"));
+    const NEEDS: Needs = Needs::Change;
+    type Output = Account;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.jid).after(lookalike_note(self.allow_lookalike)))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Account, OpsError> {
+        let creator = Creator::new(cx, self.allow_lookalike);
+        let (jid, local, host) = creator.free_address(&self.jid).await?;
+        cx.authenticator
+            .check_new_password(&local, self.password.reveal(), self.is_administrator)?;
+        let credentials = cx.authenticator.make_credentials(self.password.reveal()).await?;
+        let made = creator.make(&jid, NewAccount::open(host, &local, &credentials)).await?;
+        made.ok_or_else(|| OpsError::Exists(jid.clone()))?;
+        cx.sessions.forget(&jid);
+        tracing::info!(actor = %cx.actor, account = %jid, "an account was added");
+        cx.call(ShowAccount { jid: self.jid }).await
+    }
+}
+
+/// Check the name and the password of a new account, and create nothing.
+#[derive(Debug, Default)]
+pub struct CheckNewAccount {
+    /// Bare JID. It may be invalid.
+    pub jid: String,
+    /// Its password.
+    pub password: Password,
+    /// Whether its name may look like that of another account of the host.
+    pub allow_lookalike: bool,
+}
+
+/// What is wrong with a new account.
+#[derive(Debug)]
+pub struct NewAccountErrors {
+    /// The error in its name.
+    pub name: Option<OpsError>,
+    /// The error in its password.
+    pub password: Option<OpsError>,
+}
+
+impl Operation for CheckNewAccount {
+    const NAME: &str = "account.check";
+    const NEEDS: Needs = AddAccount::NEEDS;
+    type Output = NewAccountErrors;
+
+    async fn run(self, cx: Call<'_>) -> Result<NewAccountErrors, OpsError> {
+        let local = account_address(&self.jid).map_or_else(|_| self.jid.clone(), |(_, local)| local);
+        let password = cx
+            .authenticator
+            .check_new_password(&local, self.password.reveal(), false);
+        Ok(NewAccountErrors {
+            name: Creator::new(cx, self.allow_lookalike)
+                .free_address(&self.jid)
+                .await
+                .err(),
+            password: password.err().map(OpsError::from),
+        })
+    }
+}
+
+/// Note for the audit log if look-alike names are allowed.
+pub(super) fn lookalike_note(is_allowed: bool) -> Option<String> {
+    is_allowed.then(|| "look-alike names allowed".to_owned())
+}
+
+/// Creates accounts in the database.
+pub(super) struct Creator<'a> {
+    pub(super) cx: Call<'a>,
+    /// Whether new names may look like existing ones.
+    allows_lookalikes: bool,
+    /// Whether the message archives of imported accounts follow in other requests. The accounts are then created
+    /// without their private and published data and their messages. Another import of them completes them.
+    pub(super) expects_archives: bool,
+}
 
 /// The id of a new account; `None` if the name is taken.
 pub(super) type Made = Result<Option<AccountId>, OpsError>;
@@ -32,41 +130,28 @@ impl Candidate {
     }
 }
 
-impl Accounts {
-    /// Checks the name of a new account, and creates nothing.
-    ///
-    /// # Errors
-    /// If the name is taken, looks like another or is in a directory, or the host is unknown.
-    #[crate::boxed]
-    pub async fn check_new_name(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
-        self.free_address(actor, address).await.map(|_| ())
-    }
-
-    /// Checks the password of a new account, and creates nothing. The address may be invalid.
-    ///
-    /// # Errors
-    /// If the rules do not allow the password.
-    pub fn check_new_password(&self, address: &str, password: &Password) -> Result<(), OpsError> {
-        let local = account_address(address).map_or_else(|_| address.to_owned(), |(_, local)| local);
-        Ok(self
-            .authenticator
-            .check_new_password(&local, password.reveal(), false)?)
+impl<'a> Creator<'a> {
+    pub(super) fn new(cx: Call<'a>, allows_lookalikes: bool) -> Self {
+        Self {
+            cx,
+            allows_lookalikes,
+            expects_archives: false,
+        }
     }
 
     /// Checks the address of a new account. Returns it with its localpart and host.
-    pub(super) async fn free_address(&self, actor: &Actor, address: &str) -> Result<(Jid, String, HostId), OpsError> {
+    async fn free_address(&self, address: &str) -> Result<(Jid, String, HostId), OpsError> {
         let (jid, local) = account_address(address)?;
-        actor.require_change(jid.domain())?;
-        let host = self.host(actor, jid.domain()).await?;
-        if self.storage.accounts().find(host, &local).await?.is_some() {
+        let host = self.cx.host(jid.domain()).await?;
+        if self.cx.storage.accounts().find(host, &local).await?.is_some() {
             return Err(OpsError::Exists(jid));
         }
         // While the directory does not answer, an administrator may need a new account to repair its settings.
-        if self.authenticator.is_in_directory(jid.domain(), &local).await == Some(true) {
+        if self.cx.authenticator.is_in_directory(jid.domain(), &local).await == Some(true) {
             return Err(OpsError::InDirectory(jid));
         }
         if self.refuses_lookalikes()
-            && let Some(other) = self.storage.accounts().find_lookalike(host, &local).await?
+            && let Some(other) = self.cx.storage.accounts().find_lookalike(host, &local).await?
         {
             return Err(looks_like(&jid, &other));
         }
@@ -75,7 +160,7 @@ impl Accounts {
 
     /// Creates an account in the database; `None` if the name is taken.
     pub(super) async fn make(&self, jid: &Jid, new: NewAccount<'_>) -> Made {
-        match self.storage.accounts().add(&self.with_name_rule(new)).await? {
+        match self.cx.storage.accounts().add(&self.with_name_rule(new)).await? {
             Creation::Made(id) => Ok(Some(id)),
             Creation::Taken => Ok(None),
             Creation::Reserved | Creation::NotInvited | Creation::TooMany(_) => Err(OpsError::Reserved(jid.clone())),
@@ -91,7 +176,7 @@ impl Accounts {
         let mut made = Vec::with_capacity(accounts.len());
         for accounts in accounts.chunk_by(|(_, one), (_, next)| one.host == next.host) {
             let new: Vec<NewAccount<'_>> = accounts.iter().map(|(_, new)| self.with_name_rule(*new)).collect();
-            let ids = self.storage.accounts().add_many(&new).await?;
+            let ids = self.cx.storage.accounts().add_many(&new).await?;
             for ((jid, new), id) in accounts.iter().zip(ids) {
                 made.push(match id {
                     Some(id) => Ok(Some(id)),
@@ -104,11 +189,11 @@ impl Accounts {
     }
 
     fn refuses_lookalikes(&self) -> bool {
-        self.authenticator.settings().refuses_lookalikes && !self.allows_lookalikes
+        self.cx.authenticator.settings().refuses_lookalikes && !self.allows_lookalikes
     }
 
     /// Adds the rule for names that look like existing ones.
-    fn with_name_rule<'a>(&self, new: NewAccount<'a>) -> NewAccount<'a> {
+    fn with_name_rule<'n>(&self, new: NewAccount<'n>) -> NewAccount<'n> {
         let lookalikes = if self.refuses_lookalikes() {
             Lookalikes::Refused
         } else {

@@ -1,91 +1,165 @@
 //! Devices of an account: the clients that have logged in (XEP-0494).
 
-use storage::{Device, DeviceId};
+use storage::DeviceId;
 
-use super::{Accounts, Found};
-use crate::{Actor, CloseReason, OpsError, audit::AuditAction};
+use super::account_change;
+use crate::{operation::prelude::*, sessions::CloseReason};
 
-/// A client that can log in, or has a session. Times are microseconds since 1970.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeviceInfo {
-    /// ID.
-    pub id: i64,
-    /// Name of the device.
+/// List the clients that can log in to an account, the last used first.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListDevices {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+/// The devices of an account, the last used first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeviceList {
+    /// The devices.
+    pub devices: Vec<Device>,
+}
+
+/// A client that can log in to an account, or has a session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Device {
+    /// ID. A string, because many languages cannot hold such a large number.
+    pub id: String,
+    /// Name of the device. None: unknown.
     pub name: Option<String>,
-    /// Name or URL of its software.
+    /// Name or URL of the client's software. None: unknown.
     pub software: Option<String>,
     /// Resource of its last session.
     pub resource: String,
-    /// Whether it has a session, on any server.
+    /// Whether it has a session.
+    #[serde(rename = "connected")]
     pub is_connected: bool,
-    /// Whether it knows the password.
+    /// Whether it knows the password. Only a new password keeps it out.
     pub knows_password: bool,
-    /// Whether it has a token for later logins (XEP-0484).
+    /// Whether it has a token, with which it can log in without the password.
     pub has_token: bool,
     /// Time of the first login.
-    pub first_seen: i64,
+    pub first_seen: Timestamp,
     /// Time of the last login, or of the end of its last session.
-    pub last_seen: i64,
+    pub last_seen: Timestamp,
 }
 
-impl Accounts {
-    /// Lists the devices of an account, the last used first.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn devices(&self, actor: &Actor, address: &str) -> Result<Vec<DeviceInfo>, OpsError> {
-        let found = self.found(actor, address).await?;
-        let devices = self.storage.devices().list(found.account.id).await?;
-        let infos = devices.into_iter().map(|device| {
+impl Operation for ListDevices {
+    const NAME: &str = "account.device.list";
+    const ROUTE: Route = Route::get("/accounts/{jid}/devices");
+    const NEEDS: Needs = Needs::Login;
+    type Output = DeviceList;
+
+    async fn run(self, cx: Call<'_>) -> Result<DeviceList, OpsError> {
+        let found = cx.account(&self.jid).await?;
+        let stored = cx.storage.devices().list(found.account.id).await?;
+        let devices = stored.into_iter().filter_map(|device| {
             let full = found.jid.with_resource(&device.resource);
-            let is_connected = full.is_ok_and(|full| self.live.is_bound(&full));
-            (device.has_access(), DeviceInfo::of(device, is_connected))
+            let is_connected = full.is_ok_and(|full| cx.sessions.is_bound(&full));
+            (device.has_access() || is_connected).then(|| Device::of(device, is_connected))
         });
-        let relevant = infos.filter(|(has_access, info)| *has_access || info.is_connected);
-        Ok(relevant.map(|(_, info)| info).collect())
-    }
-
-    /// Logs a device out: deletes its token and its push registrations, and ends its session. Returns whether it knows
-    /// the password, so that it can log in again.
-    ///
-    /// # Errors
-    /// If there is no such account or device.
-    #[crate::boxed]
-    pub async fn revoke_device(&self, actor: &Actor, address: &str, id: i64) -> Result<bool, OpsError> {
-        let change = |found: Found| async move {
-            let revoked = self
-                .storage
-                .devices()
-                .revoke(found.account.id, DeviceId::new(id))
-                .await?;
-            let device = revoked.ok_or(OpsError::NoDevice)?;
-            self.live.profile_changed(&found.jid);
-            if let Ok(full) = found.jid.with_resource(&device.resource) {
-                self.live.close(&full, &CloseReason::LoggedOut);
-            }
-            Ok(device.knows_password)
-        };
-        let action = AuditAction {
-            before: Some(format!("device {id}")),
-            ..AuditAction::new("account.device.revoke", address)
-        };
-        self.change(actor, action, change).await
+        Ok(DeviceList {
+            devices: devices.collect(),
+        })
     }
 }
 
-impl DeviceInfo {
-    fn of(device: Device, is_connected: bool) -> Self {
+impl Command for ListDevices {
+    fn print(&self, list: &DeviceList) -> Printout {
+        let headings = [
+            "ID",
+            "DEVICE",
+            "SOFTWARE",
+            "RESOURCE",
+            "LAST SEEN",
+            "CONNECTED",
+            "LOGS IN WITH",
+        ];
+        Printout::table(&list.devices, headings, |device| {
+            let access = match (device.knows_password, device.has_token) {
+                (true, true) => "password, token",
+                (true, false) => "password",
+                (false, true) => "token",
+                (false, false) => "-",
+            };
+            [
+                device.id.clone(),
+                or_dash(device.name.as_ref()),
+                or_dash(device.software.as_ref()),
+                device.resource.clone(),
+                time_text(device.last_seen),
+                yes_or_no(device.is_connected),
+                access.to_owned(),
+            ]
+        })
+    }
+}
+
+/// Log a client out: delete its token, and end its session.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RevokeDevice {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+    /// ID from the list.
+    #[arg(value_name = "ID")]
+    pub device: String,
+}
+
+/// Result of logging a device out.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RevokedDevice {
+    /// Whether it knows the password. Then it can log in again until the account gets a new one.
+    pub knows_password: bool,
+}
+
+impl Operation for RevokeDevice {
+    const NAME: &str = "account.device.revoke";
+    const ROUTE: Route = Route::delete("/accounts/{jid}/devices/{device}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = RevokedDevice;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid).before(format!("device {}", self.device)))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<RevokedDevice, OpsError> {
+        let id = DeviceId::new(parse_id(&self.device, "device")?);
+        let found = cx.account_to_change(&self.jid).await?;
+        let device = cx.storage.devices().revoke(found.account.id, id).await?;
+        let device = device.ok_or(OpsError::NoDevice)?;
+        // Its push registrations are gone, too.
+        cx.sessions.profile_changed(&found.jid);
+        if let Ok(full) = found.jid.with_resource(&device.resource) {
+            cx.sessions.close(&full, &CloseReason::LoggedOut);
+        }
+        Ok(RevokedDevice {
+            knows_password: device.knows_password,
+        })
+    }
+}
+
+impl Command for RevokeDevice {
+    fn print(&self, device: &RevokedDevice) -> Printout {
+        match device.knows_password {
+            true => "the device is logged out; it knows the password: set a new one to keep it out".into(),
+            false => "the device is logged out".into(),
+        }
+    }
+}
+
+impl Device {
+    fn of(device: storage::Device, is_connected: bool) -> Self {
         Self {
-            id: device.id.get(),
+            id: device.id.get().to_string(),
             name: device.name,
             software: device.software,
             resource: device.resource,
             is_connected,
             knows_password: device.knows_password,
             has_token: device.has_token,
-            first_seen: device.first_seen,
-            last_seen: device.last_seen,
+            first_seen: time(device.first_seen),
+            last_seen: time(device.last_seen),
         }
     }
 

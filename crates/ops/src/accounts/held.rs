@@ -1,217 +1,111 @@
 //! An account's policy for strangers, and the messages that it holds.
 
 use protocol::{Child, Jid, Stanza, ns};
-use router::Released;
-use storage::{AccountId, HeldMessage, HeldSender, StrangerPolicy};
-use text::text;
+use storage::{AccountId, StrangerPolicy};
 
-use super::{Accounts, Found};
-use crate::{Actor, OpsError, audit::AuditAction, lookup::find_account};
+use super::account_change;
+use crate::{
+    Services,
+    lookup::{FoundAccount, find_account},
+    operation::prelude::*,
+};
 
-/// Policy and held messages of an account, without their contents.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct HeldInfo {
-    /// The account's own policy; none: it has that of its host.
+/// List the senders whose messages are held for an account. The REST API also returns its policy.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ShowStrangers {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+/// Policy and held messages of an account.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Strangers {
+    /// The account's own policy. Null: it has that of its host.
+    #[schema(value_type = Option<String>)]
     pub policy: Option<StrangerPolicy>,
     /// Policy of its host.
+    #[schema(value_type = String)]
     pub host_policy: StrangerPolicy,
-    /// Senders of the held messages, the latest first.
+    /// Senders of held messages, the latest first.
     pub senders: Vec<HeldSender>,
 }
 
-/// A held message with its content.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct HeldContent {
-    /// Time of arrival, in microseconds since 1970.
-    pub at: i64,
-    /// Body; none if there is none.
-    pub body: Option<String>,
-    /// The room to which it invites, if it is an invitation.
-    pub room: Option<String>,
-    /// Complete stanza.
-    pub xml: String,
+/// A sender of held messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HeldSender {
+    /// Bare JID.
+    pub jid: String,
+    /// Number of messages.
+    pub messages: u64,
+    /// Time of the last one.
+    pub last_at: Timestamp,
 }
 
-/// The held messages of one account, for somebody whose permission has been checked. In its functions, `sender` is an
-/// address; none stands for all senders.
-pub struct Held<'a> {
-    accounts: &'a Accounts,
-    jid: Jid,
-    id: AccountId,
-}
+impl Operation for ShowStrangers {
+    const NAME: &str = "stranger.list";
+    const ROUTE: Route = Route::get("/accounts/{jid}/strangers");
+    const NEEDS: Needs = Needs::Login;
+    type Output = Strangers;
 
-impl Accounts {
-    /// The held messages of the actor's own account. What users do with them is not in the audit log.
-    ///
-    /// # Errors
-    /// If the actor is no account, or the database fails.
-    pub async fn own_held(&self, user: &Actor) -> Result<Held<'_>, OpsError> {
-        let Actor::Account { jid, .. } = user else {
-            return Err(user.denied(text!("the server")));
-        };
-        let account = find_account(&self.storage, jid).await?;
-        let (jid, account) = (jid.clone(), account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?);
-        Ok(self.held_of(Found { jid, account }))
-    }
-
-    /// Returns the policy of an account, and the senders of its held messages.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn held(&self, actor: &Actor, address: &str) -> Result<HeldInfo, OpsError> {
-        self.held_of(self.found(actor, address).await?).info().await
-    }
-
-    /// Returns the held messages of one sender. Only owners may read them, and the audit log records it.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, or as [`Held::read`].
-    #[crate::boxed]
-    pub async fn read_held(&self, actor: &Actor, address: &str, sender: &str) -> Result<Vec<HeldContent>, OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            self.held_of(self.found(actor, address).await?).read(sender).await
-        };
-        let action = action("account.held.read", address, Some(sender));
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Delivers the held messages of one sender, or of all.
-    ///
-    /// # Errors
-    /// If the actor may not change the account, or as [`Held::release`].
-    #[crate::boxed]
-    pub async fn release_held(&self, actor: &Actor, address: &str, sender: Option<&str>) -> Result<Released, OpsError> {
-        let change = |found: Found| async move { self.held_of(found).release(sender).await };
-        let action = action("account.held.release", address, sender);
-        self.change(actor, action, change).await
-    }
-
-    /// Deletes the held messages of one sender, or of all. Returns their number.
-    ///
-    /// # Errors
-    /// If the actor may not change the account, or as [`Held::discard`].
-    #[crate::boxed]
-    pub async fn discard_held(&self, actor: &Actor, address: &str, sender: Option<&str>) -> Result<u64, OpsError> {
-        let change = |found: Found| async move { self.held_of(found).discard(sender).await };
-        let action = action("account.held.discard", address, sender);
-        self.change(actor, action, change).await
-    }
-
-    /// Sets the policy of an account; none: it has that of its host.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor may not change it.
-    #[crate::boxed]
-    pub async fn set_stranger_policy(
-        &self,
-        actor: &Actor,
-        address: &str,
-        policy: Option<StrangerPolicy>,
-    ) -> Result<(), OpsError> {
-        let change = |found: Found| async move { self.held_of(found).set_policy(policy).await };
-        let action = AuditAction {
-            after: Some(policy.map_or("as the host", StrangerPolicy::as_str).to_owned()),
-            ..AuditAction::new("account.strangers", address)
-        };
-        self.change(actor, action, change).await
-    }
-
-    fn held_of(&self, Found { jid, account }: Found) -> Held<'_> {
-        Held {
-            accounts: self,
-            jid,
-            id: account.id,
-        }
+    async fn run(self, cx: Call<'_>) -> Result<Strangers, OpsError> {
+        Held::of(&cx, cx.account(&self.jid).await?).strangers().await
     }
 }
 
-impl Held<'_> {
-    /// Returns the policy, and the senders of the messages.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn info(&self) -> Result<HeldInfo, OpsError> {
-        let storage = &self.accounts.storage;
-        let hosts = storage.hosts().list().await?;
-        let host = hosts.iter().find(|host| host.domain == self.jid.domain());
-        Ok(HeldInfo {
-            policy: storage.stranger_policies().of_account(self.id).await?,
-            host_policy: host.map(|host| host.strangers).unwrap_or_default(),
-            senders: storage.held().senders(self.id).await?,
+impl Command for ShowStrangers {
+    fn print(&self, held: &Strangers) -> Printout {
+        Printout::table(&held.senders, ["SENDER", "MESSAGES", "LAST"], |sender| {
+            [
+                sender.jid.clone(),
+                sender.messages.to_string(),
+                time_text(sender.last_at),
+            ]
         })
     }
+}
 
-    /// Sets the policy, on all nodes. Messages that are held stay so.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn set_policy(&self, policy: Option<StrangerPolicy>) -> Result<(), OpsError> {
-        let policies = self.accounts.storage.stranger_policies();
-        policies.set_for_account(self.id, policy).await?;
-        self.accounts.live.profile_changed(&self.jid);
-        Ok(())
+/// Set the policy of an account for the messages of strangers. Its user can change it again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetStrangerPolicy {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// The policy.
+    pub body: PolicyName,
+}
+
+/// A policy for the messages of strangers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = StrangerPolicy)]
+pub struct PolicyName {
+    /// `deliver`, `hold`, `refuse`; or `hold-remote` and `refuse-remote`, which deliver those of local senders. Null: an
+    /// account has the policy of its host, and a host delivers.
+    pub policy: Option<String>,
+}
+
+impl Operation for SetStrangerPolicy {
+    const NAME: &str = "account.strangers";
+    const ROUTE: Route = Route::put("/accounts/{jid}/strangers").body("StrangerPolicy");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid).after(self.body.policy.as_deref().unwrap_or("as the host").to_owned()))
     }
 
-    /// Returns the messages of one sender, the oldest first.
-    ///
-    /// # Errors
-    /// If no message of the sender is held, or the database fails.
-    #[crate::boxed]
-    pub async fn read(&self, sender: &str) -> Result<Vec<HeldContent>, OpsError> {
-        let peer = self.peer(Some(sender)).await?.unwrap_or_default();
-        let messages = self.accounts.storage.held().read(self.id, &peer).await?;
-        Ok(messages.iter().map(HeldContent::of).collect())
-    }
-
-    /// Delivers messages.
-    ///
-    /// # Errors
-    /// If no message of the sender is held, no server runs, or the database fails.
-    #[crate::boxed]
-    pub async fn release(&self, sender: Option<&str>) -> Result<Released, OpsError> {
-        let peer = self.peer(sender).await?;
-        let live = &self.accounts.live;
-        live.release_held(&self.jid, self.id, peer.as_deref()).await
-    }
-
-    /// Deletes messages, and returns their number. Their senders are not told.
-    ///
-    /// # Errors
-    /// If no message of the sender is held, or the database fails.
-    #[crate::boxed]
-    pub async fn discard(&self, sender: Option<&str>) -> Result<u64, OpsError> {
-        let peer = self.peer(sender).await?;
-        Ok(self.accounts.storage.held().discard(self.id, peer.as_deref()).await?)
-    }
-
-    /// The address of a sender as it is stored.
-    async fn peer(&self, sender: Option<&str>) -> Result<Option<String>, OpsError> {
-        let Some(sender) = sender else { return Ok(None) };
-        let jid = sender.trim().parse::<Jid>().ok();
-        let mut senders = self.accounts.storage.held().senders(self.id).await?.into_iter();
-        let found = senders.find(|held| Some(held.peer.as_str()) == jid.as_ref().map(Jid::bare_str));
-        let found = found.ok_or_else(|| OpsError::Field(text!("no message of {sender} is held")))?;
-        Ok(Some(found.peer))
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let policy = self.body.parse()?;
+        Held::of(&cx, cx.account_to_change(&self.jid).await?)
+            .set_policy(policy)
+            .await
     }
 }
 
-impl HeldContent {
-    fn of(message: &HeldMessage) -> Self {
-        let stanza = Stanza::parse(&message.stanza).ok();
-        let find = |name: &str, ns: &str| stanza.as_ref()?.find(name, ns);
-        let direct = find("x", ns::CONFERENCE).and_then(|x| x.attr("jid"));
-        let mediated = find("x", ns::MUC_USER).filter(|x| x.to_element().find("invite", ns::MUC_USER).is_some());
-        let mediated = mediated.and_then(|_| stanza.as_ref()?.from.as_ref());
-        Self {
-            at: message.id.timestamp(),
-            body: find("body", ns::CLIENT).map(Child::text),
-            room: direct.or(mediated.map(Jid::to_string)),
-            xml: String::from_utf8_lossy(&message.stanza).into_owned(),
-        }
+impl PolicyName {
+    /// The policy with this name, if there is a name.
+    pub(crate) fn parse(&self) -> Result<Option<StrangerPolicy>, OpsError> {
+        self.policy.as_deref().map(parse_stranger_policy).transpose()
     }
 }
 
@@ -226,9 +120,304 @@ pub fn parse_stranger_policy(name: &str) -> Result<StrangerPolicy, OpsError> {
     })
 }
 
-fn action<'a>(act: &'static str, address: &'a str, sender: Option<&str>) -> AuditAction<'a> {
-    AuditAction {
-        after: Some(format!("messages of {}", sender.unwrap_or("all senders"))),
-        ..AuditAction::new(act, address)
+/// Print the held messages of one sender. Only owners may do this, and the audit log records it.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ReadHeldMessages {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+    /// Address of the sender.
+    pub sender: String,
+}
+
+/// Held messages of one sender, the oldest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HeldMessages {
+    /// The messages.
+    pub messages: Vec<HeldMessage>,
+}
+
+/// A held message with its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HeldMessage {
+    /// Time of its arrival.
+    pub at: Timestamp,
+    /// Its text. Null: it has none.
+    pub body: Option<String>,
+    /// The room to which it invites.
+    pub room: Option<String>,
+    /// The complete stanza.
+    pub xml: String,
+}
+
+impl Operation for ReadHeldMessages {
+    const NAME: &str = "account.held.read";
+    const ROUTE: Route = Route::post("/accounts/{jid}/held/read");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = HeldMessages;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.jid).after(messages_of(Some(&self.sender))))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<HeldMessages, OpsError> {
+        let messages = Held::of(&cx, cx.account(&self.jid).await?).read(&self.sender).await?;
+        Ok(HeldMessages { messages })
+    }
+}
+
+impl Command for ReadHeldMessages {
+    const COMMAND: &str = "stranger.read";
+
+    fn print(&self, held: &HeldMessages) -> Printout {
+        Printout::table(&held.messages, ["TIME", "TEXT"], |message| {
+            let invitation = message.room.as_ref().map(|room| format!("invitation to {room}"));
+            [time_text(message.at), or_dash(invitation.or(message.body.clone()))]
+        })
+    }
+}
+
+/// Held messages of one sender, or of all.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ChosenMessages {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+    /// Address of the sender. Without it, the REST API takes the messages of all senders.
+    #[arg(required_unless_present = "all")]
+    pub sender: Option<String>,
+    /// The messages of all senders.
+    #[serde(skip)]
+    #[arg(long, conflicts_with = "sender")]
+    all: bool,
+}
+
+impl ChosenMessages {
+    /// The messages for an account: those of this sender, or all.
+    #[must_use]
+    pub fn new(jid: &str, sender: Option<&str>) -> Self {
+        Self {
+            jid: jid.to_owned(),
+            sender: sender.map(str::to_owned),
+            all: sender.is_none(),
+        }
+    }
+
+    fn entry(&self) -> Entry {
+        account_change(&self.jid).after(messages_of(self.sender.as_deref()))
+    }
+}
+
+/// Deliver held messages, with the time at which they arrived.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ReleaseHeldMessages {
+    /// The messages.
+    #[serde(flatten)]
+    #[command(flatten)]
+    pub messages: ChosenMessages,
+}
+
+/// Result of releasing messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReleasedMessages {
+    /// Number of messages that were delivered, or stored for the next client.
+    pub delivered: u64,
+    /// Number of messages that could not be delivered now. They are still held.
+    pub kept: u64,
+}
+
+impl Operation for ReleaseHeldMessages {
+    const NAME: &str = "account.held.release";
+    const ROUTE: Route = Route::post("/accounts/{jid}/held/release");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ReleasedMessages;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(self.messages.entry())
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<ReleasedMessages, OpsError> {
+        let held = Held::of(&cx, cx.account_to_change(&self.messages.jid).await?);
+        held.release(self.messages.sender.as_deref()).await
+    }
+}
+
+impl Command for ReleaseHeldMessages {
+    const COMMAND: &str = "stranger.release";
+
+    fn print(&self, released: &ReleasedMessages) -> Printout {
+        let delivered = counted(released.delivered, "message", "messages");
+        format!("delivered {delivered}; could not deliver {}", released.kept).into()
+    }
+}
+
+/// Delete held messages. Their senders are not told.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct DiscardHeldMessages {
+    /// The messages.
+    #[serde(flatten)]
+    #[command(flatten)]
+    pub messages: ChosenMessages,
+}
+
+/// Result of discarding messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DiscardedMessages {
+    /// Number of deleted messages.
+    pub discarded: u64,
+}
+
+impl Operation for DiscardHeldMessages {
+    const NAME: &str = "account.held.discard";
+    const ROUTE: Route = Route::delete("/accounts/{jid}/held");
+    const NEEDS: Needs = Needs::Change;
+    type Output = DiscardedMessages;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(self.messages.entry())
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<DiscardedMessages, OpsError> {
+        let held = Held::of(&cx, cx.account_to_change(&self.messages.jid).await?);
+        let discarded = held.discard(self.messages.sender.as_deref()).await?;
+        Ok(DiscardedMessages { discarded })
+    }
+}
+
+impl Command for DiscardHeldMessages {
+    const COMMAND: &str = "stranger.discard";
+
+    fn print(&self, result: &DiscardedMessages) -> Printout {
+        format!("deleted {}", counted(result.discarded, "message", "messages")).into()
+    }
+}
+
+fn messages_of(sender: Option<&str>) -> String {
+    format!("messages of {}", sender.unwrap_or("all senders"))
+}
+
+/// The held messages of one account, for somebody whose permission has been checked. In its functions, `sender` is an
+/// address; none stands for all senders.
+pub struct Held<'a> {
+    services: &'a Services,
+    jid: Jid,
+    id: AccountId,
+}
+
+impl<'a> Held<'a> {
+    /// The role that is needed for [`Held::own`].
+    pub const NEEDS: Needs = Needs::Account;
+    fn of(services: &'a Services, FoundAccount { jid, account }: FoundAccount) -> Self {
+        Self {
+            services,
+            jid,
+            id: account.id,
+        }
+    }
+
+    /// The held messages of the actor's own account. What users do with them is not in the audit log.
+    ///
+    /// # Errors
+    /// If the actor is no account, or the database fails.
+    pub async fn own(services: &'a Services, user: &Actor) -> Result<Self, OpsError> {
+        let Actor::Account { jid, .. } = user else {
+            return Err(user.denied(text!("the server")));
+        };
+        let account = find_account(&services.storage, jid).await?;
+        let (jid, account) = (jid.clone(), account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?);
+        Ok(Self::of(services, FoundAccount { jid, account }))
+    }
+
+    /// Returns the policy, and the senders of the messages.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn strangers(&self) -> Result<Strangers, OpsError> {
+        let storage = &self.services.storage;
+        let hosts = storage.hosts().list().await?;
+        let host = hosts.iter().find(|host| host.domain == self.jid.domain());
+        let senders = storage.held().senders(self.id).await?.into_iter();
+        let senders = senders.map(|sender| HeldSender {
+            jid: sender.peer,
+            messages: sender.messages,
+            last_at: time(sender.last_at),
+        });
+        Ok(Strangers {
+            policy: storage.stranger_policies().of_account(self.id).await?,
+            host_policy: host.map(|host| host.strangers).unwrap_or_default(),
+            senders: senders.collect(),
+        })
+    }
+
+    /// Sets the policy, on all nodes. Messages that are held stay so.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn set_policy(&self, policy: Option<StrangerPolicy>) -> Result<(), OpsError> {
+        let policies = self.services.storage.stranger_policies();
+        policies.set_for_account(self.id, policy).await?;
+        self.services.sessions.profile_changed(&self.jid);
+        Ok(())
+    }
+
+    /// Returns the messages of one sender, the oldest first.
+    ///
+    /// # Errors
+    /// If no message of the sender is held, or the database fails.
+    #[crate::boxed]
+    pub async fn read(&self, sender: &str) -> Result<Vec<HeldMessage>, OpsError> {
+        let peer = self.peer(Some(sender)).await?.unwrap_or_default();
+        let messages = self.services.storage.held().read(self.id, &peer).await?;
+        Ok(messages.iter().map(HeldMessage::of).collect())
+    }
+
+    /// Delivers messages.
+    ///
+    /// # Errors
+    /// If no message of the sender is held, no server runs, or the database fails.
+    #[crate::boxed]
+    pub async fn release(&self, sender: Option<&str>) -> Result<ReleasedMessages, OpsError> {
+        let peer = self.peer(sender).await?;
+        let released = self.services.sessions.release_held(&self.jid, self.id, peer.as_deref());
+        let router::Released { delivered, kept } = released.await?;
+        Ok(ReleasedMessages { delivered, kept })
+    }
+
+    /// Deletes messages, and returns their number. Their senders are not told.
+    ///
+    /// # Errors
+    /// If no message of the sender is held, or the database fails.
+    #[crate::boxed]
+    pub async fn discard(&self, sender: Option<&str>) -> Result<u64, OpsError> {
+        let peer = self.peer(sender).await?;
+        Ok(self.services.storage.held().discard(self.id, peer.as_deref()).await?)
+    }
+
+    /// The address of a sender as it is stored.
+    async fn peer(&self, sender: Option<&str>) -> Result<Option<String>, OpsError> {
+        let Some(sender) = sender else { return Ok(None) };
+        let jid = sender.trim().parse::<Jid>().ok();
+        let mut senders = self.services.storage.held().senders(self.id).await?.into_iter();
+        let found = senders.find(|held| Some(held.peer.as_str()) == jid.as_ref().map(Jid::bare_str));
+        let found = found.ok_or_else(|| OpsError::Field(text!("no message of {sender} is held")))?;
+        Ok(Some(found.peer))
+    }
+}
+
+impl HeldMessage {
+    fn of(message: &storage::HeldMessage) -> Self {
+        let stanza = Stanza::parse(&message.stanza).ok();
+        let find = |name: &str, ns: &str| stanza.as_ref()?.find(name, ns);
+        let direct = find("x", ns::CONFERENCE).and_then(|x| x.attr("jid"));
+        let mediated = find("x", ns::MUC_USER).filter(|x| x.to_element().find("invite", ns::MUC_USER).is_some());
+        let mediated = mediated.and_then(|_| stanza.as_ref()?.from.as_ref());
+        Self {
+            at: time(message.id.timestamp()),
+            body: find("body", ns::CLIENT).map(Child::text),
+            room: direct.or(mediated.map(Jid::to_string)),
+            xml: String::from_utf8_lossy(&message.stanza).into_owned(),
+        }
     }
 }

@@ -3,146 +3,175 @@
 use protocol::{Child, Stanza, ns};
 use storage::LogId;
 
-use super::{Accounts, Found};
-use crate::{Actor, OpsError, PAGE_MAX, audit::AuditAction, cut_page};
-
-/// Offline messages of an account.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Waiting {
-    /// Number of messages.
-    pub count: u64,
-    /// Size of all messages in bytes.
-    pub bytes: u64,
-    /// One page of messages, oldest first.
-    pub messages: Vec<WaitingInfo>,
-    /// ID to continue after; none: last page.
-    pub next: Option<i64>,
-}
-
-/// An offline message without its content.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WaitingInfo {
-    /// ID of the message.
-    pub id: i64,
-    /// Bare JID of the sender.
-    pub from: String,
-    /// Time of arrival, in microseconds since 1970.
-    pub at: i64,
-    /// Size in bytes.
-    pub bytes: u64,
-    /// Expiry time, in microseconds since 1970; an expired message is not delivered.
-    pub expires_at: Option<i64>,
-}
-
-/// An offline message with its content.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WaitingMessage {
-    /// Metadata.
-    pub info: WaitingInfo,
-    /// Body; none if there is none or it is encrypted.
-    pub body: Option<String>,
-    /// Complete stanza.
-    pub xml: String,
-}
+use super::account_change;
+use crate::operation::prelude::*;
 
 /// Messages deleted in one step.
 const DELETED_AT_A_TIME: u32 = 1_000;
 
-impl Accounts {
-    /// Counts the offline messages of an account and lists the page after this ID.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn waiting(
-        &self,
-        actor: &Actor,
-        address: &str,
-        after: Option<i64>,
-        limit: u32,
-    ) -> Result<Waiting, OpsError> {
-        let found = self.found(actor, address).await?;
-        let (log, id) = (self.storage.log(), found.account.id.into());
+/// List an account's offline messages.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListOfflineMessages {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of offline messages, oldest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WaitingPage {
+    /// The messages.
+    pub messages: Vec<WaitingMessage>,
+    /// Number of messages on all pages.
+    pub total: u64,
+    /// Their total size.
+    pub bytes: u64,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+/// An offline message without its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct WaitingMessage {
+    /// ID. A string, because many languages cannot hold such a large number.
+    pub id: String,
+    /// Bare JID.
+    pub from: String,
+    /// Time of its arrival.
+    pub at: Timestamp,
+    /// Its size.
+    pub bytes: u64,
+    /// Time after which it is not delivered any more. None: never.
+    pub expires_at: Option<Timestamp>,
+}
+
+impl Operation for ListOfflineMessages {
+    const NAME: &str = "account.offline.list";
+    const ROUTE: Route = Route::get("/accounts/{jid}/offline");
+    const NEEDS: Needs = Needs::Login;
+    type Output = WaitingPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<WaitingPage, OpsError> {
+        let (after, size) = (self.page.number()?.map(LogId::from_raw), self.page.size()?);
+        let (log, id) = (cx.storage.log(), cx.account(&self.jid).await?.account.id.into());
         let usage = log.usage(id).await?;
-        let limit = limit.clamp(1, PAGE_MAX);
-        let after = after.map(LogId::from_raw);
-        let mut rows = log.undelivered(id, after, limit + 1).await?;
-        Ok(Waiting {
-            count: usage.rows,
+        let mut stored = log.undelivered(id, after, size + 1).await?;
+        Ok(WaitingPage {
+            total: usage.rows,
             bytes: usage.bytes,
-            next: cut_page(&mut rows, limit).map(|row| row.id.raw()),
-            messages: rows.iter().map(WaitingInfo::of).collect(),
+            next: cut_page(&mut stored, size).map(|message| message.id.raw().to_string()),
+            messages: stored.iter().map(WaitingMessage::of).collect(),
         })
-    }
-
-    /// Returns one message with its content. Only owners may read it, and the audit log records it.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, or there is no such message.
-    #[crate::boxed]
-    pub async fn read_waiting(&self, actor: &Actor, address: &str, id: i64) -> Result<WaitingMessage, OpsError> {
-        let action = AuditAction {
-            after: Some(format!("message {id}")),
-            ..AuditAction::new("account.offline.read", address)
-        };
-        let work = async {
-            actor.require_owner()?;
-            let found = self.found(actor, address).await?;
-            let before = id.checked_sub(1).map(LogId::from_raw);
-            let rows = self
-                .storage
-                .log()
-                .undelivered(found.account.id.into(), before, 1)
-                .await?;
-            let row = rows.into_iter().find(|row| row.id.raw() == id);
-            let row = row.ok_or(OpsError::NoMessage)?;
-            let stanza = Stanza::parse(&row.stanza).ok();
-            let body = stanza.as_ref().and_then(|stanza| stanza.find("body", ns::CLIENT));
-            Ok(WaitingMessage {
-                info: WaitingInfo::of(&row),
-                body: body.map(Child::text),
-                xml: String::from_utf8_lossy(&row.stanza).into_owned(),
-            })
-        };
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Deletes all offline messages of an account and returns their number. Sessions that already received a message
-    /// keep it.
-    ///
-    /// # Errors
-    /// If there is no such account, or the database fails.
-    #[crate::boxed]
-    pub async fn delete_waiting(&self, actor: &Actor, address: &str) -> Result<u64, OpsError> {
-        let change = |found: Found| async move {
-            let (log, id) = (self.storage.log(), found.account.id);
-            // Messages that arrive from now on stay.
-            let last = log.next_id();
-            let (mut deleted, mut after) = (0, None);
-            loop {
-                let rows = log.undelivered_page(id.into(), after, DELETED_AT_A_TIME).await?.rows;
-                let ids: Vec<LogId> = rows.iter().map(|row| row.id).filter(|id| *id < last).collect();
-                let Some(end) = ids.last() else { break };
-                after = Some(*end);
-                deleted += ids.len() as u64;
-                log.acknowledge(id, ids);
-                log.flush().await?;
-            }
-            Ok(deleted)
-        };
-        let action = AuditAction::new("account.offline.delete", address);
-        self.change(actor, action, change).await
     }
 }
 
-impl WaitingInfo {
+/// Show a message with its content. Only owners may do this, and it is recorded in the audit log.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ReadOfflineMessage {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// ID of the message.
+    pub message: String,
+}
+
+/// An offline message with its content.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ReadMessage {
+    /// The message.
+    pub message: WaitingMessage,
+    /// Its text. None: it has no text, or is encrypted.
+    pub body: Option<String>,
+    /// The complete stanza.
+    pub xml: String,
+}
+
+impl Operation for ReadOfflineMessage {
+    const NAME: &str = "account.offline.read";
+    const ROUTE: Route = Route::post("/accounts/{jid}/offline/{message}/read");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ReadMessage;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.jid).after(format!("message {}", self.message)))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<ReadMessage, OpsError> {
+        let id = parse_id(&self.message, "message")?;
+        let (owner, before) = (
+            cx.account(&self.jid).await?.account.id.into(),
+            id.checked_sub(1).map(LogId::from_raw),
+        );
+        let mut next = cx.storage.log().undelivered(owner, before, 1).await?;
+        let stored = next
+            .pop()
+            .filter(|stored| stored.id.raw() == id)
+            .ok_or(OpsError::NoMessage)?;
+        let stanza = Stanza::parse(&stored.stanza).ok();
+        let body = stanza.as_ref().and_then(|stanza| stanza.find("body", ns::CLIENT));
+        Ok(ReadMessage {
+            message: WaitingMessage::of(&stored),
+            body: body.map(Child::text),
+            xml: String::from_utf8_lossy(&stored.stanza).into_owned(),
+        })
+    }
+}
+
+/// Delete all offline messages of an account. Sessions that have already received some keep them.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct DeleteOfflineMessages {
+    /// Bare JID of the account.
+    pub jid: String,
+}
+
+/// Result of deleting messages.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Deleted {
+    /// Number of messages deleted.
+    pub deleted_messages: u64,
+}
+
+impl Operation for DeleteOfflineMessages {
+    const NAME: &str = "account.offline.delete";
+    const ROUTE: Route = Route::delete("/accounts/{jid}/offline");
+    const NEEDS: Needs = Needs::Change;
+    type Output = Deleted;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Deleted, OpsError> {
+        let (log, id) = (cx.storage.log(), cx.account_to_change(&self.jid).await?.account.id);
+        // Messages that arrive from now on stay.
+        let last = log.next_id();
+        let (mut deleted_messages, mut after) = (0, None);
+        loop {
+            let stored = log.undelivered_page(id.into(), after, DELETED_AT_A_TIME).await?.rows;
+            let ids: Vec<LogId> = stored
+                .iter()
+                .map(|message| message.id)
+                .filter(|id| *id < last)
+                .collect();
+            let Some(end) = ids.last() else { break };
+            after = Some(*end);
+            deleted_messages += ids.len() as u64;
+            log.acknowledge(id, ids);
+            log.flush().await?;
+        }
+        Ok(Deleted { deleted_messages })
+    }
+}
+
+impl WaitingMessage {
     fn of(row: &storage::LogRow) -> Self {
         Self {
-            id: row.id.raw(),
+            id: row.id.raw().to_string(),
             from: row.peer.clone(),
-            at: row.id.timestamp(),
+            at: time(row.id.timestamp()),
             bytes: row.stanza.len() as u64,
-            expires_at: row.expires_at,
+            expires_at: row.expires_at.map(time),
         }
     }
 }

@@ -2,161 +2,347 @@
 
 use std::net::IpAddr;
 
-use storage::{AccountId, AccountSource, Lock, Registration, RegistrationFilter};
-use text::text;
+use storage::{AccountId, AccountSource, Lock, RegistrationFilter};
 use transport::Network;
 
-use super::{Accounts, Found, account_address};
-use crate::{Actor, OpsError, PAGE_MAX, Role, audit::AuditAction, cut_page};
+use super::{account_change, change::delete};
+use crate::{
+    Services,
+    lookup::{FoundAccount, account_address},
+    operation::prelude::*,
+};
 
 /// Days after which an account that nobody has approved is deleted.
 pub const APPROVAL_DAYS: u32 = 14;
 
-const DAY_MICROS: i64 = 86_400_000_000;
-
 /// The origin of an account.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OriginInfo {
-    /// The way in which it was created.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AccountOrigin {
+    /// `administrator`, `import`, `directory`, `invitation` (of an administrator), `user-invitation` or
+    /// `open-registration`.
+    #[schema(value_type = String)]
+    #[schema(example = "open-registration")]
     pub source: AccountSource,
-    /// Person or program that made its invitation.
+    /// Person or program that made its invitation. None: it had none.
     pub invited_by: Option<String>,
-    /// IP address from which it was registered, as long as that is kept.
+    /// IP address from which it was registered. None: it was not, or `registration.address_days` are over.
+    #[schema(value_type = Option<String>)]
     pub address: Option<IpAddr>,
-    /// End of its lower limits, in microseconds since 1970. `None` if it is not young.
-    pub young_until: Option<i64>,
+    /// End of its lower limits. None: it is not young.
+    pub young_until: Option<Timestamp>,
+}
+
+/// List the accounts that people have registered, the newest first, as long as their IP addresses are kept.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListRegistrations {
+    /// Only accounts of this host.
+    #[arg(long)]
+    pub host: Option<String>,
+    /// Only those from this IP address or network, such as 192.0.2.0/24.
+    #[arg(long = "from", value_name = "NETWORK")]
+    pub network: Option<String>,
+    /// Only accounts that wait for approval.
+    #[serde(default)]
+    #[arg(long)]
+    pub waiting: bool,
+    /// The page of the list.
+    #[serde(flatten)]
+    #[arg(skip)]
+    pub page: Page,
+}
+
+/// A page of registrations, the newest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RegistrationPage {
+    /// The registrations.
+    pub registrations: Vec<Registration>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
 }
 
 /// An account that its user has registered.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RegistrationInfo {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Registration {
     /// Bare JID.
+    #[schema(example = "alice@example.org")]
     pub jid: String,
-    /// Time of the registration, in microseconds since 1970.
-    pub registered_at: i64,
-    /// Whether it waits for approval.
+    /// Time of the registration.
+    pub registered_at: Timestamp,
+    /// Whether the account waits for approval.
     pub is_waiting: bool,
     /// Its origin.
-    pub origin: OriginInfo,
+    pub origin: AccountOrigin,
 }
 
-/// Page of a list of registrations.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct RegistrationPage<'a> {
-    /// Host. Empty: all that the actor may see.
-    pub host: &'a str,
-    /// IP address or network (CIDR) from which they came. Empty: all.
-    pub network: &'a str,
-    /// Only accounts that wait for approval.
-    pub is_waiting: bool,
-    /// Cursor that [`Accounts::registrations`] returned. `None`: first page.
-    pub before: Option<i64>,
-    /// Page size, below [`PAGE_MAX`].
-    pub limit: u32,
-}
+impl Operation for ListRegistrations {
+    const NAME: &str = "registration.list";
+    const ROUTE: Route = Route::get("/registrations");
+    const NEEDS: Needs = Needs::Login;
+    type Output = RegistrationPage;
 
-impl Accounts {
-    /// The origin of an account. `None` if an earlier version has created it.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn origin(&self, actor: &Actor, address: &str) -> Result<Option<OriginInfo>, OpsError> {
-        let (id, accounts) = (self.found(actor, address).await?.account.id, self.storage.accounts());
-        let address = accounts.registration(id).await?.map(|it| it.address);
-        let origin = accounts.origin(id).await?;
-        Ok(origin.map(|origin| self.origin_info(origin, address)))
-    }
-
-    /// Lists the registrations whose IP addresses are still kept, the newest first. Also returns the cursor for the next
-    /// page, if there is one.
-    ///
-    /// # Errors
-    /// If there is no such host, the network is not valid, or the actor lacks permission.
-    pub async fn registrations(
-        &self,
-        actor: &Actor,
-        page: RegistrationPage<'_>,
-    ) -> Result<(Vec<RegistrationInfo>, Option<i64>), OpsError> {
-        let host = match (page.host, actor.role()) {
-            ("", Role::Host(own)) => Some(self.host(actor, own).await?),
-            ("", _) => actor.require_server().map(|()| None)?,
-            (host, _) => Some(self.host(actor, host).await?),
-        };
-        let addresses = match page.network.trim() {
+    async fn run(self, cx: Call<'_>) -> Result<RegistrationPage, OpsError> {
+        let size = self.page.size()?;
+        let host = cx
+            .only_host(self.host.as_deref().filter(|host| !host.is_empty()))
+            .await?;
+        let addresses = match self.network.unwrap_or_default().trim() {
             "" => None,
             text => Some(parse_network(text)?.addresses()),
         };
         let filter = RegistrationFilter {
             host,
             addresses,
-            is_waiting: page.is_waiting,
-            before: page.before.map(AccountId::new),
+            is_waiting: self.waiting,
+            before: self.page.number()?.map(AccountId::new),
         };
-        let limit = page.limit.clamp(1, PAGE_MAX - 1);
-        let mut rows = self.storage.accounts().registrations(&filter, limit + 1).await?;
-        let next = cut_page(&mut rows, limit).map(|row| row.account.get());
-        Ok((rows.into_iter().map(|row| self.registration_info(row)).collect(), next))
+        let mut stored = cx.storage.accounts().registrations(&filter, size + 1).await?;
+        Ok(RegistrationPage {
+            next: cut_page(&mut stored, size).map(|last| last.account.get().to_string()),
+            registrations: stored.into_iter().map(|it| Registration::of(it, cx.now())).collect(),
+        })
+    }
+}
+
+impl Command for ListRegistrations {
+    fn print(&self, page: &RegistrationPage) -> Printout {
+        Printout::table(
+            &page.registrations,
+            ["ACCOUNT", "REGISTERED", "WAITS", "ORIGIN"],
+            |it| {
+                [
+                    it.jid.clone(),
+                    time_text(it.registered_at),
+                    yes_or_no(it.is_waiting),
+                    it.origin.line(),
+                ]
+            },
+        )
+    }
+}
+
+/// Let an account that waits for approval log in.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ApproveAccount {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+impl Operation for ApproveAccount {
+    const NAME: &str = "account.approve";
+    const ROUTE: Route = Route::post("/registrations/{jid}/approve");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid))
     }
 
-    /// Approves an account that waits. Its days as a young account begin now.
-    ///
-    /// # Errors
-    /// If there is no such account, it does not wait, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn approve(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
-        let change = |found: Found| async move {
-            let is_approved = self.end_waiting(found.account.id).await?;
-            is_approved.then_some(()).ok_or_else(|| not_waiting(&found))
-        };
-        let action = AuditAction::new("account.approve", address);
-        self.change(actor, action, change).await
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        let is_approved = end_waiting(cx, found.account.id).await?;
+        is_approved.then_some(()).ok_or_else(|| not_waiting(&found))
+    }
+}
+
+impl Command for ApproveAccount {
+    const COMMAND: &str = "registration.approve";
+
+    fn print(&self, (): &()) -> Printout {
+        format!("{} approved", self.jid).into()
+    }
+}
+
+/// Lets an account log in, and begins its young days. Returns `false` if it does not wait for approval.
+pub(super) async fn end_waiting(cx: Call<'_>, account: AccountId) -> Result<bool, OpsError> {
+    let now = cx.storage.now_micros();
+    let young_until = cx.authenticator.settings().registration.young_until(now);
+    Ok(cx.storage.accounts().approve(account, young_until).await?)
+}
+
+/// Delete an account that waits for approval.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RejectAccount {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+impl Operation for RejectAccount {
+    const NAME: &str = "account.reject";
+    const ROUTE: Route = Route::delete("/registrations/{jid}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid))
     }
 
-    /// Lets an account log in, and begins its young days. Returns `false` if it does not wait for approval.
-    pub(super) async fn end_waiting(&self, account: AccountId) -> Result<bool, OpsError> {
-        let now = self.storage.now_micros();
-        let young_until = self.authenticator.settings().registration.young_until(now);
-        Ok(self.storage.accounts().approve(account, young_until).await?)
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        if !found.account.lock.as_ref().is_some_and(Lock::is_until_approval) || found.account.last_login.is_some() {
+            return Err(not_waiting(&found));
+        }
+        delete(cx, found).await.map(drop)
+    }
+}
+
+impl Command for RejectAccount {
+    const COMMAND: &str = "registration.reject";
+
+    fn print(&self, (): &()) -> Printout {
+        format!("{} rejected", self.jid).into()
+    }
+}
+
+/// End the lower limits of a young account.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct LiftLimits {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+impl Operation for LiftLimits {
+    const NAME: &str = "account.lift-limits";
+    const ROUTE: Route = Route::delete("/registrations/{jid}/limits");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid))
     }
 
-    /// Deletes an account that waits for approval. Its name is free again.
-    ///
-    /// # Errors
-    /// Same as [`Accounts::approve`].
-    #[crate::boxed]
-    pub async fn reject(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
-        let change = |found: Found| async move {
-            if !found.account.lock.as_ref().is_some_and(Lock::is_until_approval) || found.account.last_login.is_some() {
-                return Err(not_waiting(&found));
-            }
-            self.remove(found).await.map(|_| ())
-        };
-        let action = AuditAction::new("account.reject", address);
-        self.change(actor, action, change).await
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let id = cx.account_to_change(&self.jid).await?.account.id;
+        Ok(cx.storage.accounts().end_young_limits(id).await?)
+    }
+}
+
+impl Command for LiftLimits {
+    const COMMAND: &str = "registration.lift-limits";
+
+    fn print(&self, (): &()) -> Printout {
+        format!("{} has the usual limits", self.jid).into()
+    }
+}
+
+/// List the deleted accounts of a host whose names nobody can register.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListDeletedAccounts {
+    /// Domain of the host.
+    pub host: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    #[arg(skip)]
+    pub page: Page,
+}
+
+/// A page of deleted accounts whose names are reserved, by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeletedAccountPage {
+    /// The accounts.
+    pub accounts: Vec<DeletedAccount>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+/// A deleted account. Nobody can register its name, for `registration.reserved_days`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DeletedAccount {
+    /// Bare JID.
+    pub jid: String,
+    /// Time of the deletion.
+    pub deleted_at: Timestamp,
+}
+
+impl Operation for ListDeletedAccounts {
+    const NAME: &str = "account.deleted";
+    const ROUTE: Route = Route::get("/deleted-accounts");
+    const NEEDS: Needs = Needs::Login;
+    type Output = DeletedAccountPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<DeletedAccountPage, OpsError> {
+        let (size, host) = (self.page.size()?, cx.host(&self.host).await?);
+        let since = cx
+            .authenticator
+            .settings()
+            .registration
+            .reserved_since(cx.storage.now_micros());
+        let mut names = cx
+            .storage
+            .accounts()
+            .deleted(host, since, &self.page.after, size + 1)
+            .await?;
+        let next = cut_page(&mut names, size).map(|(name, _)| name.clone());
+        let accounts = names.into_iter().map(|(name, at)| DeletedAccount {
+            jid: format!("{name}@{}", self.host),
+            deleted_at: time(at),
+        });
+        Ok(DeletedAccountPage {
+            accounts: accounts.collect(),
+            next,
+        })
+    }
+}
+
+impl Command for ListDeletedAccounts {
+    fn print(&self, page: &DeletedAccountPage) -> Printout {
+        Printout::table(&page.accounts, ["ACCOUNT", "DELETED"], |account| {
+            [account.jid.clone(), time_text(account.deleted_at)]
+        })
+    }
+}
+
+/// Let everybody register the name of a deleted account again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ReleaseAccountName {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+impl Operation for ReleaseAccountName {
+    const NAME: &str = "account.release";
+    const ROUTE: Route = Route::delete("/deleted-accounts/{jid}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(
+            Entry::of(&self.jid).logged(
+                |actor, _, account| tracing::info!(%actor, %account, "the name of a deleted account was released"),
+            ),
+        )
     }
 
-    /// Ends the lower limits of a young account.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn lift_limits(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
-        let change =
-            |found: Found| async move { Ok(self.storage.accounts().end_young_limits(found.account.id).await?) };
-        let action = AuditAction::new("account.lift-limits", address);
-        self.change(actor, action, change).await
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let (jid, local) = account_address(&self.jid)?;
+        let is_released = cx
+            .storage
+            .accounts()
+            .release_name(cx.host(jid.domain()).await?, &local)
+            .await?;
+        is_released.then_some(()).ok_or(OpsError::NoAccount(jid))
     }
+}
 
+impl Command for ReleaseAccountName {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} released", self.jid).into()
+    }
+}
+
+impl Services {
     /// Returns the accounts that have begun to wait for approval. They are new only once, on whatever server this is
     /// called.
     ///
     /// # Errors
     /// If the database fails.
     #[crate::boxed]
-    pub async fn take_newly_waiting(&self) -> Result<Vec<RegistrationInfo>, OpsError> {
+    pub async fn take_newly_waiting(&self) -> Result<Vec<Registration>, OpsError> {
         let rows = self.storage.accounts().take_newly_waiting().await?;
-        Ok(rows.into_iter().map(|row| self.registration_info(row)).collect())
+        Ok(rows.into_iter().map(|row| Registration::of(row, self.now())).collect())
     }
 
     /// Rejects the accounts that have waited for [`APPROVAL_DAYS`]. Forgets the IP addresses of registrations, the names of
@@ -167,14 +353,13 @@ impl Accounts {
     /// If the database fails.
     #[crate::boxed]
     pub async fn expire_registrations(&self, actor: &Actor) -> Result<(), OpsError> {
-        let (accounts, now) = (self.storage.accounts(), self.storage.now_micros());
-        let days_ago = |days| now - i64::from(days) * DAY_MICROS;
+        let (accounts, days_ago) = (self.storage.accounts(), |days| self.storage.days_ago(days));
         let rules = self.authenticator.settings().registration.clone();
         accounts.forget_registrations(days_ago(rules.address_days)).await?;
         accounts.forget_deleted(days_ago(rules.reserved_days)).await?;
         accounts.forget_young_uses().await?;
         for waiting in accounts.waiting_since(days_ago(APPROVAL_DAYS)).await? {
-            match self.reject(actor, &waiting.jid).await {
+            match self.call(actor, RejectAccount { jid: waiting.jid }).await {
                 Err(error) if error.is_unavailable() => return Err(error),
                 // An administrator has decided in the meantime.
                 Ok(()) | Err(_) => {}
@@ -182,65 +367,46 @@ impl Accounts {
         }
         Ok(())
     }
+}
 
-    /// Lists a page of the deleted accounts of a host whose names are reserved, each with the time of its deletion in
-    /// microseconds since 1970. `after` is the last name of the previous page. Also returns the start of the next page.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn deleted(
-        &self,
-        actor: &Actor,
-        domain: &str,
-        after: &str,
-        limit: u32,
-    ) -> Result<(Vec<(String, i64)>, Option<String>), OpsError> {
-        let (host, limit) = (self.host(actor, domain).await?, limit.clamp(1, PAGE_MAX));
-        let now = self.storage.now_micros();
-        let since = self.authenticator.settings().registration.reserved_since(now);
-        let mut names = self.storage.accounts().deleted(host, since, after, limit + 1).await?;
-        let next = cut_page(&mut names, limit).map(|(name, _)| name.clone());
-        let accounts = names.into_iter().map(|(name, at)| (format!("{name}@{domain}"), at));
-        Ok((accounts.collect(), next))
-    }
-
-    /// Lets everybody register the name of a deleted account again.
-    ///
-    /// # Errors
-    /// If the name is not reserved, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn release(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
-        let work = async {
-            let (jid, local) = account_address(address)?;
-            actor.require_change(jid.domain())?;
-            let host = self.host(actor, jid.domain()).await?;
-            if !self.storage.accounts().release_name(host, &local).await? {
-                return Err(OpsError::NoAccount(jid));
-            }
-            tracing::info!(%actor, account = %jid, "the name of a deleted account was released");
-            Ok(())
-        };
-        let action = AuditAction::new("account.release", address);
-        self.audit.record(actor, action, work).await
-    }
-
-    fn registration_info(&self, row: Registration) -> RegistrationInfo {
-        RegistrationInfo {
-            jid: row.jid,
-            registered_at: row.registered_at,
-            is_waiting: row.is_waiting,
-            origin: self.origin_info(row.origin, Some(row.address)),
+impl Registration {
+    fn of(stored: storage::Registration, now: Timestamp) -> Self {
+        Self {
+            jid: stored.jid,
+            registered_at: time(stored.registered_at),
+            is_waiting: stored.is_waiting,
+            origin: AccountOrigin::of(stored.origin, Some(stored.address), now),
         }
     }
+}
 
-    fn origin_info(&self, origin: storage::AccountOrigin, address: Option<IpAddr>) -> OriginInfo {
-        OriginInfo {
-            source: origin.source,
-            invited_by: origin.invited_by,
+impl AccountOrigin {
+    /// The origin of an account. `None` if an earlier version has created it.
+    pub(super) async fn find(cx: Call<'_>, account: AccountId) -> Result<Option<Self>, OpsError> {
+        let address = cx.storage.accounts().registration(account).await?.map(|it| it.address);
+        let origin = cx.storage.accounts().origin(account).await?;
+        Ok(origin.map(|origin| Self::of(origin, address, cx.now())))
+    }
+
+    fn of(stored: storage::AccountOrigin, address: Option<IpAddr>, now: Timestamp) -> Self {
+        Self {
+            source: stored.source,
+            invited_by: stored.invited_by,
             address,
-            young_until: origin.young_until.filter(|until| *until > self.storage.now_micros()),
+            young_until: stored.young_until.map(time).filter(|until| *until > now),
         }
+    }
+
+    /// The origin in one line.
+    pub(super) fn line(&self) -> String {
+        let parts = [
+            Some(self.source.word().to_owned()),
+            self.invited_by.as_ref().map(|by| format!("by {by}")),
+            self.address.map(|address| format!("from {address}")),
+            self.young_until
+                .map(|until| format!("young until {}", time_text(until))),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -254,6 +420,6 @@ fn parse_network(text: &str) -> Result<Network, OpsError> {
     }
 }
 
-fn not_waiting(found: &Found) -> OpsError {
+fn not_waiting(found: &FoundAccount) -> OpsError {
     OpsError::Refused(text!("{account} does not wait for approval", account = &found.jid))
 }

@@ -1,59 +1,169 @@
-//! Export and import of accounts as [`AccountRecord`]s.
+//! Export and import of accounts, as [`AccountRecord`]s or as a document of XEP-0227.
 
 use std::collections::HashMap;
 
 use protocol::Jid;
 use storage::{HostId, NewAccount};
-use text::{Text, Translatable, counted};
 
 use super::{
-    Accounts, Page, account_address,
-    creation::{ACCOUNTS_AT_ONCE, Candidate},
+    ListAccounts,
+    creation::{ACCOUNTS_AT_ONCE, Candidate, Creator, lookalike_note},
 };
-use crate::{AccountRecord, Actor, Lock, OpsError, audit::AuditAction};
-
-/// Result of an import.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Imported {
-    /// Number of accounts created.
-    pub created: u64,
-    /// Number of accounts that already existed; they did not change.
-    pub existing: u64,
-    /// Addresses of the first of them, at most [`EXISTING_NAMED_MAX`].
-    pub existing_named: Vec<String>,
-    /// Addresses of created accounts without a password. Nobody can log in to them until they get one.
-    pub without_password: Vec<String>,
-    /// Number of created accounts whose only keys are for SCRAM-SHA-1. Clients that choose SCRAM-SHA-256 cannot log in
-    /// to them.
-    pub sha_1_only: u64,
-    /// Records that were refused.
-    pub refused: Vec<Refused>,
-    /// Data that was left out of created accounts.
-    pub left_out: Vec<Omission>,
-}
-
-/// Data that was left out of a created account.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Omission {
-    /// Address of the account.
-    pub jid: String,
-    /// The data, and the reason if there is a special one.
-    pub what: Text,
-}
-
-/// A record that was refused.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refused {
-    /// Address in the record.
-    pub jid: String,
-    /// Reason.
-    pub reason: Text,
-}
+use crate::{
+    accounts::{AccountRecord, Lock},
+    lookup::{account_address, prepared_or_same},
+    operation::prelude::*,
+};
 
 /// Maximum number of existing accounts that the result of an import names.
 pub const EXISTING_NAMED_MAX: usize = 20;
 
-impl Imported {
+/// Export the accounts of one host with their SCRAM keys.
+///
+/// Only for the command line on the server: with the keys, anybody can imitate this server towards its users.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ExportAccounts {
+    /// The host. Default: the first one.
+    pub host: Option<String>,
+    /// Only names with this prefix.
+    #[serde(default)]
+    pub prefix: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of exported accounts, by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RecordPage {
+    /// Accounts with their SCRAM keys, in the format of `hearth account export`.
+    #[schema(value_type = Vec<Object>)]
+    pub records: Vec<AccountRecord>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+impl Operation for ExportAccounts {
+    const NAME: &str = "account.export";
+    const ROUTE: Route = Route::get("/export").local();
+    const NEEDS: Needs = Needs::Owner;
+    type Output = RecordPage;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let host = self.host.as_deref().unwrap_or("the first host");
+        Some(Entry::of(format!("accounts of {host}, after {:?}", self.page.after)))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<RecordPage, OpsError> {
+        let domain = prepared_or_same(&cx.domain_or_first(self.host).await?);
+        let list = ListAccounts {
+            prefix: self.prefix,
+            page: self.page,
+            ..ListAccounts::default()
+        };
+        let (size, host) = (list.page.size()?, cx.host(&domain).await?);
+        let accounts = cx.storage.accounts().list(host, &list.filter()?, size).await?;
+        let mut records = Vec::with_capacity(accounts.len());
+        for account in &accounts {
+            // The account may have been deleted since the page was read.
+            if let Some(credentials) = cx.storage.accounts().credentials(account.id).await? {
+                records.push(AccountRecord::of(
+                    format!("{}@{domain}", account.localpart),
+                    account,
+                    &credentials,
+                ));
+            }
+        }
+        let next = accounts.last().map(|account| account.localpart.clone());
+        Ok(RecordPage { records, next })
+    }
+}
+
+/// Create accounts with their passwords or SCRAM keys, and their data. Existing accounts do not change.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ImportAccounts {
+    /// Accounts with their SCRAM keys, in the format of `hearth account export`; or with a `password`.
+    #[serde(default)]
+    #[schema(value_type = Vec<Object>)]
+    pub records: Vec<AccountRecord>,
+    /// Instead of `records`: an XEP-0227 document.
+    pub document: Option<String>,
+    /// Create accounts even if their names look like those of other accounts of the host.
+    #[serde(default)]
+    pub allow_lookalikes: bool,
+    /// Create the accounts of `document` without their private and published data and their messages, and locked. The
+    /// same request without this completes them. The command line sends large archives in between.
+    #[serde(default)]
+    pub archives_follow: bool,
+}
+
+/// Result of an import.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportResult {
+    /// Number of accounts created.
+    pub created: u64,
+    /// Number of accounts that already existed. They did not change.
+    pub existing: u64,
+    /// Addresses of the first of them, at most 20.
+    pub existing_named: Vec<String>,
+    /// Addresses of created accounts without a password. Nobody can log in to them until they get one.
+    pub without_password: Vec<String>,
+    /// Number of created accounts whose only keys are for SCRAM-SHA-1. Many clients cannot log in to them until their
+    /// host is in the property `sasl.scram_sha_1_hosts`.
+    pub sha_1_only: u64,
+    /// Accounts that were not created.
+    pub refused: Vec<RefusedAccount>,
+    /// Data that was left out of created accounts.
+    pub left_out: Vec<OmittedData>,
+}
+
+/// Data that was left out of a created account.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OmittedData {
+    /// Address of the account.
+    pub jid: String,
+    /// The data, and the reason if there is a special one.
+    #[schema(value_type = String)]
+    pub what: Text,
+}
+
+/// An account that was not created.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RefusedAccount {
+    /// The address.
+    pub jid: String,
+    /// Reason why it was not created.
+    #[schema(value_type = String)]
+    pub reason: Text,
+}
+
+impl Operation for ImportAccounts {
+    const NAME: &str = "account.import";
+    const ROUTE: Route = Route::post("/import").body("NewRecords");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ImportResult;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let entry = match &self.document {
+            Some(xml) => Entry::of(format!("a document of {} bytes", xml.len())).named("account.import.portable"),
+            None => Entry::of(counted(self.records.len(), "record", "records")),
+        };
+        Some(entry.after(lookalike_note(self.allow_lookalikes)))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<ImportResult, OpsError> {
+        let mut creator = Creator::new(cx, self.allow_lookalikes);
+        creator.expects_archives = self.archives_follow;
+        let imported = match &self.document {
+            Some(xml) => creator.import_document(xml).await?,
+            None => creator.import_records(&self.records).await?,
+        };
+        tracing::info!(actor = %cx.actor, created = imported.created, "accounts were imported");
+        Ok(imported)
+    }
+}
+
+impl ImportResult {
     /// Counts an account that already existed, and names it if it is one of the first.
     pub(super) fn add_existing(&mut self, jid: &str) {
         self.existing += 1;
@@ -63,71 +173,21 @@ impl Imported {
     }
 }
 
-impl Accounts {
-    /// Exports a page of accounts with their SCRAM keys, by name. The keys allow an attacker to imitate this server
-    /// towards the users: protect them like passwords.
-    ///
-    /// # Errors
-    /// If there is no such host.
-    #[crate::boxed]
-    pub async fn export(&self, actor: &Actor, page: &Page) -> Result<Vec<AccountRecord>, OpsError> {
-        let target = format!(
-            "accounts of {}, after {:?}",
-            page.host.as_deref().unwrap_or("the first host"),
-            page.after
-        );
-        let work = async {
-            actor.require_owner()?;
-            let (domain, rows) = self.page(actor, page).await?;
-            let mut records = Vec::with_capacity(rows.len());
-            for row in rows {
-                // The account may have been deleted since the page was read.
-                if let Some(credentials) = self.storage.accounts().credentials(row.id).await? {
-                    records.push(AccountRecord::of(
-                        format!("{}@{domain}", row.localpart),
-                        &row,
-                        &credentials,
-                    ));
-                }
-            }
-            Ok(records)
-        };
-        self.audit
-            .record(actor, AuditAction::new("account.export", &target), work)
-            .await
-    }
-
-    /// Creates accounts from records. Passwords are replaced by keys one after another: for many accounts, do that
-    /// before, with [`AccountRecord::derive`].
-    ///
-    /// # Errors
-    /// If the database fails. Problems with single records are part of the result.
-    #[crate::boxed]
-    pub async fn import(&self, actor: &Actor, records: &[AccountRecord]) -> Result<Imported, OpsError> {
-        let target = counted(records.len(), "record", "records");
-        let work = self.import_all(actor, records);
-        let action = AuditAction {
-            after: self.lookalike_note(),
-            ..AuditAction::new("account.import", &target)
-        };
-        self.audit.record(actor, action, work).await
-    }
-
-    async fn import_all(&self, actor: &Actor, records: &[AccountRecord]) -> Result<Imported, OpsError> {
-        actor.require_owner()?;
+impl Creator<'_> {
+    /// Passwords are replaced by keys one after another. For many accounts, the caller does that before.
+    async fn import_records(&self, records: &[AccountRecord]) -> Result<ImportResult, OpsError> {
         let mut hosts = HashMap::new();
-        let mut imported = Imported::default();
+        let mut imported = ImportResult::default();
         for records in records.chunks(ACCOUNTS_AT_ONCE) {
             let mut candidates = Vec::with_capacity(records.len());
             for record in records {
-                match self.check_record(actor, record, &mut hosts).await {
+                match self.check_record(record, &mut hosts).await {
                     Err(error) if error.is_unavailable() => return Err(error),
                     candidate => candidates.push(candidate),
                 }
             }
             self.create_candidates(records, candidates, &mut imported).await?;
         }
-        tracing::info!(%actor, created = imported.created, "accounts were imported");
         Ok(imported)
     }
 
@@ -136,7 +196,7 @@ impl Accounts {
         &self,
         records: &[AccountRecord],
         candidates: Vec<Result<Candidate, OpsError>>,
-        imported: &mut Imported,
+        imported: &mut ImportResult,
     ) -> Result<(), OpsError> {
         let new: Vec<(&Jid, NewAccount<'_>)> = candidates
             .iter()
@@ -151,13 +211,13 @@ impl Accounts {
             });
             match created {
                 Ok(Some(jid)) => {
-                    self.live.forget(&jid);
+                    self.cx.sessions.forget(&jid);
                     imported.created += 1;
                     imported.sha_1_only += u64::from(record.sha1.is_some() && record.sha256.is_none());
                 }
                 Ok(None) => imported.add_existing(&record.jid),
                 Err(OpsError::Storage(error)) => return Err(OpsError::Storage(error)),
-                Err(error) => imported.refused.push(Refused {
+                Err(error) => imported.refused.push(RefusedAccount {
                     jid: record.jid.clone(),
                     reason: error.text(),
                 }),
@@ -169,7 +229,6 @@ impl Accounts {
     /// Checks a record and derives its keys.
     async fn check_record(
         &self,
-        actor: &Actor,
         record: &AccountRecord,
         hosts: &mut HashMap<String, HostId>,
     ) -> Result<Candidate, OpsError> {
@@ -177,13 +236,13 @@ impl Accounts {
         let host = match hosts.get(jid.domain()) {
             Some(host) => *host,
             None => {
-                let host = self.host(actor, jid.domain()).await?;
+                let host = self.cx.host(jid.domain()).await?;
                 hosts.insert(jid.domain().to_owned(), host);
                 host
             }
         };
         let credentials = match record.password()? {
-            Some(password) => self.authenticator.make_credentials(password.reveal()).await?,
+            Some(password) => self.cx.authenticator.make_credentials(password.reveal()).await?,
             None => record.credentials()?,
         };
         Ok(Candidate {

@@ -2,12 +2,51 @@
 
 use protocol::{Element, ns, stream::tree};
 
-use super::{Accounts, Found};
-use crate::{Actor, OpsError, audit::AuditAction};
+use super::account_change;
+use crate::operation::prelude::*;
 
-/// Fields of a vCard that an operator can change. Empty: not set.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct VcardEdit {
+/// Element of each field, and its child element if the value is in one.
+const FIELDS: [(&str, &str); 9] = [
+    ("FN", ""),
+    ("NICKNAME", ""),
+    ("EMAIL", "USERID"),
+    ("TEL", "NUMBER"),
+    ("ORG", "ORGNAME"),
+    ("TITLE", ""),
+    ("URL", ""),
+    ("BDAY", ""),
+    ("DESC", ""),
+];
+
+/// Show an account's vCard.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShowVcard {
+    /// Bare JID of the account.
+    pub jid: String,
+}
+
+/// A vCard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Vcard {
+    /// The fields that can be changed.
+    pub fields: VcardFields,
+    /// Whether the account has a vCard.
+    pub exists: bool,
+    /// Media type of the photo. None: no photo.
+    pub photo_type: Option<String>,
+    /// Names of further elements, which changes do not touch.
+    pub others: Vec<String>,
+    /// Total size.
+    pub bytes: u64,
+    /// Size of the photo in base64.
+    #[serde(skip)]
+    pub photo_bytes: u64,
+}
+
+/// The fields that can be changed here. Empty: not set.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct VcardFields {
     /// `FN`.
     pub full_name: String,
     /// `NICKNAME`.
@@ -28,68 +67,52 @@ pub struct VcardEdit {
     pub description: String,
 }
 
-/// vCard of an account.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct VcardInfo {
-    /// Fields that can be changed.
-    pub card: VcardEdit,
-    /// Whether the account has a vCard.
-    pub is_there: bool,
-    /// Media type and encoded size of the photo; none: no photo.
-    pub photo: Option<(String, u64)>,
-    /// Names of all other elements. They are never changed.
-    pub others: Vec<String>,
-    /// Size of the vCard in bytes.
-    pub bytes: u64,
-}
+impl Operation for ShowVcard {
+    const NAME: &str = "account.vcard.show";
+    const ROUTE: Route = Route::get("/accounts/{jid}/vcard");
+    const NEEDS: Needs = Needs::Login;
+    type Output = Vcard;
 
-/// Element of each field, and its child element if the value is in one.
-const FIELDS: [(&str, &str); 9] = [
-    ("FN", ""),
-    ("NICKNAME", ""),
-    ("EMAIL", "USERID"),
-    ("TEL", "NUMBER"),
-    ("ORG", "ORGNAME"),
-    ("TITLE", ""),
-    ("URL", ""),
-    ("BDAY", ""),
-    ("DESC", ""),
-];
-
-impl Accounts {
-    /// Returns the vCard of an account.
-    ///
-    /// # Errors
-    /// If there is no such account, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn card(&self, actor: &Actor, address: &str) -> Result<VcardInfo, OpsError> {
-        let found = self.found(actor, address).await?;
-        let xml = self.storage.vcards().get(found.account.id).await?;
+    async fn run(self, cx: Call<'_>) -> Result<Vcard, OpsError> {
+        let xml = cx.storage.vcards().get(cx.account(&self.jid).await?.account.id).await?;
         let stored = xml.as_deref().and_then(|xml| tree::parse(xml, "").ok());
-        let mut info = stored.as_ref().map(VcardInfo::of).unwrap_or_default();
-        info.bytes = xml.map_or(0, |xml| xml.len() as u64);
-        Ok(info)
-    }
-
-    /// Changes the fields of a vCard. All other elements stay the same.
-    ///
-    /// # Errors
-    /// If there is no such account, no server runs, or the vCard would be too large.
-    #[crate::boxed]
-    pub async fn set_card(&self, actor: &Actor, address: &str, card: &VcardEdit) -> Result<(), OpsError> {
-        let change = |found: Found| async move {
-            let xml = self.storage.vcards().get(found.account.id).await?;
-            let stored = xml.as_deref().and_then(|xml| tree::parse(xml, "").ok());
-            let stored = stored.unwrap_or_else(|| Element::new("vCard", ns::VCARD));
-            let changed = card.put_into(&stored);
-            self.send(found, changed).await
-        };
-        let action = AuditAction::new("account.vcard.set", address);
-        self.change(actor, action, change).await
+        Ok(Vcard {
+            bytes: xml.map_or(0, |xml| xml.len() as u64),
+            ..stored.as_ref().map(Vcard::of).unwrap_or_default()
+        })
     }
 }
 
-impl VcardEdit {
+/// Change an account's vCard. Fields that are left out are emptied. Elements without a field here stay as they are.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetVcard {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// The new fields.
+    pub body: VcardFields,
+}
+
+impl Operation for SetVcard {
+    const NAME: &str = "account.vcard.set";
+    const ROUTE: Route = Route::put("/accounts/{jid}/vcard").body("VcardFields");
+    const NEEDS: Needs = Needs::Change;
+    type Output = Vcard;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(account_change(&self.jid))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Vcard, OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        let xml = cx.storage.vcards().get(found.account.id).await?;
+        let stored = xml.as_deref().and_then(|xml| tree::parse(xml, "").ok());
+        let stored = stored.unwrap_or_else(|| Element::new("vCard", ns::VCARD));
+        found.send(cx, self.body.put_into(&stored)).await?;
+        cx.call(ShowVcard { jid: self.jid }).await
+    }
+}
+
+impl VcardFields {
     fn values(&self) -> [&String; 9] {
         [
             &self.full_name,
@@ -157,7 +180,7 @@ impl VcardEdit {
     }
 }
 
-impl VcardInfo {
+impl Vcard {
     fn of(card: &Element) -> Self {
         let photo = card.find("PHOTO", ns::VCARD).map(|photo| {
             let part = |name: &str| photo.find(name, ns::VCARD).map(Element::own_text).unwrap_or_default();
@@ -172,9 +195,10 @@ impl VcardInfo {
         others.sort();
         others.dedup();
         Self {
-            card: VcardEdit::read(card),
-            is_there: true,
-            photo,
+            fields: VcardFields::read(card),
+            exists: true,
+            photo_bytes: photo.as_ref().map_or(0, |(_, bytes)| *bytes),
+            photo_type: photo.map(|(media_type, _)| media_type),
             others,
             bytes: 0,
         }
@@ -190,9 +214,9 @@ mod tests {
     const STORED: &str = "<vCard xmlns='vcard-temp'><FN>Juliet</FN><N><GIVEN>Juliet</GIVEN></N>\
                           <EMAIL><HOME/><USERID>j@x</USERID></EMAIL><EMAIL><USERID>k@x</USERID></EMAIL></vCard>";
 
-    fn changed(change: impl FnOnce(&mut VcardEdit)) -> String {
+    fn changed(change: impl FnOnce(&mut VcardFields)) -> String {
         let stored = tree::parse(STORED.as_bytes(), "").unwrap();
-        let mut card = VcardEdit::read(&stored);
+        let mut card = VcardFields::read(&stored);
         change(&mut card);
         card.put_into(&stored).to_xml().replace('"', "'")
     }

@@ -1,34 +1,50 @@
 //! Assessment of the certificate of a host.
 
+use std::fmt::Display;
+
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
 use text::{Text, text};
+use utoipa::ToSchema;
 
 use super::{CertificateSource, ChainTrust, Expiry, HostCertificate};
 
-/// Severity of a problem.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// Severity of a state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// No problem.
     Good,
     /// Needs attention soon.
     Warn,
-    /// Clients or other servers refuse the certificate.
+    /// Does not work.
     Bad,
 }
 
-const DAY_MICROS: i64 = 86_400_000_000;
+impl Severity {
+    /// A text about a certificate with this severity, as a command prints it.
+    pub(super) fn label(self, text: &impl Display) -> String {
+        match self {
+            Self::Good => text.to_string(),
+            Self::Warn => format!("warning: {text}"),
+            Self::Bad => format!("BAD: {text}"),
+        }
+    }
+}
 
 impl HostCertificate {
     /// Days until expiry at the time `now`; negative if expired, none if there is no certificate.
     #[must_use]
-    pub fn days_left(&self, now: i64) -> Option<i64> {
-        let ends = self.chain.iter().map(|certificate| certificate.not_after);
+    pub fn days_left(&self, now: Timestamp) -> Option<i64> {
         // A chain is valid only until its first certificate expires.
-        ends.min().map(|end| end.saturating_sub(now).div_euclid(DAY_MICROS))
+        let end = self.chain.iter().map(|certificate| certificate.not_after).min()?;
+        let day = SignedDuration::from_hours(24).as_nanos();
+        i64::try_from(end.duration_since(now).as_nanos().div_euclid(day)).ok()
     }
 
-    /// Urgency of the renewal at the time `now`, in microseconds since 1970.
+    /// Urgency of the renewal at the time `now`.
     #[must_use]
-    pub fn expiry_severity(&self, now: i64) -> Severity {
+    pub fn expiry_severity(&self, now: Timestamp) -> Severity {
         let is_ordered = self.source == CertificateSource::Acme;
         let ends = self
             .chain
@@ -37,9 +53,9 @@ impl HostCertificate {
         ends.map(|expiry| expiry.severity(now)).max().unwrap_or(Severity::Good)
     }
 
-    /// Describes the certificate at the time `now`, in microseconds since 1970; worst problem first.
+    /// Describes the certificate at the time `now`; worst problem first.
     #[must_use]
-    pub fn advice(&self, now: i64) -> Vec<(Severity, Text)> {
+    pub fn advice(&self, now: Timestamp) -> Vec<(Severity, Text)> {
         let mut advice = vec![self.validity(now)];
         if self.chain.is_empty() {
             return advice;
@@ -91,13 +107,13 @@ impl HostCertificate {
 
     /// Severity of the worst problem.
     #[must_use]
-    pub fn severity(&self, now: i64) -> Severity {
+    pub fn severity(&self, now: Timestamp) -> Severity {
         self.advice(now)
             .first()
             .map_or(Severity::Good, |(severity, _)| *severity)
     }
 
-    fn validity(&self, now: i64) -> (Severity, Text) {
+    fn validity(&self, now: Timestamp) -> (Severity, Text) {
         let Some(days) = self.days_left(now) else {
             let why = text!("no certificate for this host: clients refuse the one that they get instead");
             return (Severity::Bad, why);
@@ -123,14 +139,18 @@ impl HostCertificate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::CertificateFacts;
+    use crate::certificates::CertificateFacts;
 
-    const NOW: i64 = 20_000 * DAY_MICROS;
+    const NOW: Timestamp = Timestamp::constant(1_728_000_000, 0);
+
+    fn in_days(days: i64) -> Timestamp {
+        NOW + SignedDuration::from_hours(days * 24)
+    }
 
     fn check(days: i64, covers_host: bool, trust: ChainTrust, expected: (Severity, &str)) {
         let fact = CertificateFacts {
-            not_before: NOW - DAY_MICROS,
-            not_after: NOW + days * DAY_MICROS,
+            not_before: in_days(-1),
+            not_after: in_days(days),
             ..CertificateFacts::default()
         };
         let host = HostCertificate {
@@ -179,7 +199,7 @@ mod tests {
     fn services_without_a_certificate_are_named() {
         let mut host = HostCertificate {
             chain: vec![CertificateFacts {
-                not_after: NOW + 90 * DAY_MICROS,
+                not_after: in_days(90),
                 ..CertificateFacts::default()
             }],
             covers_host: true,

@@ -1,43 +1,41 @@
 //! Times from which the end of a certificate is a problem. Pages, checks, log and metrics all use them.
 
+use jiff::{SignedDuration, Timestamp};
+
 use super::Severity;
 
-const DAY_MICROS: i64 = 86_400_000_000;
 /// Time before the end at which warnings begin: enough to get a new certificate from any authority.
-const WARN_MICROS: i64 = 30 * DAY_MICROS;
+const WARN_BEFORE: SignedDuration = SignedDuration::from_hours(30 * 24);
 /// Time before the end at which the renewal is urgent.
-const URGENT_MICROS: i64 = 7 * DAY_MICROS;
+const URGENT_BEFORE: SignedDuration = SignedDuration::from_hours(7 * 24);
 
-/// Times before the end of a certificate, in microseconds since 1970.
+/// Times before the end of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Expiry {
     /// Start of the warnings.
-    pub warns_at: i64,
-    urgent_at: i64,
+    pub warns_at: Timestamp,
+    urgent_at: Timestamp,
 }
 
 impl Expiry {
     /// Times for a certificate with this validity. `is_ordered`: the server has got it by ACME. It renews such a
     /// certificate when a third of the lifetime is left, so only a later time is a problem.
     #[must_use]
-    pub fn of(not_before: i64, not_after: i64, is_ordered: bool) -> Self {
-        let lifetime = not_after.saturating_sub(not_before);
-        let before_end = |micros: i64, part: i64| {
-            not_after.saturating_sub(if is_ordered {
-                micros.min(lifetime / part)
-            } else {
-                micros
-            })
+    pub fn of(not_before: Timestamp, not_after: Timestamp, is_ordered: bool) -> Self {
+        let lifetime = not_after.duration_since(not_before);
+        let before_end = |usual: SignedDuration, part: i32| {
+            let before = if is_ordered { usual.min(lifetime / part) } else { usual };
+            not_after.checked_sub(before).unwrap_or(not_after)
         };
         Self {
-            warns_at: before_end(WARN_MICROS, 4),
-            urgent_at: before_end(URGENT_MICROS, 10),
+            warns_at: before_end(WARN_BEFORE, 4),
+            urgent_at: before_end(URGENT_BEFORE, 10),
         }
     }
 
-    /// Severity at the time `now`, in microseconds since 1970.
+    /// Severity at the time `now`.
     #[must_use]
-    pub fn severity(self, now: i64) -> Severity {
+    pub fn severity(self, now: Timestamp) -> Severity {
         if now > self.urgent_at {
             Severity::Bad
         } else if now > self.warns_at {
@@ -71,8 +69,9 @@ mod tests {
             (6, 14, true, Bad),
             (6, -1, true, Bad),
         ] {
-            let end = days * DAY_MICROS;
-            let severity = Expiry::of(0, end, is_ordered).severity(end - hours_left * DAY_MICROS / 24);
+            let end = Timestamp::UNIX_EPOCH + SignedDuration::from_hours(days * 24);
+            let now = end - SignedDuration::from_hours(hours_left);
+            let severity = Expiry::of(Timestamp::UNIX_EPOCH, end, is_ordered).severity(now);
             assert_eq!(severity, expected, "{days} {hours_left} {is_ordered}");
         }
     }

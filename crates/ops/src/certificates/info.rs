@@ -1,10 +1,13 @@
 //! Data types for certificates. All of them are sent between nodes: append, never reorder. Times are microseconds since
 //! 1970.
 
+use crate::accounts::Password;
+use crate::operation::micros;
+use clap::ValueEnum;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use text::Text;
-
-use crate::Password;
+use utoipa::ToSchema;
 
 /// Certificate that a server presents for one of its hosts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +61,8 @@ pub enum ChainTrust {
 }
 
 /// Data of one certificate.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = CertificateInfo)]
 pub struct CertificateFacts {
     /// Subject name.
     pub subject: String,
@@ -69,14 +73,17 @@ pub struct CertificateFacts {
     /// Domain names in the certificate.
     pub names: Vec<String>,
     /// Start of validity.
-    pub not_before: i64,
+    #[serde(with = "micros")]
+    pub not_before: Timestamp,
     /// End of validity.
-    pub not_after: i64,
+    #[serde(with = "micros")]
+    pub not_after: Timestamp,
     /// Type and size of the key.
     pub key: String,
     /// Signature algorithm.
     pub signature: String,
     /// SHA-256 of the certificate.
+    #[serde(rename = "fingerprint_sha256")]
     pub fingerprint: String,
     /// Whether the certificate is self-signed.
     pub is_self_signed: bool,
@@ -88,7 +95,8 @@ pub struct RequestInfo {
     /// Request as PEM (RFC 2986), for the authority.
     pub pem: String,
     /// Creation time.
-    pub made_at: i64,
+    #[serde(with = "micros")]
+    pub made_at: Timestamp,
 }
 
 /// List of the certificates that an authority has revoked (RFC 5280 §5).
@@ -97,13 +105,25 @@ pub struct RevocationListInfo {
     /// Name of the authority.
     pub issuer: String,
     /// Time of issue.
-    pub issued_at: i64,
+    #[serde(with = "micros")]
+    pub issued_at: Timestamp,
     /// Time by which the authority issues the next list.
-    pub next_at: Option<i64>,
+    #[serde(with = "micros::optional")]
+    pub next_at: Option<Timestamp>,
     /// Number of revoked certificates.
     pub certificates: u64,
-    /// The certificates that were revoked last: serial number in hexadecimal, and time.
-    pub latest: Vec<(String, i64)>,
+    /// The certificates that were revoked last.
+    pub latest: Vec<RevokedCertificate>,
+}
+
+/// A certificate in a revocation list.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevokedCertificate {
+    /// Serial number in hexadecimal.
+    pub serial: String,
+    /// Time of the revocation.
+    #[serde(with = "micros")]
+    pub at: Timestamp,
 }
 
 /// Contents of a new signing request.
@@ -135,7 +155,8 @@ pub struct CsrRequest {
 }
 
 /// Types of keys that the server can create.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
+#[schema(as = KeyName)]
 #[serde(rename_all = "kebab-case")]
 pub enum KeyAlgorithm {
     /// ECDSA on P-256.
@@ -144,6 +165,8 @@ pub enum KeyAlgorithm {
     /// ECDSA on P-384.
     EcdsaP384,
     /// RSA of 3072 bits.
+    #[serde(rename = "rsa-3072")]
+    #[value(name = "rsa-3072")]
     Rsa3072,
 }
 

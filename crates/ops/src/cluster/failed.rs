@@ -1,8 +1,10 @@
 //! Servers that should serve clients, but do not.
 
+use jiff::Timestamp;
 use storage::{NodeStatus, Server};
 
 use super::{LocalClusterState, is_silent, names::link_name};
+use crate::time;
 
 /// A server that has failed: it does not report any more, or it is cut off from the cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,11 +13,11 @@ pub struct FailedServer {
     pub node: u64,
     /// Name of the server.
     pub name: String,
-    /// Text that finds exactly this server, as [`super::NodeInfo::link_name`].
+    /// Text that finds exactly this server, as [`super::Node::link_name`].
     pub link_name: String,
-    /// Time of its last heartbeat, in microseconds since 1970, to the minute. None: it still reports, but is cut off
+    /// Time of its last heartbeat, to the minute. None: it still reports, but is cut off
     /// from the cluster.
-    pub silent_since: Option<i64>,
+    pub silent_since: Option<Timestamp>,
 }
 
 const MINUTE_MICROS: i64 = 60 * 1_000_000;
@@ -32,7 +34,7 @@ impl FailedServer {
                 node: server.id,
                 name: server.name.clone(),
                 link_name: link_name(server, servers),
-                silent_since: is_silent.then(|| since - since.rem_euclid(MINUTE_MICROS)),
+                silent_since: is_silent.then(|| time(since - since.rem_euclid(MINUTE_MICROS))),
             })
         });
         let mut failed: Vec<Self> = failed.collect();
@@ -69,7 +71,9 @@ mod tests {
     fn check(server: &Server, expected: Option<Option<i64>>) {
         let here = LocalClusterState::alone(Some(1));
         let failed = FailedServer::among(std::slice::from_ref(server), &here, 10 * MINUTE_MICROS + 5_000_000);
-        let since = failed.first().map(|failed| failed.silent_since);
+        let since = failed
+            .first()
+            .map(|failed| failed.silent_since.map(Timestamp::as_microsecond));
         assert_eq!(since, expected, "{server:?}");
     }
 

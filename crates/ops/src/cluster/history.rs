@@ -3,14 +3,74 @@
 
 use std::time::Duration;
 
+use jobs::{Done, HOUR, Job};
 use storage::{Slowness, Storage};
-use text::text;
+use text::StaticText;
 
-use super::{Clustering, NodeMetrics, NodeReport};
-use crate::{Actor, OpsError};
+use super::NodeMetrics;
+use crate::{cluster::Clustering, operation::prelude::*};
 
 /// Retention time of the metrics.
 pub const HISTORY_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Show a server's metrics of the last 24 hours.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShowNodeHistory {
+    /// Its node number.
+    pub node: u64,
+}
+
+/// Metrics of the last 24 hours.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeHistory {
+    /// One sample per minute, oldest first.
+    pub metrics: Vec<NodeMetrics>,
+}
+
+impl Operation for ShowNodeHistory {
+    const NAME: &str = "cluster.node.history";
+    const ROUTE: Route = Route::get("/cluster/nodes/{node}/metrics");
+    const NEEDS: Needs = Needs::Server;
+    type Output = NodeHistory;
+
+    async fn run(self, cx: Call<'_>) -> Result<NodeHistory, OpsError> {
+        let server = cx
+            .storage
+            .cluster()
+            .servers()
+            .await?
+            .into_iter()
+            .find(|server| server.id == self.node);
+        let key = server
+            .ok_or_else(|| OpsError::NoNode(self.node.to_string()))?
+            .server_key;
+        let samples = cx
+            .storage
+            .node_history()
+            .since(&key, day_before(cx.storage.now_micros()))
+            .await?;
+        Ok(NodeHistory {
+            metrics: samples.iter().map(NodeMetrics::of).collect(),
+        })
+    }
+}
+
+/// Show the last 24 hours of all servers that share the database, added up: one sample for every five minutes, oldest
+/// first. Tasks, threads, open files and waits are 0.
+#[derive(Debug, Default)]
+pub struct ShowTotalHistory;
+
+impl Operation for ShowTotalHistory {
+    const NAME: &str = "cluster.history";
+    const NEEDS: Needs = ShowNodeHistory::NEEDS;
+    type Output = Vec<NodeMetrics>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<NodeMetrics>, OpsError> {
+        let now = cx.storage.now_micros();
+        let samples = cx.storage.node_history().totals(day_before(now), now).await?;
+        Ok(samples.iter().map(NodeMetrics::of).collect())
+    }
+}
 
 /// Metrics history of this server.
 #[derive(Clone)]
@@ -44,58 +104,23 @@ impl History {
     pub async fn set_slowness(&self, slowness: Option<Slowness>) -> Result<(), OpsError> {
         Ok(self.storage.cluster().set_slowness(&self.server_key, slowness).await?)
     }
+}
 
-    /// Deletes the samples of all servers that are older than 24 hours. `now` is in microseconds since 1970.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn prune(&self, now: i64) -> Result<u64, OpsError> {
-        Ok(self.storage.node_history().prune(day_before(now)).await?)
+impl Clustering {
+    /// Deletes the samples of all servers that are older than 24 hours.
+    pub(crate) fn history_job(&self) -> Job {
+        Job::new(
+            StaticText("Delete old metrics of servers"),
+            HOUR,
+            self.storage.clone(),
+            |storage| async move {
+                storage.node_history().prune(day_before(storage.now_micros())).await?;
+                Ok(Done::quietly())
+            },
+        )
     }
 }
 
 fn day_before(now: i64) -> i64 {
     now.saturating_sub(i64::try_from(HISTORY_RETENTION.as_micros()).unwrap_or(i64::MAX))
-}
-
-impl Clustering {
-    /// Returns the last 24 hours of a server by its node ID: one sample a minute, oldest first. `now` is in
-    /// microseconds since 1970.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, there is no such server, or the database fails.
-    #[crate::boxed]
-    pub async fn history(&self, actor: &Actor, node: u64, now: i64) -> Result<Vec<NodeMetrics>, OpsError> {
-        actor.require_server()?;
-        let servers = self.storage.cluster().servers().await?;
-        let server = servers.into_iter().find(|server| server.id == node);
-        let key = server.ok_or_else(|| OpsError::NoNode(node.to_string()))?.server_key;
-        let samples = self.storage.node_history().since(&key, day_before(now)).await?;
-        Ok(samples.iter().map(NodeMetrics::of).collect())
-    }
-
-    /// Returns the last 24 hours of all servers that share the database, added up: one sample for every five minutes,
-    /// oldest first. Tasks, threads, open files and waits are 0. `now` is in microseconds since 1970.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or the database fails.
-    #[crate::boxed]
-    pub async fn total_history(&self, actor: &Actor, now: i64) -> Result<Vec<NodeMetrics>, OpsError> {
-        actor.require_server()?;
-        let samples = self.storage.node_history().totals(day_before(now), now).await?;
-        Ok(samples.iter().map(NodeMetrics::of).collect())
-    }
-
-    /// Returns the present state and recent metrics of a server.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or that server does not answer.
-    #[crate::boxed]
-    pub async fn report(&self, actor: &Actor, node: u64) -> Result<NodeReport, OpsError> {
-        actor.require_server()?;
-        let report = self.live.reports(Some(node), true).await.into_iter().next();
-        let report = report.map_or_else(|| Err(text!("it is not a member of the cluster")), |(_, report)| report);
-        report.map_err(|why| OpsError::NoAnswer { node, why })
-    }
 }

@@ -1,71 +1,41 @@
 //! State of the cluster for operators.
 
-use storage::{NodeStatus, Server, Slowness};
-use text::{Text, Translatable, text};
+use storage::{NodeStatus, Server};
 
-use super::{
-    FailedServer, HEARTBEAT_TIMEOUT, LocalClusterState, RefusedServer, SlowServer, names::link_name, slow::slowness,
-};
-
-/// State of clustering, as this server sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClusterStatus {
-    /// Whether clustering is enabled for the servers that share the database.
-    pub enabled: bool,
-    /// State of this server; none if no server runs.
-    pub state: Option<NodeState>,
-    /// Node ID; new at each start.
-    pub node: Option<u64>,
-    /// ID of the cluster.
-    pub group: Option<String>,
-    /// Senior node: the one that runs the tasks which only one node may run.
-    pub senior: Option<u64>,
-    /// Number of cluster members.
-    pub members: usize,
-    /// Number of servers that share the database; none while the database does not answer.
-    pub servers: Option<usize>,
-    /// Database type: sqlite, postgres or mysql.
-    pub database: String,
-    /// Whether clustering can be enabled here.
-    pub can_enable: bool,
-    /// Reason why it cannot.
-    pub reason: Option<Text>,
-    /// Reason why this server is not in the cluster although clustering is enabled.
-    pub problem: Option<Text>,
-    /// Servers that this one has refused in the last hour, because they are not in its database.
-    pub refused: Vec<RefusedServer>,
-}
+use super::{FailedServer, HEARTBEAT_TIMEOUT, LocalClusterState, Slow, SlowServer, names::link_name, slow::slowness};
+use crate::operation::prelude::*;
 
 /// A server that shares the database.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeInfo {
-    /// Node ID; new at each start.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Node {
+    /// Node number. The server gets a new one when it restarts or rejoins the cluster.
     pub id: u64,
-    /// Name of the server.
+    /// Its name.
     pub name: String,
-    /// Text that finds exactly this server, also after a restart: its name. If the name is a number or belongs to
-    /// several servers, it is the node ID.
-    pub link_name: String,
-    /// Addresses for other nodes; empty while the server does not listen for them.
+    /// Addresses for connections from other servers.
     pub addresses: Vec<String>,
-    /// Version of the server.
+    /// Its version.
     pub version: String,
-    /// State of the server.
+    /// Its state.
     pub state: NodeState,
-    /// Whether it is the senior node.
+    /// Whether it is the senior member, which does the work that only one server may do.
     pub senior: bool,
-    /// Number of client sessions, if the cluster knows it.
+    /// Number of client sessions, as far as the cluster knows.
     pub sessions: Option<u64>,
-    /// Time of joining the cluster, in microseconds since 1970.
-    pub joined_at: Option<i64>,
-    /// Whether the node votes in the cluster; none if it is not a member.
+    /// Time when it joined the cluster.
+    pub joined_at: Option<Timestamp>,
+    /// Whether it may vote in the cluster. None if it is not a member.
     pub voter: Option<bool>,
-    /// Seconds since its start, by the database's clock.
+    /// Seconds since it got its node number.
     pub up_secs: u64,
-    /// Seconds since its last heartbeat, by the database's clock.
+    /// Seconds since its last sign of life in the database.
     pub silent_secs: u64,
-    /// None if the server is not slow.
-    pub slowness: Option<Slowness>,
+    /// None if it is not slow.
+    pub slow: Option<Slow>,
+    /// Text that finds exactly this server, also after a restart: its name. If the name is a number or belongs to
+    /// several servers, it is the node number.
+    #[serde(skip)]
+    pub link_name: String,
 }
 
 /// Short summary of the cluster state. Every administrator may see it.
@@ -86,21 +56,23 @@ pub struct ClusterSummary {
 }
 
 /// State of a server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = State)]
 pub enum NodeState {
-    /// Not in a cluster.
+    /// In no cluster.
     Alone,
-    /// Looking for the cluster, or waiting to be admitted.
+    /// Looking for the cluster, or waiting for admission.
     Joining,
     /// Member of the cluster.
     Member,
-    /// Cut off from the cluster: inactive until it is admitted again.
+    /// Cut off from the cluster; serves nobody until it has joined again.
     Fenced,
-    /// Moving its sessions to other nodes before it stops.
+    /// Handing over its sessions before it stops.
     Draining,
-    /// No heartbeat for some time.
+    /// Has not reported for some time.
     Silent,
-    /// A state that only a newer version knows.
+    /// A state from a newer version.
     Unknown,
 }
 
@@ -114,8 +86,8 @@ pub fn is_silent(server: &Server) -> bool {
     server.silent_millis >= SILENT_MILLIS
 }
 
-impl NodeInfo {
-    /// Whether the server has failed for so long that [`Clustering::remove`](super::Clustering::remove) accepts it.
+impl Node {
+    /// Whether the server has failed for so long that [`RemoveNode`](super::RemoveNode) accepts it.
     #[must_use]
     pub fn is_removable(&self) -> bool {
         self.state == NodeState::Silent && self.voter.is_none() && self.silent_secs >= HEARTBEAT_TIMEOUT.as_secs()
@@ -128,7 +100,7 @@ impl NodeInfo {
             state: state(server, here),
             senior: here.senior == Some(server.id),
             sessions: member.map(|member| member.sessions),
-            joined_at: member.and_then(|member| member.joined_at_micros),
+            joined_at: member.and_then(|member| member.joined_at_micros).map(time),
             id: server.id,
             name: server.name.clone(),
             link_name: link_name(server, all),
@@ -136,7 +108,7 @@ impl NodeInfo {
             voter: member.map(|member| member.is_voter),
             up_secs: secs(server.known_millis),
             silent_secs: secs(server.silent_millis),
-            slowness: slowness(server, here),
+            slow: slowness(server, here),
             version: server.version.clone(),
         }
     }
@@ -255,7 +227,7 @@ mod tests {
 
     #[test]
     fn another_server_is_slow_by_its_last_report_and_this_one_by_its_own_state() {
-        let slow = Some(Slowness {
+        let slow = Some(storage::Slowness {
             cause: storage::SlowCause::Database,
             since: 7,
         });
@@ -275,14 +247,14 @@ mod tests {
                 ..server(id, NodeStatus::Member, silent_millis)
             }];
             assert_eq!(
-                NodeInfo::of(&servers[0], &here, &servers).slowness,
-                expected,
+                Node::of(&servers[0], &here, &servers).slow,
+                expected.map(Slow::from),
                 "{servers:?}"
             );
             let summary = ClusterSummary::of(here, &servers, 0);
             assert_eq!(
                 summary.slow.first().map(|server| server.slowness),
-                expected,
+                expected.map(Slow::from),
                 "{servers:?}"
             );
         }
@@ -293,7 +265,7 @@ mod tests {
         let here = LocalClusterState::alone(Some(1));
         for (id, silent_millis, expected) in [(2, 0, false), (2, 9_999, false), (2, 10_000, true), (1, 10_000, false)] {
             let server = server(id, NodeStatus::Alone, silent_millis);
-            let info = NodeInfo::of(&server, &here, std::slice::from_ref(&server));
+            let info = Node::of(&server, &here, std::slice::from_ref(&server));
             assert_eq!(info.is_removable(), expected, "{server:?}");
         }
     }

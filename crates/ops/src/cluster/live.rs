@@ -2,14 +2,17 @@
 
 use std::{net::IpAddr, pin::Pin};
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::{NodeStatus, Slowness};
 use text::{Text, text};
+use utoipa::ToSchema;
 
 use super::{EntriesFilter, EntriesPage, NodeReport};
 use crate::{
-    Announcement, CertificateAction, CertificateAnswer, CertificateRefusal, Inspected, Inspection, LogFilter,
-    LogLevelChange, LogPage, SessionFilter, SessionList,
+    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
+    server::{JobInfo, LogFilter, LogLevelChange, LogPage},
+    sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
 };
 
 /// Cluster functions that operations use. Without a running server there is no cluster.
@@ -64,12 +67,17 @@ pub trait ClusterLive: Send + Sync {
     /// Changes the log level of a module on a node for a limited time. The error is a clause for the operator.
     fn switch_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>>;
 
+    /// The jobs of all nodes including this one. By default, there are none.
+    fn jobs(&self) -> NodeReplies<'_, Vec<JobInfo>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+
     /// Completes when the state of this server or the list of members changes.
     fn changed(&self) -> NodeReply<'_, ()>;
 
     /// Starts draining a node: it moves its sessions to other nodes, then stops or restarts. Completes once draining
     /// has started. The error is a clause for the operator.
-    fn drain(&self, node: u64, then: AfterDrain) -> Drain<'_>;
+    fn drain(&self, node: u64, then: AfterDrain) -> NodeReply<'_, Result<(), Text>>;
 }
 
 /// Future for the answer of other nodes. It has a timeout.
@@ -86,9 +94,6 @@ pub enum AfterDrain {
     /// It starts again.
     Restart,
 }
-
-/// Future that completes when a node has started draining, or has refused.
-pub type Drain<'a> = Pin<Box<dyn Future<Output = Result<(), Text>> + Send + 'a>>;
 
 /// Cluster state of this server.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -111,13 +116,15 @@ pub struct LocalClusterState {
     pub slowness: Option<Slowness>,
 }
 
-/// A server that tried to join the cluster, but is not in its database.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A server that this one has refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Refused)]
 pub struct RefusedServer {
-    /// Address from which it connected.
+    /// IP address from which it connected.
+    #[schema(value_type = String)]
     pub address: IpAddr,
-    /// Time of its last attempt, in microseconds since 1970, to the minute.
-    pub at_micros: i64,
+    /// Time of its last attempt, to the minute.
+    pub at: Timestamp,
 }
 
 /// A member of the cluster.
@@ -134,7 +141,8 @@ pub struct ClusterMember {
 }
 
 /// A clustered cache on one node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Cache)]
 pub struct CacheInfo {
     /// Name of the cache.
     pub name: String,
@@ -153,8 +161,10 @@ pub struct CacheInfo {
     /// Upper limit for the number of entries; none: no limit.
     pub max_entries: Option<u64>,
     /// Lifetime of an entry.
+    #[schema(value_type = String)]
     pub lifetime: Text,
     /// Reason why the cache must not be cleared, as a clause; none if it may be.
+    #[schema(value_type = Option<String>)]
     pub kept: Option<Text>,
 }
 
@@ -230,7 +240,7 @@ impl ClusterLive for NoCluster {
         Box::pin(std::future::pending())
     }
 
-    fn drain(&self, _node: u64, _then: AfterDrain) -> Drain<'_> {
+    fn drain(&self, _node: u64, _then: AfterDrain) -> NodeReply<'_, Result<(), Text>> {
         let why = text!("no server runs on this data directory; run this where a server does");
         Box::pin(std::future::ready(Err(why)))
     }

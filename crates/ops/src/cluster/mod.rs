@@ -1,22 +1,24 @@
-//! Cluster operations: state, enabling and disabling, draining and removing nodes.
+//! The cluster: its state, its servers, and its caches.
 //!
 //! | to find | look in |
 //! |---|---|
-//! | cluster operations | here |
-//! | the property that enables clustering, and its conditions | `switch` |
+//! | what this server knows of the cluster | here |
+//! | state of clustering; enabling and disabling it | `switch` |
+//! | servers: list, drain, restart, remove | `nodes` |
 //! | interface to the running cluster | `live` |
 //! | data for operators | `info`, `report`; all of it together, with updates: `snapshot` |
 //! | names of servers, failed ones and slow ones | `names`, `failed`, `slow` |
 //! | metrics of the last 24 hours | `history` |
-//! | cache entries | `entries` |
+//! | caches and their entries | `caches` |
 //! | short summary for all pages, with updates | `summary` |
 
-mod entries;
+mod caches;
 mod failed;
 mod history;
 mod info;
 mod live;
 mod names;
+mod nodes;
 mod report;
 mod slow;
 mod snapshot;
@@ -30,37 +32,36 @@ use std::{
 };
 
 use storage::{NodeStatus, Server, Storage, StorageError};
-use text::{Text, Translatable, text};
-use tokio::time::Instant;
+use text::Translatable;
 
-pub use entries::{EntriesFilter, EntriesPage, EntryInfo};
-pub use failed::FailedServer;
-pub use history::{HISTORY_RETENTION, History};
-pub use info::{ClusterStatus, ClusterSummary, NodeInfo, NodeState, is_silent};
-pub use live::{
-    AfterDrain, CacheInfo, ClusterLive, ClusterMember, Drain, LocalClusterState, NoCluster, NodeReplies, NodeReply,
-    RefusedServer,
+pub use self::{
+    caches::*, failed::*, history::*, info::*, live::*, names::*, nodes::*, report::*, slow::*, snapshot::*, switch::*,
 };
-pub use report::{LinkInfo, NodeMetrics, NodeReport, RECENT_MAX};
-pub use slow::SlowServer;
-pub use snapshot::ClusterSnapshot;
-pub use storage::{SlowCause, Slowness};
-pub use switch::CLUSTER_ENABLED;
-pub(crate) use switch::is_cluster_wide;
-pub use switch::unsupported_value;
+use crate::{OpsError, Table, properties::Properties};
 
-use crate::{Actor, OpsError, Properties, ValueScope, audit::AuditAction};
-use names::find_server;
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add_with_command::<ShowCluster>();
+    table.add::<SwitchCluster>();
+    table.add::<ListNodes>();
+    table.add::<ShowNode>();
+    table.add::<ShowNodeHistory>();
+    table.add_with_command::<DrainNode>();
+    table.add_with_command::<RestartNode>();
+    table.add_with_command::<RemoveNode>();
+    table.add::<ListCaches>();
+    table.add::<ListCacheEntries>();
+    table.add::<ClearCache>();
+}
 
-/// Operations on the cluster.
+/// This server's view of the cluster.
 #[derive(Clone)]
 pub struct Clustering {
     storage: Storage,
     properties: Properties,
-    live: Arc<dyn ClusterLive>,
+    pub(crate) live: Arc<dyn ClusterLive>,
     timeout: Duration,
     dead_after: Duration,
-    snapshots: snapshot::SharedSender,
+    snapshots: SharedSender,
     summaries: summary::SharedSender,
     last_servers: Arc<Mutex<LastServers>>,
 }
@@ -74,18 +75,15 @@ struct LastServers {
     /// Node ID of this server at that time.
     node: Option<u64>,
 }
-
 /// Timeout for joining or leaving. A cluster forms within two seconds; replacing a failed node takes six.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time without a heartbeat after which a server may be removed from the list.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval for checking the state of this server.
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Timeout for reading the servers for a summary.
 const SUMMARY_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Clustering {
-    /// Operations on the cluster of the servers that share `storage`. `live` is this server's view of it.
+    /// The cluster of the servers that share `storage`. `live` is this server's view of it.
     #[must_use]
     pub fn new(storage: Storage, properties: Properties, live: Arc<dyn ClusterLive>) -> Self {
         Self {
@@ -94,7 +92,7 @@ impl Clustering {
             live,
             timeout: SWITCH_TIMEOUT,
             dead_after: HEARTBEAT_TIMEOUT,
-            snapshots: snapshot::SharedSender::default(),
+            snapshots: SharedSender::default(),
             summaries: summary::SharedSender::default(),
             last_servers: Arc::default(),
         }
@@ -112,25 +110,31 @@ impl Clustering {
         Self { dead_after, ..self }
     }
 
-    /// Returns the state of clustering and of this server. Works without the database.
-    ///
-    /// # Errors
-    /// If the actor lacks permission.
-    #[crate::boxed]
-    pub async fn status(&self, actor: &Actor) -> Result<ClusterStatus, OpsError> {
-        actor.require_server()?;
-        let here = self.live.here();
-        let servers = self.storage.cluster().servers().await;
-        Ok(self.status_of(&here, servers.map(|servers| servers.len())).await)
+    /// Node number of this server. `None` if no server runs.
+    #[must_use]
+    pub fn node(&self) -> Option<u64> {
+        self.live.here().node
     }
 
-    async fn status_of(&self, here: &LocalClusterState, servers: Result<usize, StorageError>) -> ClusterStatus {
+    /// Whether this server does the work that one server does for all: it is the senior one, or in no cluster.
+    #[must_use]
+    pub fn is_senior(&self) -> bool {
+        let here = self.live.here();
+        here.node_status == NodeStatus::Alone || here.node_status == NodeStatus::Member && here.senior == here.node
+    }
+
+    /// Checks that a server runs here.
+    pub(crate) fn require_running(&self) -> Result<(), OpsError> {
+        self.live.here().is_running().then_some(()).ok_or(OpsError::NoServer)
+    }
+
+    async fn status_of(&self, here: &LocalClusterState, servers: Result<usize, StorageError>) -> Cluster {
         let stored = match servers {
             Ok(servers) => self.is_enabled().await.map(|is_enabled| (is_enabled, servers)),
             Err(error) => Err(error.into()),
         };
         let reason = self.properties.refusal(CLUSTER_ENABLED, "true").map(|why| why.text());
-        ClusterStatus {
+        Cluster {
             // Without its database, a server keeps the last known setting.
             enabled: stored
                 .as_ref()
@@ -145,6 +149,7 @@ impl Clustering {
             can_enable: reason.is_none(),
             reason,
             problem: here.problem.clone().or_else(|| stored.err().map(|error| error.text())),
+            pending: None,
             refused: here.refused.clone(),
         }
     }
@@ -154,19 +159,6 @@ impl Clustering {
         let held = self.properties.effective_values().await?;
         let is_enabled = held.get(CLUSTER_ENABLED).and_then(|held| held.value.as_bool());
         Ok(is_enabled.unwrap_or(false))
-    }
-
-    /// Lists all servers that share the database, longest running first.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or the database fails.
-    #[crate::boxed]
-    pub async fn nodes(&self, actor: &Actor) -> Result<Vec<NodeInfo>, OpsError> {
-        actor.require_server()?;
-        let servers = self.storage.cluster().servers().await?;
-        let here = self.live.here();
-        let nodes = servers.iter().map(|server| NodeInfo::of(server, &here, &servers));
-        Ok(nodes.collect())
     }
 
     /// Returns a short summary, without waiting long for the database. Needs no permission.
@@ -219,160 +211,5 @@ impl Clustering {
     #[crate::boxed]
     pub async fn changed(&self) {
         self.live.changed().await;
-    }
-
-    /// Lists the clustered caches of another node by name.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or that server does not answer.
-    #[crate::boxed]
-    pub async fn caches_of(&self, actor: &Actor, node: u64) -> Result<Vec<CacheInfo>, OpsError> {
-        actor.require_server()?;
-        let caches = self.live.caches_of(node).await;
-        let mut caches = caches.map_err(|why| OpsError::NoAnswer { node, why })?;
-        caches.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(caches)
-    }
-
-    /// Lists the clustered caches of this server by name.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or no server runs here.
-    pub fn caches(&self, actor: &Actor) -> Result<Vec<CacheInfo>, OpsError> {
-        actor.require_server()?;
-        if !self.live.here().is_running() {
-            return Err(OpsError::NoServer);
-        }
-        let mut caches = self.live.caches();
-        caches.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(caches)
-    }
-
-    /// Enables clustering for all servers that share the database, and waits until this one has joined.
-    ///
-    /// # Errors
-    /// If clustering is not possible here, or this server has not joined before the timeout. In the second case
-    /// clustering stays enabled.
-    #[crate::boxed]
-    pub async fn enable(&self, actor: &Actor) -> Result<ClusterStatus, OpsError> {
-        self.switch(actor, true).await
-    }
-
-    /// Disables clustering for all servers that share the database, and waits until this one has left the cluster.
-    ///
-    /// # Errors
-    /// If the setting cannot be changed, or this server has not left before the timeout. In the second case clustering
-    /// stays disabled.
-    #[crate::boxed]
-    pub async fn disable(&self, actor: &Actor) -> Result<ClusterStatus, OpsError> {
-        self.switch(actor, false).await
-    }
-
-    async fn switch(&self, actor: &Actor, is_on: bool) -> Result<ClusterStatus, OpsError> {
-        let text = is_on.to_string();
-        self.properties
-            .set(actor, ValueScope::Cluster, CLUSTER_ENABLED, &text)
-            .await?;
-        self.wait_until_switched(is_on).await?;
-        self.status(actor).await
-    }
-
-    /// Waits until this server has joined or left. Returns at once if no server runs.
-    async fn wait_until_switched(&self, is_on: bool) -> Result<(), OpsError> {
-        let wanted = if is_on { NodeStatus::Member } else { NodeStatus::Alone };
-        let deadline = Instant::now() + self.timeout;
-        loop {
-            let here = self.live.here();
-            if !here.is_running() || here.node_status == wanted {
-                return Ok(());
-            }
-            if Instant::now() >= deadline {
-                return Err(OpsError::ClusterTimeout {
-                    is_on,
-                    secs: self.timeout.as_secs(),
-                    why: here
-                        .problem
-                        .unwrap_or_else(|| text!("it is {state}", state = NodeState::from(here.node_status))),
-                });
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Drains a server, given by node ID or name: it moves its sessions to other nodes and stops.
-    ///
-    /// # Errors
-    /// If there is no such server, or it cannot be drained now.
-    #[crate::boxed]
-    pub async fn drain(&self, actor: &Actor, node: &str) -> Result<NodeInfo, OpsError> {
-        let work = self.drain_now(actor, node, AfterDrain::Stop);
-        let record = self.properties.record();
-        record
-            .record(actor, AuditAction::new("cluster.drain", node), work)
-            .await
-    }
-
-    /// Restarts a server, given by node ID or name. Before, it moves its sessions to other nodes.
-    ///
-    /// # Errors
-    /// Same as [`Clustering::drain`].
-    #[crate::boxed]
-    pub async fn restart(&self, actor: &Actor, node: &str) -> Result<NodeInfo, OpsError> {
-        let work = self.drain_now(actor, node, AfterDrain::Restart);
-        let record = self.properties.record();
-        record
-            .record(actor, AuditAction::new("cluster.restart", node), work)
-            .await
-    }
-
-    async fn drain_now(&self, actor: &Actor, node: &str, then: AfterDrain) -> Result<NodeInfo, OpsError> {
-        actor.require_owner()?;
-        if !self.live.here().is_running() {
-            return Err(OpsError::NoServer);
-        }
-        let servers = self.storage.cluster().servers().await?;
-        let server = find_server(servers.clone(), node)?;
-        let (id, name) = (server.id, server.name.clone());
-        tracing::info!(%actor, node = id, name, ?then, "a server is to be drained");
-        let drained = self.live.drain(id, then).await;
-        drained.map_err(|why| OpsError::NotDrained { name, why })?;
-        Ok(NodeInfo::of(&server, &self.live.here(), &servers))
-    }
-
-    /// Removes a failed server from the list, that is, its row from the database.
-    ///
-    /// # Errors
-    /// If there is no such server, or it may still be running.
-    #[crate::boxed]
-    pub async fn remove(&self, actor: &Actor, node: &str) -> Result<(), OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            let server = find_server(self.storage.cluster().servers().await?, node)?;
-            let still_running = |why: Text| OpsError::StillRunning {
-                name: server.name.clone(),
-                why,
-            };
-            let here = self.live.here();
-            if here.node == Some(server.id) {
-                return Err(still_running(text!("it is this server")));
-            }
-            if here.member(server.id).is_some() {
-                return Err(still_running(text!("it is a member of the cluster")));
-            }
-            // Uses the database's clock, in the same statement as the removal.
-            let millis = u32::try_from(self.dead_after.as_millis()).unwrap_or(u32::MAX);
-            if self.storage.cluster().remove_server(server.id, millis).await? {
-                Ok(())
-            } else {
-                Err(still_running(text!(
-                    "it sent a heartbeat within the last {secs} seconds",
-                    secs = self.dead_after.as_secs()
-                )))
-            }
-        };
-        let record = self.properties.record();
-        record
-            .record(actor, AuditAction::new("cluster.remove", node), work)
-            .await
     }
 }

@@ -2,32 +2,32 @@
 
 use storage::Server;
 
-use super::{Clustering, NodeInfo};
-use crate::{Actor, OpsError};
+use super::Node;
+use crate::{cluster::ListNodes, operation::prelude::*};
 
-impl Clustering {
-    /// Finds a server by its name, by its node ID, or by a node ID that it had before a restart.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, there is no such server, or the database fails.
-    #[crate::boxed]
-    pub async fn find(&self, actor: &Actor, node: &str) -> Result<NodeInfo, OpsError> {
-        actor.require_server()?;
-        let servers = self.storage.cluster().servers().await?;
-        let found = match find_server(servers.clone(), node) {
-            Err(OpsError::NoNode(_)) => self.find_restarted(&servers, node).await?,
-            found => found?,
+/// Find a server.
+#[derive(Debug, Default)]
+pub struct FindNode {
+    /// Its name, its node number, or a node number that it had before a restart.
+    pub node: String,
+}
+
+impl Operation for FindNode {
+    const NAME: &str = "cluster.node.find";
+    const NEEDS: Needs = ListNodes::NEEDS;
+    type Output = Node;
+
+    async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {
+        let servers = cx.storage.cluster().servers().await?;
+        let found = match (find_server(servers.clone(), &self.node), self.node.parse()) {
+            (Err(missing @ OpsError::NoNode(_)), Ok(number)) => {
+                let key = cx.storage.cluster().server_key_of(number).await?;
+                let restarted = servers.iter().find(|server| Some(&server.server_key) == key.as_ref());
+                restarted.cloned().ok_or(missing)?
+            }
+            (found, _) => found?,
         };
-        Ok(NodeInfo::of(&found, &self.live.here(), &servers))
-    }
-
-    /// Finds a server by a node ID that it had before a restart.
-    async fn find_restarted(&self, servers: &[Server], node: &str) -> Result<Server, OpsError> {
-        let missing = || OpsError::NoNode(node.to_owned());
-        let number = node.parse::<u64>().map_err(|_| missing())?;
-        let key = self.storage.cluster().server_key_of(number).await?;
-        let server = servers.iter().find(|server| Some(&server.server_key) == key.as_ref());
-        server.cloned().ok_or_else(missing)
+        Ok(Node::of(&found, &cx.clustering.live.here(), &servers))
     }
 }
 

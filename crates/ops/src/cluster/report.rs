@@ -1,13 +1,18 @@
 //! Reports of the nodes: metrics and links to other nodes.
 
+use crate::operation::micros;
+use crate::time;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::NodeSample;
+use utoipa::ToSchema;
 
 /// State and metrics of a node. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
-    /// Start of the process, in microseconds since 1970.
-    pub started_at: i64,
+    /// Start of the process.
+    #[serde(with = "micros")]
+    pub started_at: Timestamp,
     /// Latest metrics.
     pub now: NodeMetrics,
     /// Upper limit for open files and sockets.
@@ -29,11 +34,13 @@ pub struct NodeReport {
 /// Number of samples that a node keeps in memory.
 pub const RECENT_MAX: usize = 90;
 
-/// Metrics of a node at one moment. Sent between nodes: append, never reorder.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Metrics of a node at one moment.
+// Sent between nodes: append, never reorder.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeMetrics {
-    /// Time, in microseconds since 1970.
-    pub at: i64,
+    /// Time.
+    #[serde(with = "micros")]
+    pub at: Timestamp,
     /// Time since the previous sample in milliseconds. The stanza counts belong to it.
     pub span_millis: u64,
     /// Resident memory.
@@ -60,8 +67,10 @@ pub struct NodeMetrics {
     pub database_wait_micros: u64,
 }
 
-/// Link to another node. Sent between nodes: append, never reorder.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Link to another node.
+// Sent between nodes: append, never reorder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Link)]
 pub struct LinkInfo {
     /// ID of the other node.
     pub node: u64,
@@ -87,7 +96,7 @@ impl NodeMetrics {
     pub fn sample(&self) -> NodeSample {
         let int = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         NodeSample {
-            at_micros: self.at,
+            at_micros: self.at.as_microsecond(),
             memory_bytes: int(self.memory_bytes),
             cpu_permille: int(self.cpu_permille),
             tasks: int(self.tasks),
@@ -107,7 +116,7 @@ impl NodeMetrics {
     pub fn of(sample: &NodeSample) -> Self {
         let count = |number: i64| u64::try_from(number).unwrap_or(0);
         Self {
-            at: sample.at_micros,
+            at: time(sample.at_micros),
             span_millis: 60_000,
             memory_bytes: count(sample.memory_bytes),
             cpu_permille: count(sample.cpu_permille),

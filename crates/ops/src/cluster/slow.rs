@@ -1,19 +1,51 @@
 //! Servers that work, but let their clients wait. Each server measures that itself, and writes it to the database.
 
-use storage::{Server, SlowCause, Slowness};
-use text::{Text, text};
+use storage::{Server, Slowness};
 
 use super::{LocalClusterState, is_silent, names::link_name};
+use crate::operation::prelude::*;
+
+/// Cause and start time of a server's slowness.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Slow {
+    /// The cause.
+    pub waits_for: SlowCause,
+    /// Time when the server found that it is slow.
+    pub since: Timestamp,
+}
+
+/// Resource that a slow server waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum SlowCause {
+    /// The server or its machine has more work than processor time.
+    Processor,
+    /// The database answers slowly, or all connections to it are in use.
+    Database,
+}
+
+impl From<Slowness> for Slow {
+    fn from(slowness: Slowness) -> Self {
+        let waits_for = match slowness.cause {
+            storage::SlowCause::Processor => SlowCause::Processor,
+            storage::SlowCause::Database => SlowCause::Database,
+        };
+        Self {
+            waits_for,
+            since: time(slowness.since),
+        }
+    }
+}
 
 /// A server that is slow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SlowServer {
     /// Name of the server.
     pub name: String,
-    /// Text that finds exactly this server, as [`super::NodeInfo::link_name`].
+    /// Text that finds exactly this server, as [`super::Node::link_name`].
     pub link_name: String,
     /// Cause and start time.
-    pub slowness: Slowness,
+    pub slowness: Slow,
 }
 
 impl SlowServer {
@@ -33,7 +65,7 @@ impl SlowServer {
 
     /// Says that the server is slow, and why. `since` is the time as text.
     pub(crate) fn message(&self, since: &str) -> Text {
-        match self.slowness.cause {
+        match self.slowness.waits_for {
             SlowCause::Processor => text!("slow since {since}: it waits for the processor"),
             SlowCause::Database => text!("slow since {since}: it waits for the database"),
         }
@@ -41,7 +73,7 @@ impl SlowServer {
 
     /// Advice for administrators.
     pub(crate) fn advice(&self) -> Text {
-        match self.slowness.cause {
+        match self.slowness.waits_for {
             SlowCause::Processor => text!(
                 "look at its load; if that is high, add processor cores or servers; if it is low, look for other \
                  programs or a processor limit on its machine"
@@ -56,10 +88,11 @@ impl SlowServer {
 
 /// Returns `None` if a server is not slow. For this server, the local state is more recent than the database. A silent
 /// server counts as failed instead.
-pub(super) fn slowness(server: &Server, here: &LocalClusterState) -> Option<Slowness> {
-    if here.node == Some(server.id) {
+pub(super) fn slowness(server: &Server, here: &LocalClusterState) -> Option<Slow> {
+    let slowness = if here.node == Some(server.id) {
         here.slowness
     } else {
         server.slowness.filter(|_| !is_silent(server))
-    }
+    };
+    slowness.map(Slow::from)
 }

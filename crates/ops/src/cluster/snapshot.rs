@@ -6,21 +6,20 @@ use std::{
     time::Duration,
 };
 
-use text::{Text, Translatable};
 use tokio::{sync::watch, time::Instant};
 
-use super::{ClusterStatus, ClusterSummary, Clustering, NodeInfo, NodeReport};
-use crate::{Actor, OpsError};
+use super::{Cluster, ClusterSummary, Clustering, Node, NodeReport};
+use crate::operation::prelude::*;
 
 /// Snapshot of the cluster.
 #[derive(Debug, Clone)]
 pub struct ClusterSnapshot {
     /// State of clustering and of this server.
-    pub status: ClusterStatus,
+    pub status: Cluster,
     /// Short summary.
     pub summary: ClusterSummary,
     /// All servers that share the database, or the reason why they are unknown.
-    pub nodes: Result<Vec<NodeInfo>, Text>,
+    pub nodes: Result<Vec<Node>, Text>,
     /// Reports of the members by node ID, including this server, or the reason why one is missing.
     pub reports: BTreeMap<u64, Result<NodeReport, Text>>,
 }
@@ -37,36 +36,53 @@ const SNAPSHOT_INTERVAL: Duration = Duration::from_millis(700);
 /// Interval between requests for the members' reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
-impl Clustering {
-    /// Returns a snapshot of the cluster.
-    ///
-    /// # Errors
-    /// If the actor lacks permission.
-    #[crate::boxed]
-    pub async fn snapshot(&self, actor: &Actor) -> Result<ClusterSnapshot, OpsError> {
-        actor.require_server()?;
-        let (reports, snapshot) = tokio::join!(self.live.reports(None, false), self.take_snapshot(BTreeMap::new()));
+/// Take a snapshot of the cluster.
+#[derive(Debug)]
+pub struct TakeSnapshot;
+
+impl Operation for TakeSnapshot {
+    const NAME: &str = "cluster.snapshot";
+    const NEEDS: Needs = Needs::Server;
+    type Output = ClusterSnapshot;
+
+    async fn run(self, cx: Call<'_>) -> Result<ClusterSnapshot, OpsError> {
+        let reports = cx.clustering.live.reports(None, false);
+        let (reports, snapshot) = tokio::join!(reports, cx.clustering.take_snapshot(BTreeMap::new()));
         Ok(ClusterSnapshot {
             reports: reports.into_iter().collect(),
             ..snapshot
         })
     }
+}
 
-    /// Returns a receiver for snapshots; it holds none before the first one. All receivers share one task, which ends
-    /// with the last receiver.
-    ///
-    /// # Errors
-    /// If the actor lacks permission.
-    pub fn watch(&self, actor: &Actor) -> Result<watch::Receiver<Option<Arc<ClusterSnapshot>>>, OpsError> {
-        actor.require_server()?;
+/// Get a receiver for snapshots. It holds none before the first one.
+#[derive(Debug)]
+pub struct WatchCluster;
+
+/// A receiver for snapshots.
+pub type Snapshots = watch::Receiver<Option<Arc<ClusterSnapshot>>>;
+
+impl Operation for WatchCluster {
+    const NAME: &str = "cluster.watch";
+    const NEEDS: Needs = TakeSnapshot::NEEDS;
+    type Output = Snapshots;
+
+    async fn run(self, cx: Call<'_>) -> Result<Snapshots, OpsError> {
+        Ok(cx.clustering.watch())
+    }
+}
+
+impl Clustering {
+    /// All receivers share one task, which ends with the last of them.
+    fn watch(&self) -> Snapshots {
         let mut shared = self.snapshots.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(sender) = &*shared {
-            return Ok(sender.subscribe());
+            return sender.subscribe();
         }
         let (sender, receiver) = watch::channel(None);
         *shared = Some(sender.clone());
         tokio::spawn(self.clone().publish_snapshots(sender));
-        Ok(receiver)
+        receiver
     }
 
     async fn publish_snapshots(self, sender: Sender) {
@@ -112,7 +128,7 @@ impl Clustering {
             .await;
         let summary = self.summary_of(here.clone(), servers.as_ref().ok().cloned());
         let nodes = servers.map(|servers| {
-            let nodes = servers.iter().map(|server| NodeInfo::of(server, &here, &servers));
+            let nodes = servers.iter().map(|server| Node::of(server, &here, &servers));
             nodes.collect::<Vec<_>>()
         });
         ClusterSnapshot {

@@ -1,12 +1,174 @@
-//! Property that enables clustering. All servers that share the database must have the same value.
+//! The state of clustering, and the property that enables it. All servers that share the database must have the same
+//! value.
 
-use storage::DatabaseKind;
+use std::time::Duration;
+
+use storage::{DatabaseKind, NodeStatus};
 use text::StaticText;
+use tokio::time::Instant;
 
-use crate::Value;
+use super::{NodeState, RefusedServer};
+use crate::{Success, operation::prelude::*, properties::SetProperty};
+use setting::Value;
 
 /// Name of the property that enables clustering.
 pub const CLUSTER_ENABLED: &str = "cluster.enabled";
+/// Interval for checking the state of this server.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Show whether clustering is on, and the state of this server.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ShowCluster {}
+
+/// State of the cluster, as this server sees it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Cluster {
+    /// Whether clustering is on.
+    pub enabled: bool,
+    /// State of this server.
+    pub state: Option<NodeState>,
+    /// Node number. The server gets a new one when it restarts or rejoins the cluster.
+    pub node: Option<u64>,
+    /// ID of the cluster that this server belongs to.
+    pub group: Option<String>,
+    /// Node number of the senior member, which does the work that only one server may do.
+    pub senior: Option<u64>,
+    /// Number of members.
+    pub members: usize,
+    /// Number of servers that share the database. None while the database does not answer.
+    pub servers: Option<usize>,
+    /// The database: sqlite, postgres or mysql.
+    pub database: String,
+    /// Whether clustering can be turned on here.
+    pub can_enable: bool,
+    /// Reason why it cannot be turned on.
+    #[schema(value_type = Option<String>)]
+    pub reason: Option<Text>,
+    /// Reason why this server is not in the cluster, although clustering is on.
+    #[schema(value_type = Option<String>)]
+    pub problem: Option<Text>,
+    /// After a change, with status 202: reason why this server has not joined or left yet.
+    #[schema(value_type = Option<String>)]
+    pub pending: Option<Text>,
+    /// Servers that tried to join in the last hour, but are not in the database of this server. They may use a copy.
+    pub refused: Vec<RefusedServer>,
+}
+
+impl Operation for ShowCluster {
+    const NAME: &str = "cluster.status";
+    const ROUTE: Route = Route::get("/cluster");
+    const NEEDS: Needs = Needs::Server;
+    type Output = Cluster;
+
+    async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
+        // This works without the database.
+        let (here, servers) = (cx.clustering.live.here(), cx.storage.cluster().servers().await);
+        Ok(cx
+            .clustering
+            .status_of(&here, servers.map(|servers| servers.len()))
+            .await)
+    }
+}
+
+impl Command for ShowCluster {
+    fn print(&self, cluster: &Cluster) -> Printout {
+        cluster.printout()
+    }
+}
+
+/// Turn clustering on or off for all servers that share the database.
+///
+/// The status is 200 if this server has joined, or left. With 202, the setting is saved, but this server has not joined
+/// or left yet.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SwitchCluster {
+    /// Whether clustering is on.
+    pub enabled: bool,
+}
+
+impl Operation for SwitchCluster {
+    const NAME: &str = "cluster.switch";
+    const ROUTE: Route = Route::put("/cluster")
+        .body("Switch")
+        .success(Success::AcceptedIf("pending"));
+    const NEEDS: Needs = SetProperty::NEEDS;
+    type Output = Cluster;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        None
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
+        cx.call(SetProperty::of(CLUSTER_ENABLED, &self.enabled.to_string()))
+            .await?;
+        let pending = wait_until_switched(cx, self.enabled).await;
+        Ok(Cluster {
+            pending,
+            ..cx.call(ShowCluster {}).await?
+        })
+    }
+}
+
+/// Waits until this server has joined or left; not at all if no server runs. After the timeout, returns the reason.
+async fn wait_until_switched(cx: Call<'_>, is_on: bool) -> Option<Text> {
+    let wanted = if is_on { NodeStatus::Member } else { NodeStatus::Alone };
+    let (timeout, start) = (cx.clustering.timeout, Instant::now());
+    loop {
+        let here = cx.clustering.live.here();
+        if !here.is_running() || here.node_status == wanted {
+            return None;
+        }
+        if start.elapsed() >= timeout {
+            let state = || text!("it is {state}", state = NodeState::from(here.node_status));
+            let (secs, why) = (timeout.as_secs(), here.problem.clone().unwrap_or_else(state));
+            return Some(OpsError::ClusterTimeout { is_on, secs, why }.text());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl Cluster {
+    /// The state as a command prints it.
+    #[must_use]
+    pub fn printout(&self) -> Printout {
+        let servers = match self.servers {
+            Some(1) => "1 server that shares the database".to_owned(),
+            Some(servers) => format!("{servers} servers that share the database"),
+            None => "an unknown number of servers: the database does not answer".to_owned(),
+        };
+        let state = self.state.map_or_else(
+            || "does not run".to_owned(),
+            |state| {
+                let node = self.node.map(|node| format!(", node {node}")).unwrap_or_default();
+                let group = self.group.as_ref().map(|group| format!(", group {group}"));
+                format!("{state}{node}{}", group.unwrap_or_default())
+            },
+        );
+        let lines = [
+            Some(format!("clustering   {}", if self.enabled { "on" } else { "off" })),
+            Some(format!("this server  {state}")),
+            self.senior.map(|senior| format!("senior       node {senior}")),
+            Some(format!("members      {} of {servers}", self.members)),
+            Some(format!("database     {}", self.database)),
+            self.reason.as_ref().map(|why| format!("cannot be enabled: {why}")),
+            self.problem.as_ref().map(|why| format!("problem: {why}")),
+        ];
+        lines
+            .into_iter()
+            .flatten()
+            .chain(self.refused.iter().map(RefusedServer::line))
+            .collect()
+    }
+}
+
+impl RefusedServer {
+    /// The server as a command prints it.
+    #[must_use]
+    pub fn line(&self) -> String {
+        let (address, at) = (self.address, time_text(self.at));
+        format!("refused: a server at {address} that is not in this database, last at {at}; it may use a copy")
+    }
+}
 
 /// Checks whether a property can have this value on this type of database. Returns the reason and the remedy if it
 /// cannot.

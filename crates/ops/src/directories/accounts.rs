@@ -8,7 +8,7 @@ use protocol::Jid;
 use storage::{Account, AccountFilter, AccountId, HostId};
 
 use super::Directories;
-use crate::{CloseReason, OpsError, PAGE_MAX};
+use crate::{OpsError, PAGE_MAX, sessions::CloseReason};
 
 impl Directories {
     /// Compares the accounts of a host with the people in its directory.

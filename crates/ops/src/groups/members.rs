@@ -4,54 +4,242 @@ use std::collections::HashSet;
 
 use protocol::Jid;
 use storage::{AccountId, Group, HostId, Subscription};
-use text::{Text, text};
 
-use super::{Groups, target};
-use crate::{Actor, OpsError, PAGE_MAX, Role, audit::AuditAction, cut_page, lookup::find_account};
+use super::{find_group, target};
+use crate::{Role, Services, lookup::find_account, operation::prelude::*};
 
-/// Upper limit for lines in one request.
+/// Upper limit for addresses in one request.
 pub const BULK_LINES_MAX: usize = 1_000;
 
+/// List the members of a group.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListMembers {
+    /// Host of the group.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+    /// Only members whose names have this prefix.
+    #[serde(default)]
+    pub prefix: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of members, by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MemberPage {
+    /// The members.
+    pub members: Vec<Member>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
 /// A member of a group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberInfo {
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Member {
     /// Bare JID.
     pub jid: String,
-    /// Whether the member is an administrator of the group, who may add and remove members.
+    /// Whether it may add and remove members.
     pub is_admin: bool,
 }
 
-/// Page of a list of members.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MemberPage {
-    /// Prefix of the names to list.
-    pub prefix: String,
-    /// Last name of the previous page, without its host.
-    pub after: String,
-    /// Page size, at most [`PAGE_MAX`].
-    pub limit: u32,
+impl Operation for ListMembers {
+    const NAME: &str = "group.members.list";
+    const ROUTE: Route = Route::get("/groups/{host}/{group}/members");
+    const NEEDS: Needs = Needs::Login;
+    type Output = MemberPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<MemberPage, OpsError> {
+        let (size, (_, group)) = (self.page.size()?, find_group(cx, &self.host, &self.group).await?);
+        let prefix = self.prefix.trim().to_lowercase();
+        let mut stored = cx
+            .storage
+            .groups()
+            .members(group.number, &prefix, &self.page.after, size + 1)
+            .await?;
+        let next = cut_page(&mut stored, size).map(|member| member.localpart.clone());
+        let members = stored.into_iter().map(|member| Member {
+            jid: format!("{}@{}", member.localpart, self.host),
+            is_admin: member.is_admin,
+        });
+        Ok(MemberPage {
+            members: members.collect(),
+            next,
+        })
+    }
+}
+
+/// List the names of the groups of an account, sorted.
+#[derive(Debug, Default)]
+pub struct ListGroupsOfAccount {
+    /// Bare JID of the account.
+    pub jid: String,
+}
+
+impl Operation for ListGroupsOfAccount {
+    const NAME: &str = "account.groups";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Vec<String>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
+        let groups = cx
+            .storage
+            .groups()
+            .of_account(cx.account(&self.jid).await?.account.id)
+            .await?;
+        Ok(groups.into_iter().map(|membership| membership.group).collect())
+    }
+}
+
+/// Add accounts to a group.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct AddMembers {
+    /// Host of the group.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+    /// Bare JIDs, 1000 at most.
+    pub members: Vec<String>,
+    /// Whether empty entries are left out, as the empty lines of a text are. Otherwise they are an error.
+    #[serde(skip)]
+    pub skips_empty: bool,
 }
 
 /// Result of adding members.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MembersAdded {
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AddedMembers {
     /// Number of new members.
     pub added: usize,
-    /// Number of accounts that already were members.
+    /// Number of accounts that were members already.
     pub already: usize,
-    /// Lines that were refused.
-    pub refused: Vec<BadLine>,
+    /// Addresses that could not be added. The others were added.
+    pub refused: Vec<RefusedMember>,
 }
 
-/// A line that does not name a possible member.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BadLine {
-    /// Line number, from 1.
+/// An address that could not be added.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RefusedMember {
+    /// Its position in the request, from 1.
     pub line: usize,
-    /// Text of the line.
-    pub text: String,
-    /// Reason.
-    pub why: Text,
+    /// The address.
+    pub jid: String,
+    /// Reason why it could not be added.
+    #[schema(value_type = String)]
+    pub reason: Text,
+}
+
+impl Operation for AddMembers {
+    const NAME: &str = "group.members.add";
+    const ROUTE: Route = Route::post("/groups/{host}/{group}/members").body("NewMembers");
+    const NEEDS: Needs = Needs::Members;
+    type Output = AddedMembers;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let after = self
+            .only_member()
+            .unwrap_or_else(|| format!("{} addresses", self.addresses().count()));
+        Some(Entry::of(target(&self.host, &self.group)).after(after))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<AddedMembers, OpsError> {
+        let count = self.addresses().count();
+        if !self.skips_empty && count < self.members.len() {
+            return Err(OpsError::invalid(
+                "members",
+                text!("One of the addresses is empty. Nothing was added."),
+            ));
+        }
+        let (host, group) = editable_group(cx, &self.host, &self.group).await?;
+        if count > BULK_LINES_MAX {
+            return Err(OpsError::TooManyLines {
+                count,
+                limit: BULK_LINES_MAX,
+            });
+        }
+        let (contacts, mut result) = (mutual_contacts(cx), AddedMembers::default());
+        let (mut accounts, mut seen) = (Vec::new(), HashSet::new());
+        for (line, address) in self.addresses() {
+            match self.find(cx, host, contacts.as_ref(), address).await? {
+                Ok(account) if seen.insert(account) => accounts.push(account),
+                Ok(_) => result.already += 1,
+                Err(reason) => result.refused.push(RefusedMember {
+                    line,
+                    jid: address.replace(['\r', '\n'], "\u{fffd}"),
+                    reason,
+                }),
+            }
+        }
+        result.added = cx.storage.groups().add_members(group.number, &accounts).await?;
+        result.already += accounts.len() - result.added;
+        if result.added > 0 {
+            cx.sessions.sharing_changed().await;
+            let (group, member) = (target(&self.host, &self.group), self.only_member());
+            tracing::info!(actor = %cx.actor, group, member, "a group has new members");
+        }
+        Ok(result)
+    }
+}
+
+impl AddMembers {
+    /// A request for the addresses in a text, one on each line.
+    #[must_use]
+    pub fn of_lines(host: &str, group: &str, lines: &str) -> Self {
+        Self {
+            host: host.to_owned(),
+            group: group.to_owned(),
+            members: lines.lines().map(str::to_owned).collect(),
+            skips_empty: true,
+        }
+    }
+
+    /// The addresses, each with its position from 1.
+    fn addresses(&self) -> impl Iterator<Item = (usize, &str)> {
+        (1..)
+            .zip(self.members.iter().map(String::as_str).map(str::trim))
+            .filter(not_empty)
+    }
+
+    /// The normalised address, if there is only one.
+    fn only_member(&self) -> Option<String> {
+        let (_, address) = self.addresses().next().filter(|_| self.addresses().count() == 1)?;
+        Some(logged_address(address, &self.host))
+    }
+
+    /// Finds a new member, or the reason why it cannot be one. An administrator of the group is an ordinary user, and
+    /// can add only `contacts`: a shared group shows its members' presence.
+    async fn find(
+        &self,
+        cx: Call<'_>,
+        host: HostId,
+        contacts: Option<&MutualContacts>,
+        text: &str,
+    ) -> Result<Result<AccountId, Text>, OpsError> {
+        let local = match localpart(text, &self.host) {
+            Ok(local) => local,
+            Err(why) => return Ok(Err(why)),
+        };
+        let account = cx
+            .storage
+            .accounts()
+            .find(host, &local)
+            .await?
+            .map(|account| account.id);
+        let address = format!("{local}@{}", self.host);
+        if let Some(contacts) = contacts
+            && !is_mutual_contact(cx, contacts, account, &address).await?
+        {
+            // The same for an account that does not exist, which the actor must not find out.
+            return Ok(Err(text!(
+                "{address} does not share its presence with you: subscribe to each other first"
+            )));
+        }
+        Ok(account.ok_or_else(|| text!("there is no account {account}", account = address)))
+    }
+}
+
+fn not_empty((_, address): &(usize, &str)) -> bool {
+    !address.is_empty()
 }
 
 /// A group administrator, and the accounts that share their presence with them.
@@ -62,210 +250,149 @@ struct MutualContacts {
     by_groups: HashSet<String>,
 }
 
-impl Groups {
-    /// Lists a page of members by name. Also returns the start of the next page.
-    ///
-    /// # Errors
-    /// If there is no such group.
-    #[crate::boxed]
-    pub async fn members(
-        &self,
-        actor: &Actor,
-        host: &str,
-        name: &str,
-        page: &MemberPage,
-    ) -> Result<(Vec<MemberInfo>, Option<String>), OpsError> {
-        let (_, group) = self.found(actor, host, name).await?;
-        let limit = page.limit.clamp(1, PAGE_MAX);
-        let (groups, prefix) = (self.storage.groups(), page.prefix.trim().to_lowercase());
-        let mut rows = groups.members(group.number, &prefix, &page.after, limit + 1).await?;
-        let next = cut_page(&mut rows, limit).map(|row| row.localpart.clone());
-        let info = |row: storage::Member| MemberInfo {
-            jid: format!("{}@{host}", row.localpart),
-            is_admin: row.is_admin,
-        };
-        Ok((rows.into_iter().map(info).collect(), next))
-    }
-
-    /// Adds accounts as members: one per line, with or without the host. Lines that are not valid are returned, and the
-    /// others are added. An administrator of the group is an ordinary user, and can add only accounts that have agreed
-    /// to share their presence with them: a shared group shows its members' presence.
-    ///
-    /// # Errors
-    /// If there is no such group, it would be too large, or there are more than [`BULK_LINES_MAX`] lines.
-    #[crate::boxed]
-    pub async fn add_members(
-        &self,
-        actor: &Actor,
-        host: &str,
-        name: &str,
-        lines: &str,
-    ) -> Result<MembersAdded, OpsError> {
-        let target = target(host, name);
-        let count = lines.lines().filter(|line| !line.trim().is_empty()).count();
-        let member = (count == 1).then(|| logged_address(lines.trim(), host));
-        let action = AuditAction {
-            after: Some(member.clone().unwrap_or_else(|| format!("{count} addresses"))),
-            ..AuditAction::new("group.members.add", &target)
-        };
-        let work = async {
-            let (number, group) = self.editable_group(actor, host, name).await?;
-            if count > BULK_LINES_MAX {
-                return Err(OpsError::TooManyLines {
-                    count,
-                    limit: BULK_LINES_MAX,
-                });
-            }
-            let contacts = self.mutual_contacts(actor);
-            let mut result = MembersAdded::default();
-            let mut accounts: Vec<AccountId> = Vec::new();
-            let mut seen = HashSet::new();
-            for (place, text) in lines.lines().enumerate() {
-                let text = text.trim();
-                if text.is_empty() {
-                    continue;
-                }
-                let local = match localpart(text, host) {
-                    Ok(local) => local,
-                    Err(why) => {
-                        result.refuse(place, text, why);
-                        continue;
-                    }
-                };
-                let account = self
-                    .storage
-                    .accounts()
-                    .find(number, &local)
-                    .await?
-                    .map(|account| account.id);
-                let address = format!("{local}@{host}");
-                if let Some(contacts) = &contacts
-                    && !self.is_mutual_contact(contacts, account, &address).await?
-                {
-                    // The same for an account that does not exist, which the actor must not find out.
-                    let why = text!("{address} does not share its presence with you: subscribe to each other first");
-                    result.refuse(place, text, why);
-                    continue;
-                }
-                match account {
-                    Some(account) if seen.insert(account) => accounts.push(account),
-                    Some(_) => result.already += 1,
-                    None => result.refuse(place, text, text!("there is no account {account}", account = address)),
-                }
-            }
-            let wanted = accounts.len();
-            result.added = self.storage.groups().add_members(group.number, &accounts).await?;
-            result.already += wanted - result.added;
-            if result.added > 0 {
-                self.notify_changed(actor, &target, member.as_deref(), "a group has new members")
-                    .await?;
-            }
-            Ok(result)
-        };
-        self.audit.record(actor, action, work).await
-    }
-
-    /// The group administrator who adds members, with the accounts that see each other's presence with them by shared
-    /// groups. None: the actor is an administrator of the server, who may add any account.
-    fn mutual_contacts(&self, actor: &Actor) -> Option<MutualContacts> {
-        let Actor::Account {
+/// The address of the actor, if it is only an administrator of groups.
+fn group_admin(actor: &Actor) -> Option<&Jid> {
+    match actor {
+        Actor::Account {
             jid,
             role: Role::GroupAdmin,
             ..
-        } = actor
-        else {
-            return None;
-        };
-        let shared = self.live.shared_contacts(jid).into_iter();
-        let mutual = shared.filter(|(_, share)| share.to && share.from);
-        Some(MutualContacts {
-            of: jid.clone(),
-            by_groups: mutual.map(|(jid, _)| jid.to_string()).collect(),
-        })
+        } => Some(jid),
+        _ => None,
+    }
+}
+
+/// The group administrator who adds members, with the accounts that see each other's presence with them by shared
+/// groups. None: the actor is an administrator of the server, who may add any account.
+fn mutual_contacts(cx: Call<'_>) -> Option<MutualContacts> {
+    let jid = group_admin(cx.actor)?;
+    let shared = cx.sessions.shared_contacts(jid).into_iter();
+    let mutual = shared.filter(|(_, share)| share.to && share.from);
+    Some(MutualContacts {
+        of: jid.clone(),
+        by_groups: mutual.map(|(jid, _)| jid.to_string()).collect(),
+    })
+}
+
+/// Whether an account and the group administrator see each other's presence already. The account's own roster
+/// decides, because it holds its consent.
+async fn is_mutual_contact(
+    cx: Call<'_>,
+    contacts: &MutualContacts,
+    account: Option<AccountId>,
+    address: &str,
+) -> Result<bool, OpsError> {
+    if contacts.by_groups.contains(address) || contacts.of.as_str() == address {
+        return Ok(true);
+    }
+    let Some(account) = account else { return Ok(false) };
+    let entry = cx.storage.roster().get(account, contacts.of.as_str()).await?;
+    Ok(entry.is_some_and(|entry| entry.subscription == Subscription::Both))
+}
+
+/// Remove a member from a group.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RemoveMember {
+    /// Host of the group.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+    /// Bare JID of the member.
+    pub jid: String,
+}
+
+impl Operation for RemoveMember {
+    const NAME: &str = "group.members.remove";
+    const ROUTE: Route = Route::delete("/groups/{host}/{group}/members/{jid}");
+    const NEEDS: Needs = Needs::Members;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(target(&self.host, &self.group)).before(logged_address(&self.jid, &self.host)))
     }
 
-    /// Whether an account and the group administrator see each other's presence already. The account's own roster
-    /// decides, because it holds its consent.
-    async fn is_mutual_contact(
-        &self,
-        contacts: &MutualContacts,
-        account: Option<AccountId>,
-        address: &str,
-    ) -> Result<bool, OpsError> {
-        if contacts.by_groups.contains(address) || contacts.of.as_str() == address {
-            return Ok(true);
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = editable_group(cx, &self.host, &self.group).await?;
+        let (group, account) = member(cx, found, &self.host, &self.jid).await?;
+        check_removal(cx, account, &self.group).await?;
+        if !cx.storage.groups().remove_member(group, account).await? {
+            return Err(OpsError::NoMember(self.jid));
         }
-        let Some(account) = account else { return Ok(false) };
-        let entry = self.storage.roster().get(account, contacts.of.as_str()).await?;
-        Ok(entry.is_some_and(|entry| entry.subscription == Subscription::Both))
+        cx.sessions.sharing_changed().await;
+        let group = target(&self.host, &self.group);
+        tracing::info!(actor = %cx.actor, group, member = self.jid, "a group lost a member");
+        Ok(())
+    }
+}
+
+/// Make a member an administrator of the group, who may add and remove members.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct GrantGroupAdmin {
+    /// Host of the group.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+    /// Bare JID of the member.
+    pub jid: String,
+}
+
+impl Operation for GrantGroupAdmin {
+    const NAME: &str = "group.admin.grant";
+    const ROUTE: Route = Route::put("/groups/{host}/{group}/admins/{jid}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(target(&self.host, &self.group)).after(logged_address(&self.jid, &self.host)))
     }
 
-    /// Removes a member from a group. Group administrators cannot remove other administrators of the group.
-    ///
-    /// # Errors
-    /// If there is no such group, or the account is not in it.
-    #[crate::boxed]
-    pub async fn remove_member(&self, actor: &Actor, host: &str, name: &str, address: &str) -> Result<(), OpsError> {
-        let target = target(host, name);
-        let action = AuditAction {
-            before: Some(logged_address(address, host)),
-            ..AuditAction::new("group.members.remove", &target)
-        };
-        let work = async {
-            let found = self.editable_group(actor, host, name).await?;
-            let (group, account) = self.member(found, host, address).await?;
-            self.check_removal(actor, account, name).await?;
-            if !self.storage.groups().remove_member(group, account).await? {
-                return Err(OpsError::NoMember(address.to_owned()));
-            }
-            self.notify_changed(actor, &target, Some(address), "a group lost a member")
-                .await
-        };
-        self.audit.record(actor, action, work).await
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        set_admin(cx, [&self.host, &self.group], &self.jid, true).await
+    }
+}
+
+/// Make a group administrator a plain member again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RevokeGroupAdmin {
+    /// Host of the group.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+    /// Bare JID of the member.
+    pub jid: String,
+}
+
+impl Operation for RevokeGroupAdmin {
+    const NAME: &str = "group.admin.revoke";
+    const ROUTE: Route = Route::delete("/groups/{host}/{group}/admins/{jid}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(target(&self.host, &self.group)).after(logged_address(&self.jid, &self.host)))
     }
 
-    /// Makes a member an administrator of the group, or an ordinary member again. Group administrators add and remove
-    /// members with ad-hoc commands from a chat client. They get no other permissions.
-    ///
-    /// # Errors
-    /// If there is no such group, or the account is not in it.
-    #[crate::boxed]
-    pub async fn set_group_admin(
-        &self,
-        actor: &Actor,
-        host: &str,
-        name: &str,
-        address: &str,
-        is_admin: bool,
-    ) -> Result<(), OpsError> {
-        let target = target(host, name);
-        let act = if is_admin {
-            "group.admin.grant"
-        } else {
-            "group.admin.revoke"
-        };
-        let action = AuditAction {
-            after: Some(logged_address(address, host)),
-            ..AuditAction::new(act, &target)
-        };
-        let work = async {
-            actor.require_change(host)?;
-            let found = self.found(actor, host, name).await?;
-            let (group, account) = self.member(found, host, address).await?;
-            if !self.storage.groups().set_admin(group, account, is_admin).await? {
-                return Err(OpsError::NoMember(address.to_owned()));
-            }
-            Ok(())
-        };
-        self.audit.record(actor, action, work).await
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        set_admin(cx, [&self.host, &self.group], &self.jid, false).await
     }
+}
 
+/// Group administrators add and remove members with ad-hoc commands from a chat client. They get no other permissions.
+async fn set_admin(cx: Call<'_>, [host, name]: [&str; 2], address: &str, is_admin: bool) -> Result<(), OpsError> {
+    let (group, account) = member(cx, find_group(cx, host, name).await?, host, address).await?;
+    let is_member = cx.storage.groups().set_admin(group, account, is_admin).await?;
+    is_member
+        .then_some(())
+        .ok_or_else(|| OpsError::NoMember(address.to_owned()))
+}
+
+impl Services {
     /// Names of the groups that an account administers. They all belong to its own host.
     ///
     /// # Errors
     /// If the database fails.
     #[crate::boxed]
-    pub async fn administered(&self, jid: &Jid) -> Result<Vec<String>, OpsError> {
+    pub async fn administered_groups(&self, jid: &Jid) -> Result<Vec<String>, OpsError> {
         let Some(account) = find_account(&self.storage, jid).await? else {
             return Ok(Vec::new());
         };
@@ -273,71 +400,50 @@ impl Groups {
         let own = groups.filter(|membership| membership.is_admin);
         Ok(own.map(|membership| membership.group).collect())
     }
+}
 
-    /// Finds a group whose members the actor may change. For group administrators the error is the same for unknown
-    /// groups and for those of others, so that names are not revealed.
-    async fn editable_group(&self, actor: &Actor, host: &str, name: &str) -> Result<(HostId, Group), OpsError> {
-        let Actor::Account {
-            jid,
-            role: Role::GroupAdmin,
-            ..
-        } = actor
-        else {
-            actor.require_change(host)?;
-            return self.found(actor, host, name).await;
-        };
-        let denied = || actor.denied(Text::untranslated(target(host, name)));
-        if jid.domain() != host || !self.administered(jid).await?.iter().any(|own| own == name) {
-            return Err(denied());
-        }
-        let number = self.storage.hosts().find(host).await?.ok_or_else(denied)?;
-        let group = self.storage.groups().get(number, name).await?;
-        Ok((number, group.ok_or_else(denied)?))
+/// Finds a group whose members the actor may change. For group administrators the error is the same for unknown
+/// groups and for those of others, so that names are not revealed.
+async fn editable_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId, Group), OpsError> {
+    let Some(jid) = group_admin(cx.actor) else {
+        return find_group(cx, host, name).await;
+    };
+    let denied = || cx.actor.denied(Text::untranslated(target(host, name)));
+    if jid.domain() != host || !cx.administered_groups(jid).await?.iter().any(|own| own == name) {
+        return Err(denied());
     }
+    let number = cx.storage.hosts().find(host).await?.ok_or_else(denied)?;
+    let group = cx.storage.groups().get(number, name).await?;
+    Ok((number, group.ok_or_else(denied)?))
+}
 
-    /// Refuses to let a group administrator remove another one.
-    async fn check_removal(&self, actor: &Actor, account: AccountId, name: &str) -> Result<(), OpsError> {
-        let Actor::Account {
-            jid,
-            role: Role::GroupAdmin,
-            ..
-        } = actor
-        else {
-            return Ok(());
-        };
-        let own = find_account(&self.storage, jid).await?.map(|own| own.id);
-        let groups = self.storage.groups().of_account(account).await?;
-        let is_admin = groups
-            .iter()
-            .any(|membership| membership.group == name && membership.is_admin);
-        if is_admin && own != Some(account) {
-            Err(actor.denied(text!("another administrator of the group")))
-        } else {
-            Ok(())
-        }
-    }
-
-    async fn member(
-        &self,
-        (number, group): (HostId, Group),
-        host: &str,
-        address: &str,
-    ) -> Result<(storage::GroupNumber, AccountId), OpsError> {
-        let none = || OpsError::NoMember(address.to_owned());
-        let local = localpart(address, host).map_err(|_| none())?;
-        let account = self.storage.accounts().find(number, &local).await?;
-        Ok((group.number, account.ok_or_else(none)?.id))
+/// Refuses to let a group administrator remove another one.
+async fn check_removal(cx: Call<'_>, account: AccountId, name: &str) -> Result<(), OpsError> {
+    let Some(jid) = group_admin(cx.actor) else {
+        return Ok(());
+    };
+    let own = find_account(&cx.storage, jid).await?.map(|own| own.id);
+    let groups = cx.storage.groups().of_account(account).await?;
+    let is_admin = groups
+        .iter()
+        .any(|membership| membership.group == name && membership.is_admin);
+    if is_admin && own != Some(account) {
+        Err(cx.actor.denied(text!("another administrator of the group")))
+    } else {
+        Ok(())
     }
 }
 
-impl MembersAdded {
-    fn refuse(&mut self, place: usize, text: &str, why: Text) {
-        self.refused.push(BadLine {
-            line: place + 1,
-            text: text.to_owned(),
-            why,
-        });
-    }
+async fn member(
+    cx: Call<'_>,
+    (number, group): (HostId, Group),
+    host: &str,
+    address: &str,
+) -> Result<(storage::GroupNumber, AccountId), OpsError> {
+    let none = || OpsError::NoMember(address.to_owned());
+    let local = localpart(address, host).map_err(|_| none())?;
+    let account = cx.storage.accounts().find(number, &local).await?;
+    Ok((group.number, account.ok_or_else(none)?.id))
 }
 
 /// Normalised address for the audit log, or the text itself if it is not an address.

@@ -3,231 +3,362 @@
 
 mod members;
 
-use std::sync::Arc;
+use std::fmt;
 
-use storage::{Group, GroupConfig, Groups as Stored, HostId, ShownTo, Storage};
+use storage::{GroupConfig, Groups as Stored, HostId, ShownTo};
 use text::StaticText;
 
-pub use members::{BULK_LINES_MAX, BadLine, MemberInfo, MemberPage, MembersAdded};
+pub use members::*;
 
-use crate::{Actor, Audit, OpsError, PAGE_MAX, SessionControl, audit::AuditAction, cut_page, lookup::find_host};
+use crate::{Success, operation::prelude::*};
 
-/// Operations on groups.
-#[derive(Clone)]
-pub struct Groups {
-    storage: Storage,
-    live: Arc<dyn SessionControl>,
-    audit: Audit,
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add::<ListGroups>();
+    table.add::<ShowGroup>();
+    table.add::<CreateGroup>();
+    table.add::<ChangeGroup>();
+    table.add::<ShareGroup>();
+    table.add::<DeleteGroup>();
+    table.add::<ListMembers>();
+    table.add::<AddMembers>();
+    table.add::<RemoveMember>();
+    table.add::<GrantGroupAdmin>();
+    table.add::<RevokeGroupAdmin>();
 }
 
-/// Accounts whose rosters show the members of a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum GroupShown {
-    /// No accounts.
-    #[default]
-    Nobody,
-    /// The members of the group.
-    Members,
-    /// All accounts of the host.
-    Host,
-    /// The members of this group and of the groups in [`GroupForm::viewers`].
-    Groups,
-}
-
-/// Properties of a group that an operator can change.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct GroupForm {
-    /// Group name in rosters; empty: the name of the group.
+/// A group of accounts of one host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Group {
+    /// The host.
+    pub host: String,
+    /// Name, unique on the host.
+    pub name: String,
+    /// Name shown in rosters. Empty: `name`.
     pub display_name: String,
-    /// Description for operators.
+    /// Description for administrators.
     pub description: String,
-    /// Accounts whose rosters show the members.
-    pub shown_to: GroupShown,
-    /// Names of the groups for [`GroupShown::Groups`].
+    /// The rosters that show its members.
+    pub sharing: Sharing,
+    /// Number of members.
+    pub members: u64,
+    /// Creation time.
+    pub created_at: Timestamp,
+}
+
+/// The rosters that show a group's members.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Sharing {
+    /// The users whose rosters show it.
+    pub shown_to: Shown,
+    /// Names of the groups whose members see it; only with `groups`.
+    #[serde(default)]
     pub viewers: Vec<String>,
 }
 
-/// A group.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GroupInfo {
+/// The users whose rosters show a group.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Shown {
+    /// No users.
+    #[default]
+    Nobody,
+    /// The group's members.
+    Members,
+    /// All users of the host.
+    Host,
+    /// The group's members, and the members of chosen groups.
+    Groups,
+}
+
+/// List the groups of one host.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListGroups {
+    /// The host. Default: the first one that the token may access.
+    pub host: Option<String>,
+    /// Only groups with this text in their name, display name or description, in upper or lower case.
+    #[serde(default)]
+    pub text: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of groups, by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GroupPage {
+    /// The groups.
+    pub groups: Vec<Group>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+impl Operation for ListGroups {
+    const NAME: &str = "group.list";
+    const ROUTE: Route = Route::get("/groups");
+    const NEEDS: Needs = Needs::Login;
+    type Output = GroupPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<GroupPage, OpsError> {
+        let (size, domain) = (self.page.size()?, cx.domain_or_first(self.host).await?);
+        let text = self.text.to_lowercase();
+        // A host has few groups, so all are loaded and filtered here.
+        let stored = cx.storage.groups().list(cx.host(&domain).await?).await?.into_iter();
+        let mut groups: Vec<Group> = stored
+            .filter(|group| group.name > self.page.after && matches_text(group, &text))
+            .take(size as usize + 1)
+            .map(|group| Group::of(&domain, group))
+            .collect();
+        let next = cut_page(&mut groups, size).map(|group| group.name.clone());
+        Ok(GroupPage { groups, next })
+    }
+}
+
+/// Show a group.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShowGroup {
     /// Host of the group.
     pub host: String,
-    /// Name, unique on its host.
-    pub name: String,
-    /// Properties that can be changed.
-    pub form: GroupForm,
-    /// Number of members.
-    pub members: u64,
-    /// Creation time, in microseconds since 1970.
-    pub created_at: i64,
+    /// Name of the group.
+    pub group: String,
 }
 
-/// Filter and page for groups.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct GroupPage {
-    /// The host.
+impl Operation for ShowGroup {
+    const NAME: &str = "group.show";
+    const ROUTE: Route = Route::get("/groups/{host}/{group}");
+    const NEEDS: Needs = Needs::Login;
+    type Output = Group;
+
+    async fn run(self, cx: Call<'_>) -> Result<Group, OpsError> {
+        show(cx, &self.host, &self.group).await
+    }
+}
+
+/// Create a group without members.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct CreateGroup {
+    /// Host of the group.
     pub host: String,
-    /// Text to find in the name, display name or description, ignoring case; empty: all.
-    pub text: String,
-    /// Last name of the previous page.
-    pub after: String,
-    /// Page size, at most [`PAGE_MAX`].
-    pub limit: u32,
+    /// Name, unique on the host.
+    pub name: String,
+    /// Name shown in rosters. Empty: `name`.
+    #[serde(default)]
+    pub display_name: String,
+    /// Description for administrators.
+    #[serde(default)]
+    pub description: String,
+    /// Default: shown to nobody.
+    #[serde(default)]
+    pub sharing: Sharing,
 }
 
-impl Groups {
-    /// Operations on the groups in `storage`; `live` has the sessions of their members.
-    #[must_use]
-    pub fn new(storage: Storage, live: Arc<dyn SessionControl>, audit: Audit) -> Self {
-        Self { storage, live, audit }
+impl Operation for CreateGroup {
+    const NAME: &str = "group.create";
+    const ROUTE: Route = Route::post("/groups")
+        .body("NewGroup")
+        .success(Success::Created("/groups/{host}/{name}"));
+    const NEEDS: Needs = Needs::Change;
+    type Output = Group;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let after = self.sharing.describe(&self.display_name);
+        Some(
+            Entry::of(target(&self.host, &self.name))
+                .after(after)
+                .logged(|actor, _, group| tracing::info!(%actor, group, "a group was created")),
+        )
     }
 
-    /// Lists a page of groups by name. Also returns the start of the next page.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn list(&self, actor: &Actor, page: &GroupPage) -> Result<(Vec<GroupInfo>, Option<String>), OpsError> {
-        let host = self.host(actor, &page.host).await?;
-        let text = page.text.to_lowercase();
-        let limit = page.limit.clamp(1, PAGE_MAX);
-        // A host has few groups, so all are loaded and filtered here.
-        let groups = self.storage.groups().list(host).await?.into_iter();
-        let mut found: Vec<GroupInfo> = groups
-            .filter(|group| group.name > page.after && matches_text(group, &text))
-            .take(limit as usize + 1)
-            .map(|group| GroupInfo::of(&page.host, group))
-            .collect();
-        let next = cut_page(&mut found, limit).map(|group| group.name.clone());
-        Ok((found, next))
+    async fn run(self, cx: Call<'_>) -> Result<Group, OpsError> {
+        let host = cx.host(&self.host).await?;
+        check_name(&self.name)?;
+        let config = config(
+            cx,
+            [&self.host, &self.name],
+            &self.display_name,
+            self.description,
+            self.sharing,
+        )
+        .await?;
+        if !cx.storage.groups().create(host, &self.name, &config).await? {
+            return Err(OpsError::GroupExists(target(&self.host, &self.name)));
+        }
+        cx.sessions.sharing_changed().await;
+        show(cx, &self.host, &self.name).await
+    }
+}
+
+/// Replace a group's settings.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ChangeGroup {
+    /// Host of the group.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+    /// Name shown in rosters. Empty: `name`.
+    pub display_name: String,
+    /// Description for administrators.
+    pub description: String,
+    /// The rosters that show its members.
+    pub sharing: Sharing,
+}
+
+impl Operation for ChangeGroup {
+    const NAME: &str = "group.change";
+    const ROUTE: Route = Route::put("/groups/{host}/{group}").body("GroupChange");
+    const NEEDS: Needs = Needs::Change;
+    type Output = Group;
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        let before = show(cx, &self.host, &self.group).await.ok();
+        let entry = Entry::of(target(&self.host, &self.group)).before(before.map(|group| group.to_string()));
+        Some(
+            entry
+                .after(self.sharing.describe(&self.display_name))
+                .logged(|actor, _, group| tracing::info!(%actor, group, "a group was changed")),
+        )
     }
 
-    /// Returns one group.
-    ///
-    /// # Errors
-    /// If the name is unknown, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn get(&self, actor: &Actor, host: &str, name: &str) -> Result<GroupInfo, OpsError> {
-        let (_, group) = self.found(actor, host, name).await?;
-        Ok(GroupInfo::of(host, group))
+    async fn run(self, cx: Call<'_>) -> Result<Group, OpsError> {
+        let host = cx.host(&self.host).await?;
+        let config = config(
+            cx,
+            [&self.host, &self.group],
+            &self.display_name,
+            self.description,
+            self.sharing,
+        )
+        .await?;
+        if !cx.storage.groups().change(host, &self.group, &config).await? {
+            return Err(OpsError::NoGroup(target(&self.host, &self.group)));
+        }
+        cx.sessions.sharing_changed().await;
+        show(cx, &self.host, &self.group).await
+    }
+}
+
+/// Change the rosters that show a group's members.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShareGroup {
+    /// Host of the group.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+    /// The rosters.
+    pub body: Sharing,
+}
+
+impl Operation for ShareGroup {
+    const NAME: &str = "group.share";
+    const ROUTE: Route = Route::put("/groups/{host}/{group}/sharing").body("Sharing");
+    const NEEDS: Needs = ChangeGroup::NEEDS;
+    type Output = Group;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        None
     }
 
-    /// Creates a group without members.
-    ///
-    /// # Errors
-    /// If the name is taken or not valid, or a chosen group does not exist.
-    #[crate::boxed]
-    pub async fn create(&self, actor: &Actor, host: &str, name: &str, form: &GroupForm) -> Result<(), OpsError> {
-        let target = target(host, name);
-        let action = AuditAction {
-            after: Some(form.to_string()),
-            ..AuditAction::new("group.create", &target)
-        };
-        let work = async {
-            actor.require_change(host)?;
-            let number = self.host(actor, host).await?;
-            check_name(name)?;
-            let config = self.config(number, host, name, form).await?;
-            if !self.storage.groups().create(number, name, &config).await? {
-                return Err(OpsError::GroupExists(target.clone()));
-            }
-            self.notify_changed(actor, &target, None, "a group was created").await
-        };
-        self.audit.record(actor, action, work).await
+    async fn run(self, cx: Call<'_>) -> Result<Group, OpsError> {
+        let Self {
+            host,
+            group,
+            body: sharing,
+        } = self;
+        let Group {
+            display_name,
+            description,
+            ..
+        } = show(cx, &host, &group).await?;
+        cx.call(ChangeGroup {
+            host,
+            group,
+            display_name,
+            description,
+            sharing,
+        })
+        .await
+    }
+}
+
+/// Delete a group. Its members' accounts stay. Contacts that came only from this group disappear from rosters.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct DeleteGroup {
+    /// Host of the group.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+}
+
+impl Operation for DeleteGroup {
+    const NAME: &str = "group.delete";
+    const ROUTE: Route = Route::delete("/groups/{host}/{group}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(
+            Entry::of(target(&self.host, &self.group))
+                .logged(|actor, _, group| tracing::info!(%actor, group, "a group was deleted")),
+        )
     }
 
-    /// Changes the properties of a group.
-    ///
-    /// # Errors
-    /// If the name is unknown, or a chosen group does not exist.
-    #[crate::boxed]
-    pub async fn change(&self, actor: &Actor, host: &str, name: &str, form: &GroupForm) -> Result<(), OpsError> {
-        let target = target(host, name);
-        let before = self.get(actor, host, name).await.ok();
-        let action = AuditAction {
-            before: before.map(|group| group.form.to_string()),
-            after: Some(form.to_string()),
-            ..AuditAction::new("group.change", &target)
-        };
-        let work = async {
-            actor.require_change(host)?;
-            let number = self.host(actor, host).await?;
-            let config = self.config(number, host, name, form).await?;
-            if !self.storage.groups().change(number, name, &config).await? {
-                return Err(OpsError::NoGroup(target.clone()));
-            }
-            self.notify_changed(actor, &target, None, "a group was changed").await
-        };
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Deletes a group. The accounts stay, but no longer see each other through this group.
-    ///
-    /// # Errors
-    /// If the name is unknown.
-    #[crate::boxed]
-    pub async fn delete(&self, actor: &Actor, host: &str, name: &str) -> Result<(), OpsError> {
-        let target = target(host, name);
-        let work = async {
-            actor.require_change(host)?;
-            let number = self.host(actor, host).await?;
-            if !self.storage.groups().delete(number, name).await? {
-                return Err(OpsError::NoGroup(target.clone()));
-            }
-            self.notify_changed(actor, &target, None, "a group was deleted").await
-        };
-        self.audit
-            .record(actor, AuditAction::new("group.delete", &target), work)
-            .await
-    }
-
-    /// Tells the live sessions about a changed group, and logs the change. `member` is the account that it concerns.
-    async fn notify_changed(
-        &self,
-        actor: &Actor,
-        group: &str,
-        member: Option<&str>,
-        what: &'static str,
-    ) -> Result<(), OpsError> {
-        self.live.sharing_changed().await;
-        tracing::info!(%actor, group, member, "{what}");
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        if !cx
+            .storage
+            .groups()
+            .delete(cx.host(&self.host).await?, &self.group)
+            .await?
+        {
+            return Err(OpsError::NoGroup(target(&self.host, &self.group)));
+        }
+        cx.sessions.sharing_changed().await;
         Ok(())
     }
+}
 
-    async fn host(&self, actor: &Actor, domain: &str) -> Result<HostId, OpsError> {
-        find_host(&self.storage, actor, domain).await
-    }
+async fn show(cx: Call<'_>, host: &str, name: &str) -> Result<Group, OpsError> {
+    Ok(Group::of(host, find_group(cx, host, name).await?.1))
+}
 
-    async fn found(&self, actor: &Actor, host: &str, name: &str) -> Result<(HostId, Group), OpsError> {
-        let number = self.host(actor, host).await?;
-        let group = self.storage.groups().get(number, name).await?;
-        Ok((number, group.ok_or_else(|| OpsError::NoGroup(target(host, name)))?))
-    }
+async fn find_group(cx: Call<'_>, host: &str, name: &str) -> Result<(HostId, storage::Group), OpsError> {
+    let id = cx.host(host).await?;
+    let group = cx.storage.groups().get(id, name).await?;
+    Ok((id, group.ok_or_else(|| OpsError::NoGroup(target(host, name)))?))
+}
 
-    async fn config(&self, number: HostId, host: &str, name: &str, form: &GroupForm) -> Result<GroupConfig, OpsError> {
-        let display_name = match form.display_name.trim() {
-            "" => name,
-            display_name => display_name,
-        };
-        check_name(display_name)?;
-        let mut viewers = match form.shown_to {
-            GroupShown::Groups => form.viewers.clone(),
-            _ => Vec::new(),
-        };
-        viewers.sort();
-        viewers.dedup();
-        for viewer in &viewers {
-            if self.storage.groups().get(number, viewer).await?.is_none() {
-                return Err(OpsError::NoGroup(target(host, viewer)));
-            }
-        }
-        Ok(GroupConfig {
-            display_name: display_name.to_owned(),
-            description: form.description.clone(),
-            shown_to: form.shown_to.to_stored(),
-            viewers,
-        })
+/// Checks the settings of a group.
+async fn config(
+    cx: Call<'_>,
+    [host, name]: [&str; 2],
+    display_name: &str,
+    description: String,
+    sharing: Sharing,
+) -> Result<GroupConfig, OpsError> {
+    let Sharing { shown_to, mut viewers } = sharing;
+    if shown_to != Shown::Groups && !viewers.is_empty() {
+        return Err(OpsError::invalid(
+            "sharing.viewers",
+            text!("Give viewers only if shown_to is groups."),
+        ));
     }
+    let display_name = Some(display_name.trim())
+        .filter(|name| !name.is_empty())
+        .unwrap_or(name);
+    check_name(display_name)?;
+    viewers.sort();
+    viewers.dedup();
+    for viewer in &viewers {
+        find_group(cx, host, viewer).await.map_err(|error| match error {
+            OpsError::NoGroup(_) => OpsError::invalid("sharing.viewers", error.text()),
+            error => error,
+        })?;
+    }
+    Ok(GroupConfig {
+        display_name: display_name.to_owned(),
+        description,
+        shown_to: shown_to.to_stored(),
+        viewers,
+    })
 }
 
 /// Name of a group in the audit log.
@@ -235,7 +366,7 @@ fn target(host: &str, name: &str) -> String {
     format!("{name} at {host}")
 }
 
-fn matches_text(group: &Group, text: &str) -> bool {
+fn matches_text(group: &storage::Group, text: &str) -> bool {
     let parts = [&group.name, &group.config.display_name, &group.config.description];
     text.is_empty() || parts.iter().any(|part| part.to_lowercase().contains(text))
 }
@@ -259,7 +390,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), OpsError> {
     Ok(())
 }
 
-impl GroupShown {
+impl Shown {
     fn to_stored(self) -> ShownTo {
         match self {
             Self::Nobody => ShownTo::Nobody,
@@ -279,32 +410,38 @@ impl GroupShown {
     }
 }
 
-impl GroupInfo {
-    fn of(host: &str, group: Group) -> Self {
+impl Group {
+    fn of(host: &str, group: storage::Group) -> Self {
         Self {
             host: host.to_owned(),
             name: group.name,
-            form: GroupForm {
-                display_name: group.config.display_name,
-                description: group.config.description,
-                shown_to: GroupShown::of(group.config.shown_to),
+            display_name: group.config.display_name,
+            description: group.config.description,
+            sharing: Sharing {
+                shown_to: Shown::of(group.config.shown_to),
                 viewers: group.config.viewers,
             },
             members: group.members,
-            created_at: group.created_at,
+            created_at: time(group.created_at),
         }
     }
 }
 
-impl std::fmt::Display for GroupForm {
-    /// Format of the audit log.
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for Group {
+    /// Says which rosters show the group, and under which name.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.sharing.describe(&self.display_name))
+    }
+}
+
+impl Sharing {
+    fn describe(&self, display_name: &str) -> String {
         let shown = match self.shown_to {
-            GroupShown::Nobody => "shown to nobody".to_owned(),
-            GroupShown::Members => "shown to its members".to_owned(),
-            GroupShown::Host => "shown to everybody of the host".to_owned(),
-            GroupShown::Groups => format!("shown to its members and to {}", self.viewers.join(", ")),
+            Shown::Nobody => "nobody".to_owned(),
+            Shown::Members => "its members".to_owned(),
+            Shown::Host => "everybody of the host".to_owned(),
+            Shown::Groups => format!("its members and to {}", self.viewers.join(", ")),
         };
-        write!(f, "{shown}, as {:?}", self.display_name)
+        format!("shown to {shown}, as {display_name:?}")
     }
 }

@@ -3,70 +3,37 @@
 //! | to find | look in |
 //! |---|---|
 //! | making, listing and revoking | here |
-//! | an invitation, as operators see it | `info` |
-//! | what the invited person does | `redeem` |
+//! | the links of an invitation, and what the invited person does | `redeem` |
 
-mod info;
 mod redeem;
 
-use std::sync::Arc;
+use auth::{InvitationToken, PasswordError, SystemRandom};
+use storage::{AccountId, HostId, InvitationAdded, InvitationPurpose, Invitations as Stored, NewInvitation};
 
-use arc_swap::ArcSwap;
-use auth::{Authenticator, InvitationToken, PasswordError, SystemRandom};
-use protocol::{
-    Jid,
-    xep::pre_auth::{register_uri, roster_uri},
-};
-use storage::{
-    HostId, Invitation, InvitationAdded, InvitationPurpose, Invitations as Stored, NewInvitation as NewRow, Storage,
-};
-use text::{counted, text};
-use transport::PublicUrl;
-
-pub use info::{InvitationInfo, InvitationKind, InvitationLinks, NewInvitation};
-pub use redeem::OpenInvitation;
+pub use redeem::{InvitationSettings, Invitations, OpenInvitation};
 
 use crate::{
-    Actor, Audit, OpsError, PAGE_MAX, SessionControl,
-    accounts::{account_address, require_account_change, require_account_opening},
-    audit::AuditAction,
-    cut_page,
+    Success,
+    accounts::ShowVcard,
+    lookup::{FoundAccount, account_address, find_account},
+    operation::prelude::*,
 };
 
-/// Operations on invitations.
-#[derive(Clone)]
-pub struct Invitations {
-    storage: Storage,
-    live: Arc<dyn SessionControl>,
-    authenticator: Authenticator,
-    audit: Audit,
-    settings: Arc<ArcSwap<InvitationSettings>>,
-    public_url: Arc<PublicUrl>,
+pub(crate) fn job(services: &Services) -> Job {
+    Job::new(
+        StaticText("Delete old invitations"),
+        HOUR,
+        services.storage.clone(),
+        |storage| async move { Ok(Done::deleted(storage.invitations().delete_expired().await?)) },
+    )
 }
 
-/// Dependencies of [`Invitations`].
-pub struct InvitationParts {
-    /// The database.
-    pub storage: Storage,
-    /// Live sessions.
-    pub live: Arc<dyn SessionControl>,
-    /// Passwords.
-    pub authenticator: Authenticator,
-    /// The audit log.
-    pub audit: Audit,
-    /// Settings. They may change at any time.
-    pub settings: Arc<ArcSwap<InvitationSettings>>,
-    /// Beginning of the links.
-    pub public_url: Arc<PublicUrl>,
-}
-
-/// Settings of the invitations that users make in their chat client.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InvitationSettings {
-    /// Whether the invited people may create an account. Otherwise they need one already, here or elsewhere.
-    pub users_may_invite: bool,
-    /// Days until an invitation of a user expires (1 to 365).
-    pub user_days: u32,
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add::<CreateInvitation>();
+    table.add::<ListInvitations>();
+    table.add_with_command::<RevokeInvitation>();
+    table.add::<CreatePasswordLink>();
+    table.add::<MailPasswordLink>();
 }
 
 /// Longest life of an invitation in days.
@@ -77,317 +44,463 @@ pub const INVITATION_USES_MAX: u32 = Stored::MAX_USES;
 pub const PASSWORD_LINK_DAYS: u32 = 2;
 /// Longest life of a link for a new password in days.
 const PASSWORD_LINK_DAYS_MAX: u32 = 30;
-
 const DAY_MICROS: i64 = 86_400_000_000;
+/// Days until an invitation expires, by default.
+const INVITATION_DAYS: u32 = 7;
 
-impl Default for InvitationSettings {
-    fn default() -> Self {
-        Self {
-            users_may_invite: false,
-            user_days: 7,
-        }
+/// List the valid invitations of one host, latest first.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListInvitations {
+    /// The host. Default: the first one that the token may access.
+    pub host: Option<String>,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of valid invitations, latest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct InvitationPage {
+    /// The invitations.
+    pub invitations: Vec<Invitation>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+/// A valid invitation. Its link is not stored, only a hash.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Invitation {
+    /// ID.
+    pub id: String,
+    /// The host.
+    pub host: String,
+    /// Purpose of the invitation.
+    pub purpose: InvitationFor,
+    /// Name of the new account. None: the invited person chooses it.
+    pub name: Option<String>,
+    /// The account that becomes a contact of the invited people, or that gets a new password.
+    pub account: Option<String>,
+    /// Administrator or user who made it.
+    pub made_by: String,
+    /// Number of times that it can still be used.
+    pub uses: u32,
+    /// Creation time.
+    pub created_at: Timestamp,
+    /// Expiry time.
+    pub expires_at: Timestamp,
+}
+
+/// Purpose of an invitation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum InvitationFor {
+    /// A new account.
+    Account,
+    /// A new contact.
+    Contact,
+    /// A new password.
+    Password,
+}
+
+impl Operation for ListInvitations {
+    const NAME: &str = "invitation.list";
+    const ROUTE: Route = Route::get("/invitations");
+    const NEEDS: Needs = Needs::Login;
+    type Output = InvitationPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<InvitationPage, OpsError> {
+        let (before, size) = (self.page.number()?.unwrap_or(i64::MAX), self.page.size()?);
+        let host = cx.host(&cx.domain_or_first(self.host).await?).await?;
+        let mut stored = cx.storage.invitations().list(host, before, size + 1).await?;
+        Ok(InvitationPage {
+            next: cut_page(&mut stored, size).map(|invitation| invitation.id.to_string()),
+            invitations: stored.into_iter().map(Invitation::from).collect(),
+        })
     }
 }
 
-impl Invitations {
-    /// Operations on the invitations in the database.
-    #[must_use]
-    pub fn new(parts: InvitationParts) -> Self {
-        let InvitationParts {
-            storage,
-            live,
-            authenticator,
-            audit,
-            settings,
-            public_url,
-        } = parts;
-        Self {
-            storage,
-            live,
-            authenticator,
-            audit,
-            settings,
-            public_url,
+/// Create an invitation for new accounts, and show its links.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct CreateInvitation {
+    /// Host of the new accounts.
+    pub host: String,
+    /// Name of the new account, without the host. Default: the invited person chooses it.
+    #[serde(default)]
+    pub name: String,
+    /// Account that becomes a contact of the invited people. Default: none.
+    #[serde(default)]
+    pub contact: String,
+    /// Groups that the new accounts join.
+    #[serde(default)]
+    pub groups: Vec<String>,
+    /// Number of people who can use it, 1 to 1000. Default: 1.
+    pub uses: Option<u32>,
+    /// Days until it expires, 1 to 365. Default: 7.
+    pub days: Option<u32>,
+}
+
+/// The links of a new invitation. They are returned only this once.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CreatedInvitation {
+    /// ID.
+    pub id: String,
+    /// Address of a web page that explains everything.
+    pub page: String,
+    /// Address that opens a chat client. None for a new password.
+    pub uri: Option<String>,
+    /// Whether only browsers on the server's own machine can open the page.
+    pub is_local: bool,
+    /// Expiry time.
+    pub expires_at: Timestamp,
+}
+
+impl Operation for CreateInvitation {
+    const NAME: &str = "invitation.add";
+    const ROUTE: Route = Route::post("/invitations")
+        .body("NewInvitation")
+        .success(Success::Created("/invitations/{id}"));
+    const NEEDS: Needs = Needs::Change;
+    type Output = CreatedInvitation;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let target = match self.name.as_str() {
+            "" => self.host.clone(),
+            name => format!("{name}@{}", self.host),
+        };
+        let uses = counted(self.uses.unwrap_or(1), "use", "uses");
+        let days = counted(self.days.unwrap_or(INVITATION_DAYS), "day", "days");
+        Some(Entry::of(target).after(format!("{uses}, {days}")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
+        let host = cx.host(&self.host).await?;
+        let uses = in_range(self.uses.unwrap_or(1), INVITATION_USES_MAX)?;
+        let days = in_range(self.days.unwrap_or(INVITATION_DAYS), INVITATION_DAYS_MAX)?;
+        let localpart = match self.name.trim() {
+            "" => None,
+            name => Some(new_name(cx, host, &format!("{name}@{}", self.host)).await?),
+        };
+        if localpart.is_some() && uses != 1 {
+            return Err(OpsError::Field(text!("an invitation with a name is for one person")));
         }
+        let account = match self.contact.trim() {
+            "" => None,
+            address => Some(contact(cx, &self.host, host, address).await?),
+        };
+        let mut groups = Vec::new();
+        for group in &self.groups {
+            let found = cx.storage.groups().get(host, group).await?;
+            groups.push(
+                found
+                    .ok_or_else(|| OpsError::NoGroup(format!("{group} at {}", self.host)))?
+                    .number,
+            );
+        }
+        groups.sort_unstable();
+        groups.dedup();
+        let new = NewInvitation {
+            localpart,
+            account,
+            groups,
+            uses,
+            ..for_one(cx, host, InvitationPurpose::Account, days)
+        };
+        add(cx, new).await
     }
+}
 
-    /// Lists the valid invitations of a host, the newest first. Also returns the cursor for the next page, if there is
-    /// one. `before` is the cursor; none: first page.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn list(
-        &self,
-        actor: &Actor,
-        host: &str,
-        before: Option<i64>,
-        limit: u32,
-    ) -> Result<(Vec<InvitationInfo>, Option<i64>), OpsError> {
-        actor.require_host(host)?;
-        let (number, limit) = (self.host(host).await?, limit.clamp(1, PAGE_MAX - 1));
-        let invitations = self.storage.invitations();
-        let mut rows = invitations.list(number, before.unwrap_or(i64::MAX), limit + 1).await?;
-        let next = cut_page(&mut rows, limit).map(|row| row.id);
-        Ok((rows.into_iter().map(InvitationInfo::from).collect(), next))
-    }
+/// Make an invitation in the name of a user, who becomes a contact of the invited person (XEP-0401 §5.1). The person
+/// can also create an account if the settings allow that, or the user is an administrator of the host.
+#[derive(Debug, Default)]
+pub struct InviteContact;
 
-    /// Makes an invitation for new accounts.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, a value is not valid, or the name is taken.
-    #[crate::boxed]
-    pub async fn make(&self, actor: &Actor, new: &NewInvitation) -> Result<InvitationLinks, OpsError> {
-        let target = match new.name.as_str() {
-            "" => new.host.clone(),
-            name => format!("{name}@{}", new.host),
-        };
-        let (uses, days) = (counted(new.uses, "use", "uses"), counted(new.days, "day", "days"));
-        let action = AuditAction {
-            after: Some(format!("{uses}, {days}")),
-            ..AuditAction::new("invitation.add", &target)
-        };
-        let work = async {
-            actor.require_change(&new.host)?;
-            let host = self.host(&new.host).await?;
-            check_range(new.uses, INVITATION_USES_MAX)?;
-            check_range(new.days, INVITATION_DAYS_MAX)?;
-            let name = match new.name.trim() {
-                "" => None,
-                name => Some(self.new_name(host, &format!("{name}@{}", new.host)).await?),
-            };
-            if name.is_some() && new.uses != 1 {
-                return Err(OpsError::Field(text!("an invitation with a name is for one person")));
-            }
-            let account = match new.contact.trim() {
-                "" => None,
-                address => Some(self.contact(&new.host, host, address).await?),
-            };
-            let mut groups = Vec::new();
-            for group in &new.groups {
-                let found = self.storage.groups().get(host, group).await?;
-                let found = found.ok_or_else(|| OpsError::NoGroup(format!("{group} at {}", new.host)))?;
-                groups.push(found.number);
-            }
-            groups.sort_unstable();
-            groups.dedup();
-            let row = NewRow {
-                localpart: name,
-                account,
-                groups,
-                uses: new.uses,
-                expires_at: self.in_days(new.days),
-                ..self.row(host, actor.to_string(), InvitationPurpose::Account)
-            };
-            self.add(row, &new.host).await
-        };
-        self.audit.record(actor, action, work).await
-    }
+impl Operation for InviteContact {
+    const NAME: &str = "invitation.contact";
+    const NEEDS: Needs = Needs::Account;
+    type Output = CreatedInvitation;
 
-    /// Makes a link with which the user of an account sets a new password. The old one stays valid until then. The link
-    /// expires after `days`, 1 to 30.
-    ///
-    /// # Errors
-    /// If there is no such account, its password is in a directory, the number of days is not valid, or the actor may not
-    /// change the password.
-    #[crate::boxed]
-    pub async fn make_password_link(
-        &self,
-        actor: &Actor,
-        address: &str,
-        days: u32,
-    ) -> Result<InvitationLinks, OpsError> {
-        let work = async {
-            check_range(days, PASSWORD_LINK_DAYS_MAX)?;
-            let (jid, local) = account_address(address)?;
-            require_account_change(&self.storage, actor, &jid).await?;
-            let host = self.host(jid.domain()).await?;
-            let account = self.storage.accounts().find(host, &local).await?;
-            let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
-            require_account_opening(&self.storage, actor, account.id).await?;
-            if account.is_in_directory && self.authenticator.directories_of(jid.domain()).is_some() {
-                return Err(PasswordError::InDirectory.into());
-            }
-            let row = NewRow {
-                account: Some(account.id),
-                expires_at: self.in_days(days),
-                ..self.row(host, actor.to_string(), InvitationPurpose::Password)
-            };
-            self.add(row, jid.domain()).await
+    async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
+        let Actor::Account { jid, .. } = cx.actor else {
+            return Err(cx.actor.denied(text!("the server")));
         };
-        let action = AuditAction {
-            after: Some(counted(days, "day", "days")),
-            ..AuditAction::new("invitation.password", address)
-        };
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Makes an invitation in the name of a user, who becomes a contact of the invited person (XEP-0401 §5.1). The
-    /// person can also create an account if the settings allow that, or the user is an administrator of the host.
-    ///
-    /// # Errors
-    /// If the account has too many invitations, or does not exist.
-    #[crate::boxed]
-    pub async fn invite_contact(&self, user: &Actor) -> Result<InvitationLinks, OpsError> {
-        let Actor::Account { jid, .. } = user else {
-            return Err(user.denied(text!("the server")));
-        };
-        let (host, settings) = (self.host(jid.domain()).await?, self.settings.load_full());
-        let can_register = settings.users_may_invite || user.require_change(jid.domain()).is_ok();
+        let (settings, account) = (
+            cx.invitations.settings.load_full(),
+            find_account(&cx.storage, jid).await?,
+        );
+        let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+        let is_administrator = CreateInvitation::NEEDS.allows(cx.actor.role()) && cx.actor.reaches(jid.domain());
+        let can_register = settings.users_may_invite || is_administrator;
         let purpose = if can_register {
             InvitationPurpose::Account
         } else {
             InvitationPurpose::Contact
         };
-        let row = NewRow {
-            account: Some(self.contact(jid.domain(), host, jid.bare_str()).await?),
-            expires_at: self.in_days(settings.user_days),
-            ..self.row(host, jid.to_string(), purpose)
+        let new = NewInvitation {
+            account: Some(account.id),
+            ..for_one(cx, account.host, purpose, settings.user_days)
         };
-        let links = self.add(row, jid.domain()).await?;
-        tracing::info!(%user, can_register, "a user made an invitation");
+        let links = add(cx, new).await?;
+        tracing::info!(user = %cx.actor, can_register, "a user made an invitation");
         Ok(links)
     }
+}
 
-    /// Revokes an invitation.
-    ///
-    /// # Errors
-    /// If it does not exist, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn revoke(&self, actor: &Actor, id: i64) -> Result<(), OpsError> {
-        let target = id.to_string();
-        let work = async {
-            let found = self.storage.invitations().get(id).await?;
-            let found = found.ok_or(OpsError::NoInvitation)?;
-            actor.require_change(&found.domain)?;
-            self.storage.invitations().remove(id).await?;
-            Ok(())
-        };
-        let action = AuditAction::new("invitation.revoke", &target);
-        self.audit.record(actor, action, work).await
+/// Revoke an invitation. Its links are not valid any more.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RevokeInvitation {
+    /// ID from the list.
+    pub id: String,
+}
+
+impl Operation for RevokeInvitation {
+    const NAME: &str = "invitation.revoke";
+    const ROUTE: Route = Route::delete("/invitations/{id}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.id))
     }
 
-    /// Deletes invitations that nobody can use any more. Returns their number.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn delete_old(&self) -> Result<u64, OpsError> {
-        Ok(self.storage.invitations().delete_expired().await?)
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let id = parse_id(&self.id, "id")?;
+        let found = cx.storage.invitations().get(id).await?.ok_or(OpsError::NoInvitation)?;
+        cx.actor.require_host(&found.domain)?;
+        cx.storage.invitations().remove(id).await?;
+        Ok(())
+    }
+}
+
+impl Command for RevokeInvitation {
+    const COMMAND: &str = "invite.revoke";
+
+    fn print(&self, (): &()) -> Printout {
+        "the invitation is revoked".into()
+    }
+}
+
+/// Create a link with which the user of an account sets a new password. The old one is valid until then.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct CreatePasswordLink {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// Days until the link expires, 1 to 30. Default: 2.
+    pub days: Option<u32>,
+}
+
+impl Operation for CreatePasswordLink {
+    const NAME: &str = "invitation.password";
+    const ROUTE: Route = Route::post("/accounts/{jid}/password-link").success(Success::Created("/invitations/{id}"));
+    const NEEDS: Needs = Needs::Change;
+    type Output = CreatedInvitation;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.jid).after(counted(self.days.unwrap_or(PASSWORD_LINK_DAYS), "day", "days")))
     }
 
-    /// A row for one person, without a token.
-    fn row(&self, host: HostId, made_by: String, purpose: InvitationPurpose) -> NewRow {
-        NewRow {
-            token_hash: [0; 32],
-            host,
-            made_by,
-            purpose,
-            localpart: None,
-            account: None,
-            groups: Vec::new(),
-            uses: 1,
-            expires_at: self.in_days(1),
+    async fn run(self, cx: Call<'_>) -> Result<CreatedInvitation, OpsError> {
+        let days = in_range(self.days.unwrap_or(PASSWORD_LINK_DAYS), PASSWORD_LINK_DAYS_MAX)?;
+        let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
+        cx.require_account_opening(&account).await?;
+        if account.is_in_directory && cx.authenticator.directories_of(jid.domain()).is_some() {
+            return Err(PasswordError::InDirectory.into());
         }
+        let new = for_one(cx, account.host, InvitationPurpose::Password, days);
+        add(
+            cx,
+            NewInvitation {
+                account: Some(account.id),
+                ..new
+            },
+        )
+        .await
+    }
+}
+
+/// Send a link for a new password to the mail address in the vCard of an account.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct MailPasswordLink {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// Days until the link expires, 1 to 30. Default: 2.
+    pub days: Option<u32>,
+}
+
+/// A link for a new password that was sent by mail.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SentPasswordLink {
+    /// The account.
+    pub jid: String,
+    /// Mail address that got the link.
+    pub address: String,
+}
+
+impl Operation for MailPasswordLink {
+    const NAME: &str = "invitation.password.mail";
+    const ROUTE: Route = Route::post("/accounts/{jid}/password-link/mail");
+    const NEEDS: Needs = CreatePasswordLink::NEEDS;
+    type Output = SentPasswordLink;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        None
     }
 
-    /// Gives the row a token and stores it.
-    async fn add(&self, row: NewRow, domain: &str) -> Result<InvitationLinks, OpsError> {
-        let token = InvitationToken::generate(&SystemRandom);
-        let row = NewRow {
+    async fn run(self, cx: Call<'_>) -> Result<SentPasswordLink, OpsError> {
+        let Self { jid: account, days } = self;
+        let address = cx.call(ShowVcard { jid: account.clone() }).await?.fields.email;
+        if address.trim().is_empty() {
+            return Err(OpsError::Refused(text!("the vCard of {account} has no mail address")));
+        }
+        let links = cx
+            .call(CreatePasswordLink {
+                jid: account.clone(),
+                days,
+            })
+            .await?;
+        let sent = send_link(cx, &address, &account, &links, days.unwrap_or(PASSWORD_LINK_DAYS)).await;
+        if sent.is_err() {
+            // Nobody has this link.
+            cx.call(RevokeInvitation { id: links.id }).await?;
+        }
+        sent.map(|()| SentPasswordLink { jid: account, address })
+    }
+}
+
+async fn send_link(
+    cx: Call<'_>,
+    to: &str,
+    account: &str,
+    links: &CreatedInvitation,
+    days: u32,
+) -> Result<(), OpsError> {
+    if links.is_local {
+        return Err(OpsError::Refused(text!(
+            "only browsers on the server's own machine can open the link: set http.public_url first"
+        )));
+    }
+    let text = password_text(account, &links.page, days);
+    cx.mailer.send(&[to.to_owned()], "Your new password", &text).await?;
+    Ok(())
+}
+
+fn password_text(account: &str, link: &str, days: u32) -> String {
+    let period = counted(days, "day", "days");
+    format!(
+        "With this link you can set a new password for your chat account {account}:\n\n{link}\n\n\
+         It works once, within {period}. Until then, your old password is valid.\n\
+         If you do not need a new password, ignore this mail.\n"
+    )
+}
+
+/// An invitation for one person, without a token.
+fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) -> NewInvitation {
+    NewInvitation {
+        token_hash: [0; 32],
+        host,
+        made_by: cx.actor.to_string(),
+        purpose,
+        localpart: None,
+        account: None,
+        groups: Vec::new(),
+        uses: 1,
+        expires_at: cx.storage.now_micros() + i64::from(days) * DAY_MICROS,
+    }
+}
+
+/// Gives an invitation its token, and stores it.
+async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsError> {
+    let token = InvitationToken::generate(&SystemRandom);
+    let id = match cx
+        .storage
+        .invitations()
+        .add(&NewInvitation {
             token_hash: token.hash(),
-            ..row
-        };
-        let id = match self.storage.invitations().add(&row).await? {
-            InvitationAdded::Done(id) => id,
-            InvitationAdded::NameTaken => return Err(OpsError::NameTaken),
-            InvitationAdded::TooMany => {
-                return Err(OpsError::Field(text!(
-                    "there are too many invitations: revoke some, or wait until they expire"
-                )));
-            }
-        };
-        let stored = self.storage.invitations().get(id).await?;
-        let stored = stored.ok_or(OpsError::NoInvitation)?;
-        Ok(InvitationLinks {
-            id,
-            page: self.page(domain, &token),
-            uri: client_uri(&stored, &token),
-            is_local: self.public_url.is_local(domain),
-            expires_at: row.expires_at,
+            ..new
         })
-    }
-
-    /// Address of the page that explains an invitation.
-    fn page(&self, domain: &str, token: &InvitationToken) -> String {
-        format!("{}/invite/{}", self.public_url.of(domain), token.reveal())
-    }
-
-    /// The localpart of a new account. The directory of the host must not have it, nor a deleted account.
-    async fn new_name(&self, host: HostId, address: &str) -> Result<String, OpsError> {
-        let (jid, local) = account_address(address)?;
-        let (accounts, settings) = (self.storage.accounts(), self.authenticator.settings());
-        let since = settings.registration.reserved_since(self.storage.now_micros());
-        if let Some(name) = accounts
-            .find_deleted(host, &local, settings.lookalikes(), since)
-            .await?
-        {
-            return Err(OpsError::Refused(text!(
-                "the deleted account {name}@{host} keeps this name reserved: release it first",
-                host = jid.domain()
+        .await?
+    {
+        InvitationAdded::Done(id) => id,
+        InvitationAdded::NameTaken => return Err(OpsError::NameTaken),
+        InvitationAdded::TooMany => {
+            return Err(OpsError::Field(text!(
+                "there are too many invitations: revoke some, or wait until they expire"
             )));
         }
-        match self.authenticator.is_in_directory(jid.domain(), &local).await {
-            Some(true) => Err(OpsError::InDirectory(jid)),
-            _ => Ok(local),
-        }
-    }
+    };
+    let stored = cx.storage.invitations().get(id).await?.ok_or(OpsError::NoInvitation)?;
+    let is_local = cx.invitations.public_url.is_local(&stored.domain);
+    let OpenInvitation { info, page, uri } = cx.invitations.with_links(stored, &token);
+    Ok(CreatedInvitation {
+        id: info.id,
+        page,
+        uri,
+        is_local,
+        expires_at: info.expires_at,
+    })
+}
 
-    /// The account that becomes a contact. It must be on the same host.
-    async fn contact(&self, domain: &str, host: HostId, address: &str) -> Result<storage::AccountId, OpsError> {
-        let (jid, local) = account_address(address)?;
-        let account = if jid.domain() == domain {
-            self.storage.accounts().find(host, &local).await?
-        } else {
-            None
-        };
-        Ok(account.ok_or(OpsError::NoAccount(jid))?.id)
+/// The localpart of a new account. The directory of the host must not have it, nor a deleted account.
+async fn new_name(cx: Call<'_>, host: HostId, address: &str) -> Result<String, OpsError> {
+    let (jid, local) = account_address(address)?;
+    let (accounts, settings) = (cx.storage.accounts(), cx.authenticator.settings());
+    let since = settings.registration.reserved_since(cx.storage.now_micros());
+    if let Some(name) = accounts
+        .find_deleted(host, &local, settings.lookalikes(), since)
+        .await?
+    {
+        return Err(OpsError::Refused(text!(
+            "the deleted account {name}@{host} keeps this name reserved: release it first",
+            host = jid.domain()
+        )));
     }
-
-    async fn host(&self, domain: &str) -> Result<HostId, OpsError> {
-        match self.storage.hosts().find(domain).await? {
-            Some(host) => Ok(host),
-            None => {
-                let hosts = self.storage.hosts().list().await?.into_iter();
-                Err(OpsError::no_host(domain, hosts.map(|host| host.domain)))
-            }
-        }
-    }
-
-    fn in_days(&self, days: u32) -> i64 {
-        self.storage.now_micros() + i64::from(days) * DAY_MICROS
+    match cx.authenticator.is_in_directory(jid.domain(), &local).await {
+        Some(true) => Err(OpsError::InDirectory(jid)),
+        _ => Ok(local),
     }
 }
 
-/// Address that opens an invitation in a chat client; `None` for a new password.
-fn client_uri(invitation: &Invitation, token: &InvitationToken) -> Option<String> {
-    let contact = invitation.account.as_ref().and_then(|(_, jid)| jid.parse::<Jid>().ok());
-    match (invitation.purpose, contact) {
-        (InvitationPurpose::Password, _) => None,
-        (InvitationPurpose::Contact, contact) => Some(roster_uri(&contact?, token.reveal(), false)),
-        (InvitationPurpose::Account, Some(contact)) if invitation.localpart.is_none() => {
-            Some(roster_uri(&contact, token.reveal(), true))
-        }
-        (InvitationPurpose::Account, _) => {
-            let new = Jid::from_parts(invitation.localpart.as_deref(), &invitation.domain, None);
-            Some(register_uri(&new.ok()?, token.reveal()))
-        }
-    }
+/// The account that becomes a contact. It must be on the same host.
+async fn contact(cx: Call<'_>, domain: &str, host: HostId, address: &str) -> Result<AccountId, OpsError> {
+    let (jid, local) = account_address(address)?;
+    let account = if jid.domain() == domain {
+        cx.storage.accounts().find(host, &local).await?
+    } else {
+        None
+    };
+    Ok(account.ok_or(OpsError::NoAccount(jid))?.id)
 }
 
-fn check_range(number: u32, max: u32) -> Result<(), OpsError> {
+fn in_range(number: u32, max: u32) -> Result<u32, OpsError> {
     if (1..=max).contains(&number) {
-        return Ok(());
+        return Ok(number);
     }
     Err(OpsError::Field(text!("{number} is not a number from 1 to {max}")))
+}
+
+impl From<storage::Invitation> for Invitation {
+    fn from(invitation: storage::Invitation) -> Self {
+        Self {
+            id: invitation.id.to_string(),
+            host: invitation.domain,
+            purpose: match invitation.purpose {
+                InvitationPurpose::Account => InvitationFor::Account,
+                InvitationPurpose::Contact => InvitationFor::Contact,
+                InvitationPurpose::Password => InvitationFor::Password,
+            },
+            name: invitation.localpart,
+            account: invitation.account.map(|(_, jid)| jid),
+            made_by: invitation.made_by,
+            uses: invitation.uses,
+            created_at: time(invitation.created_at),
+            expires_at: time(invitation.expires_at),
+        }
+    }
+}
+
+impl Invitation {
+    /// Whether the invited person can create an account.
+    #[must_use]
+    pub fn can_register(&self) -> bool {
+        self.purpose == InvitationFor::Account
+    }
 }

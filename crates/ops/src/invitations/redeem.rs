@@ -1,20 +1,60 @@
 //! Actions of an invited person on the page of an invitation. The token is the only permission that is needed.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
-use auth::{Applicant, InvitationToken, LoginKind, RegistrationError};
-use protocol::Jid;
-use storage::{AccountId, Invitation, InvitationPurpose};
+use arc_swap::ArcSwap;
+use auth::{Applicant, Authenticator, InvitationToken, LoginKind, RegistrationError};
+use protocol::{
+    Jid,
+    xep::pre_auth::{register_uri, roster_uri},
+};
+use setting::Properties;
+use storage::{AccountId, Invitation, InvitationPurpose, Storage};
 use text::Translatable;
+use transport::PublicUrl;
 
-use super::{InvitationInfo, InvitationKind, Invitations, client_uri};
-use crate::{CloseReason, OpsError, Password, accounts::account_address};
+use crate::{
+    OpsError,
+    accounts::Password,
+    lookup::account_address,
+    sessions::{CloseReason, SessionControl},
+};
+
+/// The links of invitations, and their use.
+#[derive(Clone)]
+pub struct Invitations {
+    /// The database.
+    pub storage: Storage,
+    /// Live sessions.
+    pub sessions: Arc<dyn SessionControl>,
+    /// Passwords.
+    pub authenticator: Authenticator,
+    /// Settings. They may change at any time.
+    pub settings: Arc<ArcSwap<InvitationSettings>>,
+    /// Beginning of the links.
+    pub public_url: Arc<PublicUrl>,
+}
+
+/// Settings of the invitations that users make in their chat client.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct InvitationSettings {
+    /// Whether people can create an account here when a user invites them. Otherwise such an invitation is only for
+    /// people who have an account, here or on another server.
+    #[property("invitations.by_users", "Users can invite new people")]
+    pub users_may_invite: bool,
+    /// Days until an invitation by a user expires.
+    #[property(
+        "invitations.valid_days", "Invitations by users expire after", range = 1..=super::INVITATION_DAYS_MAX as i64
+    )]
+    #[default(7)]
+    pub user_days: u32,
+}
 
 /// A valid invitation, for the person who opens it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenInvitation {
     /// Everything about it.
-    pub info: InvitationInfo,
+    pub info: super::Invitation,
     /// Address of the page that explains everything.
     pub page: String,
     /// Address that opens a chat client; none for a new password.
@@ -29,11 +69,15 @@ impl Invitations {
     #[crate::boxed]
     pub async fn open(&self, token: &str) -> Result<OpenInvitation, OpsError> {
         let (token, invitation) = self.found(token).await?;
-        Ok(OpenInvitation {
-            page: self.page(&invitation.domain, &token),
-            uri: client_uri(&invitation, &token),
+        Ok(self.with_links(invitation, &token))
+    }
+
+    pub(super) fn with_links(&self, invitation: Invitation, token: &InvitationToken) -> OpenInvitation {
+        OpenInvitation {
+            page: format!("{}/invite/{}", self.public_url.of(&invitation.domain), token.reveal()),
+            uri: client_uri(&invitation, token),
             info: invitation.into(),
-        })
+        }
     }
 
     /// Creates an account with an invitation. If that names a name, `name` is ignored. Returns the new address, and
@@ -96,8 +140,8 @@ impl Invitations {
             return Err(OpsError::NoInvitation);
         }
         if let Ok(jid) = address.parse::<Jid>() {
-            self.live.profile_changed(&jid);
-            self.live.close(&jid, &CloseReason::PasswordChanged);
+            self.sessions.profile_changed(&jid);
+            self.sessions.close(&jid, &CloseReason::PasswordChanged);
         }
         tracing::info!(account = address, "a user set a new password with a link");
         Ok(address)
@@ -111,11 +155,11 @@ impl Invitations {
 
     /// Makes the new account known to the router, and gives it its first contact.
     async fn welcome(&self, id: AccountId, jid: &Jid, invitation: &Invitation) {
-        self.live.forget(jid);
+        self.sessions.forget(jid);
         if let Some((inviter, address)) = &invitation.account
             && let Ok(address) = address.parse::<Jid>()
         {
-            self.live.make_contacts((id, jid), (*inviter, &address)).await;
+            self.sessions.make_contacts((id, jid), (*inviter, &address)).await;
         }
     }
 }
@@ -131,10 +175,18 @@ fn refusal(error: RegistrationError) -> OpsError {
     }
 }
 
-impl InvitationInfo {
-    /// Whether the invited person can create an account.
-    #[must_use]
-    pub fn can_register(&self) -> bool {
-        self.kind == InvitationKind::Account
+/// Address that opens an invitation in a chat client; `None` for a new password.
+fn client_uri(invitation: &Invitation, token: &InvitationToken) -> Option<String> {
+    let contact = invitation.account.as_ref().and_then(|(_, jid)| jid.parse::<Jid>().ok());
+    match (invitation.purpose, contact) {
+        (InvitationPurpose::Password, _) => None,
+        (InvitationPurpose::Contact, contact) => Some(roster_uri(&contact?, token.reveal(), false)),
+        (InvitationPurpose::Account, Some(contact)) if invitation.localpart.is_none() => {
+            Some(roster_uri(&contact, token.reveal(), true))
+        }
+        (InvitationPurpose::Account, _) => {
+            let new = Jid::from_parts(invitation.localpart.as_deref(), &invitation.domain, None);
+            Some(register_uri(&new.ok()?, token.reveal()))
+        }
     }
 }

@@ -6,7 +6,8 @@ use storage::Scope;
 use text::{Text, text};
 
 use super::{Properties, secrets::DecryptedValue};
-use crate::{Definition, OpsError, Value};
+use crate::OpsError;
+use setting::{Definition, Value, Values};
 
 /// Source of an effective value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +50,18 @@ impl Properties {
             .iter()
             .map(|definition| (definition.name, self.resolve(definition, &stored)))
             .collect())
+    }
+
+    /// Returns the same without their sources, for the settings of the crates.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn values(&self) -> Result<Values, OpsError> {
+        let values = self.effective_values().await?.into_iter();
+        Ok(Values(
+            values.map(|(name, effective)| (name, effective.value)).collect(),
+        ))
     }
 
     /// Returns the effective value of a list, for operations that change single entries.

@@ -1,111 +1,145 @@
 //! History of property changes, and undo.
 
-use storage::{Audit, PropertyChange, Scope};
+use storage::{Audit, Scope};
 
-use super::{Properties, PropertyInfo};
-use crate::{Actor, OpsError, PAGE_MAX, audit::AuditAction, cluster};
+use super::{Property, PropertyEdit, change::is_confirmed};
+use crate::{cluster, operation::prelude::*};
+
+/// List past changes of properties.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListPropertyChanges {
+    /// Only changes of this property.
+    pub name: Option<String>,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of changes, latest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ChangePage {
+    /// The changes.
+    pub changes: Vec<PropertyChange>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
 
 /// A past change of a property.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PropertyChangeInfo {
-    /// ID; a greater one is later.
-    pub id: i64,
-    /// Time, in microseconds since 1970.
-    pub at: i64,
-    /// Actor.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PropertyChange {
+    /// ID. A string, because many languages cannot hold such a large number.
+    pub id: String,
+    /// Time of the change.
+    pub at: Timestamp,
+    /// Administrator, token or program.
     pub actor: String,
-    /// Server that the value was for; none: all servers.
+    /// The server that it applies to. None: all servers.
     pub node: Option<String>,
-    /// Name of the property.
+    /// The property.
     pub name: String,
-    /// Value before; none: not set.
+    /// Its label in forms.
+    #[serde(skip)]
+    pub label: Text,
+    /// The value before. None if there was none.
     pub before: Option<String>,
-    /// Value after; none: not set.
+    /// The value after. None if it was removed.
     pub after: Option<String>,
 }
 
-impl Properties {
-    /// Lists past changes of one property or of all, latest first. `before` is the last ID of the previous page;
-    /// `limit` is at most [`PAGE_MAX`].
-    ///
-    /// # Errors
-    /// If the actor lacks permission, there is no property of this name, or the database fails.
-    #[crate::boxed]
-    pub async fn history(
-        &self,
-        actor: &Actor,
-        name: Option<&str>,
-        before: Option<i64>,
-        limit: u32,
-    ) -> Result<Vec<PropertyChangeInfo>, OpsError> {
-        actor.require_server()?;
-        let name = name.map(|name| self.definition(name)).transpose()?;
-        let name = name.map(|definition| definition.name);
-        let limit = limit.clamp(1, PAGE_MAX);
-        let changes = self.storage.properties().history(name, before, limit).await?;
-        Ok(changes.into_iter().map(PropertyChangeInfo::from).collect())
-    }
+impl Operation for ListPropertyChanges {
+    const NAME: &str = "property.history";
+    const ROUTE: Route = Route::get("/history");
+    const NEEDS: Needs = Needs::Server;
+    type Output = ChangePage;
 
-    /// Undoes a change by restoring the earlier value. This is a new change in the history.
-    ///
-    /// # Errors
-    /// If there is no such change, the property has been changed since or is pinned, or the earlier value is no longer
-    /// allowed.
-    #[crate::boxed]
-    pub async fn undo(&self, actor: &Actor, id: i64) -> Result<PropertyInfo, OpsError> {
-        let Some(change) = self.storage.properties().past(id).await? else {
-            let target = format!("change {id}");
-            let refuse = async {
-                actor.require_owner()?;
-                Err(OpsError::NoChange(id))
-            };
-            let action = AuditAction::new("property.undo", &target);
-            return self.record.record(actor, action, refuse).await;
-        };
-        let text = |value: &Option<String>| Some(value.clone().unwrap_or_else(|| "not set".to_owned()));
-        let action = AuditAction {
-            before: text(&change.after),
-            after: text(&change.before),
-            ..AuditAction::new("property.undo", &change.name)
-        };
-        let work = self.undo_change(actor, &change);
-        self.record.record(actor, action, work).await
-    }
-
-    async fn undo_change(&self, actor: &Actor, change: &PropertyChange) -> Result<PropertyInfo, OpsError> {
-        actor.require_owner()?;
-        let name = self.changeable(&change.name)?.name;
-        let values = [&change.before, &change.after];
-        let is_masked = values.iter().any(|value| value.as_deref() == Some(Audit::MASK));
-        if is_masked || self.storage.properties().is_sealed(name).await? {
-            return Err(OpsError::SecretChange(name));
-        }
-        let properties = self.storage.properties();
-        if properties.get(&change.scope, name).await? != change.after {
-            return Err(OpsError::ChangedSince(name));
-        }
-        let who = actor.to_string();
-        match &change.before {
-            Some(text) => {
-                let (_, value) = self.check_value_for(actor, name, text)?;
-                if change.scope != Scope::Cluster && cluster::is_cluster_wide(name) {
-                    return Err(OpsError::ClusterWide(name));
-                }
-                let text = value.to_string();
-                properties.set(&change.scope, name, &text, &who, Audit::Plain).await?;
-            }
-            None => properties.unset(&change.scope, name, &who, Audit::Plain).await?,
-        }
-        tracing::info!(%actor, name, id = change.id, "a change of a property was undone");
-        self.get(actor, name).await
+    async fn run(self, cx: Call<'_>) -> Result<ChangePage, OpsError> {
+        let (before, size) = (self.page.number()?, self.page.size()?);
+        let definition = self.name.map(|name| cx.properties.definition(&name)).transpose()?;
+        let name = definition.map(|definition| definition.name);
+        let mut stored = cx.storage.properties().history(name, before, size + 1).await?;
+        Ok(ChangePage {
+            next: cut_page(&mut stored, size).map(|change| change.id.to_string()),
+            changes: stored
+                .into_iter()
+                .map(|change| PropertyChange::of(cx, change))
+                .collect(),
+        })
     }
 }
 
-impl From<PropertyChange> for PropertyChangeInfo {
-    fn from(change: PropertyChange) -> Self {
+/// Undo a change: the property gets its previous value again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct UndoPropertyChange {
+    /// ID of the change.
+    pub change: String,
+    /// With `false`, nothing changes if the change would delete archived messages.
+    #[serde(default = "is_confirmed")]
+    pub confirmed: bool,
+}
+
+impl Operation for UndoPropertyChange {
+    const NAME: &str = "property.undo";
+    const ROUTE: Route = Route::post("/history/{change}/undo");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Property;
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        let text = |value: Option<String>| value.unwrap_or_else(|| "not set".to_owned());
+        Some(match self.find(cx).await {
+            Ok(change) => Entry::of(change.name)
+                .before(text(change.after))
+                .after(text(change.before)),
+            Err(_) => Entry::of(format!("change {}", self.change)),
+        })
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
+        let change = self.find(cx).await?;
+        if !self.confirmed {
+            cx.properties.require_no_loss(PropertyEdit::Undo(change.id)).await?;
+        }
+        let (name, stored) = (cx.properties.changeable(&change.name)?.name, cx.storage.properties());
+        let is_masked = [&change.before, &change.after]
+            .iter()
+            .any(|value| value.as_deref() == Some(Audit::MASK));
+        if is_masked || stored.is_sealed(name).await? {
+            return Err(OpsError::SecretChange(name));
+        }
+        if stored.get(&change.scope, name).await? != change.after {
+            return Err(OpsError::ChangedSince(name));
+        }
+        let who = cx.actor.to_string();
+        match &change.before {
+            Some(text) => {
+                let (_, value) = cx.properties.check_value_for(cx.actor, name, text)?;
+                if change.scope != Scope::Cluster && cluster::is_cluster_wide(name) {
+                    return Err(OpsError::ClusterWide(name));
+                }
+                stored
+                    .set(&change.scope, name, &value.to_string(), &who, Audit::Plain)
+                    .await?;
+            }
+            None => stored.unset(&change.scope, name, &who, Audit::Plain).await?,
+        }
+        tracing::info!(actor = %cx.actor, name, id = change.id, "a change of a property was undone");
+        cx.properties.get(name).await
+    }
+}
+
+impl UndoPropertyChange {
+    async fn find(&self, cx: Call<'_>) -> Result<storage::PropertyChange, OpsError> {
+        let id = parse_id(&self.change, "change")?;
+        cx.storage.properties().past(id).await?.ok_or(OpsError::NoChange(id))
+    }
+}
+
+impl PropertyChange {
+    fn of(cx: Call<'_>, change: storage::PropertyChange) -> Self {
+        let known = cx.properties.catalogue.find(&change.name);
         Self {
-            id: change.id,
-            at: change.at,
+            label: known.map_or_else(|| Text::untranslated(&change.name), |known| known.label.into()),
+            id: change.id.to_string(),
+            at: time(change.at),
             actor: change.actor,
             node: match change.scope {
                 Scope::Cluster => None,

@@ -2,17 +2,17 @@
 //!
 //! | to find | look in |
 //! |---|---|
-//! | get, set and unset one property | here |
+//! | reading properties, and the checks of a value | here |
+//! | setting one property or several | `change` |
 //! | effective values and their sources | `effective` |
-//! | set several at once | `form` |
 //! | changes that depend on the stored values | `dependent` |
 //! | history and undo | `history` |
 //! | changes that delete data | `loss` |
 //! | properties with encrypted values | `secrets` |
 
+mod change;
 mod dependent;
 mod effective;
-mod form;
 mod history;
 mod loss;
 mod secrets;
@@ -25,34 +25,184 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use storage::{Audit, Scope, Storage};
-use text::{Text, Translatable as _};
 
-pub use effective::{EffectiveValue, Source};
-pub use form::NotSet;
-pub use history::PropertyChangeInfo;
-pub use loss::{PropertyEdit, deletes_messages};
+pub(crate) use self::dependent::{change_list, read_and_set};
+pub use self::{change::*, effective::*, history::*, loss::*, secrets::*};
+use crate::{cluster, directories::DIRECTORIES, logins::address_blocked, operation::prelude::*};
+use sealing::Sealing;
+use setting::{Applies, Catalogue, Definition, Kind, Value, nearest};
 
-use crate::{
-    Actor, Applies, Audit as AuditLog, Catalogue, Definition, Kind, NoKeyStore, OpsError, Sealing, Value,
-    audit::AuditAction, cluster, console::address_blocked, directories::DIRECTORIES, nearest,
-};
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add_with_command::<ListProperties>();
+    table.add_with_command::<ShowProperty>();
+    table.add::<SetProperty>();
+    table.add::<SetProperties>();
+    table.add::<UnsetProperty>();
+    table.add_with_command::<EncryptProperty>();
+    table.add::<ListPropertyChanges>();
+    table.add::<UndoPropertyChange>();
+}
 
 /// Property with accounts for client certificates: whoever sets it can log in as any of them.
 const CERTIFICATE_ACCOUNTS: &str = "sasl.certificate_accounts";
+/// Length of a value in a table, in characters.
+const VALUE_CHARS_MAX: usize = 60;
 
-/// Operations on system properties.
+/// List all properties with their values and where they are set.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListProperties {
+    /// Only properties with this text in their name.
+    #[serde(default)]
+    #[arg(skip)]
+    pub text: String,
+}
+
+/// All properties.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PropertyList {
+    /// The properties, by name.
+    pub properties: Vec<Property>,
+}
+
+/// `utoipa` takes a field of a type called `Value` for any JSON, and leaves its schema out.
+type PropertyValue = Value;
+
+/// A property.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Property {
+    /// Its name.
+    #[schema(example = "roster.max_items")]
+    pub name: String,
+    /// The value in use on this server.
+    pub value: PropertyValue,
+    /// Origin of the value.
+    pub source: PropertySource,
+    /// The configuration setting that pins the value, if there is one.
+    pub pinned_by: Option<String>,
+    /// The default value.
+    pub default: PropertyValue,
+    /// Description of allowed values.
+    #[schema(value_type = String)]
+    pub allowed: Text,
+    /// The allowed values, if there are only a few; otherwise empty.
+    pub choices: Vec<String>,
+    /// Whether a change takes effect only after a restart.
+    pub needs_restart: bool,
+    /// Description of the property.
+    #[schema(value_type = String)]
+    pub description: Text,
+    /// Whether the value is encrypted in the database. It is never returned; dots stand for it.
+    pub is_secret: bool,
+    /// Reason why the value that is set is not used, and what to do.
+    #[schema(value_type = Option<String>)]
+    pub problem: Option<Text>,
+    /// Minimum and maximum, if the value is a number.
+    #[serde(skip)]
+    pub range: Option<(i64, i64)>,
+    /// Label in forms.
+    #[serde(skip)]
+    pub label: Text,
+    /// Labels of `choices`, unless the value is a Boolean.
+    #[serde(skip)]
+    pub choice_labels: Vec<Text>,
+    /// Place in forms.
+    #[serde(skip)]
+    pub place: usize,
+    /// Whether a text may have several lines.
+    #[serde(skip)]
+    pub has_lines: bool,
+}
+
+/// Origin of a property's value.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum PropertySource {
+    /// The default: no value is set.
+    Default,
+    /// Set for all servers.
+    Cluster,
+    /// Set for this server.
+    Node,
+    /// Pinned by the configuration.
+    Pinned,
+}
+
+impl Operation for ListProperties {
+    const NAME: &str = "property.list";
+    const ROUTE: Route = Route::get("/properties");
+    const NEEDS: Needs = Needs::Server;
+    type Output = PropertyList;
+
+    async fn run(self, cx: Call<'_>) -> Result<PropertyList, OpsError> {
+        let mut values = cx.properties.effective_values().await?;
+        let definitions = cx
+            .properties
+            .catalogue
+            .iter()
+            .filter(|definition| definition.name.contains(&self.text));
+        let properties =
+            definitions.filter_map(|definition| Some(Property::of(definition, values.remove(definition.name)?)));
+        Ok(PropertyList {
+            properties: properties.collect(),
+        })
+    }
+}
+
+impl Command for ListProperties {
+    fn print(&self, list: &PropertyList) -> Printout {
+        Printout::table(&list.properties, ["PROPERTY", "VALUE", "FROM"], |property| {
+            let problem = property
+                .problem
+                .as_ref()
+                .map_or("", |_| "; the stored value cannot be read");
+            [
+                property.name.clone(),
+                beginning(&property.value.to_string()),
+                property.source_text() + problem,
+            ]
+        })
+    }
+}
+
+/// Show one property with its description.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ShowProperty {
+    /// Name from the list.
+    pub name: String,
+}
+
+impl Operation for ShowProperty {
+    const NAME: &str = "property.get";
+    const ROUTE: Route = Route::get("/properties/{name}");
+    const NEEDS: Needs = Needs::Server;
+    type Output = Property;
+
+    async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
+        cx.properties.get(&self.name).await
+    }
+}
+
+impl Command for ShowProperty {
+    fn print(&self, property: &Property) -> Printout {
+        let Property {
+            allowed, description, ..
+        } = property;
+        let (value, applies, default) = (property.value_text(), property.applies(), property.default.to_string());
+        let default = if default.is_empty() { "empty" } else { &default };
+        format!("{value}\n{description}\nDefault: {default}. Allowed: {allowed}. {applies}.").into()
+    }
+}
+
+/// The values of the system properties.
 #[derive(Clone)]
 pub struct Properties {
     storage: Storage,
     catalogue: Arc<Catalogue>,
     pins: Arc<ArcSwap<Pins>>,
     node: String,
-    record: AuditLog,
     sealing: Sealing,
     /// Errors that were already logged, so that each is logged once.
     logged_errors: Arc<Mutex<HashSet<String>>>,
-    /// Version of the stored values that a change depends on; none: it does not depend on any.
-    read_version: Option<i64>,
 }
 
 /// Properties that the configuration pins, by name.
@@ -67,84 +217,36 @@ pub struct Pinned {
     pub by: String,
 }
 
-/// Scope of a property value.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+/// Servers that a value applies to.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+#[schema(as = PropertyScope)]
 pub enum ValueScope {
-    /// All nodes without a value of their own.
+    /// All servers that have no value of their own.
     #[default]
     Cluster,
-    /// This node only.
+    /// Only the server that handles this request.
     Node,
 }
 
-/// A property with its effective value.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PropertyInfo {
-    /// Name of the property.
-    pub name: String,
-    /// Effective value on this node.
-    pub value: Value,
-    /// Source of the value.
-    pub source: Source,
-    /// Default value.
-    pub default: Value,
-    /// Description of the allowed values.
-    pub allowed: Text,
-    /// List of the allowed values, if there are only a few; otherwise empty.
-    pub choices: Vec<String>,
-    /// Minimum and maximum, if the value is a number.
-    pub range: Option<(i64, i64)>,
-    /// Time when a change takes effect.
-    pub applies: Applies,
-    /// Description for operators.
-    pub doc: Text,
-    /// Whether the value is encrypted in the database. `value` then has only a placeholder.
-    pub is_secret: bool,
-    /// Reason why the stored value is not used, and the remedy.
-    pub problem: Option<Text>,
-}
-
 impl Properties {
-    /// Operations on the properties in `storage`, for the node with this name.
+    /// The properties in `storage`, for the node with this name.
     #[must_use]
-    pub fn new(storage: Storage, catalogue: Arc<Catalogue>, pins: Arc<ArcSwap<Pins>>, node: String) -> Self {
-        let record = AuditLog::new(storage.clone(), node.clone());
+    pub fn new(
+        storage: Storage,
+        sealing: Sealing,
+        catalogue: Arc<Catalogue>,
+        pins: Arc<ArcSwap<Pins>>,
+        node: String,
+    ) -> Self {
         Self {
-            sealing: Sealing::new(storage.clone(), Arc::new(NoKeyStore)),
             logged_errors: Arc::default(),
-            read_version: None,
             storage,
+            sealing,
             catalogue,
             pins,
             node,
-            record,
         }
-    }
-
-    /// Replaces the encryption of secrets.
-    #[must_use]
-    pub fn with_sealing(self, sealing: Sealing) -> Self {
-        Self { sealing, ..self }
-    }
-
-    /// Audit log.
-    pub(crate) fn record(&self) -> &AuditLog {
-        &self.record
-    }
-
-    /// Lists all properties by name.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or the database fails.
-    #[crate::boxed]
-    pub async fn list(&self, actor: &Actor) -> Result<Vec<PropertyInfo>, OpsError> {
-        actor.require_server()?;
-        let mut held = self.effective_values().await?;
-        let info = |definition: &Definition| {
-            held.remove(definition.name)
-                .map(|held| PropertyInfo::of(definition, held))
-        };
-        Ok(self.catalogue.iter().filter_map(info).collect())
     }
 
     /// Returns one property.
@@ -152,80 +254,11 @@ impl Properties {
     /// # Errors
     /// If the name is unknown.
     #[crate::boxed]
-    pub async fn get(&self, actor: &Actor, name: &str) -> Result<PropertyInfo, OpsError> {
-        actor.require_server()?;
+    pub(crate) async fn get(&self, name: &str) -> Result<Property, OpsError> {
         let definition = self.definition(name)?;
         let held = self.effective_values().await?.remove(definition.name);
         let held = held.ok_or_else(|| no_property(&self.catalogue, name))?;
-        Ok(PropertyInfo::of(definition, held))
-    }
-
-    /// Sets a property.
-    ///
-    /// # Errors
-    /// If the property is unknown or pinned, or does not allow the value.
-    #[crate::boxed]
-    pub async fn set(
-        &self,
-        actor: &Actor,
-        scope: ValueScope,
-        name: &str,
-        text: &str,
-    ) -> Result<PropertyInfo, OpsError> {
-        let action = self.action("property.set", scope, name, Some(text)).await;
-        let work = async {
-            actor.require_owner()?;
-            let (definition, value) = self.check_value_masked(actor, name, text).await?;
-            if scope == ValueScope::Node && cluster::is_cluster_wide(definition.name) {
-                return Err(OpsError::ClusterWide(definition.name));
-            }
-            let (scope, who) = (self.scope(scope), actor.to_string());
-            let kept = Box::pin(self.kept(definition, &value.to_string())).await?;
-            self.write(&scope, definition.name, &[kept.change(definition.name)], &who)
-                .await?;
-            let shown = if kept.is_sealed { Audit::MASK } else { &kept.text };
-            tracing::info!(%actor, name = definition.name, value = shown, "a property was set");
-            self.get(actor, name).await
-        };
-        self.record.record(actor, action, work).await
-    }
-
-    /// Removes the value of a property.
-    ///
-    /// # Errors
-    /// If the property is unknown or pinned.
-    #[crate::boxed]
-    pub async fn unset(&self, actor: &Actor, scope: ValueScope, name: &str) -> Result<PropertyInfo, OpsError> {
-        let action = self.action("property.unset", scope, name, None).await;
-        let work = async {
-            actor.require_owner()?;
-            let definition = self.changeable(name)?;
-            let (scope, who) = (self.scope(scope), actor.to_string());
-            let properties = self.storage.properties();
-            properties.unset(&scope, definition.name, &who, Audit::Plain).await?;
-            tracing::info!(%actor, name = definition.name, "a property was unset");
-            self.get(actor, name).await
-        };
-        self.record.record(actor, action, work).await
-    }
-
-    /// Action for the audit log, with the values before and after.
-    async fn action<'a>(
-        &self,
-        act: &'static str,
-        scope: ValueScope,
-        name: &'a str,
-        after: Option<&str>,
-    ) -> AuditAction<'a> {
-        let before = self.storage.properties().get(&self.scope(scope), name).await;
-        let default = || Some("not set".to_owned());
-        let is_secret = self.is_secret(name).await;
-        let shown = |text: String| if is_secret { Audit::MASK.to_owned() } else { text };
-        AuditAction {
-            before: before.ok().and_then(|value| value.map(shown).or_else(default)),
-            after: after.map(str::to_owned).map(shown).or_else(default),
-            ..AuditAction::new(act, name)
-        }
+        Ok(Property::of(definition, held))
     }
 
     /// Reason why a property cannot have this value now, if there is one.
@@ -296,9 +329,15 @@ fn no_property(catalogue: &Catalogue, name: &str) -> OpsError {
     }
 }
 
-impl PropertyInfo {
+impl Property {
     fn of(definition: &Definition, held: EffectiveValue) -> Self {
         let is_shown = !held.is_secret || held.source == Source::Default;
+        let (source, pinned_by) = match held.source {
+            Source::Default => (PropertySource::Default, None),
+            Source::Cluster => (PropertySource::Cluster, None),
+            Source::Node => (PropertySource::Node, None),
+            Source::Pinned(by) => (PropertySource::Pinned, Some(by)),
+        };
         Self {
             name: definition.name.to_owned(),
             value: if is_shown {
@@ -308,20 +347,69 @@ impl PropertyInfo {
             },
             is_secret: held.is_secret,
             problem: held.problem,
-            source: held.source,
+            source,
+            pinned_by,
             default: definition.default.clone(),
             allowed: definition.kind.text(),
             choices: match definition.kind {
                 Kind::Bool => vec![true.to_string(), false.to_string()],
-                Kind::Choice(words) => words.iter().map(|word| (*word).to_owned()).collect(),
+                Kind::Choice(words) => words().iter().map(|(word, _)| (*word).to_owned()).collect(),
                 Kind::Int { .. } | Kind::Text(_) | Kind::List(_) => Vec::new(),
             },
             range: match definition.kind {
                 Kind::Int { min, max } => Some((min, max)),
                 _ => None,
             },
-            applies: definition.applies,
-            doc: definition.doc.into(),
+            choice_labels: match definition.kind {
+                Kind::Choice(words) => words().into_iter().map(|(_, label)| label.into()).collect(),
+                _ => Vec::new(),
+            },
+            label: definition.label.into(),
+            place: definition.place,
+            has_lines: definition.has_lines,
+            needs_restart: definition.applies == Applies::Restart,
+            description: definition.doc.into(),
         }
     }
+
+    /// The property as a command prints it after a change.
+    #[must_use]
+    pub fn printout(&self) -> Printout {
+        let restart = self.needs_restart.then(|| format!("{}.", self.applies()));
+        std::iter::once(self.value_text()).chain(restart).collect()
+    }
+
+    fn value_text(&self) -> String {
+        let mut text = format!("{} = {} ({})", self.name, self.value, self.source_text());
+        if let Some(problem) = &self.problem {
+            text += &format!("\n{problem}");
+        }
+        text
+    }
+
+    fn source_text(&self) -> String {
+        match self.source {
+            PropertySource::Default => "default".to_owned(),
+            PropertySource::Cluster => "set".to_owned(),
+            PropertySource::Node => "set for this node".to_owned(),
+            PropertySource::Pinned => format!("pinned by {}", or_dash(self.pinned_by.as_ref())),
+        }
+    }
+
+    fn applies(&self) -> &'static str {
+        if self.needs_restart {
+            "Changes take effect after a restart"
+        } else {
+            "Changes take effect at once"
+        }
+    }
+}
+
+/// Beginning of a value, so that it fits into a table. `hearth property get` prints all of it.
+#[must_use]
+pub fn beginning(value: &str) -> String {
+    let mut characters = value.chars();
+    let text: String = characters.by_ref().take(VALUE_CHARS_MAX).collect();
+    let end = if characters.next().is_some() { "…" } else { "" };
+    text + end
 }

@@ -1,11 +1,58 @@
 //! Properties with secret values: encrypted in the database and never shown.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use storage::{Audit, NewValue, Property, Scope};
-use text::{Text, Translatable, text};
+use storage::{Audit, NewValue, Scope};
 
-use super::{Properties, PropertyInfo};
-use crate::{Actor, Definition, OpsError, Value, audit::AuditAction, cluster, is_secret_name};
+use super::{Properties, Property};
+use crate::{cluster, operation::prelude::*};
+use setting::{Definition, Value, is_secret_name};
+
+/// Encrypt the value of a property: from then on it is a secret and is never shown.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct EncryptProperty {
+    /// Name from the list.
+    pub name: String,
+}
+
+impl Operation for EncryptProperty {
+    const NAME: &str = "property.encrypt";
+    const ROUTE: Route = Route::post("/properties/{name}/encrypt");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Property;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.name).logged(|actor, _, name| tracing::info!(%actor, name, "a property was encrypted")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
+        let (name, stored) = (cx.properties.changeable(&self.name)?.name, cx.storage.properties());
+        if cluster::is_cluster_wide(name) {
+            return Err(OpsError::Impossible(text!(
+                "this property cannot be encrypted: servers read it before they have the key"
+            )));
+        }
+        // The cluster and each node may have a value. New values are encrypted too, until all are removed.
+        let mut values = stored.list().await?;
+        values.retain(|property| property.name == name);
+        if values.is_empty() {
+            return Err(OpsError::NothingToSeal(name));
+        }
+        for property in values.iter().filter(|property| !property.is_sealed) {
+            let kept = cx.properties.sealed(name, &property.value).await?;
+            stored
+                .set_all(&property.scope, &[kept.change(name)], &cx.actor.to_string())
+                .await?;
+        }
+        stored.mask_history(name).await?;
+        cx.properties.get(name).await
+    }
+}
+
+impl Command for EncryptProperty {
+    fn print(&self, property: &Property) -> Printout {
+        property.printout()
+    }
+}
 
 /// A stored value after decryption, or the reason why it cannot be decrypted.
 pub(super) struct DecryptedValue {
@@ -33,69 +80,6 @@ impl StoredValue {
 }
 
 impl Properties {
-    /// Encrypts the stored values of a property, for the cluster and for each node. The property stays secret, and new
-    /// values are encrypted too, until all its values are removed.
-    ///
-    /// # Errors
-    /// If the property is unknown, pinned or not set, or a server reads it before it has the key.
-    #[crate::boxed]
-    pub async fn encrypt(&self, actor: &Actor, name: &str) -> Result<PropertyInfo, OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            let definition = self.changeable(name)?;
-            if cluster::is_cluster_wide(definition.name) {
-                return Err(OpsError::Impossible(text!(
-                    "this property cannot be encrypted: servers read it before they have the key"
-                )));
-            }
-            let stored = self.storage.properties().list().await?;
-            let own_values: Vec<Property> = stored
-                .into_iter()
-                .filter(|property| property.name == definition.name)
-                .collect();
-            if own_values.is_empty() {
-                return Err(OpsError::NothingToSeal(definition.name));
-            }
-            let who = actor.to_string();
-            for property in own_values.iter().filter(|property| !property.is_sealed) {
-                let kept = self.sealed(definition.name, &property.value).await?;
-                self.storage
-                    .properties()
-                    .set_all(&property.scope, &[kept.change(definition.name)], &who)
-                    .await?;
-            }
-            self.storage.properties().mask_history(definition.name).await?;
-            tracing::info!(%actor, name = definition.name, "a property was encrypted");
-            self.get(actor, name).await
-        };
-        self.record
-            .record(actor, AuditAction::new("property.encrypt", name), work)
-            .await
-    }
-
-    /// Encrypts values that were stored before their properties became secret. Returns their number.
-    ///
-    /// # Errors
-    /// If the database fails, or the key is missing.
-    #[crate::boxed]
-    pub async fn seal_old(&self) -> Result<usize, OpsError> {
-        let mut count = 0;
-        for property in self.storage.properties().list().await? {
-            let is_secret = self.catalogue.find(&property.name).is_some_and(|found| found.is_secret);
-            if !is_secret || property.is_sealed {
-                continue;
-            }
-            let kept = self.sealed(&property.name, &property.value).await?;
-            self.storage
-                .properties()
-                .set_all(&property.scope, &[kept.change(&property.name)], "the server itself")
-                .await?;
-            self.storage.properties().mask_history(&property.name).await?;
-            count += 1;
-        }
-        Ok(count)
-    }
-
     /// Whether the value of a property must not be shown. Unknown names count as secret if they look like one, because
     /// the name may be misspelt.
     pub(super) async fn is_secret(&self, name: &str) -> bool {
@@ -165,7 +149,7 @@ impl Properties {
         Ok(all)
     }
 
-    async fn open(&self, property: &Property) -> Result<String, OpsError> {
+    async fn open(&self, property: &storage::Property) -> Result<String, OpsError> {
         let damaged = || OpsError::Sealed(text!("the stored value is damaged: set it again"));
         let sealed = STANDARD.decode(&property.value).map_err(|_| damaged())?;
         let text = self.sealing.open(&context(&property.name), &sealed).await?;

@@ -1,47 +1,111 @@
 //! Groups that administer all rooms of their host. Their members need no role for the console.
 
-use super::Rooms;
-use crate::{Actor, OpsError, audit::AuditAction, lookup::find_host};
+use crate::operation::prelude::*;
 
-impl Rooms {
-    /// Lists the groups whose members own all rooms of a host.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn administrators(&self, actor: &Actor, host: &str) -> Result<Vec<String>, OpsError> {
-        let host = find_host(&self.storage, actor, host).await?;
-        Ok(self.storage.rooms().administrators(host).await?)
+/// List the groups whose members own all rooms of a host.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListRoomAdministrators {
+    /// Domain of the host.
+    pub host: String,
+}
+
+/// Groups whose members own all chat rooms of a host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomAdministrators {
+    /// Names of the groups, sorted.
+    pub groups: Vec<String>,
+}
+
+impl Operation for ListRoomAdministrators {
+    const NAME: &str = "room.administrators.list";
+    const ROUTE: Route = Route::get("/room-administrators");
+    const NEEDS: Needs = Needs::Login;
+    type Output = RoomAdministrators;
+
+    async fn run(self, cx: Call<'_>) -> Result<RoomAdministrators, OpsError> {
+        let groups = cx.storage.rooms().administrators(cx.host(&self.host).await?).await?;
+        Ok(RoomAdministrators { groups })
+    }
+}
+
+impl Command for ListRoomAdministrators {
+    fn print(&self, list: &RoomAdministrators) -> Printout {
+        Printout::table(&list.groups, ["GROUP"], |group| [group.clone()])
+    }
+}
+
+/// Give the members of a group the rights of an owner in all rooms of a host, as long as they are members.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct AddRoomAdministrators {
+    /// Domain of the host.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+}
+
+impl Operation for AddRoomAdministrators {
+    const NAME: &str = "room.administrators";
+    const ROUTE: Route = Route::put("/room-administrators/{host}/{group}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.host).after(format!("{}: added", self.group)))
     }
 
-    /// Gives the members of a group the rights of an owner in all rooms of their host, as long as they are members, or
-    /// takes them back. Whoever may change the group decides who has them. The rooms learn of it within a second.
-    ///
-    /// # Errors
-    /// If there is no such group, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn set_administrators(
-        &self,
-        actor: &Actor,
-        host: &str,
-        group: &str,
-        is_administrator: bool,
-    ) -> Result<(), OpsError> {
-        let work = async {
-            actor.require_change(host)?;
-            let number = find_host(&self.storage, actor, host).await?;
-            let stored = self.storage.groups().get(number, group).await?;
-            let stored = stored.ok_or_else(|| OpsError::NoGroup(group.to_owned()))?;
-            let rooms = self.storage.rooms();
-            rooms.set_administrators(stored.number, is_administrator).await?;
-            tracing::info!(%actor, host, group, is_administrator, "the administrators of chat rooms were changed");
-            Ok(())
-        };
-        let given = if is_administrator { "added" } else { "removed" };
-        let action = AuditAction {
-            after: Some(format!("{group}: {given}")),
-            ..AuditAction::new("room.administrators", host)
-        };
-        self.audit.record(actor, action, work).await
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        set_administrators(cx, &self.host, &self.group, true).await
     }
+}
+
+impl Command for AddRoomAdministrators {
+    const COMMAND: &str = "room.administrators.add";
+
+    fn print(&self, (): &()) -> Printout {
+        format!("{} administers the rooms of {}", self.group, self.host).into()
+    }
+}
+
+/// Take the rights of an owner from the members of a group.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RemoveRoomAdministrators {
+    /// Domain of the host.
+    pub host: String,
+    /// Name of the group.
+    pub group: String,
+}
+
+impl Operation for RemoveRoomAdministrators {
+    const NAME: &str = "room.administrators";
+    const ROUTE: Route = Route::delete("/room-administrators/{host}/{group}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.host).after(format!("{}: removed", self.group)))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        set_administrators(cx, &self.host, &self.group, false).await
+    }
+}
+
+impl Command for RemoveRoomAdministrators {
+    const COMMAND: &str = "room.administrators.remove";
+
+    fn print(&self, (): &()) -> Printout {
+        format!("{} no longer administers the rooms of {}", self.group, self.host).into()
+    }
+}
+
+/// Whoever may change the group decides who has the rights. The rooms learn of a change within a second.
+async fn set_administrators(cx: Call<'_>, host: &str, group: &str, is_administrator: bool) -> Result<(), OpsError> {
+    let stored = cx.storage.groups().get(cx.host(host).await?, group).await?;
+    let stored = stored.ok_or_else(|| OpsError::NoGroup(group.to_owned()))?;
+    cx.storage
+        .rooms()
+        .set_administrators(stored.number, is_administrator)
+        .await?;
+    tracing::info!(actor = %cx.actor, host, group, is_administrator, "the administrators of chat rooms were changed");
+    Ok(())
 }

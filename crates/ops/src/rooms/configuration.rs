@@ -1,5 +1,7 @@
 //! Creating, configuring and destroying rooms.
 
+use std::collections::BTreeMap;
+
 use protocol::{
     Element, IqType, Jid, ns,
     xep::{
@@ -7,52 +9,56 @@ use protocol::{
         muc::CONFIG_FORM,
     },
 };
-use text::text;
 
-use super::{Found, Rooms, checked, reason};
-use crate::{Actor, OpsError, audit::AuditAction};
+use super::{Room, ShowRoom, checked, find_room, locate_room, reason, room_change, user_address};
+use crate::{Success, operation::prelude::*};
 
-/// A new room.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NewRoom {
-    /// Address.
-    pub jid: String,
-    /// Address of its owner.
-    pub owner: String,
-    /// Settings that are not the default ones.
-    pub settings: Vec<RoomChange>,
+/// Setting with the password of a room.
+const PASSWORD: &str = "muc#roomconfig_roomsecret";
+/// Maximum number of settings in one request.
+const CHANGES_MAX: usize = 100;
+
+/// List the settings of a room.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ShowRoomSettings {
+    /// Address, such as garden@conference.localhost.
+    pub room: String,
 }
 
-/// New values of a setting.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RoomChange {
-    /// Name, as in [`RoomSetting`].
-    pub name: String,
-    /// Values; most settings have one.
-    pub values: Vec<String>,
+/// The settings of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomSettings {
+    /// All settings.
+    pub settings: Vec<RoomSetting>,
 }
 
-/// A setting of a room.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A setting of a room (XEP-0045).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RoomSetting {
-    /// Name in forms (XEP-0045), such as `muc#roomconfig_membersonly`.
+    /// Name.
+    #[schema(example = "muc#roomconfig_membersonly")]
     pub name: String,
-    /// Label in English. The console translates it.
+    /// Description.
     pub label: String,
-    /// Kind of its values.
-    pub kind: RoomSettingKind,
-    /// Values to choose from, each with its label in English.
-    pub options: Vec<(String, String)>,
-    /// Present values. A password is never shown.
+    /// The values. Passwords are never shown.
     pub values: Vec<String>,
+    /// Values to choose from. Empty: any.
+    pub options: Vec<String>,
+    /// Label of each option, in English.
+    #[serde(skip)]
+    pub option_labels: Vec<String>,
+    /// Kind of its values.
+    #[serde(skip)]
+    pub kind: RoomSettingKind,
 }
 
 /// Kind of the values of a setting.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum RoomSettingKind {
     /// `1` or `0`.
     Flag,
     /// A text or a number.
+    #[default]
     Text,
     /// A text that is never shown. An empty one changes nothing.
     Password,
@@ -62,107 +68,151 @@ pub enum RoomSettingKind {
     Choices,
 }
 
-/// Setting with the password of a room.
-const PASSWORD: &str = "muc#roomconfig_roomsecret";
-/// Maximum number of settings in one request.
-const CHANGES_MAX: usize = 100;
+impl Operation for ShowRoomSettings {
+    const NAME: &str = "room.settings";
+    const ROUTE: Route = Route::get("/rooms/{room}/settings");
+    const NEEDS: Needs = Needs::Login;
+    type Output = RoomSettings;
 
-impl Rooms {
-    /// Returns the settings of a room.
-    ///
-    /// # Errors
-    /// If there is no such room, no server runs, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn settings(&self, actor: &Actor, address: &str) -> Result<Vec<RoomSetting>, OpsError> {
-        let found = self.found(actor, address).await?;
+    async fn run(self, cx: Call<'_>) -> Result<RoomSettings, OpsError> {
+        let found = find_room(cx, &self.room).await?;
         let query = Element::new("query", ns::MUC_OWNER);
-        let answer = self.live.request(&found.jid, IqType::Get, query).await?;
+        let answer = cx.rooms.request(&found.jid, IqType::Get, query).await?;
         let form = answer.as_ref().and_then(Form::find_in);
         let fields = form.map(|form| form.fields).unwrap_or_default();
-        Ok(fields.into_iter().filter_map(RoomSetting::of).collect())
+        Ok(RoomSettings {
+            settings: fields.into_iter().filter_map(RoomSetting::of).collect(),
+        })
+    }
+}
+
+impl Command for ShowRoomSettings {
+    fn print(&self, list: &RoomSettings) -> Printout {
+        Printout::table(&list.settings, ["NAME", "VALUE", "DESCRIPTION"], |setting| {
+            [setting.name.clone(), setting.values.join(" "), setting.label.clone()]
+        })
+    }
+}
+
+/// Change settings of a room. The others stay.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ConfigureRoom {
+    /// Address of the chat room.
+    pub room: String,
+    /// Names and values.
+    pub settings: BTreeMap<String, Vec<String>>,
+}
+
+impl Operation for ConfigureRoom {
+    const NAME: &str = "room.configure";
+    const ROUTE: Route = Route::put("/rooms/{room}/settings").body("RoomSettingsChange");
+    const NEEDS: Needs = Needs::Change;
+    type Output = RoomSettings;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(room_change(&self.room).after(describe(&self.settings)))
     }
 
-    /// Changes settings of a room; the others stay.
-    ///
-    /// # Errors
-    /// If there is no such room or setting, a value is not valid, or no server runs.
-    #[crate::boxed]
-    pub async fn configure(&self, actor: &Actor, address: &str, changes: &[RoomChange]) -> Result<(), OpsError> {
-        let configure = |found: Found| async move {
-            let form = form(changes)?;
-            let query = Element::new("query", ns::MUC_OWNER).child(form.to_element());
-            self.live.request(&found.jid, IqType::Set, query).await.map(|_| ())
-        };
-        let action = AuditAction {
-            after: Some(describe(changes)),
-            ..AuditAction::new("room.configure", address)
-        };
-        self.change(actor, action, configure).await
+    async fn run(self, cx: Call<'_>) -> Result<RoomSettings, OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        let query = Element::new("query", ns::MUC_OWNER).child(form(&self.settings)?.to_element());
+        found.change(cx, query).await?;
+        cx.call(ShowRoomSettings { room: self.room }).await
+    }
+}
+
+/// Create a room for somebody. It is open at once.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct CreateRoom {
+    /// Address of the room.
+    #[schema(example = "garden@conference.example.org")]
+    pub jid: String,
+    /// Bare JID of the owner.
+    pub owner: String,
+    /// Settings that are not the default ones: names and values.
+    #[serde(default)]
+    pub settings: BTreeMap<String, Vec<String>>,
+}
+
+impl Operation for CreateRoom {
+    const NAME: &str = "room.create";
+    const ROUTE: Route = Route::post("/rooms")
+        .body("NewRoom")
+        .success(Success::Created("/rooms/{jid}"));
+    const NEEDS: Needs = Needs::Change;
+    type Output = Room;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let after = format!("owner {} {}", self.owner, describe(&self.settings));
+        Some(Entry::of(&self.jid).after(after.trim().to_owned()))
     }
 
-    /// Creates a room. It is open at once, and stays without people.
-    ///
-    /// # Errors
-    /// If the room exists, the address or a setting is not valid, there is no such owner, or no server runs.
-    #[crate::boxed]
-    pub async fn create(&self, actor: &Actor, new: &NewRoom) -> Result<(), OpsError> {
-        let work = async {
-            let (jid, host) = self.located(actor, &new.jid).await?;
-            actor.require_change(&host.domain)?;
-            let name = jid.local().unwrap_or_default();
-            if self.storage.rooms().get(host.id, name).await?.is_some() {
-                return Err(OpsError::RoomExists(jid));
-            }
-            let owner = self.person(&new.owner).await?;
-            self.live.create(&jid, &owner, form(&new.settings)?).await?;
-            tracing::info!(%actor, room = %jid, "a chat room was created");
-            Ok(())
-        };
-        let action = AuditAction {
-            after: Some(
-                format!("owner {} {}", new.owner, describe(&new.settings))
-                    .trim()
-                    .to_owned(),
+    async fn run(self, cx: Call<'_>) -> Result<Room, OpsError> {
+        let (jid, host) = locate_room(cx, &self.jid).await?;
+        if cx
+            .storage
+            .rooms()
+            .get(host.id, jid.local().unwrap_or_default())
+            .await?
+            .is_some()
+        {
+            return Err(OpsError::RoomExists(jid));
+        }
+        let owner = user_address(cx, &self.owner).await?;
+        cx.rooms.create(&jid, &owner, form(&self.settings)?).await?;
+        tracing::info!(actor = %cx.actor, room = %jid, "a chat room was created");
+        cx.call(ShowRoom { room: self.jid }).await
+    }
+}
+
+/// Destroy a room with its messages. Its occupants are removed.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct DestroyRoom {
+    /// Address, such as garden@conference.localhost.
+    pub room: String,
+    /// Reason, which the people in the room receive.
+    #[serde(default)]
+    #[arg(long, default_value = "")]
+    pub reason: String,
+    /// Address of a room that replaces this one.
+    #[serde(default)]
+    #[arg(long, default_value = "", value_name = "ROOM")]
+    pub alternate: String,
+}
+
+impl Operation for DestroyRoom {
+    const NAME: &str = "room.destroy";
+    const ROUTE: Route = Route::delete("/rooms/{room}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let after = format!("{} {}", self.reason.trim(), self.alternate.trim());
+        Some(room_change(&self.room).after(Some(after.trim().to_owned()).filter(|after| !after.is_empty())))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        let alternate = match self.alternate.trim() {
+            "" => None,
+            other => Some(
+                other
+                    .parse::<Jid>()
+                    .map_err(|_| OpsError::NoRoomAddress(other.to_owned()))?,
             ),
-            ..AuditAction::new("room.create", &new.jid)
         };
-        self.audit.record(actor, action, work).await
-    }
-
-    /// Destroys a room with its messages. The people in it get the reason, and the address of another room if there is
-    /// one.
-    ///
-    /// # Errors
-    /// If there is no such room, the other address is not valid, or no server runs.
-    #[crate::boxed]
-    pub async fn destroy(&self, actor: &Actor, address: &str, why: &str, alternate: &str) -> Result<(), OpsError> {
-        let destroy = |found: Found| async move {
-            let alternate = match alternate.trim() {
-                "" => None,
-                other => Some(
-                    other
-                        .parse::<Jid>()
-                        .map_err(|_| OpsError::NoRoomAddress(other.to_owned()))?,
-                ),
-            };
-            let reason = reason(why)?.map(|text| Element::new("reason", ns::MUC_OWNER).text(text));
-            let destroy = Element::new("destroy", ns::MUC_OWNER)
-                .maybe_attr("jid", alternate)
-                .children_from(reason);
-            let query = Element::new("query", ns::MUC_OWNER).child(destroy);
-            self.live.request(&found.jid, IqType::Set, query).await.map(|_| ())
-        };
-        let after = [why, alternate].map(str::trim).join(" ");
-        let action = AuditAction {
-            after: Some(after.trim().to_owned()).filter(|after| !after.is_empty()),
-            ..AuditAction::new("room.destroy", address)
-        };
-        self.change(actor, action, destroy).await
+        let reason = reason(&self.reason)?.map(|text| Element::new("reason", ns::MUC_OWNER).text(text));
+        let destroy = Element::new("destroy", ns::MUC_OWNER)
+            .maybe_attr("jid", alternate)
+            .children_from(reason);
+        found
+            .change(cx, Element::new("query", ns::MUC_OWNER).child(destroy))
+            .await
     }
 }
 
 /// The submitted form for these changes.
-fn form(changes: &[RoomChange]) -> Result<Form, OpsError> {
+fn form(changes: &BTreeMap<String, Vec<String>>) -> Result<Form, OpsError> {
     if changes.len() > CHANGES_MAX {
         return Err(OpsError::Field(text!(
             "there are more than {max} settings in one request",
@@ -170,7 +220,7 @@ fn form(changes: &[RoomChange]) -> Result<Form, OpsError> {
         )));
     }
     let mut form = Form::of_type(FormKind::Submit, CONFIG_FORM);
-    for RoomChange { name, values } in changes {
+    for (name, values) in changes {
         let name = checked(name)?;
         if name == PASSWORD && values.iter().all(String::is_empty) {
             continue;
@@ -186,8 +236,8 @@ fn form(changes: &[RoomChange]) -> Result<Form, OpsError> {
 }
 
 /// Changes as the audit log has them. The password is hidden even if the name of its setting is misspelt.
-fn describe(changes: &[RoomChange]) -> String {
-    let change = |RoomChange { name, values }: &RoomChange| {
+fn describe(changes: &BTreeMap<String, Vec<String>>) -> String {
+    let change = |(name, values): (&String, &Vec<String>)| {
         if name.contains("secret") {
             format!("{name} (hidden)")
         } else {
@@ -206,16 +256,16 @@ impl RoomSetting {
             FieldKind::TextPrivate => RoomSettingKind::Password,
             FieldKind::ListSingle => RoomSettingKind::Choice,
             FieldKind::ListMulti => RoomSettingKind::Choices,
-            // Lists of people are affiliations.
+            // Lists of users are affiliations.
             FieldKind::JidMulti | FieldKind::JidSingle | FieldKind::Hidden | FieldKind::Fixed => return None,
         };
         let name = field.var?;
-        let options = field.options.into_iter();
+        let with_label = |(label, value): (Option<String>, String)| (value.clone(), label.unwrap_or(value));
+        let (options, option_labels) = field.options.into_iter().map(with_label).unzip();
         Some(Self {
             label: field.label.unwrap_or_else(|| name.clone()),
-            options: options
-                .map(|(label, value)| (value.clone(), label.unwrap_or(value)))
-                .collect(),
+            options,
+            option_labels,
             values: match kind {
                 RoomSettingKind::Password => Vec::new(),
                 _ => field.values,

@@ -7,7 +7,7 @@ use router::RequestError;
 use storage::LogId;
 use text::{Text, text};
 
-use crate::{OpsError, session_control::error_text};
+use crate::{OpsError, sessions::error_text};
 
 /// Functions of the room service that operations use. They work for rooms on every node.
 pub trait RoomControl: Send + Sync {

@@ -1,66 +1,108 @@
 //! Addresses of destroyed rooms. For some days (`muc.reserved_days`), only the former owners can use them again.
 
-use super::Rooms;
-use crate::{Actor, OpsError, PAGE_MAX, audit::AuditAction, cut_page, lookup::find_host};
+use super::locate_room;
+use crate::operation::prelude::*;
 
-/// A destroyed room whose address is reserved.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DestroyedRoomInfo {
+/// List the destroyed rooms of a host whose addresses only their former owners can use.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListDestroyedRooms {
+    /// Domain of the host.
+    pub host: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    #[arg(skip)]
+    pub page: Page,
+}
+
+/// A page of destroyed rooms whose addresses are reserved, by name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DestroyedRoomPage {
+    /// The rooms.
+    pub rooms: Vec<DestroyedRoom>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+/// A destroyed room. Only its former owners can use its address, for `muc.reserved_days`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct DestroyedRoom {
     /// Address.
     pub jid: String,
-    /// Time of the destruction, in microseconds since 1970.
-    pub destroyed_at: i64,
+    /// Time of the destruction.
+    pub destroyed_at: Timestamp,
     /// Address of the room that replaces it.
     pub alternate: Option<String>,
 }
 
-impl Rooms {
-    /// Lists a page of the destroyed rooms of a host whose addresses are reserved, by name. `after` is the last name of
-    /// the previous page. Also returns the start of the next page.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn destroyed(
-        &self,
-        actor: &Actor,
-        host: &str,
-        after: &str,
-        limit: u32,
-    ) -> Result<(Vec<DestroyedRoomInfo>, Option<String>), OpsError> {
-        let number = find_host(&self.storage, actor, host).await?;
-        let Some(domain) = self.live.domain(host) else {
-            return Ok((Vec::new(), None));
+impl Operation for ListDestroyedRooms {
+    const NAME: &str = "room.destroyed";
+    const ROUTE: Route = Route::get("/destroyed-rooms");
+    const NEEDS: Needs = Needs::Login;
+    type Output = DestroyedRoomPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<DestroyedRoomPage, OpsError> {
+        let (size, host) = (self.page.size()?, cx.host(&self.host).await?);
+        let Some(domain) = cx.rooms.domain(&self.host) else {
+            return Ok(DestroyedRoomPage::default());
         };
-        let limit = limit.clamp(1, PAGE_MAX);
-        let mut rooms = self.storage.rooms().destroyed(number, after, limit + 1).await?;
-        let next = cut_page(&mut rooms, limit).map(|(name, _)| name.clone());
-        let rooms = rooms.into_iter().map(|(name, room)| DestroyedRoomInfo {
+        let mut rooms = cx.storage.rooms().destroyed(host, &self.page.after, size + 1).await?;
+        let next = cut_page(&mut rooms, size).map(|(name, _)| name.clone());
+        let rooms = rooms.into_iter().map(|(name, room)| DestroyedRoom {
             jid: format!("{name}@{domain}"),
-            destroyed_at: room.at,
+            destroyed_at: time(room.at),
             alternate: room.alternate,
         });
-        Ok((rooms.collect(), next))
+        Ok(DestroyedRoomPage {
+            rooms: rooms.collect(),
+            next,
+        })
+    }
+}
+
+impl Command for ListDestroyedRooms {
+    fn print(&self, page: &DestroyedRoomPage) -> Printout {
+        Printout::table(&page.rooms, ["ROOM", "DESTROYED", "REPLACED BY"], |room| {
+            [
+                room.jid.clone(),
+                time_text(room.destroyed_at),
+                or_dash(room.alternate.as_ref()),
+            ]
+        })
+    }
+}
+
+/// Let everybody use the address of a destroyed room again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ReleaseRoom {
+    /// Address, such as garden@conference.localhost.
+    pub room: String,
+}
+
+impl Operation for ReleaseRoom {
+    const NAME: &str = "room.release";
+    const ROUTE: Route = Route::delete("/destroyed-rooms/{room}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.room).logged(
+            |actor, _, room| tracing::info!(%actor, %room, "the address of a destroyed chat room was released"),
+        ))
     }
 
-    /// Lets everybody use the address of a destroyed room again.
-    ///
-    /// # Errors
-    /// If the address is not reserved, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn release(&self, actor: &Actor, address: &str) -> Result<(), OpsError> {
-        let work = async {
-            let (jid, host) = self.located(actor, address).await?;
-            actor.require_change(&host.domain)?;
-            let name = jid.local().unwrap_or_default();
-            if !self.storage.rooms().release(host.id, name).await? {
-                return Err(OpsError::NoRoom(jid));
-            }
-            tracing::info!(%actor, room = %jid, "the address of a destroyed chat room was released");
-            Ok(())
-        };
-        self.audit
-            .record(actor, AuditAction::new("room.release", address), work)
-            .await
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let (jid, host) = locate_room(cx, &self.room).await?;
+        let is_released = cx
+            .storage
+            .rooms()
+            .release(host.id, jid.local().unwrap_or_default())
+            .await?;
+        is_released.then_some(()).ok_or(OpsError::NoRoom(jid))
+    }
+}
+
+impl Command for ReleaseRoom {
+    fn print(&self, (): &()) -> Printout {
+        format!("{}: released", self.room).into()
     }
 }

@@ -3,54 +3,41 @@
 use std::collections::HashMap;
 
 use protocol::Jid;
-use storage::{FoundRoom, Host, HostId, LogId, RoomFilter, RoomOrder};
+use storage::{FoundRoom, Host, HostId, RoomFilter};
 
-use super::{Found, Rooms};
-use crate::{Actor, OpsError, PAGE_MAX, Role};
+use super::{Found, find_room};
+use crate::operation::prelude::*;
 
-/// A chat room. Times are microseconds since 1970.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RoomInfo {
-    /// Address.
-    pub jid: String,
-    /// Name for people; may be empty.
-    pub title: String,
-    /// Whether the room is in the public list.
-    pub is_public: bool,
-    /// Whether the room stays when its last occupant has left.
-    pub is_persistent: bool,
-    /// Whether the room has an owner. It loses the last one if that account is deleted.
-    pub has_owner: bool,
-    /// Creation time.
-    pub created_at: i64,
-    /// Time of the last message that is stored.
-    pub last_message_at: Option<i64>,
-    /// Number of people in the room; none: unknown, because a server does not answer.
-    pub occupants: Option<u32>,
-}
+/// Number of rooms from which the fullest ones are chosen.
+const FULLEST_MAX: usize = 1000;
 
-/// Page of a list of rooms.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RoomPage {
-    /// Host; none: all hosts that the actor may see.
+/// List chat rooms.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListRooms {
+    /// The host. Default: all hosts that the token may access.
     pub host: Option<String>,
-    /// Part of the name or the title, in any case; empty: all rooms.
+    /// Only rooms with this text in their name or title, in any case.
+    #[serde(default)]
     pub text: String,
-    /// Only rooms without an owner.
-    pub is_without_owner: bool,
-    /// Sort order.
-    pub order: RoomSort,
+    /// Only rooms that have no owner any more.
+    #[serde(default)]
+    pub without_owner: bool,
+    /// Sort order. Default: `name`.
+    #[serde(default)]
+    #[schema(inline)]
+    pub order: RoomOrder,
     /// Whether the order is descending.
-    pub is_descending: bool,
-    /// Number of rooms on the previous pages.
-    pub skip: u32,
-    /// Page size, at most [`PAGE_MAX`].
-    pub limit: u32,
+    #[serde(default)]
+    pub descending: bool,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
 }
 
 /// Sort order of rooms.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum RoomSort {
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum RoomOrder {
     /// By name.
     #[default]
     Name,
@@ -58,181 +45,214 @@ pub enum RoomSort {
     Created,
     /// By the time of the last message.
     LastMessage,
-    /// The fullest room first, in both directions. Rooms without people are left out.
+    /// Only rooms with people in them, the fullest first.
     Occupants,
 }
 
-/// Number of rooms from which the fullest ones are chosen.
-const FULLEST_MAX: usize = 1000;
+/// A page of rooms.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomPage {
+    /// The rooms.
+    pub rooms: Vec<Room>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
 
-impl Rooms {
-    /// Lists a page of rooms. Also returns whether there are more.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn list(&self, actor: &Actor, page: &RoomPage) -> Result<(Vec<RoomInfo>, bool), OpsError> {
-        let hosts = self.hosts(actor, page.host.as_deref()).await?;
-        let domains: HashMap<String, Host> = hosts
-            .into_iter()
-            .filter_map(|host| Some((self.live.domain(&host.domain)?, host)))
-            .collect();
+/// A chat room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Room {
+    /// Address.
+    #[schema(example = "garden@conference.example.org")]
+    pub jid: String,
+    /// Name for people. It may be empty.
+    pub title: String,
+    /// Whether the room is in the public list.
+    pub is_public: bool,
+    /// Whether the room stays when everybody has left.
+    pub is_persistent: bool,
+    /// Whether the room has an owner.
+    pub has_owner: bool,
+    /// Creation time.
+    pub created_at: Timestamp,
+    /// Time of the last message that is stored.
+    pub last_message_at: Option<Timestamp>,
+    /// Number of people in the room. None: unknown, because a server does not answer.
+    pub occupants: Option<u32>,
+}
+
+impl Operation for ListRooms {
+    const NAME: &str = "room.list";
+    const ROUTE: Route = Route::get("/rooms");
+    const NEEDS: Needs = Needs::Login;
+    type Output = RoomPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<RoomPage, OpsError> {
+        let (skip, size) = (self.page.number()?.unwrap_or(0), self.page.size()?);
+        let domains: HashMap<String, Host> = room_domains(cx, self.host.as_deref()).await?.into_iter().collect();
         if domains.is_empty() {
-            return Ok((Vec::new(), false));
+            return Ok(RoomPage::default());
         }
-        let limit = page.limit.clamp(1, PAGE_MAX) as usize;
-        let (mut found, has_more) = match page.order.stored() {
-            Some(order) => self.sorted(&domains, page, order, limit).await?,
-            None => self.fullest(&domains, page, limit).await?,
+        let mut found = match self.order.stored() {
+            Some(order) => self.sorted(cx, &domains, order, skip, size + 1).await?,
+            None => self.fullest(cx, &domains, skip as usize, size as usize + 1).await?,
         };
-        found.truncate(limit);
-        Ok((self.infos(found).await, has_more))
+        let next = cut_page(&mut found, size).map(|_| skip.saturating_add(size).to_string());
+        Ok(RoomPage {
+            rooms: describe(cx, found).await,
+            next,
+        })
     }
+}
 
-    /// Returns one room.
-    ///
-    /// # Errors
-    /// If there is no such room, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn get(&self, actor: &Actor, address: &str) -> Result<RoomInfo, OpsError> {
-        let found = self.found(actor, address).await?;
-        let missing = OpsError::NoRoom(found.jid.clone());
-        self.infos(vec![found]).await.pop().ok_or(missing)
-    }
-
-    /// Returns the domains of the rooms of a host, or of all hosts that the actor may see. There is none if the server
-    /// has no rooms.
-    ///
-    /// # Errors
-    /// If there is no such host, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn domains(&self, actor: &Actor, host: Option<&str>) -> Result<Vec<String>, OpsError> {
-        let hosts = self.hosts(actor, host).await?;
-        let domains = hosts.iter().filter_map(|host| self.live.domain(&host.domain));
-        Ok(domains.collect())
-    }
-
-    /// Hosts whose rooms are listed.
-    async fn hosts(&self, actor: &Actor, named: Option<&str>) -> Result<Vec<Host>, OpsError> {
-        let mut hosts = self.storage.hosts().list().await?;
-        let only = match (named, actor.role()) {
-            (Some(domain), _) => domain,
-            (None, Role::Host(own)) => own.as_str(),
-            (None, _) => {
-                actor.require_server()?;
-                return Ok(hosts);
-            }
-        };
-        actor.require_host(only)?;
-        let known: Vec<String> = hosts.iter().map(|host| host.domain.clone()).collect();
-        hosts.retain(|host| host.domain == only);
-        if hosts.is_empty() {
-            let known = known.into_iter().filter(|domain| actor.reaches(domain));
-            return Err(OpsError::no_host(only, known));
-        }
-        Ok(hosts)
-    }
-
-    /// A page in an order of the database. `domains` are those of the rooms, with their hosts.
+impl ListRooms {
+    /// Rooms in an order of the database. `domains` are those of the rooms, with their hosts.
     async fn sorted(
         &self,
+        cx: Call<'_>,
         domains: &HashMap<String, Host>,
-        page: &RoomPage,
-        order: RoomOrder,
-        limit: usize,
-    ) -> Result<(Vec<Found>, bool), OpsError> {
+        order: storage::RoomOrder,
+        skip: u32,
+        count: u32,
+    ) -> Result<Vec<Found>, OpsError> {
         let mut hosts = domains.values();
         let filter = RoomFilter {
             host: hosts.next().filter(|_| hosts.next().is_none()).map(|host| host.id),
-            text: needle(&page.text),
-            is_without_owner: page.is_without_owner,
+            text: needle(&self.text),
+            is_without_owner: self.without_owner,
             order,
-            is_descending: page.is_descending,
+            is_descending: self.descending,
         };
-        let one_more = u32::try_from(limit + 1).unwrap_or(PAGE_MAX);
-        let rooms = self.storage.rooms().search(&filter, page.skip, one_more).await?;
-        let has_more = rooms.len() > limit;
         let with_address = |room: FoundRoom| {
             let (domain, _) = domains.iter().find(|(_, host)| host.id == room.host)?;
             let jid = Jid::from_parts(Some(&room.room.name), domain, None).ok()?;
             Some(Found { jid, room })
         };
-        Ok((rooms.into_iter().filter_map(with_address).collect(), has_more))
+        let rooms = cx.storage.rooms().search(&filter, skip, count).await?;
+        Ok(rooms.into_iter().filter_map(with_address).collect())
     }
 
-    /// A page of the rooms with people in them.
+    /// Rooms with occupants, the fullest first.
     async fn fullest(
         &self,
+        cx: Call<'_>,
         domains: &HashMap<String, Host>,
-        page: &RoomPage,
-        limit: usize,
-    ) -> Result<(Vec<Found>, bool), OpsError> {
-        let text = needle(&page.text);
+        mut skip: usize,
+        count: usize,
+    ) -> Result<Vec<Found>, OpsError> {
+        let text = needle(&self.text);
         let is_wanted = |room: &FoundRoom| {
             let has_text = room.room.name.contains(&text) || room.room.title.to_lowercase().contains(&text);
-            has_text && !(page.is_without_owner && room.owners > 0)
+            has_text && !(self.without_owner && room.owners > 0)
         };
-        let (mut rooms, mut skip) = (self.occupied(domains).await, page.skip as usize);
-        if text.is_empty() && !page.is_without_owner {
+        let mut rooms = occupied(cx, domains).await;
+        if text.is_empty() && !self.without_owner {
             // All rooms are wanted, so those on the previous pages need not be read.
             rooms.drain(..skip.min(rooms.len()));
             skip = 0;
         }
         let mut found = Vec::new();
         for (host, jid) in rooms {
-            let room = self.storage.rooms().get(host, jid.local().unwrap_or_default()).await?;
+            let room = cx.storage.rooms().get(host, jid.local().unwrap_or_default()).await?;
             let Some(room) = room.filter(is_wanted) else { continue };
             if skip > 0 {
                 skip -= 1;
                 continue;
             }
             found.push(Found { jid, room });
-            if found.len() > limit {
-                return Ok((found, true));
+            if found.len() == count {
+                break;
             }
         }
-        Ok((found, false))
-    }
-
-    /// Addresses of the rooms with people in them, and their hosts. The fullest room comes first.
-    async fn occupied(&self, domains: &HashMap<String, Host>) -> Vec<(HostId, Jid)> {
-        let rooms = self.live.fullest(FULLEST_MAX).await.rooms.into_iter();
-        let with_host = |(address, _): (String, u32)| {
-            let jid = address.parse::<Jid>().ok()?;
-            Some((domains.get(jid.domain())?.id, jid))
-        };
-        rooms.filter_map(with_host).collect()
-    }
-
-    /// Adds the number of people in each room.
-    async fn infos(&self, found: Vec<Found>) -> Vec<RoomInfo> {
-        let addresses = found.iter().map(|found| found.jid.to_string()).collect();
-        let counted = self.live.count_occupants(addresses).await;
-        let counts: HashMap<String, u32> = counted.rooms.into_iter().collect();
-        let info = |Found { jid, room }: Found| {
-            let count = counts.get(jid.as_str()).copied();
-            RoomInfo {
-                jid: jid.to_string(),
-                title: room.room.title,
-                is_public: room.room.is_public,
-                is_persistent: room.room.is_persistent,
-                has_owner: room.owners > 0,
-                created_at: room.room.created_at,
-                last_message_at: room.last_message.map(LogId::timestamp),
-                occupants: count.or(counted.is_complete.then_some(0)),
-            }
-        };
-        found.into_iter().map(info).collect()
+        Ok(found)
     }
 }
 
-impl RoomSort {
-    /// The order in which the database lists rooms; none: it does not know the people in them.
-    fn stored(self) -> Option<RoomOrder> {
+/// Show a room.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShowRoom {
+    /// Address of the chat room.
+    pub room: String,
+}
+
+impl Operation for ShowRoom {
+    const NAME: &str = "room.show";
+    const ROUTE: Route = Route::get("/rooms/{room}");
+    const NEEDS: Needs = Needs::Login;
+    type Output = Room;
+
+    async fn run(self, cx: Call<'_>) -> Result<Room, OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        let missing = OpsError::NoRoom(found.jid.clone());
+        describe(cx, vec![found]).await.pop().ok_or(missing)
+    }
+}
+
+/// List the domains of chat rooms. There is none if the server has no rooms.
+#[derive(Debug, Default)]
+pub struct ListRoomDomains {
+    /// The host. Default: all hosts that the actor may access.
+    pub host: Option<String>,
+}
+
+impl Operation for ListRoomDomains {
+    const NAME: &str = "room.domains";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Vec<String>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
+        let domains = room_domains(cx, self.host.as_deref()).await?;
+        Ok(domains.into_iter().map(|(domain, _)| domain).collect())
+    }
+}
+
+/// The hosts whose rooms are listed, each with the domain of its rooms.
+async fn room_domains(cx: Call<'_>, requested: Option<&str>) -> Result<Vec<(String, Host)>, OpsError> {
+    let only = cx.only_host(requested).await?;
+    let hosts = cx.storage.hosts().list().await?.into_iter();
+    let hosts = hosts.filter(|host| only.is_none_or(|only| host.id == only));
+    Ok(hosts
+        .filter_map(|host| Some((cx.rooms.domain(&host.domain)?, host)))
+        .collect())
+}
+
+/// Addresses of the rooms with occupants, and their hosts. The fullest room comes first.
+async fn occupied(cx: Call<'_>, domains: &HashMap<String, Host>) -> Vec<(HostId, Jid)> {
+    let rooms = cx.rooms.fullest(FULLEST_MAX).await.rooms.into_iter();
+    let with_host = |(address, _): (String, u32)| {
+        let jid = address.parse::<Jid>().ok()?;
+        Some((domains.get(jid.domain())?.id, jid))
+    };
+    rooms.filter_map(with_host).collect()
+}
+
+/// Adds the number of occupants of each room.
+async fn describe(cx: Call<'_>, found: Vec<Found>) -> Vec<Room> {
+    let addresses = found.iter().map(|found| found.jid.to_string()).collect();
+    let counted = cx.rooms.count_occupants(addresses).await;
+    let counts: HashMap<String, u32> = counted.rooms.into_iter().collect();
+    let info = |Found { jid, room }: Found| {
+        let count = counts.get(jid.as_str()).copied();
+        Room {
+            jid: jid.to_string(),
+            title: room.room.title,
+            is_public: room.room.is_public,
+            is_persistent: room.room.is_persistent,
+            has_owner: room.owners > 0,
+            created_at: time(room.room.created_at),
+            last_message_at: room.last_message.map(|id| time(id.timestamp())),
+            occupants: count.or(counted.is_complete.then_some(0)),
+        }
+    };
+    found.into_iter().map(info).collect()
+}
+
+impl RoomOrder {
+    /// The order in which the database lists rooms; none: it does not know their occupants.
+    fn stored(self) -> Option<storage::RoomOrder> {
         match self {
-            Self::Name => Some(RoomOrder::Name),
-            Self::Created => Some(RoomOrder::Created),
-            Self::LastMessage => Some(RoomOrder::LastMessage),
+            Self::Name => Some(storage::RoomOrder::Name),
+            Self::Created => Some(storage::RoomOrder::Created),
+            Self::LastMessage => Some(storage::RoomOrder::LastMessage),
             Self::Occupants => None,
         }
     }

@@ -1,100 +1,143 @@
 //! Messages of a room.
 
-use protocol::{Element, IqType, ns};
+use protocol::{Element, ns};
 use storage::LogId;
 
-use super::{Found, Rooms, reason};
-use crate::{Actor, ArchiveSearch, ArchivedMessages, OpsError, archive_search, audit::AuditAction};
+use super::{find_room, reason, room_change};
+use crate::{
+    accounts::{ArchivePage, DeletedArchive, MessageSearch},
+    operation::prelude::*,
+};
 
-/// Stored messages of a room. Times are microseconds since 1970.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct RoomArchive {
-    /// Time of the oldest message; none: there are no messages.
-    pub first_at: Option<i64>,
-    /// Time of the newest message.
-    pub last_at: Option<i64>,
+/// Show the age of a room's messages.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShowRoomArchive {
+    /// Address of the chat room.
+    pub room: String,
 }
 
-impl Rooms {
-    /// Returns the age of a room's messages.
-    ///
-    /// # Errors
-    /// If there is no such room, or the actor lacks permission.
-    #[crate::boxed]
-    pub async fn archive(&self, actor: &Actor, address: &str) -> Result<RoomArchive, OpsError> {
-        let found = self.found(actor, address).await?;
-        let ends = self.storage.log().archive_ends(found.number().into()).await?;
+/// Stored messages of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomArchive {
+    /// Time of the oldest message. None: there are no messages.
+    pub first_at: Option<Timestamp>,
+    /// Time of the newest message.
+    pub last_at: Option<Timestamp>,
+}
+
+impl Operation for ShowRoomArchive {
+    const NAME: &str = "room.archive.show";
+    const ROUTE: Route = Route::get("/rooms/{room}/archive");
+    const NEEDS: Needs = Needs::Login;
+    type Output = RoomArchive;
+
+    async fn run(self, cx: Call<'_>) -> Result<RoomArchive, OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        let ends = cx.storage.log().archive_ends(found.number().into()).await?;
         Ok(RoomArchive {
-            first_at: ends.map(|[first, _]| first.timestamp()),
-            last_at: ends.map(|[_, last]| last.timestamp()),
+            first_at: ends.map(|[first, _]| time(first.timestamp())),
+            last_at: ends.map(|[_, last]| time(last.timestamp())),
         })
     }
+}
 
-    /// Searches the messages of a room. Only owners of the server may do this, and the audit log records it.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, there is no such room, or `with` is not an address.
-    #[crate::boxed]
-    pub async fn search_messages(
-        &self,
-        actor: &Actor,
-        address: &str,
-        search: &ArchiveSearch,
-    ) -> Result<ArchivedMessages, OpsError> {
-        let action = AuditAction {
-            after: Some(archive_search::describe(search)),
-            ..AuditAction::new("room.archive.search", address)
-        };
-        let work = async {
-            actor.require_owner()?;
-            let found = self.found(actor, address).await?;
-            archive_search::find(&self.storage, found.number().into(), search).await
-        };
-        self.audit.record(actor, action, work).await
+/// Search the messages of a room. Only owners may do this, and it is recorded in the audit log.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SearchRoomArchive {
+    /// Address of the chat room.
+    pub room: String,
+    /// The search.
+    pub body: MessageSearch,
+}
+
+impl Operation for SearchRoomArchive {
+    const NAME: &str = "room.archive.search";
+    const ROUTE: Route = Route::post("/rooms/{room}/archive/search").body("MessageSearch");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ArchivePage;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.room).after(self.body.describe()))
     }
 
-    /// Deletes all messages of a room and returns their number. The subject stays, and so do copies in chat clients.
-    ///
-    /// # Errors
-    /// If there is no such room, or the database fails.
-    #[crate::boxed]
-    pub async fn delete_messages(&self, actor: &Actor, address: &str) -> Result<u64, OpsError> {
-        let delete = |found: Found| async move {
-            // Messages that arrive from now on stay.
-            let (log, before) = (self.storage.log(), self.storage.log().next_id());
-            let deleted = log.delete_archived(found.number().into(), Some(before)).await?;
-            match self.live.forget_messages(&found.jid, before).await {
-                // Without a server, no memory has them.
-                Ok(()) | Err(OpsError::NoServer) => Ok(deleted),
-                Err(error) => Err(error),
-            }
-        };
-        self.change(actor, AuditAction::new("room.archive.delete", address), delete)
-            .await
+    async fn run(self, cx: Call<'_>) -> Result<ArchivePage, OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        self.body.find(&cx.storage, found.number().into()).await
+    }
+}
+
+/// Delete all messages of a room.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct DeleteRoomArchive {
+    /// Address of the chat room.
+    pub room: String,
+}
+
+impl Operation for DeleteRoomArchive {
+    const NAME: &str = "room.archive.delete";
+    const ROUTE: Route = Route::delete("/rooms/{room}/archive");
+    const NEEDS: Needs = Needs::Change;
+    type Output = DeletedArchive;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(room_change(&self.room))
     }
 
-    /// Retracts one message (XEP-0425). Chat clients hide it, and the archive keeps a note in its place.
-    ///
-    /// # Errors
-    /// If there is no such room or message, or no server runs.
-    #[crate::boxed]
-    pub async fn retract_message(&self, actor: &Actor, address: &str, id: i64, why: &str) -> Result<(), OpsError> {
-        let retract = |found: Found| async move {
-            let (id, owner) = (LogId::from_raw(id), found.number().into());
-            if self.storage.log().get(owner, id).await?.is_none() {
-                return Err(OpsError::NoMessage);
-            }
-            let reason = reason(why)?.map(|text| Element::new("reason", ns::MODERATE).text(text));
-            let moderate = Element::new("moderate", ns::MODERATE)
-                .attr("id", id.to_string())
-                .child(Element::new("retract", ns::RETRACT))
-                .children_from(reason);
-            self.live.request(&found.jid, IqType::Set, moderate).await.map(|_| ())
-        };
-        let action = AuditAction {
-            after: Some(format!("message {id} {why}").trim().to_owned()),
-            ..AuditAction::new("room.message.retract", address)
-        };
-        self.change(actor, action, retract).await
+    async fn run(self, cx: Call<'_>) -> Result<DeletedArchive, OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        // Messages that arrive from now on stay.
+        let (log, before) = (cx.storage.log(), cx.storage.log().next_id());
+        let deleted_messages = log.delete_archived(found.number().into(), Some(before)).await?;
+        match cx.rooms.forget_messages(&found.jid, before).await {
+            // Without a server, no memory has them.
+            Ok(()) | Err(OpsError::NoServer) => Ok(DeletedArchive { deleted_messages }),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Retract one message. Chat clients hide it.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RetractMessage {
+    /// Address, such as garden@conference.localhost.
+    pub room: String,
+    /// ID of the message, from a search. With the command, `search --json` has it.
+    #[arg(value_name = "ID")]
+    pub message: String,
+    /// Reason, which the people in the room receive.
+    #[serde(default)]
+    #[arg(long, default_value = "")]
+    pub reason: String,
+}
+
+impl Operation for RetractMessage {
+    const NAME: &str = "room.message.retract";
+    const ROUTE: Route = Route::delete("/rooms/{room}/archive/{message}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(room_change(&self.room).after(format!("message {} {}", self.message, self.reason).trim().to_owned()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let id = LogId::from_raw(parse_id(&self.message, "message")?);
+        let found = find_room(cx, &self.room).await?;
+        if cx.storage.log().get(found.number().into(), id).await?.is_none() {
+            return Err(OpsError::NoMessage);
+        }
+        // XEP-0425
+        let reason = reason(&self.reason)?.map(|text| Element::new("reason", ns::MODERATE).text(text));
+        let moderate = Element::new("moderate", ns::MODERATE)
+            .attr("id", id.to_string())
+            .child(Element::new("retract", ns::RETRACT))
+            .children_from(reason);
+        found.change(cx, moderate).await
+    }
+}
+
+impl Command for RetractMessage {
+    fn print(&self, (): &()) -> Printout {
+        "the message is retracted".into()
     }
 }

@@ -1,52 +1,50 @@
-//! Operations on chat rooms.
+//! Operations on chat rooms (MUC).
 //!
 //! Lists come from the database. A change goes to the room itself, which runs on one of the servers. So everybody there
 //! sees it at once.
-//!
-//! | to find | look in |
-//! |---|---|
-//! | interface to the running rooms | `control` |
-//! | lists of rooms | `list` |
-//! | create, configure and destroy a room | `configuration` |
-//! | addresses of destroyed rooms | `destroyed` |
-//! | people in a room, and their affiliations | `people` |
-//! | affiliations of groups, and groups that administer all rooms | `groups`, `administrators` |
-//! | messages | `messages` |
-//! | who was in a room, and when | `visits` |
 
 mod administrators;
+mod affiliations;
 mod configuration;
 mod control;
 mod destroyed;
-mod groups;
 mod list;
 mod messages;
-mod people;
+mod occupants;
 mod visits;
 
-use std::sync::Arc;
+use protocol::{Element, IqType, Jid};
+use storage::{FoundRoom, Host, RoomNumber};
 
-use protocol::Jid;
-use storage::{FoundRoom, Host, RoomNumber, Storage};
-use text::text;
+pub use self::{
+    administrators::*, affiliations::*, configuration::*, control::*, destroyed::*, list::*, messages::*, occupants::*,
+    visits::*,
+};
+use crate::operation::prelude::*;
 
-pub use configuration::{NewRoom, RoomChange, RoomSetting, RoomSettingKind};
-pub use control::{NoRooms, Occupancy, RoomAnswer, RoomControl, RoomFuture};
-pub use destroyed::DestroyedRoomInfo;
-pub use groups::RoomGroupInfo;
-pub use list::{RoomInfo, RoomPage, RoomSort};
-pub use messages::RoomArchive;
-pub use people::{AffiliationInfo, AffiliationPage, OccupantInfo};
-pub use visits::{RoomVisits, VisitInfo, VisitSearch};
-
-use crate::{Actor, Audit, OpsError, audit::AuditAction};
-
-/// Operations on chat rooms.
-#[derive(Clone)]
-pub struct Rooms {
-    storage: Storage,
-    live: Arc<dyn RoomControl>,
-    audit: Audit,
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add::<ListRooms>();
+    table.add::<ShowRoom>();
+    table.add::<CreateRoom>();
+    table.add_with_command::<ShowRoomSettings>();
+    table.add::<ConfigureRoom>();
+    table.add::<DestroyRoom>();
+    table.add::<ListOccupants>();
+    table.add_with_command::<KickOccupant>();
+    table.add::<ListAffiliations>();
+    table.add::<SetAffiliation>();
+    table.add_with_command::<ListRoomGroups>();
+    table.add::<SetRoomGroup>();
+    table.add::<SearchVisits>();
+    table.add::<ShowRoomArchive>();
+    table.add::<SearchRoomArchive>();
+    table.add::<DeleteRoomArchive>();
+    table.add_with_command::<RetractMessage>();
+    table.add_with_command::<ListRoomAdministrators>();
+    table.add_with_command::<AddRoomAdministrators>();
+    table.add_with_command::<RemoveRoomAdministrators>();
+    table.add_with_command::<ListDestroyedRooms>();
+    table.add_with_command::<ReleaseRoom>();
 }
 
 /// A room with its address.
@@ -54,87 +52,65 @@ struct Found {
     jid: Jid,
     room: FoundRoom,
 }
+/// Maximum length of a text for a room, in bytes.
+const TEXT_BYTES_MAX: usize = 1000;
 
 impl Found {
     /// ID of the room.
     fn number(&self) -> RoomNumber {
         self.room.room.number
     }
+
+    /// Sends the room a change, with the rights of an owner.
+    async fn change(&self, cx: Call<'_>, payload: Element) -> Result<(), OpsError> {
+        cx.rooms.request(&self.jid, IqType::Set, payload).await.map(drop)
+    }
 }
 
-/// Maximum length of a text for a room, in bytes.
-const TEXT_BYTES_MAX: usize = 1000;
-
-impl Rooms {
-    /// Operations on the rooms in `storage`; `live` has the people in them.
-    #[must_use]
-    pub fn new(storage: Storage, live: Arc<dyn RoomControl>, audit: Audit) -> Self {
-        Self { storage, live, audit }
+/// Finds a room whose host the actor may access.
+async fn find_room(cx: Call<'_>, address: &str) -> Result<Found, OpsError> {
+    let (jid, host) = locate_room(cx, address).await?;
+    match cx.storage.rooms().get(host.id, jid.local().unwrap_or_default()).await? {
+        Some(room) => Ok(Found { jid, room }),
+        None => Err(OpsError::NoRoom(jid)),
     }
+}
 
-    /// Finds a room that the actor may see.
-    async fn found(&self, actor: &Actor, address: &str) -> Result<Found, OpsError> {
-        let (jid, host) = self.located(actor, address).await?;
-        let name = jid.local().unwrap_or_default();
-        match self.storage.rooms().get(host.id, name).await? {
-            Some(room) => Ok(Found { jid, room }),
-            None => Err(OpsError::NoRoom(jid)),
-        }
-    }
+/// Parses the address of a room, which need not exist. Returns its host, too.
+async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, Host), OpsError> {
+    let jid = address.trim().parse::<Jid>().ok();
+    let jid = jid.filter(|jid| jid.is_bare() && jid.local().is_some());
+    let jid = jid.ok_or_else(|| OpsError::NoRoomAddress(address.to_owned()))?;
+    let hosts = cx.storage.hosts().list().await?;
+    let is_at = |host: &Host| cx.rooms.domain(&host.domain).as_deref() == Some(jid.domain());
+    let Some(host) = hosts.into_iter().find(is_at) else {
+        return Err(OpsError::NoRoom(jid));
+    };
+    cx.actor.require_host(&host.domain)?;
+    Ok((jid, host))
+}
 
-    /// Parses the address of a room, which need not exist. Returns its host, too.
-    async fn located(&self, actor: &Actor, address: &str) -> Result<(Jid, Host), OpsError> {
-        let jid = address.trim().parse::<Jid>().ok();
-        let jid = jid.filter(|jid| jid.is_bare() && jid.local().is_some());
-        let jid = jid.ok_or_else(|| OpsError::NoRoomAddress(address.to_owned()))?;
-        let hosts = self.storage.hosts().list().await?;
-        let is_at = |host: &Host| self.live.domain(&host.domain).as_deref() == Some(jid.domain());
-        let Some(host) = hosts.into_iter().find(is_at) else {
-            return Err(OpsError::NoRoom(jid));
-        };
-        actor.require_host(&host.domain)?;
-        Ok((jid, host))
-    }
-
-    /// Changes an existing room, if the actor may do that. The audit log records it.
-    async fn change<T, W>(
-        &self,
-        actor: &Actor,
-        action: AuditAction<'_>,
-        change: impl FnOnce(Found) -> W + Send,
-    ) -> Result<T, OpsError>
-    where
-        T: Send,
-        W: Future<Output = Result<T, OpsError>> + Send,
+/// The account with this address, or an address of another server.
+async fn user_address(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
+    let no_address = || OpsError::NoAccountAddress(address.to_owned());
+    let jid = address.trim().parse::<Jid>().map_err(|_| no_address())?.to_bare();
+    let local = jid.local().ok_or_else(no_address)?;
+    // Otherwise somebody could register the name later, and would have the rights.
+    if let Some(host) = cx.storage.hosts().find(jid.domain()).await?
+        && cx.storage.accounts().find(host, local).await?.is_none()
     {
-        let (act, address) = (action.act, action.target);
-        let work = async {
-            let (jid, host) = self.located(actor, address).await?;
-            actor.require_change(&host.domain)?;
-            let found = self.found(actor, jid.as_str()).await?;
-            let result = change(found).await?;
-            tracing::info!(%actor, room = %jid, act, "a chat room was changed");
-            Ok(result)
-        };
-        self.audit.record(actor, action, work).await
+        return Err(OpsError::NoAccount(jid));
     }
-
-    /// The account with this address, or an address of another server.
-    async fn person(&self, address: &str) -> Result<Jid, OpsError> {
-        let no_address = || OpsError::NoAccountAddress(address.to_owned());
-        let jid = address.trim().parse::<Jid>().map_err(|_| no_address())?.to_bare();
-        let local = jid.local().ok_or_else(no_address)?;
-        // Otherwise somebody could register the name later, and would have the rights.
-        if let Some(host) = self.storage.hosts().find(jid.domain()).await?
-            && self.storage.accounts().find(host, local).await?.is_none()
-        {
-            return Err(OpsError::NoAccount(jid));
-        }
-        Ok(jid)
-    }
+    Ok(jid)
 }
 
-/// Checks a text that people in a room get. XML does not allow control characters.
+/// The entry in the audit log for a change of a room.
+fn room_change(address: &str) -> Entry {
+    Entry::of(address)
+        .logged(|actor, operation, room| tracing::info!(%actor, %room, operation, "a chat room was changed"))
+}
+
+/// Checks a text that occupants get. XML does not allow control characters.
 fn checked(text: &str) -> Result<&str, OpsError> {
     let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
     let is_wrong = |character: char| is_control(character) || matches!(character, '\u{fffe}' | '\u{ffff}');
@@ -152,7 +128,7 @@ fn checked(text: &str) -> Result<&str, OpsError> {
     Ok(text.trim())
 }
 
-/// A reason that people in a room get; none if it is empty.
+/// A reason that occupants get; none if it is empty.
 fn reason(text: &str) -> Result<Option<String>, OpsError> {
     let text = checked(text)?;
     Ok((!text.is_empty()).then(|| text.to_owned()))

@@ -1,103 +1,87 @@
-//! Record of the people in a room.
+//! Record of who was in a room, and when.
 
-use protocol::Jid;
-use storage::{RoomVisit, VisitFilter};
-use text::text;
+use storage::VisitFilter;
 
-use super::Rooms;
-use crate::{Actor, OpsError, PAGE_MAX, accounts::logged_address, audit::AuditAction, cut_page};
+use super::find_room;
+use crate::{accounts::searched_address, lookup::logged_address, operation::prelude::*};
 
-/// Search for visits of a room. It goes from the latest visit to earlier ones.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct VisitSearch {
-    /// Address of a person; empty: everybody.
+/// List who was in a room, the latest first. Only owners may do this, and it is recorded in the audit log.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SearchVisits {
+    /// Address of the chat room.
+    pub room: String,
+    /// Address of a person. Default: everybody.
+    #[serde(default)]
     pub with: String,
-    /// Only people who were there at this time or later, in microseconds since 1970.
-    pub since: Option<i64>,
-    /// Only people who entered before this time, in microseconds since 1970.
-    pub until: Option<i64>,
-    /// Cursor that the previous page returned.
-    pub before: Option<i64>,
-    /// Page size, at most [`PAGE_MAX`].
-    pub limit: u32,
+    /// Only people who were there at this time or later.
+    #[serde(default, deserialize_with = "read_time")]
+    pub since: Option<Timestamp>,
+    /// Only people who entered before this time.
+    #[serde(default, deserialize_with = "read_time")]
+    pub until: Option<Timestamp>,
+    /// Start of the page: the `next` value of the previous page.
+    pub before: Option<String>,
+    /// Maximum number of entries, 1 to 499. Default: 50.
+    pub limit: Option<u32>,
 }
 
-/// A page of visits.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RoomVisits {
-    /// The visits, the latest first.
-    pub visits: Vec<VisitInfo>,
-    /// Cursor to continue with; none: there are no more visits.
-    pub next: Option<i64>,
+/// A page of visits, the latest first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct VisitPage {
+    /// The visits.
+    pub visits: Vec<Visit>,
+    /// Value of `before` for the next page. None after the last page.
+    pub next: Option<String>,
 }
 
-/// A visit of a room. Times are microseconds since 1970.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VisitInfo {
+/// A visit of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Visit {
     /// Address of the person.
     pub jid: String,
     /// Nickname.
     pub nick: String,
     /// Time of entering.
-    pub entered_at: i64,
-    /// Time of leaving; none: the person is still there.
-    pub left_at: Option<i64>,
+    pub entered_at: Timestamp,
+    /// Time of leaving. None: the person is still there.
+    pub left_at: Option<Timestamp>,
 }
 
-impl Rooms {
-    /// Lists who was in a room. Only owners of the server may do this, and the audit log records it.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, there is no such room, or `with` is not an address.
-    #[crate::boxed]
-    pub async fn visits(&self, actor: &Actor, address: &str, search: &VisitSearch) -> Result<RoomVisits, OpsError> {
-        let action = AuditAction {
-            after: Some(match search.with.trim() {
-                "" => "visits of everybody".to_owned(),
-                with => format!("visits of {}", logged_address(with)),
-            }),
-            ..AuditAction::new("room.visits.search", address)
+impl Operation for SearchVisits {
+    const NAME: &str = "room.visits.search";
+    const ROUTE: Route = Route::post("/rooms/{room}/visits/search").body("NewVisitSearch");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = VisitPage;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let who = match self.with.trim() {
+            "" => "everybody".to_owned(),
+            with => logged_address(with),
         };
-        let work = async {
-            actor.require_owner()?;
-            let found = self.found(actor, address).await?;
-            let filter = filter(search)?;
-            let limit = search.limit.clamp(1, PAGE_MAX);
-            let rooms = self.storage.rooms();
-            let mut rows = rooms.visits(found.number(), &filter, limit + 1).await?;
-            Ok(RoomVisits {
-                next: cut_page(&mut rows, limit).map(|row| row.id),
-                visits: rows.into_iter().map(VisitInfo::from).collect(),
-            })
-        };
-        self.audit.record(actor, action, work).await
+        Some(Entry::of(&self.room).after(format!("visits of {who}")))
     }
-}
 
-fn filter(search: &VisitSearch) -> Result<VisitFilter, OpsError> {
-    let jid = match search.with.trim() {
-        "" => String::new(),
-        with => {
-            let with = with.parse::<Jid>();
-            let with = with.map_err(|error| OpsError::Field(text!("this is not an address: {error}")))?;
-            with.bare_str().to_owned()
-        }
-    };
-    Ok(VisitFilter {
-        jid,
-        since: search.since,
-        until: search.until,
-        before: search.before,
-    })
-}
-
-impl From<RoomVisit> for VisitInfo {
-    fn from(visit: RoomVisit) -> Self {
-        Self {
+    async fn run(self, cx: Call<'_>) -> Result<VisitPage, OpsError> {
+        let (size, found) = (Page::size_of(self.limit)?, find_room(cx, &self.room).await?);
+        let filter = VisitFilter {
+            jid: searched_address(&self.with)?
+                .map(|jid| jid.bare_str().to_owned())
+                .unwrap_or_default(),
+            since: self.since.map(Timestamp::as_microsecond),
+            until: self.until.map(Timestamp::as_microsecond),
+            before: self.before.map(|id| parse_id(&id, "before")).transpose()?,
+        };
+        let mut stored = cx.storage.rooms().visits(found.number(), &filter, size + 1).await?;
+        let next = cut_page(&mut stored, size).map(|visit| visit.id.to_string());
+        let visits = stored.into_iter().map(|visit| Visit {
             jid: visit.visitor.jid,
             nick: visit.visitor.nick,
-            entered_at: visit.entered_at,
-            left_at: visit.left_at,
-        }
+            entered_at: time(visit.entered_at),
+            left_at: visit.left_at.map(time),
+        });
+        Ok(VisitPage {
+            visits: visits.collect(),
+            next,
+        })
     }
 }

@@ -4,11 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use protocol::{Element, Jid, MessageType, Stanza, ns};
 use router::{Delivery, Router, Session};
-use serde::{Deserialize, Serialize};
-use text::{Text, counted, quoted, text};
+use text::quoted;
 
-use super::Sessions;
-use crate::{Actor, OpsError, audit::AuditAction};
+use super::Silent;
+use crate::operation::prelude::*;
 
 /// Upper limit for the text in characters.
 pub const ANNOUNCEMENT_CHARS_MAX: usize = 8_000;
@@ -19,6 +18,108 @@ pub const ANNOUNCED_ACCOUNTS_MAX: usize = 200;
 /// Sessions served in one step, and the pause after it: 10,000 sessions take half a second.
 const SESSIONS_PER_STEP: usize = 200;
 const STEP_DELAY: Duration = Duration::from_millis(10);
+
+/// Send a message to everybody who is online, or to some of them. The property greetings.message_of_the_day reaches the
+/// others, too.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct Announce {
+    /// The message.
+    pub text: String,
+    /// Only to users of this host.
+    #[arg(long, conflicts_with_all = ["node", "accounts"])]
+    pub host: Option<String>,
+    /// Only to users on the server with this number, as in `cluster nodes`.
+    #[arg(long, conflicts_with = "accounts")]
+    pub node: Option<u64>,
+    /// Only to these accounts. For the command, repeat the option for more.
+    #[arg(long = "account", value_name = "ADDRESS")]
+    pub accounts: Option<Vec<String>>,
+    /// Subject of the message.
+    #[serde(default)]
+    #[arg(long, default_value = "")]
+    pub subject: String,
+    /// Let clients keep the message. Otherwise it is a headline, which they show once.
+    #[serde(default)]
+    #[arg(long)]
+    pub keep: bool,
+}
+
+/// Result of an announcement.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Announced {
+    /// Number of sessions that received it.
+    pub sessions: u64,
+    /// Servers that did not answer. Their sessions are not counted.
+    pub silent: Vec<Silent>,
+}
+
+impl Operation for Announce {
+    const NAME: &str = "session.announce";
+    const ROUTE: Route = Route::post("/announcements").body("NewAnnouncement");
+    const NEEDS: Needs = Needs::Change;
+    type Output = Announced;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let announcement = self.announcement().unwrap_or_default();
+        let kind = if self.keep { "message" } else { "headline" };
+        Some(Entry::of(announcement.audience.to_string()).after(format!("{kind}: {}", announcement.text())))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Announced, OpsError> {
+        let announcement = self.announcement()?;
+        check_permission(cx.actor, &announcement.audience)?;
+        let mut reached = Announced::default();
+        for (node, reply) in cx.clustering.live.announce(self.node, checked(announcement)?).await {
+            match reply {
+                Ok(sessions) => reached.sessions += sessions,
+                Err(reason) => reached.silent.push(Silent { node, reason }),
+            }
+        }
+        Ok(reached)
+    }
+
+    fn outcome(reached: &Announced) -> String {
+        format!("done: {} reached", counted(reached.sessions, "session", "sessions"))
+    }
+}
+
+impl Command for Announce {
+    const COMMAND: &str = "announce";
+    const NEEDS_SERVER: bool = true;
+
+    fn print(&self, reached: &Announced) -> Printout {
+        let silent = reached
+            .silent
+            .iter()
+            .map(|server| format!("node {} does not answer: {}", server.node, server.reason));
+        std::iter::once(format!("sessions reached: {}", reached.sessions))
+            .chain(silent)
+            .collect()
+    }
+}
+
+impl Announce {
+    fn announcement(&self) -> Result<Announcement, OpsError> {
+        let audience = match (&self.host, self.node, &self.accounts) {
+            (None, None, None) => Audience::Everybody,
+            (Some(host), None, None) => Audience::Host(host.clone()),
+            (None, Some(node), None) => Audience::Server(node),
+            (None, None, Some(accounts)) => Audience::Accounts(accounts.clone()),
+            _ => {
+                return Err(OpsError::invalid(
+                    "",
+                    text!("Name only one of host, node and accounts."),
+                ));
+            }
+        };
+        Ok(Announcement {
+            audience,
+            is_headline: !self.keep,
+            subject: self.subject.clone(),
+            body: self.text.clone(),
+        })
+    }
+}
 
 /// An announcement. Sent between nodes: append, never reorder.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,60 +149,13 @@ pub enum Audience {
     Accounts(Vec<String>),
 }
 
-/// Result of an announcement.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Reached {
-    /// Number of sessions that received it.
-    pub sessions: u64,
-    /// Nodes that did not answer: ID and reason.
-    pub silent: Vec<(u64, Text)>,
-}
-
-impl Sessions {
-    /// Sends an announcement to online sessions, on all nodes.
-    ///
-    /// # Errors
-    /// If the actor lacks permission, or the announcement is not valid.
-    #[crate::boxed]
-    pub async fn announce(&self, actor: &Actor, announcement: Announcement) -> Result<Reached, OpsError> {
-        let target = announcement.audience.to_string();
-        let kind = if announcement.is_headline {
-            "headline"
-        } else {
-            "message"
-        };
-        let action = AuditAction {
-            after: Some(format!("{kind}: {}", announcement.text())),
-            ..AuditAction::new("session.announce", &target)
-        };
-        let work = async {
-            check_permission(actor, &announcement.audience)?;
-            let announcement = checked(announcement)?;
-            let node = match announcement.audience {
-                Audience::Server(node) => Some(node),
-                _ => None,
-            };
-            let mut reached = Reached::default();
-            for (node, reply) in self.cluster.announce(node, announcement).await {
-                match reply {
-                    Ok(sessions) => reached.sessions += sessions,
-                    Err(why) => reached.silent.push((node, why)),
-                }
-            }
-            Ok(reached)
-        };
-        let outcome = |reached: &Reached| format!("done: {} reached", counted(reached.sessions, "session", "sessions"));
-        self.audit.record_with(actor, action, work, outcome).await
-    }
-}
-
 fn check_permission(actor: &Actor, audience: &Audience) -> Result<(), OpsError> {
     match audience {
-        Audience::Everybody | Audience::Server(_) => actor.require_owner(),
-        Audience::Host(domain) => actor.require_change(domain),
+        Audience::Everybody | Audience::Server(_) => actor.require(Needs::Owner),
+        Audience::Host(domain) => actor.require_host(domain),
         Audience::Accounts(accounts) => accounts.iter().try_for_each(|account| {
             let jid = bare_jid(account)?;
-            actor.require_change(jid.domain())
+            actor.require_host(jid.domain())
         }),
     }
 }

@@ -1,11 +1,16 @@
 //! Data about a live session.
 
+use crate::operation::micros;
+use crate::time;
+use jiff::Timestamp;
 use protocol::{Stanza, ns};
 use router::Session;
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
-/// A live session. Sent between nodes: append, never reorder.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A live session.
+// Sent between nodes: append, never reorder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SessionInfo {
     /// Full JID.
     pub jid: String,
@@ -17,22 +22,25 @@ pub struct SessionInfo {
     pub mechanism: String,
     /// Presence priority; none while unavailable.
     pub priority: Option<i8>,
-    /// Time of the resource binding, in microseconds since 1970.
-    pub bound_at: i64,
+    /// Time of the resource binding.
+    #[serde(with = "micros")]
+    pub bound_at: Timestamp,
     /// TLS version, as in `TLSv1.3`.
     pub tls: Option<String>,
     /// Cipher suite by its IANA name.
     pub cipher: Option<String>,
     /// Whether the login used channel binding.
     pub is_channel_bound: bool,
-    /// Stream management (XEP-0198).
+    /// Stream management (XEP-0198): `off`, `on` or `resumable`.
+    #[schema(value_type = String)]
     pub acks: Acks,
     /// Whether the client is connected; otherwise it may still resume the session.
     pub is_connected: bool,
     /// Client state indication (XEP-0352): whether the client is inactive.
     pub is_inactive: bool,
-    /// Time of the last data from the client, in microseconds since 1970.
-    pub heard_at: i64,
+    /// Time of the last data from the client.
+    #[serde(with = "micros")]
+    pub heard_at: Timestamp,
     /// Stanzas from the client since the session is on this node.
     pub stanzas_in: u64,
     /// Stanzas to the client.
@@ -82,7 +90,7 @@ impl SessionInfo {
             encrypted: client.is_encrypted,
             mechanism: client.mechanism.to_owned(),
             priority: session.priority(),
-            bound_at: client.bound_at_micros,
+            bound_at: time(client.bound_at_micros),
             tls: client.tls.map(|tls| tls.version.to_owned()),
             // rustls has its own names for the cipher suites of TLS 1.3.
             cipher: client.tls.map(|tls| tls.cipher.replacen("TLS13_", "TLS_", 1)),
@@ -94,7 +102,7 @@ impl SessionInfo {
             },
             is_connected: stats.is_connected(),
             is_inactive: stats.is_inactive(),
-            heard_at: now_micros.saturating_sub(silent),
+            heard_at: time(now_micros.saturating_sub(silent)),
             stanzas_in: traffic.stanzas_in,
             stanzas_out: traffic.stanzas_out,
             bytes_in: traffic.bytes_in,

@@ -5,11 +5,10 @@ use std::{sync::Arc, time::Duration};
 
 use protocol::{Element, Jid, Stanza, element::Node, ns};
 use router::{Direction, Router, Session};
-use serde::{Deserialize, Serialize};
-use text::{counted, text};
 
-use super::{Sessions, full_jid};
-use crate::{Actor, OpsError, audit::AuditAction};
+use super::list::full_jid;
+use crate::operation::micros;
+use crate::operation::prelude::*;
 
 /// Upper limit for the duration of an inspection in minutes.
 pub const INSPECTION_MINUTES_MAX: u32 = 30;
@@ -64,84 +63,111 @@ pub struct Inspected {
 pub struct InspectedStanza {
     /// Number of the stanza since the start of the inspection, from 1.
     pub number: u64,
-    /// Time, in microseconds since 1970.
-    pub at: i64,
+    /// Time.
+    #[serde(with = "micros")]
+    pub at: Timestamp,
     /// Whether the client sent it.
     pub is_in: bool,
     /// Stanza as XML.
     pub xml: String,
 }
 
-impl Sessions {
-    /// Starts an inspection of a session, on any node.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, there is no such session, or its server does not answer.
-    #[crate::boxed]
-    pub async fn inspect(&self, actor: &Actor, jid: &str, minutes: u32, shows_text: bool) -> Result<(), OpsError> {
-        let text = if shows_text { "with text" } else { "text hidden" };
-        let action = AuditAction {
-            after: Some(format!("for {}, {text}", counted(minutes, "minute", "minutes"))),
-            ..AuditAction::new("session.inspect", jid)
-        };
-        let work = async {
-            actor.require_owner()?;
-            if minutes == 0 || minutes > INSPECTION_MINUTES_MAX {
-                return Err(OpsError::Field(text!(
-                    "the time must be a number of minutes from 1 to {max}",
-                    max = INSPECTION_MINUTES_MAX
-                )));
-            }
-            let secs = minutes * 60;
-            self.send_command(jid, InspectionCommand::Open { secs, shows_text })
-                .await
-                .map(drop)
-        };
-        self.audit.record(actor, action, work).await
+/// Start an inspection of a session, on any node.
+#[derive(Debug, Default)]
+pub struct InspectSession {
+    /// Full JID of the session.
+    pub jid: String,
+    /// The duration.
+    pub minutes: u32,
+    /// Whether message texts are shown.
+    pub shows_text: bool,
+}
+
+impl Operation for InspectSession {
+    const NAME: &str = "session.inspect";
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let text = if self.shows_text { "with text" } else { "text hidden" };
+        Some(Entry::of(&self.jid).after(format!("for {}, {text}", counted(self.minutes, "minute", "minutes"))))
     }
 
-    /// Ends an inspection early.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, there is no such session, or its server does not answer.
-    #[crate::boxed]
-    pub async fn end_inspection(&self, actor: &Actor, jid: &str) -> Result<(), OpsError> {
-        let work = async {
-            actor.require_owner()?;
-            self.send_command(jid, InspectionCommand::Close).await.map(drop)
-        };
-        self.audit
-            .record(actor, AuditAction::new("session.inspect.end", jid), work)
-            .await
-    }
-
-    /// Returns the recorded stanzas after this number.
-    ///
-    /// # Errors
-    /// If the actor is not an owner, there is no such session, or its server does not answer.
-    #[crate::boxed]
-    pub async fn inspected(&self, actor: &Actor, jid: &str, after: u64) -> Result<Inspected, OpsError> {
-        actor.require_owner_to_read()?;
-        self.send_command(jid, InspectionCommand::Read { after }).await
-    }
-
-    async fn send_command(&self, jid: &str, command: InspectionCommand) -> Result<Inspected, OpsError> {
-        let full = full_jid(jid)?;
-        let inspection = Inspection {
-            jid: full.to_string(),
-            command,
-        };
-        let mut no_answer = None;
-        for (node, reply) in self.cluster.inspect(inspection).await {
-            match reply {
-                Ok(Some(inspected)) => return Ok(inspected),
-                Ok(None) => {}
-                Err(why) => no_answer = Some(OpsError::NoAnswer { node, why }),
-            }
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let Self {
+            jid,
+            minutes,
+            shows_text,
+        } = self;
+        if minutes == 0 || minutes > INSPECTION_MINUTES_MAX {
+            return Err(OpsError::Field(text!(
+                "the time must be a number of minutes from 1 to {max}",
+                max = INSPECTION_MINUTES_MAX
+            )));
         }
-        // The session may be on a node that did not answer.
-        Err(no_answer.unwrap_or(OpsError::NoSession(full)))
+        let secs = minutes * 60;
+        send_command(cx, &jid, InspectionCommand::Open { secs, shows_text })
+            .await
+            .map(drop)
     }
+}
+
+/// End an inspection early.
+#[derive(Debug, Default)]
+pub struct EndInspection {
+    /// Full JID of the session.
+    pub jid: String,
+}
+
+impl Operation for EndInspection {
+    const NAME: &str = "session.inspect.end";
+    const NEEDS: Needs = InspectSession::NEEDS;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.jid))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        send_command(cx, &self.jid, InspectionCommand::Close).await.map(drop)
+    }
+}
+
+/// Read the recorded stanzas of a session.
+#[derive(Debug, Default)]
+pub struct ReadInspection {
+    /// Full JID of the session.
+    pub jid: String,
+    /// Number of the last stanza that the caller has.
+    pub after: u64,
+}
+
+impl Operation for ReadInspection {
+    const NAME: &str = "session.inspect.read";
+    const NEEDS: Needs = InspectSession::NEEDS;
+    type Output = Inspected;
+
+    async fn run(self, cx: Call<'_>) -> Result<Inspected, OpsError> {
+        send_command(cx, &self.jid, InspectionCommand::Read { after: self.after }).await
+    }
+}
+
+async fn send_command(cx: Call<'_>, jid: &str, command: InspectionCommand) -> Result<Inspected, OpsError> {
+    let full = full_jid(jid)?;
+    let inspection = Inspection {
+        jid: full.to_string(),
+        command,
+    };
+    let mut no_answer = None;
+    for (node, reply) in cx.clustering.live.inspect(inspection).await {
+        match reply {
+            Ok(Some(inspected)) => return Ok(inspected),
+            Ok(None) => {}
+            Err(why) => no_answer = Some(OpsError::NoAnswer { node, why }),
+        }
+    }
+    // The session may be on a node that did not answer.
+    Err(no_answer.unwrap_or(OpsError::NoSession(full)))
 }
 
 /// Executes an inspection request on this node; none if the session is not here.
@@ -183,7 +209,7 @@ fn read(session: &Session, after: u64) -> Inspected {
         .take(STANZAS_MAX)
         .map(|recorded| InspectedStanza {
             number: recorded.number,
-            at: recorded.at_micros,
+            at: time(recorded.at_micros),
             is_in: recorded.direction == Direction::In,
             xml: masked_xml(&recorded.stanza, recording.shows_text),
         });

@@ -98,6 +98,12 @@ pub trait Peers: Send + Sync + 'static {
     /// All other live nodes.
     fn nodes(&self) -> Vec<u64>;
 
+    /// The node that makes the changes of the service at this domain. The first node that asks gets it, until it leaves.
+    /// `None`: this node; also if the cluster cannot decide now.
+    fn writer_of(&self, _domain: &str) -> BoxFuture<Option<u64>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// Publishes a session to all nodes if its full JID is free. Every node is told through
     /// [`crate::Router::on_remote_session`]. Until then it handles stanzas for the session as if the client were
     /// offline.

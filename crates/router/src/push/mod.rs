@@ -97,8 +97,8 @@ impl Router {
             return;
         }
         let cx = self.context();
-        for feature in self.features().iter() {
-            feature.wake_devices(&cx, account, devices, alert);
+        if let Some(push) = &self.features().ports().push {
+            push.wake_devices(&cx, account, devices, alert);
         }
     }
 

@@ -373,7 +373,7 @@ impl Sleeper {
         }
         if self.presence_due.take_if(|due| *due <= Instant::now()).is_some()
             && let Some(presence) = session.presence()
-            && let Some(feature) = router.features().handling_sent(PresenceType::Available)
+            && let Some(feature) = router.features().ports().handler_of(PresenceType::Available)
         {
             let cx = router.context_for(Some(session.account.jid.clone()));
             // It was accepted before.

@@ -18,6 +18,7 @@ mod step;
 mod writer;
 
 use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::carbons};
+use setting::Properties;
 use storage::{LogId, trace_hash};
 
 use crate::{Account, Context, Delivery, Flow, Router, Session, message_rules::is_invitation};
@@ -31,21 +32,18 @@ use step::{MessageName, Texts};
 pub(crate) use writer::Writer;
 
 /// Settings of traces.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Properties)]
 pub struct TraceSettings {
-    /// Days for which steps are kept; 0: none are recorded.
+    /// Days for which the way of each message is kept, without its text. 0 records nothing, and deletes what was
+    /// recorded.
+    #[property("trace.keep_days", "Traces of messages are kept for", range = 0..=90)]
+    #[default(3)]
     pub keep_days: u32,
-    /// Space for the steps of all nodes in the database, in bytes.
+    /// Space in the database for the traces of messages, in bytes. A message takes about 300. Above it, the oldest are
+    /// deleted. Strangers and chat rooms have a quarter of it each.
+    #[property("trace.max_bytes", "Space for traces of messages", range = 1 << 24..=1 << 40)]
+    #[default(512 << 20)]
     pub max_bytes: u64,
-}
-
-impl Default for TraceSettings {
-    fn default() -> Self {
-        Self {
-            keep_days: 3,
-            max_bytes: 512 << 20,
-        }
-    }
 }
 
 /// Handle for recording steps of one message, also when its stanza is gone. The default one records nothing.

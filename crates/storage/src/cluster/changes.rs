@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{Stream, stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -49,6 +50,11 @@ impl Changes {
                 return Some(versions);
             }
         }
+    }
+
+    /// The results of [`Changes::changed`] as a stream.
+    pub fn into_stream(self) -> impl Stream<Item = Versions> {
+        stream::unfold(self, |mut changes| async { Some((changes.changed().await?, changes)) })
     }
 }
 

@@ -114,6 +114,11 @@ impl FakeNetwork {
 }
 
 impl Peers for Endpoint {
+    fn writer_of(&self, _domain: &str) -> BoxFuture<Option<u64>> {
+        let first = self.nodes().into_iter().min();
+        Box::pin(std::future::ready(first.filter(|first| *first < self.me())))
+    }
+
     fn me(&self) -> u64 {
         self.me
     }

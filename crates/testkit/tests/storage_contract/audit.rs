@@ -98,7 +98,6 @@ fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::Group
         s.api_tokens().remove("t"),
         s.second_factors().begin(juliet, b"secret"),
         s.second_factors().confirm(juliet, b"secret", 5, &[[1; 32]]),
-        s.second_factors().rewrite(juliet, b"secret", b"sealed"),
         s.second_factors().replace_recovery(juliet, &[[2; 32], [3; 32]]),
         s.second_factors().remove(juliet),
         s.console_sessions().add(b"one", juliet, "127.0.0.1", LIMITS),

@@ -160,17 +160,15 @@ async fn obsolete_versions_and_weak_ciphers_are_refused() {
         &["-tls1_2", "-cipher", "aNULL"],
         &["-tls1_2", "-cipher", "eNULL"],
     ] {
-        let Some(outcome) = openssl(options).await else { return };
+        let outcome = openssl(options).await;
         assert!(outcome.is_err(), "{options:?}: {outcome:?}");
     }
-    let good = openssl(&["-tls1_2", "-cipher", "ECDHE-ECDSA-AES128-GCM-SHA256"])
-        .await
-        .unwrap();
+    let good = openssl(&["-tls1_2", "-cipher", "ECDHE-ECDSA-AES128-GCM-SHA256"]).await;
     assert_eq!(good.unwrap().1.cipher, "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256");
 }
 
-/// Result of the server's handshake with `openssl s_client` and these options; `None` if OpenSSL is not installed.
-async fn openssl(options: &[&str]) -> Option<Result<(Io, transport::TlsInfo), TlsError>> {
+/// Result of the server's handshake with `openssl s_client` and these options.
+async fn openssl(options: &[&str]) -> Result<(Io, transport::TlsInfo), TlsError> {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut child = tokio::process::Command::new("openssl")
         .args(["s_client", "-connect", &listener.local_addr().unwrap().to_string()])
@@ -190,14 +188,14 @@ async fn openssl(options: &[&str]) -> Option<Result<(Io, transport::TlsInfo), Tl
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()
-        .ok()?;
+        .expect("openssl is installed: cargo xtask test does that");
     let accepted = async {
         let (socket, _) = listener.accept().await.unwrap();
         server().accept(socket).await
     };
     tokio::select! {
-        outcome = in_time(accepted) => Some(outcome),
-        _ = child.wait() => Some(Err(TlsError::HungUp)),
+        outcome = in_time(accepted) => outcome,
+        _ = child.wait() => Err(TlsError::HungUp),
     }
 }
 

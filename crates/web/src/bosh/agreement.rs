@@ -3,26 +3,25 @@
 use std::time::Duration;
 
 use protocol::xep::bosh::{Request, VERSION};
+use setting::Properties;
 
 /// Settings of BOSH sessions.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct BoshSettings {
-    /// Longest time in seconds that a request waits for its response (1 to 600). Clients may ask for less.
+    /// Time that a BOSH request may wait for its response at most. Proxies must wait longer than that. Clients may ask
+    /// for less.
+    #[property("bosh.max_wait_secs", "Longest wait of a BOSH request", range = 1..=600)]
+    #[default(60)]
     pub max_wait_secs: u64,
-    /// Seconds without a request after which a session ends (5 to 600).
+    /// Time without a request after which a BOSH session ends. Always shorter than c2s.write_timeout_secs.
+    #[property("bosh.inactivity_secs", "BOSH sessions end without a request after", range = 5..=600)]
+    #[default(30)]
     pub inactivity_secs: u64,
-    /// Longest silence in seconds that a client may announce (5 to 600).
+    /// Maximum pause without requests that a BOSH client may ask for, for example while a page loads. Always shorter
+    /// than c2s.write_timeout_secs.
+    #[property("bosh.max_pause_secs", "Longest pause of a BOSH session", range = 5..=600)]
+    #[default(120)]
     pub max_pause_secs: u64,
-}
-
-impl Default for BoshSettings {
-    fn default() -> Self {
-        Self {
-            max_wait_secs: 60,
-            inactivity_secs: 30,
-            max_pause_secs: 120,
-        }
-    }
 }
 
 /// Most requests of a session that may wait for their response at the same time. COMPAT(stanza, 12.22): it asks for

@@ -30,7 +30,6 @@ use transport::{Accepted, ConnectionPermit, Io, Listener, Network, Refusal, TlsI
 use super::{
     ClientPages,
     metered_io::{MeteredIo, ReadMeter},
-    sendfile::FileQueue,
 };
 use crate::{forwarded, joined_body::JoinedBody, sandbox};
 
@@ -157,8 +156,7 @@ impl Server {
             router, pages, stop, ..
         } = self;
         let (is_tls, meter) = (owned.tls.is_some(), Arc::new(ReadMeter::default()));
-        let files = Arc::<FileQueue>::default();
-        let io = MeteredIo::new(io, Arc::clone(&meter), Arc::clone(&files));
+        let io = MeteredIo::new(io, Arc::clone(&meter));
         let closing = CancellationToken::new();
         let socket = Arc::new(Socket {
             meter,
@@ -171,9 +169,6 @@ impl Server {
             let response = client.map(|client| {
                 request.extensions_mut().insert(client);
                 request.extensions_mut().insert(Arc::clone(&socket));
-                if !is_tls {
-                    request.extensions_mut().insert(Arc::clone(&files));
-                }
                 request.extensions_mut().insert(ConnectInfo(peer));
                 request.extensions_mut().insert(ConnectInfo(client.address.ip()));
                 router.call(request.map(JoinedBody::new))

@@ -1,6 +1,6 @@
-//! The connection of a chat client. It sends files in the place of their placeholders (see `sendfile`).
+//! The connection of a chat client.
 //!
-//! It also counts what it reads, so that an unfinished WebSocket message cannot take more memory than it may. The
+//! It counts what it reads, so that an unfinished WebSocket message cannot take more memory than it may. The
 //! WebSocket itself has one limit only, from its start to its end, but a client may send little before its login.
 
 use std::{
@@ -15,8 +15,6 @@ use std::{
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use transport::Io;
-
-use super::sendfile::{FileQueue, is_placeholder};
 
 /// Bytes for the heads of frames, in addition to the limit for a message.
 const FRAME_HEADS_BYTES: usize = 1024;
@@ -35,7 +33,6 @@ pub(crate) struct ReadMeter {
 pub(crate) struct MeteredIo {
     io: Io,
     meter: Arc<ReadMeter>,
-    files: Arc<FileQueue>,
 }
 
 impl Default for ReadMeter {
@@ -84,8 +81,8 @@ impl ReadMeter {
 }
 
 impl MeteredIo {
-    pub(crate) fn new(io: Io, meter: Arc<ReadMeter>, files: Arc<FileQueue>) -> Self {
-        Self { io, meter, files }
+    pub(crate) fn new(io: Io, meter: Arc<ReadMeter>) -> Self {
+        Self { io, meter }
     }
 }
 
@@ -114,13 +111,7 @@ impl AsyncWrite for MeteredIo {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let first_file = slices.iter().position(is_placeholder);
-        let before = &slices[..first_file.unwrap_or(slices.len())];
-        if first_file.is_some() && before.iter().all(|slice| slice.is_empty()) {
-            ready!(self.io.poll_drain(cx))?;
-            return self.files.poll_send(cx, self.io.socket());
-        }
-        Pin::new(&mut self.io).poll_write_vectored(cx, before)
+        Pin::new(&mut self.io).poll_write_vectored(cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {

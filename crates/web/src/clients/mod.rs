@@ -6,7 +6,6 @@
 //! | connections: limits, TLS, clients behind proxies | `listener` |
 //! | web pages that may connect | `origins` |
 //! | WebSocket | `websocket`, `websocket_transport`, `metered_io` |
-//! | files that a connection sends without reading them | `sendfile` |
 //! | BOSH requests; their sessions are in `crate::bosh` | `bosh_requests`, `bosh_memory` |
 //! | `/.well-known/host-meta` | `host_meta` |
 //! | the file for providers.xmpp.net | `provider_file` |
@@ -18,7 +17,6 @@ mod listener;
 mod metered_io;
 mod origins;
 mod provider_file;
-mod sendfile;
 mod websocket;
 mod websocket_transport;
 
@@ -45,8 +43,8 @@ use listener::HttpClient;
 pub(crate) use bosh_memory::{LARGE_REQUESTS, UNREAD};
 pub use host_meta::DirectTlsPorts;
 pub use listener::{ClientListener, serve_clients};
-pub use provider_file::{ProviderFileError, ProviderFiles, provider_file_route};
-pub(crate) use sendfile::FileQueue;
+pub(crate) use provider_file::is_valid_details;
+pub use provider_file::{ProviderFileError, ProviderFiles, provider_file_route, unknown_details};
 
 /// Paths for WebSocket: those of Openfire and ejabberd, and that of Prosody.
 const WEBSOCKET_PATHS: [&str; 4] = ["/ws", "/ws/", "/xmpp-websocket", "/xmpp-websocket/"];

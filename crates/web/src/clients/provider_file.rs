@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::{
     document,
@@ -49,6 +49,57 @@ async fn provider_file(State(files): State<Arc<dyn ProviderFiles>>, uri: Uri, he
         Err(ProviderFileError::Unavailable) => {
             let text = "The database does not answer. Try again later.\n";
             (StatusCode::SERVICE_UNAVAILABLE, text).into_response()
+        }
+    }
+}
+
+/// Whether the text is empty, or a JSON object whose known entries have the right types.
+pub(crate) fn is_valid_details(text: &str) -> bool {
+    let Ok(details) = serde_json::from_str::<Map<String, Value>>(text) else {
+        return text.is_empty();
+    };
+    let unknown = unknown_details();
+    let has_type = |value: &Value, example: &Value| std::mem::discriminant(value) == std::mem::discriminant(example);
+    let mut entries = details.iter();
+    text.len() <= 8000 && entries.all(|(key, value)| unknown.get(key).is_none_or(|example| has_type(value, example)))
+}
+
+/// The operator's entries, with the values that promise nothing.
+#[must_use]
+pub fn unknown_details() -> Value {
+    json!({
+        "website": {},
+        "alternativeJids": [],
+        "busFactor": -1,
+        "organization": "",
+        "passwordReset": {},
+        "serverTesting": false,
+        "professionalHosting": false,
+        "freeOfCharge": false,
+        "legalNotice": {},
+        "serverLocations": [],
+        "since": "",
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn details_must_be_an_object_with_the_types_of_the_format() {
+        for (text, is_valid) in [
+            ("", true),
+            (
+                r#"{"busFactor": 2, "website": {"en": "https://example.org"}, "newer": 1}"#,
+                true,
+            ),
+            (r#"{"website": "https://example.org"}"#, false),
+            (r#"{"freeOfCharge": "yes"}"#, false),
+            ("[]", false),
+            ("{", false),
+        ] {
+            assert_eq!(is_valid_details(text), is_valid, "{text}");
         }
     }
 }

@@ -1,9 +1,8 @@
 //! Sends files.
 
-use std::{net::IpAddr, ops::Range, sync::Arc, time::Duration};
+use std::{net::IpAddr, time::Duration};
 
 use axum::{
-    Extension,
     body::Body,
     extract::{ConnectInfo, Path, State},
     http::{
@@ -15,14 +14,13 @@ use axum::{
     },
     response::{IntoResponse, Response},
 };
-use files::{Files, StoreError, StoredFile};
+use files::StoredFile;
 use futures_util::StreamExt;
 use limits::Permit;
 use tokio::time::timeout;
 use transport::client_network;
 
 use super::{FilePages, media_type, range::Part, text, unavailable};
-use crate::clients::FileQueue;
 
 /// Longest time in a cache, in seconds: a year.
 const CACHE_SECS_MAX: u64 = 31_536_000;
@@ -34,7 +32,6 @@ pub(super) async fn send(
     State(pages): State<FilePages>,
     Path((id, name)): Path<(String, String)>,
     ConnectInfo(client): ConnectInfo<IpAddr>,
-    queue: Option<Extension<Arc<FileQueue>>>,
     method: Method,
     headers: HeaderMap,
 ) -> Response {
@@ -83,8 +80,8 @@ pub(super) async fn send(
             let text = "Your address has too many downloads at the same time. Try again later.\n";
             return (StatusCode::TOO_MANY_REQUESTS, [(RETRY_AFTER, "30")], text).into_response();
         };
-        match body(&pages.files, &file, bytes, queue).await {
-            Ok(body) => with_permit(body, permit),
+        match pages.files.read(&file, bytes).await {
+            Ok(content) => with_permit(Body::from_stream(content), permit),
             Err(error) => {
                 tracing::error!(target: "files", %error, "could not read a file");
                 return unavailable();
@@ -96,22 +93,6 @@ pub(super) async fn send(
         response.headers_mut().insert(CONTENT_RANGE, range);
     }
     response
-}
-
-/// The body with a part of a file. A connection without TLS has a queue for files, and sends those in the directory
-/// itself.
-async fn body(
-    files: &Files,
-    file: &StoredFile,
-    bytes: Range<u64>,
-    queue: Option<Extension<Arc<FileQueue>>>,
-) -> Result<Body, StoreError> {
-    if let Some(Extension(queue)) = queue
-        && let Some(opened) = files.open(file, &bytes).await?
-    {
-        return Ok(Body::from_stream(queue.body(opened, bytes)));
-    }
-    Ok(Body::from_stream(files.read(file, bytes).await?))
 }
 
 /// Keeps the permit until the body is sent, or its connection ends.

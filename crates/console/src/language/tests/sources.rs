@@ -7,10 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    language::{LANGUAGES, Language, catalog},
-    setting_labels,
-};
+use crate::language::{LANGUAGES, Language, catalog};
 
 /// A text that is translated.
 struct UsedText {
@@ -125,15 +122,29 @@ fn console_texts() -> Vec<UsedText> {
     all
 }
 
-/// Names of all properties.
-fn properties() -> BTreeSet<String> {
-    let is_name = |text: &&str| {
-        let is_letter = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || "._".contains(letter);
-        text.contains('.') && text.starts_with(|first: char| first.is_ascii_lowercase()) && text.chars().all(is_letter)
-    };
-    let mut found = BTreeSet::from([ops::CLUSTER_ENABLED.to_owned()]);
-    for (_, code) in files("crates/hearth/src/properties/table", "rs") {
-        found.extend(code.split('"').filter(is_name).map(str::to_owned));
+/// Labels and descriptions of the properties that a file declares.
+fn property_texts(code: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for (position, start) in code.match_indices("\n    #[property(") {
+        let attribute = &code[position + start.len()..];
+        let mut rest = &attribute[..attribute.find(")]\n").expect("an attribute ends")];
+        let mut literals = Vec::new();
+        while let Some((_, string)) = rest.split_once('"') {
+            let (text, behind) = literal(string);
+            literals.push(text);
+            rest = behind;
+        }
+        // Name and label. Without a third text, the first paragraph of the comment is the description.
+        if literals.len() == 2 {
+            let above = code[..position]
+                .lines()
+                .rev()
+                .map_while(|line| line.trim().strip_prefix("///"));
+            let comment: Vec<&str> = above.map(str::trim).collect();
+            let paragraph = comment.into_iter().rev().take_while(|line| !line.is_empty());
+            literals.push(paragraph.collect::<Vec<_>>().join(" "));
+        }
+        found.extend(literals.into_iter().skip(1));
     }
     found
 }
@@ -142,7 +153,10 @@ fn properties() -> BTreeSet<String> {
 fn used_texts() -> BTreeMap<String, String> {
     let messages = files("crates", "rs").into_iter().flat_map(|(file, code)| {
         let texts = MESSAGES.iter().flat_map(|function| arguments(&code, function));
-        texts.map(|text| (text, file.clone())).collect::<Vec<_>>()
+        texts
+            .chain(property_texts(&code))
+            .map(|text| (text, file.clone()))
+            .collect::<Vec<_>>()
     });
     let own = console_texts().into_iter().map(|used| (used.text, used.file));
     messages.chain(own).collect()
@@ -170,17 +184,6 @@ fn every_language_has_exactly_the_texts_that_are_used() {
         let unused: Vec<_> = texts.keys().filter(|text| !used.contains_key(*text)).collect();
         assert!(unused.is_empty(), "unused in {}: {unused:#?}", language.name);
     }
-}
-
-#[test]
-fn every_property_has_a_label_and_every_label_a_property() {
-    let labels: BTreeSet<String> = setting_labels::LABELS
-        .iter()
-        .map(|(name, _)| (*name).to_owned())
-        .collect();
-    let names = properties();
-    let different: Vec<_> = names.symmetric_difference(&labels).collect();
-    assert!(different.is_empty(), "only a property, or only a label: {different:?}");
 }
 
 #[test]

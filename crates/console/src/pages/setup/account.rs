@@ -6,7 +6,7 @@ use axum::{
     http::{StatusCode, header::SET_COOKIE},
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{LoginStep, OpsError, Password};
+use ops::{OpsError, accounts::Password, logins::LoginStep};
 
 use super::{FORM_EXPIRED, Step};
 use crate::{

@@ -5,7 +5,10 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{Applied, OpsError, Written};
+use ops::{
+    OpsError,
+    logins::{Applied, Written},
+};
 
 use super::Step;
 use crate::{

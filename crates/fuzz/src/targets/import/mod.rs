@@ -8,19 +8,22 @@
 //! - The export of an imported account is well-formed, and so is all that its user gets after a login.
 
 // The command's reader. It is part of the server's binary, which no crate can depend on.
-#[path = "../../../../hearth/src/cli/portable/archive_file.rs"]
+#[path = "../../../../cli/src/portable/archive_file.rs"]
 mod archive_file;
-#[path = "../../../../hearth/src/cli/portable/files.rs"]
+#[path = "../../../../cli/src/portable/files.rs"]
 mod files;
-#[path = "../../../../hearth/src/cli/portable/openfire.rs"]
+#[path = "../../../../cli/src/portable/openfire.rs"]
 mod openfire;
-#[path = "../../../../hearth/src/cli/portable/user_reader.rs"]
+#[path = "../../../../cli/src/portable/user_reader.rs"]
 mod user_reader;
 
 use std::{fs, io::Cursor, os::unix::fs::symlink, path::Path};
 
 use futures_util::TryStreamExt;
-use ops::{AccountRecord, Accounts, Page};
+use ops::{
+    Page, Services,
+    accounts::{AccountRecord, ExportAccount, ExportAccounts, ImportAccounts, ImportArchive},
+};
 use protocol::{Element, Jid, ns};
 use testkit::test_router::jid;
 
@@ -55,32 +58,41 @@ pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
         let server = Server::start(time.open_database().await).await;
         server.account(&jid(EXISTING)).await;
-        let before = export(&server.accounts, EXISTING).await;
+        let before = export(&server.operations, EXISTING).await;
         if first.trim_ascii_start().starts_with(b"<") {
-            import_folder(&server.accounts, &files).await;
+            import_folder(&server.operations, &files).await;
         } else {
             let lines = first.split(|byte| *byte == b'\n');
             let records: Vec<AccountRecord> = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
-            let imported = server.accounts.import(&root(), &records).await;
+            let imported = server
+                .operations
+                .call(
+                    &root(),
+                    ImportAccounts {
+                        records,
+                        ..ImportAccounts::default()
+                    },
+                )
+                .await;
             imported.expect("wrong records are part of the result");
         }
-        assert_eq!(export(&server.accounts, EXISTING).await, before);
-        let page = Page {
+        assert_eq!(export(&server.operations, EXISTING).await, before);
+        let list = ExportAccounts {
             host: Some("localhost".to_owned()),
-            limit: LOGINS_MAX,
-            ..Page::default()
+            prefix: String::new(),
+            page: Page::first(LOGINS_MAX),
         };
-        let accounts = server.accounts.export(&root(), &page).await;
-        let accounts = accounts.expect("the accounts can be listed");
+        let accounts = server.operations.call(&root(), list).await;
+        let accounts = accounts.expect("the accounts can be listed").records;
         for account in accounts.iter().filter(|account| account.jid != EXISTING) {
-            export(&server.accounts, &account.jid).await;
+            export(&server.operations, &account.jid).await;
             log_in(&server, &account.jid).await;
         }
         accounts.len() > 1
     })
 }
 
-async fn import_folder(accounts: &Accounts, files: &[(String, Vec<u8>)]) {
+async fn import_folder(services: &Services, files: &[(String, Vec<u8>)]) {
     let outside = tempfile::tempdir().expect("there is a place for temporary files");
     let (folder, secret) = (outside.path().join("export"), outside.path().join("outside.xml"));
     let user = format!("<user xmlns='{}' name='{SECRET}' password='x'/>", ns::PORTABLE);
@@ -96,11 +108,11 @@ async fn import_folder(accounts: &Accounts, files: &[(String, Vec<u8>)]) {
         }
     }
     let has_secret = files.iter().any(|(_, content)| script::find(content, "zq7").is_some());
-    import_file(accounts, &first, has_secret).await;
+    import_file(services, &first, has_secret).await;
 }
 
 /// Imports as the command does: one account at a time, and its archive in between.
-async fn import_file(accounts: &Accounts, path: &Path, has_secret: bool) {
+async fn import_file(services: &Services, path: &Path, has_secret: bool) {
     let source = Box::new(Cursor::new(fs::read(path).expect("the file is there")));
     for found in AccountReader::new(Some(path), source, Some("localhost".to_owned())) {
         let (host, user, archive) = match found {
@@ -115,27 +127,49 @@ async fn import_file(accounts: &Accounts, path: &Path, has_secret: bool) {
         let document = Element::new("server-data", ns::PORTABLE).child(host).to_xml();
         assert!(has_secret || !document.contains(SECRET), "a file outside was read");
         if let Some(archive) = archive {
-            import_archive(accounts, &address, &document, archive).await;
+            import_archive(services, &address, &document, archive).await;
         }
-        let _ = accounts.import_portable(&root(), &document).await;
+        let _ = services.call(&root(), import_of(&document, false)).await;
     }
 }
 
-async fn import_archive(accounts: &Accounts, address: &str, document: &str, archive: ArchiveFile) {
-    let incomplete = accounts.expecting_archives(true);
-    let created = incomplete.import_portable(&root(), document).await;
+async fn import_archive(services: &Services, address: &str, document: &str, archive: ArchiveFile) {
+    let created = services.call(&root(), import_of(document, true)).await;
     if created.is_ok_and(|imported| imported.created == 1) {
         let mut parts = archive.into_parts().expect("the temporary file is there");
         while let Some(part) = parts.next_part().expect("the temporary file can be read") {
-            let _ = accounts.import_archive(&root(), address, &part).await;
+            let _ = services
+                .call(
+                    &root(),
+                    ImportArchive {
+                        jid: address.to_owned(),
+                        archive: part,
+                    },
+                )
+                .await;
         }
     }
 }
 
-async fn export(accounts: &Accounts, address: &str) -> String {
-    let parts = accounts.export_portable(&root(), address).await;
-    let document = parts.expect("an account can be exported").try_collect().await;
-    let document: String = document.expect("its archive can be exported");
+fn import_of(document: &str, archives_follow: bool) -> ImportAccounts {
+    ImportAccounts {
+        document: Some(document.to_owned()),
+        archives_follow,
+        ..ImportAccounts::default()
+    }
+}
+
+async fn export(services: &Services, address: &str) -> String {
+    let parts = services
+        .call(
+            &root(),
+            ExportAccount {
+                jid: address.to_owned(),
+            },
+        )
+        .await;
+    let document = parts.expect("an account can be exported").try_concat().await;
+    let document = String::from_utf8(document.expect("its archive can be exported")).expect("it is UTF-8");
     assert_well_formed(document.as_bytes());
     document
 }

@@ -7,19 +7,18 @@ use std::{mem, thread};
 
 use auth::DirectoryAnswer;
 use futures_util::future::try_join_all;
+use portable::{AccountData, Omissions, PORTABLE_MAX_BYTES, too_large};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
 use storage::{AccountId, LogRow, NewAccount, NewAccountData, PersonNames, StorageError};
 use text::{Text, Translatable, text};
 
-use super::{AccountData, Omissions, PORTABLE_MAX_BYTES, archive, incomplete, read, too_large};
+use super::incomplete;
+use super::quotas::ImportQuotas;
 use crate::{
-    Actor, OpsError,
-    accounts::{
-        Accounts, Imported, Omission, Refused, account_address,
-        creation::{ACCOUNTS_AT_ONCE, Candidate, Made},
-        quotas::ImportQuotas,
-    },
-    audit::AuditAction,
+    OpsError,
+    accounts::creation::{ACCOUNTS_AT_ONCE, Candidate, Creator, Made},
+    accounts::{ImportResult, OmittedData, RefusedAccount},
+    lookup::account_address,
 };
 
 /// Contacts and blocked addresses that one transaction stores. Other writers wait for it.
@@ -76,43 +75,22 @@ impl Prepared {
     }
 }
 
-impl Accounts {
+impl Creator<'_> {
     /// Creates the accounts of a document. Existing accounts do not change.
-    ///
-    /// # Errors
-    /// If the document is not valid or has no accounts, or the database fails. Problems with single accounts are part of
-    /// the result.
-    #[crate::boxed]
-    pub async fn import_portable(&self, actor: &Actor, xml: &str) -> Result<Imported, OpsError> {
-        let target = format!("a document of {} bytes", xml.len());
-        let work = async {
-            actor.require_owner()?;
-            if xml.len() > PORTABLE_MAX_BYTES {
-                return Err(too_large());
-            }
-            let imported = self.import_accounts(actor, read::document(xml)?).await?;
-            tracing::info!(%actor, created = imported.created, "accounts were imported");
-            Ok(imported)
-        };
-        let action = AuditAction {
-            after: self.lookalike_note(),
-            ..AuditAction::new("account.import.portable", &target)
-        };
-        self.audit.record(actor, action, work).await
-    }
-
-    async fn import_accounts(&self, actor: &Actor, accounts: read::ParsedAccounts) -> Result<Imported, OpsError> {
+    pub(in crate::accounts) async fn import_document(&self, xml: &str) -> Result<ImportResult, OpsError> {
+        if xml.len() > PORTABLE_MAX_BYTES {
+            return Err(too_large().into());
+        }
+        let accounts = portable::read(xml).map_err(OpsError::Record)?;
         let quotas = self.import_quotas().await?;
         // Each password occupies a processor until its keys are derived.
         let at_once = thread::available_parallelism().map_or(1, usize::from);
         let mut accounts = accounts.into_iter();
-        let mut imported = Imported::default();
+        let mut imported = ImportResult::default();
         let (mut batch, mut batch_rows) = (Vec::new(), 0);
         loop {
             let some = accounts.by_ref().take(at_once);
-            let some: Vec<_> = some
-                .map(|(address, data)| self.check_entry(actor, address, data))
-                .collect();
+            let some: Vec<_> = some.map(|(address, data)| self.check_entry(address, data)).collect();
             if some.is_empty() {
                 break;
             }
@@ -135,14 +113,9 @@ impl Accounts {
     ///
     /// # Errors
     /// If the database does not answer. Then there is no use in checking the others.
-    async fn check_entry(
-        &self,
-        actor: &Actor,
-        address: String,
-        data: Result<AccountData, Text>,
-    ) -> Result<Entry, OpsError> {
+    async fn check_entry(&self, address: String, data: Result<AccountData, Text>) -> Result<Entry, OpsError> {
         let prepared = match data {
-            Ok(data) => self.prepare(actor, &address, data).await,
+            Ok(data) => self.prepare(&address, data).await,
             Err(why) => Err(OpsError::Record(why)),
         };
         match prepared {
@@ -152,9 +125,9 @@ impl Accounts {
     }
 
     /// Checks an account and derives the keys of its password.
-    async fn prepare(&self, actor: &Actor, address: &str, mut data: AccountData) -> Result<Prepared, OpsError> {
+    async fn prepare(&self, address: &str, mut data: AccountData) -> Result<Prepared, OpsError> {
         let (jid, local) = account_address(address)?;
-        let host = self.host(actor, jid.domain()).await?;
+        let host = self.cx.host(jid.domain()).await?;
         let is_in_directory = self.is_in_directory(&jid, &local, &data).await?;
         if data.has_name_as_password && !is_in_directory {
             data.left_out.add(text!(
@@ -162,7 +135,7 @@ impl Accounts {
             ));
         }
         let credentials = match &data.password {
-            Some(password) => self.authenticator.make_credentials(password).await?,
+            Some(password) => self.cx.authenticator.make_credentials(password).await?,
             None => data.credentials.clone(),
         };
         let card = data.card.as_ref().and_then(|card| tree::parse(card, "").ok());
@@ -188,7 +161,12 @@ impl Accounts {
     /// If the directory does not have the user, or does not answer.
     async fn is_in_directory(&self, jid: &Jid, local: &str, data: &AccountData) -> Result<bool, OpsError> {
         let host = jid.domain();
-        let Some(directories) = self.authenticator.directories_of(host).filter(|_| !data.has_password()) else {
+        let Some(directories) = self
+            .cx
+            .authenticator
+            .directories_of(host)
+            .filter(|_| !data.has_password())
+        else {
             return Ok(false);
         };
         match directories.ask(host, local, None).await {
@@ -205,7 +183,7 @@ impl Accounts {
         &self,
         entries: Vec<Entry>,
         quotas: ImportQuotas,
-        imported: &mut Imported,
+        imported: &mut ImportResult,
     ) -> Result<(), OpsError> {
         let mut made = self.make_prepared(&entries, quotas).await?.into_iter();
         for (jid, prepared) in entries {
@@ -219,7 +197,7 @@ impl Accounts {
             match result {
                 Ok(()) => {}
                 Err(error) if error.is_unavailable() => return Err(error),
-                Err(error) => imported.refused.push(Refused {
+                Err(error) => imported.refused.push(RefusedAccount {
                     jid,
                     reason: error.text(),
                 }),
@@ -263,7 +241,7 @@ impl Accounts {
         address: &str,
         account: Prepared,
         made: Made,
-        imported: &mut Imported,
+        imported: &mut ImportResult,
     ) -> Result<(), OpsError> {
         let (id, is_incomplete) = match made? {
             Some(id) => (Some(id), self.is_created_incomplete(&account)),
@@ -279,7 +257,7 @@ impl Accounts {
         }
         let left_out = self.complete(id, &account.candidate, account.data, is_incomplete);
         let left_out = left_out.await?.into_texts().into_iter();
-        imported.left_out.extend(left_out.map(|what| Omission {
+        imported.left_out.extend(left_out.map(|what| OmittedData {
             jid: address.to_owned(),
             what,
         }));
@@ -303,27 +281,27 @@ impl Accounts {
         // If this fails, the next import completes the account.
         let left_out = self.store_other_data(id, &candidate.jid, data).await?;
         if is_incomplete {
-            let accounts = self.storage.accounts();
+            let accounts = self.cx.storage.accounts();
             accounts.set_lock(id, candidate.lock.as_ref()).await?;
         }
-        self.live.forget(&candidate.jid);
+        self.cx.sessions.forget(&candidate.jid);
         Ok(left_out)
     }
 
     /// Stores what was not stored together with the account. An interrupted import may have stored a part of it.
     async fn store_other_data(&self, id: AccountId, jid: &Jid, data: AccountData) -> Result<Omissions, OpsError> {
         let mut left_out = data.left_out;
-        let private = self.storage.private();
+        let private = self.cx.storage.private();
         for (name, namespace, xml) in &data.private {
             let stored = private.set(id, name, namespace, xml, PORTABLE_MAX_BYTES).await;
             note_refusal(stored, &mut left_out)?;
         }
         for node in &data.nodes {
-            let stored = self.store_node(id, jid, node).await;
+            let stored = portable::store_node(&self.cx.storage, id, jid, node).await;
             note_refusal(stored, &mut left_out)?;
         }
         self.store_messages(id, data.messages).await?;
-        self.store_archive(id, data.archive).await?;
+        portable::store_archive(&self.cx.storage, id, data.archive).await?;
         Ok(left_out)
     }
 
@@ -331,17 +309,17 @@ impl Accounts {
         if messages.is_empty() {
             return Ok(());
         }
-        let Some(account) = self.storage.accounts().get(id).await? else {
+        let Some(account) = self.cx.storage.accounts().get(id).await? else {
             // It has been deleted meanwhile.
             return Ok(());
         };
         // The same messages get the same IDs again if the import is interrupted.
         let times = account.created_at - BEFORE_CREATION..;
         let rows = times.zip(messages).map(|(at, (peer, stanza))| {
-            let message_id = archive::id_at(at, id);
+            let message_id = portable::id_at(at, id);
             LogRow::received(id, message_id, &peer, stanza)
         });
-        self.store_rows(&rows.collect::<Vec<_>>()).await
+        portable::store_rows(&self.cx.storage, &rows.collect::<Vec<_>>()).await
     }
 }
 

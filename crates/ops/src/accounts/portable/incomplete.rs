@@ -6,8 +6,7 @@
 
 use storage::{AccountId, Lock, StorageError};
 
-use super::Accounts;
-use crate::accounts::creation::Candidate;
+use crate::accounts::creation::{Candidate, Creator};
 
 /// Reason of the lock. Administrators see it.
 const REASON: &str = "its import was not completed: import it again";
@@ -19,20 +18,10 @@ pub(super) fn lock() -> Lock {
     }
 }
 
-impl Accounts {
-    /// Returns a copy whose imports create accounts without their private and published data and their messages. For
-    /// message archives that follow in parts: after them, another import of the same accounts completes these.
-    #[must_use]
-    pub fn expecting_archives(&self, is_expected: bool) -> Self {
-        Self {
-            expects_archives: is_expected,
-            ..self.clone()
-        }
-    }
-
+impl Creator<'_> {
     /// Finds an existing account whose import was interrupted.
     pub(super) async fn find_incomplete(&self, candidate: &Candidate) -> Result<Option<AccountId>, StorageError> {
-        let accounts = self.storage.accounts();
+        let accounts = self.cx.storage.accounts();
         let found = accounts.find(candidate.host, &candidate.local).await?;
         let found = found.filter(|account| account.last_login.is_none() && account.lock == Some(lock()));
         Ok(found.map(|account| account.id))

@@ -1,0 +1,156 @@
+//! The adapter that makes an endpoint of each operation in the table of `ops`.
+
+use std::collections::BTreeMap;
+
+use axum::{
+    body::Body,
+    http::{
+        HeaderValue, StatusCode,
+        header::{CONTENT_TYPE, LOCATION},
+    },
+    response::{IntoResponse, Response},
+};
+use futures_util::future::BoxFuture;
+use ops::{Actor, Download, JsonOperation, Needs, Operation, Route, Services, Success, Table};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+use utoipa::{
+    ToSchema,
+    openapi::{RefOr, Schema},
+};
+
+use crate::{
+    fields::RequestSchema,
+    path_of,
+    problem::Problem,
+    request::{Values, parse},
+};
+
+/// An operation in the REST API.
+pub struct Endpoint {
+    /// Method and path.
+    pub route: Route,
+    /// The role that the caller needs.
+    pub needs: Needs,
+    pub(crate) request: RequestSchema,
+    pub(crate) content: Content,
+    pub(crate) run: for<'a> fn(&'a Services, &'a Actor, Values) -> BoxFuture<'a, Result<Response, Problem>>,
+}
+
+/// The body of a successful response.
+pub(crate) enum Content {
+    None,
+    /// JSON, with the name of its schema.
+    Json(String),
+    /// A file of this media type.
+    File(&'static str),
+}
+
+/// Schemas by their names.
+pub(crate) type Schemas = BTreeMap<String, RefOr<Schema>>;
+
+/// All endpoints, and the schemas that they refer to.
+#[derive(Default)]
+pub(crate) struct Endpoints {
+    pub(crate) all: Vec<Endpoint>,
+    pub(crate) schemas: Schemas,
+}
+
+impl Endpoints {
+    pub(crate) fn new() -> Self {
+        let mut endpoints = Self::default();
+        ops::declare(&mut endpoints);
+        endpoints
+    }
+
+    /// Notes the schemas of the types that `T` contains, and returns its own.
+    fn schema_of<T: ToSchema>(&mut self) -> RefOr<Schema> {
+        let mut contained = Vec::new();
+        T::schemas(&mut contained);
+        self.schemas.extend(contained);
+        T::schema()
+    }
+}
+
+impl Table for Endpoints {
+    fn add<O: JsonOperation>(&mut self) {
+        let (request, name) = (self.schema_of::<O>(), O::Output::name().into_owned());
+        let content = if is_empty::<O::Output>() {
+            Content::None
+        } else {
+            let schema = self.schema_of::<O::Output>();
+            self.schemas.insert(name.clone(), schema);
+            Content::Json(name)
+        };
+        self.all.push(Endpoint {
+            route: O::ROUTE,
+            needs: O::NEEDS,
+            request: RequestSchema::of(&request, &self.schemas),
+            content,
+            run: |services, actor, values| {
+                Box::pin(async move { respond(O::ROUTE, &services.call(actor, parse::<O>(values)?).await?) })
+            },
+        });
+    }
+
+    fn add_download<O>(&mut self, media_type: &'static str)
+    where
+        O: Operation<Output = Download> + DeserializeOwned + ToSchema,
+    {
+        let request = self.schema_of::<O>();
+        self.all.push(Endpoint {
+            route: O::ROUTE,
+            needs: O::NEEDS,
+            request: RequestSchema::of(&request, &self.schemas),
+            content: Content::File(media_type),
+            run: |services, actor, values| {
+                Box::pin(async move {
+                    let download = services.call(actor, parse::<O>(values)?).await?;
+                    Ok(Body::from_stream(download).into_response())
+                })
+            },
+        });
+    }
+}
+
+impl Content {
+    /// Adds the media type to a successful response.
+    pub(crate) fn label(&self, mut response: Response) -> Response {
+        let media_type = match self {
+            Self::None => return response,
+            Self::Json(_) => "application/json",
+            Self::File(media_type) => media_type,
+        };
+        response
+            .headers_mut()
+            .insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+        response
+    }
+}
+
+/// Whether a result has no content, as `()`.
+const fn is_empty<T>() -> bool {
+    size_of::<T>() == 0
+}
+
+fn respond<T: Serialize>(route: Route, output: &T) -> Result<Response, Problem> {
+    if is_empty::<T>() {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    let json = serde_json::to_vec(output).map_err(|error| {
+        tracing::error!(%error, "could not serialize a response");
+        Problem::failed(StatusCode::INTERNAL_SERVER_ERROR)
+    })?;
+    Ok(with_status(route.success, json))
+}
+
+fn with_status(success: Success, json: Vec<u8>) -> Response {
+    let fields = || serde_json::from_slice::<Value>(&json).unwrap_or_default();
+    let (status, location) = match success {
+        Success::Created(path) => (StatusCode::CREATED, path_of(path, &fields())),
+        Success::AcceptedIf(field) if fields()[field].is_null() => (StatusCode::OK, None),
+        Success::Accepted | Success::AcceptedIf(_) => (StatusCode::ACCEPTED, None),
+        Success::Done => (StatusCode::OK, None),
+    };
+    (status, location.map(|path| [(LOCATION, path)]), json).into_response()
+}

@@ -1,0 +1,39 @@
+//! Addresses of requests.
+
+use serde_json::Value;
+
+/// Fills the names in braces of a route's path with these fields: `/rooms/{room}`. `None` if one of them is empty.
+#[must_use]
+pub fn path_of(path: &str, fields: &Value) -> Option<String> {
+    let fill = |part: &str| match part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) {
+        None => Some(part.to_owned()),
+        Some(name) => {
+            let text = text_of(&fields[name]).filter(|text| !text.is_empty())?;
+            let escaped: String = form_urlencoded::byte_serialize(text.as_bytes()).collect();
+            // A plus sign means a space only in query strings.
+            Some(escaped.replace('+', "%20"))
+        }
+    };
+    let parts: Option<Vec<String>> = path.split('/').map(fill).collect();
+    Some(format!("/api/v1{}", parts?.join("/")))
+}
+
+/// Query string of a URL, with its question mark. It is empty if all fields are null.
+pub fn query_of<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> String {
+    let pairs = fields.filter_map(|(name, value)| Some((name, text_of(value)?)));
+    match form_urlencoded::Serializer::new(String::new())
+        .extend_pairs(pairs)
+        .finish()
+    {
+        query if query.is_empty() => query,
+        query => format!("?{query}"),
+    }
+}
+
+fn text_of(value: &Value) -> Option<String> {
+    match value {
+        Value::Null => None,
+        Value::String(text) => Some(text.clone()),
+        other => Some(other.to_string()),
+    }
+}

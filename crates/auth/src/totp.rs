@@ -1,0 +1,102 @@
+//! Time-based codes (RFC 6238) with the parameters that every app supports: SHA-1, six digits, 30 seconds. Uses the
+//! HMAC of the SCRAM code.
+
+use data_encoding::BASE32_NOPAD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use protocol::sasl::scram::Hash;
+use subtle::ConstantTimeEq;
+
+/// RFC 4226 §4 recommends 160 bits.
+const SECRET_BYTES: usize = 20;
+/// RFC 6238 §4.1: lifetime of a code.
+const STEP_MICROS: i64 = 30_000_000;
+const DIGITS: usize = 6;
+/// RFC 6238 §5.2: accepts one step earlier and later, because clocks differ and typing takes time.
+const STEPS_ASIDE: i64 = 1;
+
+/// Characters that a URI has only in encoded form (RFC 3986 §2.3).
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Creates a secret.
+#[must_use]
+pub fn secret() -> Vec<u8> {
+    secure_random::bytes::<SECRET_BYTES>().to_vec()
+}
+
+/// Secret in groups of letters, for typing into an app.
+#[must_use]
+pub fn grouped(secret: &[u8]) -> String {
+    let text = BASE32_NOPAD.encode(secret);
+    let groups = text.as_bytes().chunks(4).map(String::from_utf8_lossy);
+    groups.collect::<Vec<_>>().join(" ")
+}
+
+/// URI for the QR code.
+#[must_use]
+pub fn uri(secret: &[u8], account: &str) -> String {
+    let account = utf8_percent_encode(account, RESERVED);
+    let secret = BASE32_NOPAD.encode(secret);
+    format!("otpauth://totp/Hearth:{account}?secret={secret}&issuer=Hearth&algorithm=SHA1&digits=6&period=30")
+}
+
+/// Finds the time step of a code near this time. Compares in constant time.
+#[must_use]
+pub fn step_of(secret: &[u8], code: &str, now_micros: i64) -> Option<i64> {
+    let now = now_micros.div_euclid(STEP_MICROS);
+    let is_it = |step: &i64| bool::from(code_of(secret, *step).as_bytes().ct_eq(code.as_bytes()));
+    (now - STEPS_ASIDE..=now + STEPS_ASIDE).filter(is_it).max()
+}
+
+/// Code for a time step: six digits from its hash (RFC 4226 §5.3).
+fn code_of(secret: &[u8], step: i64) -> String {
+    let hash = Hash::Sha1.hmac(secret, &[&step.to_be_bytes()]);
+    let at = usize::from(hash[hash.len() - 1] & 0xf);
+    let word = [hash[at] & 0x7f, hash[at + 1], hash[at + 2], hash[at + 3]];
+    format!("{:0DIGITS$}", u32::from_be_bytes(word) % 1_000_000)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Test vectors of RFC 6238, appendix B. Its codes have eight digits; these are the last six.
+    #[test]
+    fn codes_match_the_rfc_test_vectors() {
+        let secret = b"12345678901234567890";
+        for (secs, code) in [
+            (59, "287082"),
+            (1_111_111_109, "081804"),
+            (1_111_111_111, "050471"),
+            (1_234_567_890, "005924"),
+            (2_000_000_000, "279037"),
+            (20_000_000_000, "353130"),
+        ] {
+            assert_eq!(code_of(secret, secs / 30), code, "{secs}");
+            assert_eq!(step_of(secret, code, secs * 1_000_000), Some(secs / 30));
+        }
+    }
+
+    #[test]
+    fn code_is_accepted_one_step_early_or_late() {
+        let (secret, step) = (secret(), 1_000);
+        let code = code_of(&secret, step);
+        for (now, expected) in [(997, false), (999, true), (1_000, true), (1_001, true), (1_003, false)] {
+            let found = step_of(&secret, &code, now * STEP_MICROS);
+            assert_eq!(found == Some(step), expected, "{now}");
+        }
+        for text in ["", "1", "12345", "1234567", "12345a"] {
+            assert_eq!(step_of(&secret, text, step * STEP_MICROS), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn secret_has_a_text_and_a_uri_form() {
+        let secret = b"12345678901234567890";
+        assert_eq!(grouped(secret), "GEZD GNBV GY3T QOJQ GEZD GNBV GY3T QOJQ");
+        assert_eq!(
+            uri(secret, "a&b@one.example"),
+            "otpauth://totp/Hearth:a%26b%40one.example?secret=GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ&issuer=Hearth\
+             &algorithm=SHA1&digits=6&period=30"
+        );
+    }
+}

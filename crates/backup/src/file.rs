@@ -1,0 +1,122 @@
+//! Writing a backup to a file.
+
+use std::{
+    fmt::Display,
+    fs, io,
+    path::{Path, PathBuf},
+    pin::pin,
+};
+
+use futures_util::{Stream, StreamExt};
+use tokio::{
+    fs::OpenOptions,
+    io::{AsyncWrite, AsyncWriteExt},
+};
+
+/// Writes a backup to a new file that only its owner can read. The file gets its name when it is complete. Returns its
+/// size.
+///
+/// # Errors
+/// If a part cannot be read or written.
+pub async fn save_backup<P, E>(parts: impl Stream<Item = Result<P, E>> + Send, path: &Path) -> io::Result<u64>
+where
+    P: AsRef<[u8]> + Send,
+    E: Display + Send,
+{
+    let written = async {
+        let draft = Draft::of(path);
+        let bytes = write(parts, &draft.0).await?;
+        fs::rename(&draft.0, path)?;
+        Ok::<_, io::Error>(bytes)
+    };
+    written
+        .await
+        .map_err(|error| io::Error::other(format!("the backup {} was not written: {error}", path.display())))
+}
+/// End of the name of a file that is not complete yet.
+pub(crate) const DRAFT_END: &str = ".part";
+
+/// Name of the file while it is written. What is left of a backup that was broken off is deleted.
+struct Draft(PathBuf);
+
+impl Draft {
+    fn of(path: &Path) -> Self {
+        let mut name = path.as_os_str().to_owned();
+        name.push(DRAFT_END);
+        Self(name.into())
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // A complete backup has another name by now.
+        let _ = fs::remove_file(&self.0);
+    }
+}
+
+async fn write<P, E>(parts: impl Stream<Item = Result<P, E>> + Send, path: &Path) -> io::Result<u64>
+where
+    P: AsRef<[u8]> + Send,
+    E: Display + Send,
+{
+    // Never an existing file: it could be a link that another user has put there.
+    let _ = fs::remove_file(path);
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true).mode(0o600);
+    let mut file = options.open(path).await?;
+    let bytes = copy_download(parts, &mut file).await?;
+    file.sync_all().await?;
+    Ok(bytes)
+}
+
+/// Writes all parts of a download. Returns their size.
+///
+/// # Errors
+/// If a part cannot be read or written.
+pub async fn copy_download<P, E>(
+    parts: impl Stream<Item = Result<P, E>> + Send,
+    to: &mut (impl AsyncWrite + Unpin + Send),
+) -> io::Result<u64>
+where
+    P: AsRef<[u8]> + Send,
+    E: Display + Send,
+{
+    let mut parts = pin!(parts);
+    let mut bytes = 0;
+    while let Some(part) = parts.next().await {
+        let part = part.map_err(|error| io::Error::other(error.to_string()))?;
+        to.write_all(part.as_ref()).await?;
+        bytes += part.as_ref().len() as u64;
+    }
+    to.flush().await?;
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::os::unix::fs::PermissionsExt;
+
+    use futures_util::stream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_complete_backup_gets_its_name() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("backup.tar.gz");
+        let broken = stream::iter([Ok("ab"), Err("the disk of the database is full")]);
+        let error = save_backup(broken, &path).await.unwrap_err();
+        assert!(
+            format!("{error:#}").ends_with("the disk of the database is full"),
+            "{error:#}"
+        );
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+
+        let complete = stream::iter(["ab", "c"].map(Ok::<_, String>));
+        assert_eq!(save_backup(complete, &path).await.unwrap(), 3);
+        assert_eq!(fs::read_to_string(&path).unwrap(), "abc");
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+}

@@ -1,0 +1,75 @@
+//! Backups of everything that a deployment needs: the database, the key for secrets, certificates, uploaded files.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | making a backup while servers run | `write`; saving it under its name: `file` |
+//! | backups that the server makes by itself | `schedule` |
+//! | reading a backup; the restore | `restore` |
+//! | the key for secrets and the certificates of this server | `local_files` |
+//! | format of the file | here, and `archive` |
+
+mod archive;
+mod file;
+mod local_files;
+mod restore;
+mod schedule;
+mod write;
+
+use std::collections::BTreeMap;
+
+// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+use async_recursion::async_recursion as boxed;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use storage::{SnapshotInfo, StorageError};
+use text::Text;
+
+pub use archive::ArchiveError;
+pub use file::{copy_download, save_backup};
+pub use local_files::{LocalFiles, key_conflict};
+pub use restore::{BackupError, BackupFile};
+pub use schedule::{BackupJob, BackupSettings, LastBackup, Parts, Source};
+pub use write::Contents;
+
+/// Reason why data was not copied into a backup, or out of it.
+#[derive(Debug, thiserror::Error)]
+pub enum CopyError {
+    /// The database has failed.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    /// A file cannot be read or written, or the reader of the backup is gone.
+    #[error("{0}")]
+    Other(Text),
+}
+
+/// Small files of this server that a backup contains.
+pub trait ServerFiles: Send + Sync {
+    /// Reads the key for secrets and the certificates: names relative to the data directory, and contents.
+    ///
+    /// # Errors
+    /// If a file cannot be read.
+    fn read(&self) -> Result<BTreeMap<String, String>, Text>;
+}
+
+/// First entry of a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupInfo {
+    /// Version of the program that made it.
+    pub program: String,
+    /// Time of the backup. The file has it in microseconds since 1970.
+    #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
+    pub created_at: Timestamp,
+    /// Whether it has the uploaded files.
+    pub has_files: bool,
+    /// Facts about the tables.
+    pub tables: SnapshotInfo,
+}
+
+/// Name of the first entry.
+const INFO: &str = "hearth-backup.json";
+/// Name of the entry with the [`ServerFiles`].
+const SERVER: &str = "server.json";
+/// Beginning of the names of the entries with tables: `tables/accounts/000001.jsonl`.
+const TABLES: &str = "tables/";
+/// Beginning of the names of the entries with contents of uploaded files: `files/ID/000001`.
+const FILES: &str = "files/";

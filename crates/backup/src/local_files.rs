@@ -1,0 +1,113 @@
+//! Files of this server that a backup needs beside the database: the key for secrets, and the certificates in the data
+//! directory.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, DirBuilder, OpenOptions},
+    io::{self, Write},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, anyhow, bail};
+use sealing::{KeyFile, KeyStore as _, SecretKey};
+use text::{Text, text};
+
+use crate::ServerFiles;
+
+/// Name of the key in a backup.
+const KEY: &str = "secret.key";
+/// Beginning of the names of certificates in a backup.
+const CERTIFICATES: &str = "certs/";
+
+/// The files of this server.
+pub struct LocalFiles {
+    key: KeyFile,
+    certificates: PathBuf,
+}
+
+impl LocalFiles {
+    /// The files of a server with this key, and this directory for certificates.
+    #[must_use]
+    pub fn new(key: &KeyFile, certificates: PathBuf) -> Self {
+        Self {
+            key: key.clone(),
+            certificates,
+        }
+    }
+
+    /// Writes the files of a backup. Others stay.
+    ///
+    /// # Errors
+    /// If one is not valid, or cannot be written.
+    pub fn write(&self, files: &BTreeMap<String, String>) -> anyhow::Result<()> {
+        if let Some(key) = files.get(KEY) {
+            let key = SecretKey::parse(key).context("the backup has no valid key for secrets")?;
+            // A key in the configuration was compared before.
+            if !matches!(self.key.load(), Ok(Some(present)) if present == key) {
+                self.key.store(Some(&key)).map_err(|why| anyhow!("{why}"))?;
+            }
+        }
+        for (name, content) in files {
+            let Some(name) = name.strip_prefix(CERTIFICATES) else {
+                continue;
+            };
+            if name.is_empty() || name.starts_with('.') || name.contains('/') {
+                bail!("the backup has a certificate with the name {name:?}");
+            }
+            let path = self.certificates.join(name);
+            self.write_certificate(&path, content)
+                .with_context(|| format!("{} cannot be written", path.display()))?;
+        }
+        Ok(())
+    }
+
+    fn write_certificate(&self, path: &Path, content: &str) -> io::Result<()> {
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.certificates)?;
+        let mut options = OpenOptions::new();
+        options.write(true).create(true).truncate(true).mode(0o600);
+        options.open(path)?.write_all(content.as_bytes())
+    }
+}
+
+/// Reason why the configuration does not fit a backup with these files: it sets another key for secrets.
+pub fn key_conflict(configured: Option<&str>, files: &BTreeMap<String, String>) -> Option<String> {
+    let configured = configured.and_then(SecretKey::parse)?;
+    let needed = SecretKey::parse(files.get(KEY)?)?;
+    (configured != needed).then(|| {
+        "the configuration sets secret_key, but the backup needs another key: remove secret_key from the \
+         configuration, and the restore writes the right one to the data directory"
+            .to_owned()
+    })
+}
+
+impl ServerFiles for LocalFiles {
+    fn read(&self) -> Result<BTreeMap<String, String>, Text> {
+        let unreadable = |path: &Path, error: io::Error| text!("{file} cannot be read: {error}", file = path.display());
+        let mut files = BTreeMap::new();
+        if let Some(key) = self.key.load()? {
+            files.insert(KEY.to_owned(), key.reveal());
+        }
+        let entries = match fs::read_dir(&self.certificates) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
+            Err(error) => return Err(unreadable(&self.certificates, error)),
+        };
+        for entry in entries {
+            let path = entry.map_err(|error| unreadable(&self.certificates, error))?.path();
+            let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
+                continue;
+            };
+            // A file that is being replaced has such a second name for a moment.
+            let is_draft = name.ends_with(".new");
+            if path.is_file() && !name.starts_with('.') && !is_draft {
+                let content = fs::read_to_string(&path).map_err(|error| unreadable(&path, error))?;
+                files.insert(format!("{CERTIFICATES}{name}"), content);
+            }
+        }
+        Ok(files)
+    }
+}

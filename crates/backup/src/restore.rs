@@ -1,0 +1,130 @@
+//! Reads a backup and restores its contents. No server may run meanwhile.
+
+use std::{collections::BTreeMap, fs::File, path::Path};
+
+use files::{Files, RestoredContent};
+use storage::{Options, Restore, RestoreError, Storage};
+use text::Text;
+
+use super::{
+    BackupInfo, FILES, INFO, SERVER, TABLES,
+    archive::{ArchiveError, ArchiveReader, Entry},
+};
+use crate::CopyError;
+
+/// A backup that is complete and undamaged.
+pub struct BackupFile {
+    /// Stays open, because the process may become a user who cannot open it.
+    file: File,
+    info: BackupInfo,
+    server: BTreeMap<String, String>,
+}
+
+/// Reason why a backup cannot be restored.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The file is not a backup, or damaged.
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    /// The database does not take it.
+    #[error(transparent)]
+    Database(#[from] RestoreError),
+}
+
+impl BackupFile {
+    /// Reads the whole file, and checks that it is complete and undamaged.
+    ///
+    /// # Errors
+    /// If it is not.
+    pub fn open(path: &Path) -> Result<Self, BackupError> {
+        let file = File::open(path).map_err(ArchiveError::Io)?;
+        let mut reader = ArchiveReader::new(&file)?;
+        let first = reader.next_entry().map_err(|error| match error {
+            ArchiveError::Damaged => ArchiveError::Other,
+            error => error,
+        })?;
+        let first = first.filter(|entry| entry.name == INFO).ok_or(ArchiveError::Other)?;
+        let info = parse(&first)?;
+        let mut server = BTreeMap::new();
+        while let Some(entry) = reader.next_entry()? {
+            if entry.name == SERVER {
+                server = parse(&entry)?;
+            }
+        }
+        Ok(Self { file, info, server })
+    }
+
+    /// Facts about the backup.
+    #[must_use]
+    pub fn info(&self) -> &BackupInfo {
+        &self.info
+    }
+
+    /// The files of the server: names relative to the data directory, and contents.
+    #[must_use]
+    pub fn server_files(&self) -> &BTreeMap<String, String> {
+        &self.server
+    }
+
+    /// Fills the database with the tables of the backup. If that fails, the database does not change. With `replace`,
+    /// it may have accounts; all its data is deleted.
+    ///
+    /// # Errors
+    /// If the database has accounts and `replace` is not set, a server uses it, or it fails.
+    #[crate::boxed]
+    pub async fn restore_tables(&self, options: &Options, replace: bool) -> Result<(), BackupError> {
+        let mut restore = Restore::begin(options, &self.info.tables, replace).await?;
+        let mut reader = ArchiveReader::new(&self.file)?;
+        while let Some(Entry { name, content }) = reader.next_entry()? {
+            if let Some((table, _)) = name.strip_prefix(TABLES).and_then(|rest| rest.split_once('/')) {
+                restore.add(table, &content).await?;
+            }
+        }
+        Ok(restore.finish().await?)
+    }
+}
+
+fn parse<T: serde::de::DeserializeOwned>(entry: &Entry) -> Result<T, ArchiveError> {
+    serde_json::from_slice(&entry.content).map_err(|_| ArchiveError::Damaged)
+}
+
+impl BackupFile {
+    /// Stores the contents of uploaded files, after [`Self::restore_tables`].
+    ///
+    /// # Errors
+    /// If a store or the database fails.
+    #[crate::boxed]
+    pub async fn restore_files(&self, storage: &Storage, files: &Files) -> Result<(), CopyError> {
+        // Contents of files that the database does not have any more.
+        files.clear_directory().map_err(refused)?;
+        let mut reader = ArchiveReader::new(&self.file).map_err(refused)?;
+        let mut open: Option<RestoredContent> = None;
+        while let Some(Entry { name, content }) = reader.next_entry().map_err(refused)? {
+            let Some((id, _)) = name.strip_prefix(FILES).and_then(|rest| rest.split_once('/')) else {
+                continue;
+            };
+            if open.as_ref().is_none_or(|open| open.id() != id) {
+                finish(open.take()).await?;
+                // A file that was uploaded during the backup is not in its tables.
+                if storage.files().get(id).await?.is_some() {
+                    open = Some(files.restore(id).map_err(refused)?);
+                }
+            }
+            if let Some(open) = &mut open {
+                open.put(content).await.map_err(refused)?;
+            }
+        }
+        finish(open).await
+    }
+}
+
+async fn finish(content: Option<RestoredContent>) -> Result<(), CopyError> {
+    match content {
+        Some(content) => content.finish().await.map_err(refused),
+        None => Ok(()),
+    }
+}
+
+fn refused(error: impl std::fmt::Display) -> CopyError {
+    CopyError::Other(Text::untranslated(error))
+}

@@ -1,0 +1,95 @@
+//! `/.well-known/acme-challenge/{token}`: answers to the http-01 challenges of certificate authorities (RFC 8555 §8.3).
+//! Serves nothing else.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{
+    Router,
+    extract::{Path, State, rejection::PathRejection},
+    http::{StatusCode, header::CONTENT_TYPE},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use ops::{OpsError, certificates::Acme};
+use tokio::sync::Semaphore;
+
+use web::HttpLimits;
+
+#[derive(Clone)]
+struct ChallengeState {
+    answers: Acme,
+    lookups: Arc<Semaphore>,
+}
+
+/// Concurrent lookups; each is a query to the database, which others need too.
+const LOOKUPS_MAX: usize = 4;
+/// Longest token in characters; those of authorities have 43.
+const TOKEN_CHARS_MAX: usize = 128;
+
+/// Limits for the challenge listener, which is open to everybody.
+pub const CHALLENGE_LIMITS: HttpLimits = HttpLimits {
+    connections: 64,
+    connections_per_address: 16,
+    loopback_connections: 0,
+    head_timeout: Duration::from_secs(5),
+    connection_timeout: Duration::from_secs(15),
+};
+
+/// Router for the challenge path; methods other than GET and HEAD get 405, other paths 404.
+pub fn challenge_router(answers: Acme) -> Router {
+    let lookups = Arc::new(Semaphore::new(LOOKUPS_MAX));
+    Router::new()
+        .route("/.well-known/acme-challenge/{token}", get(challenge))
+        .with_state(ChallengeState { answers, lookups })
+}
+
+async fn challenge(State(state): State<ChallengeState>, token: Result<Path<String>, PathRejection>) -> Response {
+    let token = token.map(|Path(token)| token).unwrap_or_default();
+    if !is_token(&token) {
+        return respond(Ok(None));
+    }
+    let _permit = state.lookups.acquire().await;
+    respond(state.answers.challenge(&token).await)
+}
+
+/// The response for the key authorization of a token (RFC 8555 §8.1).
+fn respond(answer: Result<Option<String>, OpsError>) -> Response {
+    tracing::debug!(target: "acme", is_known = matches!(answer, Ok(Some(_))), "ACME challenge requested");
+    match answer {
+        // RFC 8555 §8.3 recommends this media type. Browsers do not display it.
+        Ok(Some(answer)) => ([(CONTENT_TYPE, "application/octet-stream")], answer).into_response(),
+        Ok(None) => StatusCode::NOT_FOUND.into_response(),
+        Err(error) => {
+            tracing::warn!(target: "acme", %error, "could not read the answer to an ACME challenge");
+            StatusCode::SERVICE_UNAVAILABLE.into_response()
+        }
+    }
+}
+
+/// Checks for base64url (§8.3) of a sensible length.
+fn is_token(text: &str) -> bool {
+    let is_base64url = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_';
+    (1..=TOKEN_CHARS_MAX).contains(&text.len()) && text.bytes().all(is_base64url)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_that_cannot_be_looked_up_is_not_called_unknown() {
+        assert_eq!(respond(Ok(None)).status(), 404);
+        assert_eq!(respond(Err(OpsError::Refused(text::Text::default()))).status(), 503);
+    }
+
+    #[test]
+    fn only_base64url_tokens_are_looked_up() {
+        for token in ["a", "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0", "-_"] {
+            assert!(is_token(token), "{token}");
+        }
+        let long = "a".repeat(129);
+        for text in ["", "a b", "a%", "a'", "ä", "..", "a.b", "a=", long.as_str()] {
+            assert!(!is_token(text), "{text}");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! HTTPS client for authorities. Follows no redirects; each request is limited in time and size.
+
+use std::{
+    future::Future,
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::{
+    Request, Response, Uri,
+    header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, USER_AGENT},
+};
+use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient, Problem};
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+
+/// Timeout of a request, DNS lookup included.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Largest response body in bytes; certificate chains have a few KiB.
+const BODY_BYTES_MAX: usize = 512 * 1024;
+/// Name of this program, for the `User-Agent` of every request.
+const PROGRAM: &str = concat!("hearth/", env!("CARGO_PKG_VERSION"));
+/// Longest `Retry-After` that is respected.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(8 * 24 * 3600);
+
+/// HTTPS client. Clones share the last `Retry-After`.
+#[derive(Clone)]
+pub(super) struct Client {
+    http: http_client::Client,
+    /// `Retry-After` of the last response, if that was an error.
+    retry_after: Arc<Mutex<Option<Duration>>>,
+}
+
+type Outcome<T> = Result<T, Error>;
+
+impl Client {
+    pub(super) fn new(tls: Arc<ClientConfig>) -> Self {
+        Self {
+            http: http_client::Client::new(Arc::new(move || Ok(Arc::clone(&tls)))),
+            retry_after: Arc::default(),
+        }
+    }
+
+    /// `Retry-After` of the last response, if that was an error.
+    pub(super) fn retry_after(&self) -> Option<Duration> {
+        *self.retry_after.lock()
+    }
+
+    /// Fetches this URL.
+    pub(super) async fn get(&self, url: &str) -> Outcome<Bytes> {
+        let request = Request::get(url).body(BodyWrapper::<Bytes>::default())?;
+        let answer = self.send(request).await?;
+        if answer.status().is_success() {
+            return Ok(answer.into_body());
+        }
+        Err(match serde_json::from_slice::<Problem>(answer.body()) {
+            Ok(problem) if problem.r#type.is_some() || problem.detail.is_some() => Error::Api(problem),
+            _ => other(format!("{url} answered {}", answer.status())),
+        })
+    }
+
+    async fn send(&self, mut request: Request<BodyWrapper<Bytes>>) -> Outcome<Response<Bytes>> {
+        let uri = request.uri().clone();
+        *self.retry_after.lock() = None;
+        if uri.scheme_str() != Some("https") {
+            return Err(other(format!("{uri} is not an https URL")));
+        }
+        let agent = user_agent(request.headers().get(USER_AGENT));
+        request.headers_mut().insert(USER_AGENT, agent);
+        let response = self.http.fetch(request, REQUEST_TIMEOUT, BODY_BYTES_MAX).await;
+        let (parts, body) = response.map_err(|error| other(error.to_string()))?.into_parts();
+        let is_error = parts.status.is_client_error() || parts.status.is_server_error();
+        let retry_after = parts.headers.get(RETRY_AFTER).filter(|_| is_error);
+        *self.retry_after.lock() = retry_after.and_then(|value| parse_retry_after(value, SystemTime::now()));
+        let kind = parts.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok());
+        if is_error && !kind.is_some_and(|kind| kind.contains("json")) {
+            return Err(other(format!("{} answered {}", authority(&uri), parts.status)));
+        }
+        Ok(Response::from_parts(parts, body))
+    }
+}
+
+impl HttpClient for Client {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> Pin<Box<dyn Future<Output = Outcome<BytesResponse>> + Send>> {
+        let client = self.clone();
+        Box::pin(async move { Ok(client.send(request).await?.map(Full::new).into()) })
+    }
+}
+
+/// `User-Agent` with this program first, and then the library that made the request (RFC 8555 §6.1). Some authorities
+/// refuse requests without it.
+fn user_agent(library: Option<&HeaderValue>) -> HeaderValue {
+    let library = library.and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let agent = format!("{PROGRAM} {library}");
+    HeaderValue::from_str(agent.trim_end()).unwrap_or_else(|_| HeaderValue::from_static(PROGRAM))
+}
+
+/// Host and port of a URL.
+fn authority(uri: &Uri) -> &str {
+    uri.authority().map_or("(no host)", |authority| authority.as_str())
+}
+
+fn other(why: String) -> Error {
+    Error::Other(why.into())
+}
+
+/// Parses `Retry-After`: seconds or a date (RFC 9110 §10.2.3), limited to [`RETRY_AFTER_MAX`].
+fn parse_retry_after(value: &HeaderValue, now: SystemTime) -> Option<Duration> {
+    let text = value.to_str().ok()?.trim();
+    let wait = match text.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => httpdate::parse_http_date(text).ok()?.duration_since(now).ok()?,
+    };
+    Some(wait.min(RETRY_AFTER_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(text: &'static str, expected: Option<u64>) {
+        // Sun, 06 Nov 1994 08:49:37 GMT
+        let now = SystemTime::UNIX_EPOCH + Duration::from_secs(784_111_777);
+        let found = parse_retry_after(&HeaderValue::from_static(text), now);
+        assert_eq!(found, expected.map(Duration::from_secs), "{text}");
+    }
+
+    #[test]
+    fn every_request_names_the_program() {
+        let library = HeaderValue::from_static("instant-acme/0.8");
+        assert_eq!(user_agent(None), PROGRAM);
+        assert_eq!(user_agent(Some(&library)), format!("{PROGRAM} instant-acme/0.8"));
+    }
+
+    #[test]
+    fn retry_after_accepts_seconds_and_dates() {
+        check("120", Some(120));
+        check(" 0 ", Some(0));
+        check("Sun, 06 Nov 1994 08:50:37 GMT", Some(60));
+        check("Sun, 06 Nov 1994 08:48:37 GMT", None);
+        check("99999999999", Some(8 * 24 * 3600));
+        check("soon", None);
+        check("-1", None);
+    }
+}

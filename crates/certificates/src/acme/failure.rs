@@ -1,0 +1,185 @@
+//! Errors of a certificate authority, as text for operators.
+
+use std::time::Duration;
+
+use instant_acme::{Error, Problem, Subproblem};
+
+/// A failed request or order, described for the operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Failure {
+    /// Kind of failure.
+    pub(super) kind: Kind,
+    /// Reason, as a clause; the authority's own text if it sent one.
+    pub(super) why: String,
+    /// Delay that the authority asked for (`Retry-After`, RFC 8555 §6.6).
+    pub(super) retry_after: Option<Duration>,
+    /// Names that the authority refused or could not validate, if it said which.
+    pub(super) names: Vec<String>,
+}
+
+/// Kinds of failures that need different reactions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// No special reaction.
+    Other,
+    /// The authority no longer knows the account.
+    NoAccount,
+}
+
+/// Prefix of ACME problem types (RFC 8555 §6.7).
+const TYPE_PREFIX: &str = "urn:ietf:params:acme:error:";
+/// Longest reason in characters; longer ones are cut, because they are stored and shown.
+const CHARS_MAX: usize = 800;
+
+impl Failure {
+    /// Failure without a special reaction; the reason is a clause.
+    pub(super) fn new(why: impl Into<String>) -> Self {
+        Self {
+            kind: Kind::Other,
+            why: bounded(&why.into()),
+            retry_after: None,
+            names: Vec::new(),
+        }
+    }
+
+    /// Timeout: the authority did not finish in time.
+    pub(super) fn timed_out() -> Self {
+        Self::new("the certificate authority did not finish in time")
+    }
+
+    pub(super) fn from_problem(problem: &Problem) -> Self {
+        let kind = match problem
+            .r#type
+            .as_deref()
+            .and_then(|kind| kind.strip_prefix(TYPE_PREFIX))
+        {
+            Some("accountDoesNotExist") => Kind::NoAccount,
+            _ => Kind::Other,
+        };
+        let names = problem.subproblems.iter().filter_map(|part| part.identifier.as_ref());
+        Self {
+            kind,
+            names: names.map(|name| name.authorized(false).to_string()).collect(),
+            ..Self::new(describe(problem))
+        }
+    }
+
+    /// Failure of an order because of these names.
+    pub(super) fn of_names(refused: &[(String, Problem)]) -> Self {
+        if refused.is_empty() {
+            return Self::new("the authority rejected the order and gave no reason");
+        }
+        let reasons = refused
+            .iter()
+            .map(|(name, problem)| format!("{name}: {}", describe(problem)));
+        Self {
+            names: refused.iter().map(|(name, _)| name.clone()).collect(),
+            ..Self::new(reasons.collect::<Vec<_>>().join("; "))
+        }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        match &error {
+            Error::Api(problem) => Self::from_problem(problem),
+            Error::Timeout(_) => Self::timed_out(),
+            Error::Json(error) => Self::new(format!("the response is not valid ACME (RFC 8555): {error}")),
+            Error::Other(other) => {
+                let mut why = other.to_string();
+                let mut cause = other.source();
+                while let Some(error) = cause {
+                    why += &format!(": {error}");
+                    cause = error.source();
+                }
+                Self::new(why)
+            }
+            other => Self::new(other.to_string()),
+        }
+    }
+}
+
+/// Formats a problem document: `rateLimited: too many certificates already issued (example.org: …)`
+fn describe(problem: &Problem) -> String {
+    let reason = reason(problem.r#type.as_deref(), problem.detail.as_deref());
+    let mut text = reason.unwrap_or_else(|| "the authority gave no reason".to_owned());
+    let parts: Vec<String> = problem.subproblems.iter().filter_map(describe_part).collect();
+    if !parts.is_empty() {
+        text += &format!(" ({})", parts.join("; "));
+    }
+    text
+}
+
+/// Formats the problem of one identifier (RFC 8555 §6.7.1).
+fn describe_part(problem: &Subproblem) -> Option<String> {
+    let why = reason(problem.r#type.as_deref(), problem.detail.as_deref())?;
+    Some(match &problem.identifier {
+        Some(identifier) => format!("{}: {why}", identifier.authorized(false)),
+        None => why,
+    })
+}
+
+/// Type and detail of a problem, if it has one of them.
+fn reason(kind: Option<&str>, detail: Option<&str>) -> Option<String> {
+    let kind = kind.unwrap_or_default();
+    let kind = kind.strip_prefix(TYPE_PREFIX).unwrap_or(kind);
+    let detail = detail.unwrap_or_default().trim_end_matches('.');
+    match (kind, detail) {
+        ("", "") => None,
+        (only, "") | ("", only) => Some(only.to_owned()),
+        (kind, detail) => Some(format!("{kind}: {detail}")),
+    }
+}
+
+/// Puts the text on one line and limits its length.
+fn bounded(why: &str) -> String {
+    let mut text: String = why
+        .chars()
+        .map(|letter| if letter.is_control() { ' ' } else { letter })
+        .take(CHARS_MAX)
+        .collect();
+    if text.len() < why.len() {
+        text.push('…');
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(problem: &str, kind: Kind, why: &str) {
+        let problem: Problem = serde_json::from_str(problem).expect("a problem document");
+        let failure = Failure::from_problem(&problem);
+        assert_eq!((failure.kind, failure.why.as_str()), (kind, why));
+    }
+
+    #[test]
+    fn failures_quote_the_authoritys_text() {
+        check(
+            r#"{"type":"urn:ietf:params:acme:error:dns","detail":"no A record for x.test."}"#,
+            Kind::Other,
+            "dns: no A record for x.test",
+        );
+        check(
+            r#"{"type":"urn:ietf:params:acme:error:accountDoesNotExist"}"#,
+            Kind::NoAccount,
+            "accountDoesNotExist",
+        );
+        check(
+            r#"{"detail":"bad","subproblems":[{"detail":"one"},{"detail":"two"}]}"#,
+            Kind::Other,
+            "bad (one; two)",
+        );
+        check(
+            r#"{"detail":"two names","subproblems":[
+                {"type":"urn:ietf:params:acme:error:caa","identifier":{"type":"dns","value":"a.test"}},
+                {"type":"urn:ietf:params:acme:error:dns","detail":"none.","identifier":{"type":"dns","value":"b.test"}}]}"#,
+            Kind::Other,
+            "two names (a.test: caa; b.test: dns: none)",
+        );
+        check("{}", Kind::Other, "the authority gave no reason");
+        let long = Failure::new("ä\n".repeat(1000));
+        assert!(long.why.chars().count() == CHARS_MAX + 1 && !long.why.contains('\n'));
+    }
+}

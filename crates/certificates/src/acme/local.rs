@@ -1,0 +1,40 @@
+//! This server's connection to certificate authorities.
+
+use ops::{
+    certificates::{AcmeDirectory, LocalAcme},
+    cluster::NodeReply,
+};
+use text::Text;
+
+use crate::CertificateManager;
+
+/// ACME services of this server.
+#[derive(Clone)]
+pub struct AcmeLocal {
+    /// Its certificates.
+    pub certificates: CertificateManager,
+    /// This server listens for challenges (`acme.listen`).
+    pub is_listening: bool,
+}
+
+impl LocalAcme for AcmeLocal {
+    fn requirements<'a>(&'a self, directory: &'a str) -> NodeReply<'a, Result<AcmeDirectory, Text>> {
+        Box::pin(async move {
+            let found = super::fetch_directory(directory, self.certificates.client_tls()?)
+                .await
+                .map_err(|failure| Text::untranslated(failure.why))?;
+            Ok(AcmeDirectory {
+                terms: found.terms_of_service.unwrap_or_default(),
+                needs_binding: found.external_account_required,
+            })
+        })
+    }
+
+    fn is_listening(&self) -> bool {
+        self.is_listening
+    }
+
+    fn is_configured(&self, host: &str) -> bool {
+        self.certificates.is_configured(host)
+    }
+}

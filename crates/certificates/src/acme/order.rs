@@ -1,0 +1,224 @@
+//! Certificate order (RFC 8555 §7.4), validated by http-01 (§8.3).
+
+use std::time::Duration;
+
+use instant_acme::{
+    AuthorizationHandle, AuthorizationStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus, Problem,
+    RetryPolicy,
+};
+use ops::certificates::Acme;
+use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_ECDSA_P256_SHA256};
+use tokio::time::sleep;
+
+use super::{Account, Failure, Kind};
+
+/// An issued certificate.
+pub(super) struct Issued {
+    /// Certificate chain, PEM: the certificate first, then the intermediates.
+    pub(super) chain: String,
+    /// Private key, PEM.
+    pub(super) key: String,
+}
+
+/// Polling of the authority until it has validated the challenges or issued the certificate.
+const POLLING: RetryPolicy = RetryPolicy::new()
+    .initial_delay(Duration::from_millis(500))
+    .backoff(1.5)
+    .timeout(Duration::from_secs(120));
+/// Number of times that a rejected order's authorization is read, until the authority has validated it.
+const REJECTION_POLLS: u32 = 10;
+/// Pause between two of them.
+const REJECTION_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+impl Account {
+    /// Orders a certificate with a new key for a domain and its services, all given in ASCII. Services that the
+    /// authority refuses or cannot validate are left out.
+    ///
+    /// # Errors
+    /// If the authority refuses, cannot validate the domain or does not finish in time.
+    pub(super) async fn order(&self, domain: &str, services: &[String], challenges: &Acme) -> Result<Issued, Failure> {
+        let mut services = services.to_vec();
+        loop {
+            let names: Vec<String> = [domain.to_owned()].into_iter().chain(services.clone()).collect();
+            let failure = match self.order_names(&names, challenges).await {
+                Ok(issued) => return Ok(issued),
+                Err(failure) => failure,
+            };
+            let Some(accepted) = accepted_services(domain, &services, &failure) else {
+                return Err(failure);
+            };
+            tracing::warn!(
+                target: "acme",
+                domain,
+                why = failure.why,
+                "the authority refused names of services; ordering without them"
+            );
+            services = accepted;
+        }
+    }
+
+    async fn order_names(&self, names: &[String], challenges: &Acme) -> Result<Issued, Failure> {
+        let mut tokens = Vec::new();
+        let issued = self.order_validated(names, challenges, &mut tokens).await;
+        for token in &tokens {
+            // On an error the answer stays until it expires.
+            let _ = challenges.end_challenge(token).await;
+        }
+        issued
+    }
+
+    async fn order_validated(
+        &self,
+        names: &[String],
+        challenges: &Acme,
+        tokens: &mut Vec<String>,
+    ) -> Result<Issued, Failure> {
+        let failed = |error: Error| self.client.failure(error);
+        let identifiers: Vec<Identifier> = names.iter().cloned().map(Identifier::Dns).collect();
+        let mut order = self
+            .account
+            .new_order(&NewOrder::new(&identifiers))
+            .await
+            .map_err(failed)?;
+        self.validate(&mut order, challenges, tokens).await?;
+        match order.poll_ready(&POLLING).await {
+            Ok(OrderStatus::Ready) => {}
+            Ok(_) => return Err(self.rejection(&mut order).await),
+            // The authorizations say more than the order.
+            Err(error @ Error::Api(_)) => {
+                let rejection = self.rejection(&mut order).await;
+                return Err(if rejection.names.is_empty() {
+                    failed(error)
+                } else {
+                    rejection
+                });
+            }
+            Err(error) => return Err(failed(error)),
+        }
+        let (request, key) = signing_request(names).map_err(|error| Failure::new(error.to_string()))?;
+        order.finalize_csr(&request).await.map_err(failed)?;
+        let chain = order.poll_certificate(&POLLING).await.map_err(failed)?;
+        Ok(Issued { chain, key })
+    }
+
+    /// Publishes an answer for each pending authorization and asks the authority to validate it.
+    async fn validate(&self, order: &mut Order, challenges: &Acme, tokens: &mut Vec<String>) -> Result<(), Failure> {
+        let failed = |error: Error| self.client.failure(error);
+        let mut authorizations = order.authorizations();
+        while let Some(authorization) = authorizations.next().await {
+            let mut authorization = authorization.map_err(failed)?;
+            match authorization.status {
+                AuthorizationStatus::Valid => continue,
+                AuthorizationStatus::Pending => {}
+                status => {
+                    return Err(Failure::new(format!(
+                        "the authority reports the authorization as {status:?}"
+                    )));
+                }
+            }
+            let Some(mut challenge) = authorization.challenge(ChallengeType::Http01) else {
+                return Err(Failure::new("the authority does not offer http-01 validation"));
+            };
+            let answer = challenge.key_authorization();
+            tokens.push(challenge.token.clone());
+            let kept = challenges.put_challenge(&challenge.token, answer.as_str()).await;
+            kept.map_err(|why| Failure::new(format!("cannot store the answer to the challenge: {why}")))?;
+            challenge.set_ready().await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    /// Reason of a rejected order, taken from its challenges, with all names that the authority could not validate.
+    async fn rejection(&self, order: &mut Order) -> Failure {
+        let mut refused = Vec::new();
+        let mut authorizations = order.authorizations();
+        while let Some(Ok(mut authorization)) = authorizations.next().await {
+            if let Some(problem) = validation_problem(&mut authorization).await {
+                refused.push((authorization.identifier().to_string(), problem));
+            }
+        }
+        // The domain before its services: a long reason is cut off.
+        refused.sort_by_key(|(name, _)| name.len());
+        self.client.failure(Failure::of_names(&refused))
+    }
+}
+
+/// Waits until the authority has validated a name. Returns the reason if it could not.
+async fn validation_problem(authorization: &mut AuthorizationHandle<'_>) -> Option<Problem> {
+    for _ in 0..REJECTION_POLLS {
+        let state = authorization.refresh().await.ok()?;
+        let problem = state.challenges.iter().find_map(|challenge| challenge.error.clone());
+        if problem.is_some() || state.status != AuthorizationStatus::Pending {
+            return problem;
+        }
+        sleep(REJECTION_POLL_INTERVAL).await;
+    }
+    None
+}
+
+/// Services for the next order after this failure; `None` if it is not about services only.
+fn accepted_services(domain: &str, services: &[String], failure: &Failure) -> Option<Vec<String>> {
+    // An authority that limits the orders for one name says so only in its text.
+    let (refused, accepted): (Vec<String>, Vec<String>) = services
+        .iter()
+        .cloned()
+        .partition(|name| failure.names.contains(name) || failure.why.contains(name.as_str()));
+    let is_final = services.is_empty()
+        || failure.kind == Kind::NoAccount
+        || failure.names.iter().any(|name| name == domain)
+        || (refused.is_empty() && failure.retry_after.is_some());
+    if is_final {
+        return None;
+    }
+    // If no service is named, the domain is ordered alone.
+    Some(if refused.is_empty() { Vec::new() } else { accepted })
+}
+
+/// Creates a signing request (DER) and its key (PEM). It contains only the names, as RFC 8555 §7.4 asks.
+fn signing_request(names: &[String]) -> Result<(Vec<u8>, String), rcgen::Error> {
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    let mut parameters = CertificateParams::new(names.to_vec())?;
+    parameters.distinguished_name = DistinguishedName::new();
+    let request = parameters.serialize_request(&key)?;
+    Ok((request.der().to_vec(), key.serialize_pem()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(failure: &Failure, expected: Option<&[&str]>) {
+        let services = ["conference.x.test".to_owned(), "pubsub.x.test".to_owned()];
+        let found = accepted_services("x.test", &services, failure);
+        let expected = expected.map(|names| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>());
+        assert_eq!(found, expected, "{failure:?}");
+    }
+
+    fn refused(names: &[&str]) -> Failure {
+        Failure {
+            names: names.iter().map(|name| (*name).to_owned()).collect(),
+            ..Failure::new("dns: no A record")
+        }
+    }
+
+    #[test]
+    fn services_that_cannot_be_validated_are_left_out() {
+        check(&refused(&["conference.x.test"]), Some(&["pubsub.x.test"]));
+        check(&refused(&["conference.x.test", "pubsub.x.test"]), Some(&[]));
+        check(&Failure::timed_out(), Some(&[]));
+        check(&refused(&["x.test", "pubsub.x.test"]), None);
+        let alone = accepted_services("x.test", &[], &Failure::timed_out());
+        assert_eq!(alone, None, "nothing is left to leave out");
+    }
+
+    #[test]
+    fn limits_of_the_authority_are_respected() {
+        let limited = |why: &str| Failure {
+            retry_after: Some(Duration::from_secs(3600)),
+            ..Failure::new(why)
+        };
+        check(&limited("rateLimited: too many new orders"), None);
+        let of_name = limited("rateLimited: too many failed authorizations for \"conference.x.test\"");
+        check(&of_name, Some(&["pubsub.x.test"]));
+    }
+}

@@ -1,0 +1,440 @@
+//! Certificate operations for administrators of this server. A new certificate is used at once, for new connections.
+
+use std::{path::PathBuf, sync::Arc};
+
+use arc_swap::ArcSwap;
+use ops::{
+    accounts::Password,
+    certificates::{
+        CertificateAction, CertificateAnswer, CertificateFacts, CertificateRefusal, CertificateSource, ChainTrust,
+        CsrRequest, HostCertificate, ImportRequest, KeyAlgorithm, LocalCertificates, RequestInfo, RevocationListInfo,
+        RevokedCertificate,
+    },
+    cluster::NodeReply,
+};
+use parking_lot::Mutex;
+use router::Router;
+use rustls::ClientConfig;
+use text::{Text, Translatable, quoted, text};
+use transport::{
+    CertificateAndKey, CertificateDetails, CertificateError, CertificateSubject, Certificates, ChainEnd, KeyKind,
+    RevocationListDetails, TrustAnchors, check_chain, end_of_chain, key_in, parse_pair, tls_client_config,
+};
+
+use super::{
+    Origins, read_trust_anchors,
+    refusal::{check_dates, is_domain, is_key_error, refuse, refuse_without_field},
+};
+use ops::timestamp;
+
+/// The certificates of this server.
+#[derive(Clone)]
+pub struct CertificateManager {
+    /// Locations from the last reload.
+    pub origins: Arc<ArcSwap<Origins>>,
+    /// Domains of all enabled hosts.
+    pub domains: Arc<ArcSwap<Vec<String>>>,
+    /// Certificates in use; `None` if no server runs.
+    pub served: Option<Arc<Certificates>>,
+    /// Knows the services of the hosts; `None` if no server runs.
+    pub router: Option<Arc<Router>>,
+    /// Lock that allows one change at a time.
+    pub(crate) change_lock: Arc<Mutex<()>>,
+}
+
+type Outcome = Result<CertificateAnswer, CertificateRefusal>;
+
+/// Most services of a host that a certificate names. Public authorities accept 25 names and more.
+const SERVICES_MAX: usize = 20;
+
+impl LocalCertificates for CertificateManager {
+    fn handle(&self, params: CertificateAction) -> NodeReply<'_, Outcome> {
+        let manager = self.clone();
+        Box::pin(async move {
+            // Blocking: files are read and synced, and an RSA key takes long to generate.
+            let done = tokio::task::spawn_blocking(move || manager.perform(params)).await;
+            done.unwrap_or_else(|_| Err(refuse_without_field(text!("unexpected error; see the server's log"))))
+        })
+    }
+
+    fn key_for(&self, chain: &str) -> Option<Password> {
+        self.matching_key(chain).map(|(key, _)| Password::new(key))
+    }
+
+    fn service_domains(&self, host: &str) -> Vec<String> {
+        let services = self.router.as_ref().map(|router| router.services().list());
+        let services = services.into_iter().flatten();
+        let domains = services.filter_map(|(domain, service)| service.needs_certificate().then_some(domain));
+        let hosts = self.domains.load();
+        domains
+            .filter(|domain| host_of(domain, &hosts) == Some(host))
+            .filter_map(|domain| idna::domain_to_ascii(&domain).ok())
+            .take(SERVICES_MAX)
+            .collect()
+    }
+}
+
+impl CertificateManager {
+    /// The certificates at these locations, for these hosts.
+    pub fn new(origins: Origins, domains: Vec<String>, served: Option<&Arc<Certificates>>) -> Self {
+        Self {
+            origins: Arc::new(ArcSwap::from_pointee(origins)),
+            domains: Arc::new(ArcSwap::from_pointee(domains)),
+            served: served.cloned(),
+            router: None,
+            change_lock: Arc::default(),
+        }
+    }
+
+    /// TLS for connections to web servers. Trusts the system's root certificates and those of `tls.trust`, read again
+    /// each time.
+    pub fn client_tls(&self) -> Result<Arc<ClientConfig>, Text> {
+        let anchors = read_trust_anchors(&self.origins.load().tls).map_err(|error| error.text())?;
+        let config = tls_client_config(&anchors).map_err(Text::untranslated)?;
+        config.ok_or_else(|| {
+            text!(
+                "this machine has no root certificates: install ca-certificates, or name the authority's root \
+                 certificate in tls.trust"
+            )
+        })
+    }
+
+    /// Files with authorities that are trusted besides those of the system.
+    pub fn authority_files(&self) -> Vec<PathBuf> {
+        self.origins.load().tls.trust.clone()
+    }
+
+    /// Returns whether this version of the shared certificate needs no installation here: it was installed before, or
+    /// the certificate of this host cannot be changed. `true` also if an administrator has imported another one since.
+    pub(crate) fn has_installed_shared(&self, host: &str, version: &str) -> bool {
+        self.changeable_host(host).is_err()
+            || self.origins.load().folder().shared_mark(host).as_deref() == Some(version)
+    }
+
+    /// Installs the certificate that all servers share for this host. The error is a clause.
+    pub(crate) fn install_shared(&self, host: &str, chain: &str, key: &str, version: &str) -> Result<(), Text> {
+        let _guard = self.change_lock.lock();
+        let pair = parse_pair(chain, key).map_err(refuse);
+        if let Err(refusal) = pair.and_then(|pair| check_dates(&pair)) {
+            return Err(text!("certificate for {host}: {error}", error = refusal.why));
+        }
+        let folder = self.origins.load().folder();
+        folder
+            .install_shared(host, chain, key, version)
+            .map_err(|error| error.text())?;
+        self.activate(vec![host.to_owned()]).map_err(|refusal| refusal.why)?;
+        tracing::info!(target: "acme", host, "installed the shared certificate");
+        Ok(())
+    }
+
+    /// Returns whether the configured certificate is valid for this host.
+    pub(crate) fn is_configured(&self, host: &str) -> bool {
+        let configured = self.origins.load().configured().and_then(|files| files.read().ok());
+        configured.is_some_and(|pair| pair.is_for(host))
+    }
+
+    fn perform(&self, params: CertificateAction) -> Outcome {
+        let _guard = self.change_lock.lock();
+        match params {
+            CertificateAction::List => Ok(CertificateAnswer::Hosts(self.list())),
+            CertificateAction::Import(params) => self.import(&params),
+            CertificateAction::SelfSigned(host) => self.self_signed(&host),
+            CertificateAction::Request(params) => self.request(&params),
+            CertificateAction::Revocations => self.revocations(),
+        }
+    }
+
+    fn list(&self) -> Vec<HostCertificate> {
+        let (origins, domains) = (self.origins.load(), self.domains.load());
+        let anchors = read_trust_anchors(&origins.tls).unwrap_or_default();
+        let shown = match &self.served {
+            Some(served) => Some(Arc::clone(served)),
+            None => self.certificates_on_disk(),
+        };
+        let info = |host: &String| {
+            let pair = shown.as_ref().and_then(|shown| shown.for_host(host));
+            let request = origins.folder().pending_request(host).map(|request| RequestInfo {
+                pem: request.pem,
+                made_at: timestamp(request.made_at),
+            });
+            HostCertificate {
+                request,
+                ..self.describe(host, pair.as_deref(), &anchors)
+            }
+        };
+        domains.iter().map(info).collect()
+    }
+
+    fn describe(&self, host: &str, pair: Option<&CertificateAndKey>, anchors: &TrustAnchors) -> HostCertificate {
+        let Some(pair) = pair else {
+            return HostCertificate {
+                host: host.to_owned(),
+                ..HostCertificate::default()
+            };
+        };
+        let details = pair
+            .chain()
+            .iter()
+            .filter_map(|one| CertificateDetails::parse(one).ok());
+        HostCertificate {
+            host: host.to_owned(),
+            source: self.source(pair),
+            chain: details.map(certificate_facts).collect(),
+            covers_host: pair.is_for(host),
+            trust: match end_of_chain(pair.chain(), anchors) {
+                ChainEnd::SelfSigned => ChainTrust::SelfSigned,
+                ChainEnd::Trusted => ChainTrust::Complete,
+                ChainEnd::Unknown(issuer) => ChainTrust::Incomplete(issuer),
+                ChainEnd::NoAnchors => ChainTrust::Unknown,
+            },
+            ..HostCertificate::default()
+        }
+    }
+
+    fn source(&self, pair: &CertificateAndKey) -> CertificateSource {
+        let origins = self.origins.load();
+        if origins.tls.certificate.as_deref() == Some(pair.chain_file()) {
+            return CertificateSource::Configuration(origins.by.clone());
+        }
+        match pair.chain_file().extension() {
+            Some(kind) if kind == "pem" => CertificateSource::PutIn,
+            _ => CertificateSource::Made,
+        }
+    }
+
+    /// Certificates that a server would use if it started now.
+    fn certificates_on_disk(&self) -> Option<Arc<Certificates>> {
+        let files = self.origins.load().files(&self.domains.load()).ok()?;
+        Certificates::read(&files).ok()
+    }
+
+    fn import(&self, params: &ImportRequest) -> Outcome {
+        let sent = params
+            .key
+            .as_ref()
+            .map(Password::reveal)
+            .filter(|key| !key.trim().is_empty());
+        let (key, pair) = match sent.or_else(|| key_in(&params.chain)) {
+            Some(key) => (key.to_owned(), parse_pair(&params.chain, key).map_err(refuse)?),
+            None => self
+                .matching_key(&params.chain)
+                .ok_or_else(|| self.missing_key_refusal(&params.chain))?,
+        };
+        check_chain(pair.chain()).map_err(|error| CertificateRefusal::of("chain", error.text()))?;
+        check_dates(&pair)?;
+        let hosts = self.hosts_for(&pair, params.host.as_deref())?;
+        let folder = self.origins.load().folder();
+        for host in &hosts {
+            folder
+                .install(host, &params.chain, &key)
+                .map_err(refuse_without_field)?;
+            folder.remove_request(host, &key);
+        }
+        self.activate(hosts)
+    }
+
+    /// The hosts to install a certificate for: the requested one, or all that it names.
+    fn hosts_for(&self, pair: &CertificateAndKey, requested: Option<&str>) -> Result<Vec<String>, CertificateRefusal> {
+        let names = pair.info().subject_names.join(", ");
+        if let Some(host) = requested {
+            let host = self.changeable_host(host)?;
+            if !pair.is_for(&host) {
+                let why = text!("the certificate is not for {host}: its names are {names}");
+                return Err(CertificateRefusal::of("chain", why));
+            }
+            return Ok(vec![host]);
+        }
+        let domains = self.domains.load();
+        let covered: Vec<&String> = domains.iter().filter(|host| pair.is_for(host)).collect();
+        let Some(first) = covered.first() else {
+            let why = text!(
+                "the certificate is for none of the hosts, {hosts}: its names are {names}",
+                hosts = domains.join(", ")
+            );
+            return Err(CertificateRefusal::of("chain", why));
+        };
+        let changeable: Vec<String> = covered
+            .iter()
+            .filter_map(|host| self.changeable_host(host).ok())
+            .collect();
+        if changeable.is_empty() {
+            self.changeable_host(first).map(|host| vec![host])
+        } else {
+            Ok(changeable)
+        }
+    }
+
+    /// The host's domain, if its certificate can be changed here.
+    fn changeable_host(&self, host: &str) -> Result<String, CertificateRefusal> {
+        let (origins, domains) = (self.origins.load(), self.domains.load());
+        let Some(host) = domains.iter().find(|known| known.eq_ignore_ascii_case(host.trim())) else {
+            let why = text!(
+                "this server has no host {domain}; its hosts are {hosts}",
+                domain = host.trim(),
+                hosts = domains.join(", ")
+            );
+            return Err(CertificateRefusal::of("host", why));
+        };
+        if self.is_configured(host) {
+            let why = text!(
+                "the certificate of {host} is set by {place}: replace that file, and the server uses it within seconds",
+                place = origins.by
+            );
+            return Err(CertificateRefusal::of("host", why));
+        }
+        Ok(host.clone())
+    }
+
+    /// Searches the stored keys for the one that belongs to a certificate chain.
+    fn matching_key(&self, chain: &str) -> Option<(String, CertificateAndKey)> {
+        let folder = self.origins.load().folder();
+        let domains = self.domains.load();
+        let mut keys = domains.iter().flat_map(|host| folder.keys(host));
+        keys.find_map(|key| parse_pair(chain, &key).ok().map(|pair| (key, pair)))
+    }
+
+    fn missing_key_refusal(&self, chain: &str) -> CertificateRefusal {
+        // Errors in the chain itself are reported first.
+        match parse_pair(chain, "") {
+            Err(error) if !is_key_error(&error) => refuse(error),
+            _ => CertificateRefusal::of(
+                "key",
+                text!("this server has no private key for this certificate: add the key as well"),
+            ),
+        }
+    }
+
+    fn self_signed(&self, host: &str) -> Outcome {
+        let host = self.changeable_host(host)?;
+        let folder = self.origins.load().folder();
+        folder.install_self_signed(&host).map_err(refuse_without_field)?;
+        self.activate(vec![host])
+    }
+
+    fn request(&self, params: &CsrRequest) -> Outcome {
+        let host = self.changeable_host(&params.host)?;
+        let names = params
+            .names
+            .iter()
+            .map(|name| name.trim())
+            .filter(|name| !name.is_empty());
+        let mut domains = vec![host.clone()];
+        for name in names {
+            if !is_domain(name.strip_prefix("*.").unwrap_or(name)) {
+                let why = text!(
+                    "{name} is not a domain: it must look like chat.example.org or *.example.org",
+                    name = quoted(name)
+                );
+                return Err(CertificateRefusal::of("names", why));
+            }
+            if !domains.iter().any(|known| known == name) {
+                domains.push(name.to_owned());
+            }
+        }
+        let kind = match params.key {
+            KeyAlgorithm::EcdsaP256 => KeyKind::P256,
+            KeyAlgorithm::EcdsaP384 => KeyKind::P384,
+            KeyAlgorithm::Rsa3072 => KeyKind::Rsa3072,
+        };
+        let subject = CertificateSubject {
+            organization: params.organization.clone(),
+            unit: params.unit.clone(),
+            city: params.city.clone(),
+            state: params.state.clone(),
+            country: params.country.clone(),
+        };
+        let folder = self.origins.load().folder();
+        let request = folder
+            .create_request(&domains, kind, &subject)
+            .map_err(refuse_without_field)?;
+        Ok(CertificateAnswer::Request(request.pem))
+    }
+
+    fn revocations(&self) -> Outcome {
+        let lists = RevocationListDetails::read(&self.origins.load().tls.crl).map_err(refuse_without_field)?;
+        Ok(CertificateAnswer::Revocations(
+            lists.into_iter().map(revocation_list).collect(),
+        ))
+    }
+
+    /// Loads the certificate files into the running server.
+    fn activate(&self, hosts: Vec<String>) -> Outcome {
+        let files = self.origins.load().files(&self.domains.load());
+        let not_loaded =
+            |error: CertificateError| refuse_without_field(text!("it was saved, but could not be loaded: {error}"));
+        if let Some(served) = &self.served {
+            files.and_then(|files| served.reload(&files)).map_err(not_loaded)?;
+        }
+        let folder = self.origins.load().folder();
+        let put_in = hosts.first().and_then(|host| folder.installed(host));
+        let leaf = put_in.and_then(|files| files.read().ok());
+        let leaf = leaf.and_then(|pair| CertificateDetails::parse(pair.chain().first()?).ok());
+        Ok(CertificateAnswer::Installed {
+            hosts,
+            fingerprint: leaf.map(|leaf| leaf.fingerprint).unwrap_or_default(),
+        })
+    }
+}
+
+/// The host that a service's domain belongs to. Of two hosts, one of which is a subdomain of the other, the closer one.
+fn host_of<'a>(service: &str, hosts: &'a [String]) -> Option<&'a str> {
+    let is_below = |host: &&String| {
+        let label = service.strip_suffix(host.as_str());
+        label.is_some_and(|label| label.ends_with('.'))
+    };
+    hosts
+        .iter()
+        .filter(is_below)
+        .max_by_key(|host| host.len())
+        .map(String::as_str)
+}
+
+fn certificate_facts(details: CertificateDetails) -> CertificateFacts {
+    CertificateFacts {
+        subject: details.subject,
+        issuer: details.issuer,
+        serial: details.serial,
+        names: details.names,
+        not_before: timestamp(details.not_before),
+        not_after: timestamp(details.not_after),
+        key: details.key,
+        signature: details.signature,
+        fingerprint: details.fingerprint,
+        is_self_signed: details.self_signed,
+    }
+}
+
+fn revocation_list(details: RevocationListDetails) -> RevocationListInfo {
+    let timestamp = |secs: i64| ops::time(secs.saturating_mul(1_000_000));
+    let latest = details.latest.into_iter();
+    RevocationListInfo {
+        issuer: details.issuer,
+        issued_at: timestamp(details.issued_at),
+        next_at: details.next_at.map(timestamp),
+        certificates: details.certificates as u64,
+        latest: latest
+            .map(|(serial, at)| RevokedCertificate {
+                serial,
+                at: timestamp(at),
+            })
+            .collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_belongs_to_the_closest_host() {
+        let hosts = ["example.org", "staff.example.org"].map(str::to_owned);
+        let host = |service: &str| host_of(service, &hosts).map(str::to_owned);
+        assert_eq!(host("conference.example.org").as_deref(), Some("example.org"));
+        assert_eq!(
+            host("conference.staff.example.org").as_deref(),
+            Some("staff.example.org")
+        );
+        assert_eq!(host("myexample.org"), None);
+        assert_eq!(host("gateway.example.net"), None);
+    }
+}

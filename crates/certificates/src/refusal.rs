@@ -1,0 +1,75 @@
+//! Messages for rejected certificates, each with the form field that it belongs to.
+
+use std::{path::Path, time::SystemTime};
+
+use ops::certificates::CertificateRefusal;
+use text::{Translatable, text};
+use transport::{CertificateAndKey, CertificateDetails, CertificateError, SUBMITTED_KEY};
+
+/// Returns whether the name is valid in DNS (RFC 1035 §2.3.4) after conversion to ASCII.
+pub(super) fn is_domain(name: &str) -> bool {
+    let ascii = idna::domain_to_ascii(name).unwrap_or_default();
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && !label.starts_with('-')
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    };
+    ascii.len() <= 253 && ascii.split('.').all(is_label)
+}
+
+pub(super) fn is_key_error(error: &CertificateError) -> bool {
+    match error {
+        CertificateError::NoKey { .. } | CertificateError::Mismatch { .. } | CertificateError::UnusableKey(..) => true,
+        CertificateError::Pem(name, _) => name == Path::new(SUBMITTED_KEY),
+        _ => false,
+    }
+}
+
+/// Explains an error in a submitted chain or key. The error's own message is about files, and cannot be translated here.
+pub(super) fn refuse(error: CertificateError) -> CertificateRefusal {
+    let is_key = is_key_error(&error);
+    let why = match error {
+        CertificateError::Pem(_, why) if is_key => text!("the key holds a damaged PEM block: {why}"),
+        CertificateError::Pem(_, why) => text!("the chain holds a damaged PEM block: {why}"),
+        CertificateError::NoCertificate { hint: None, .. } => text!("the chain holds no CERTIFICATE block"),
+        CertificateError::NoCertificate { hint: Some(hint), .. } => {
+            text!("the chain holds no CERTIFICATE block, but {hint}")
+        }
+        CertificateError::NoKey { hint: None, .. } => text!("the key holds no PRIVATE KEY block"),
+        CertificateError::NoKey { hint: Some(hint), .. } => text!("the key holds no PRIVATE KEY block, but {hint}"),
+        CertificateError::UnusableKey(..) => {
+            text!("the key is damaged, or it is not ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519")
+        }
+        CertificateError::Mismatch { .. } => {
+            text!("the key does not belong to the first certificate of the chain: the server's own must come first")
+        }
+        CertificateError::Unreadable(_, why) => text!("the first certificate of the chain cannot be read: {why}"),
+        CertificateError::Nameless(_) => text!("the first certificate of the chain names no domain"),
+        error => error.text(),
+    };
+    CertificateRefusal::of(if is_key { "key" } else { "chain" }, why)
+}
+
+pub(super) fn check_dates(pair: &CertificateAndKey) -> Result<(), CertificateRefusal> {
+    let now = SystemTime::now();
+    for (place, certificate) in pair.chain().iter().enumerate() {
+        let Ok(details) = CertificateDetails::parse(certificate) else {
+            continue;
+        };
+        let (number, subject) = (place + 1, details.subject);
+        if now > details.not_after {
+            let why = text!("certificate {number} of the chain, {subject}, has expired: renew it");
+            return Err(CertificateRefusal::of("chain", why));
+        }
+        if now < details.not_before {
+            let why =
+                text!("certificate {number} of the chain, {subject}, is not valid yet: is this machine's clock right?");
+            return Err(CertificateRefusal::of("chain", why));
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn refuse_without_field(why: impl Translatable) -> CertificateRefusal {
+    CertificateRefusal::of("", why.text())
+}

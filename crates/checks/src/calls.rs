@@ -1,0 +1,171 @@
+//! Tries the STUN and TURN servers as a client does, from this machine and with fresh credentials.
+
+use std::{
+    io::ErrorKind,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+};
+
+use features::ExternalServiceSettings;
+use futures_util::future::join_all;
+use jiff::Timestamp;
+use protocol::xep::external_services::{Credentials, ExternalService, ServiceKind};
+use text::{StaticText, text};
+use turn_types::stun::attribute::ErrorCode;
+
+use super::{
+    Finding, addresses_of,
+    turn::{Client, TIMEOUT, TurnError},
+};
+use coturn::is_private;
+
+const SUBJECT: StaticText = StaticText("calls");
+
+/// Time for which the credentials are valid, in seconds. Clocks may differ a little.
+const CREDENTIALS_SECS: i64 = 600;
+/// Addresses to which no relay should send: one in each private network, and that of the metadata in clouds.
+const PRIVATE_PEERS: [Ipv4Addr; 4] = [
+    Ipv4Addr::new(10, 255, 255, 253),
+    Ipv4Addr::new(172, 31, 255, 253),
+    Ipv4Addr::new(192, 168, 255, 253),
+    Ipv4Addr::new(169, 254, 169, 254),
+];
+
+pub(super) async fn check(settings: &ExternalServiceSettings) -> Vec<Finding> {
+    let expires = Timestamp::now().as_second() + CREDENTIALS_SECS;
+    let secret = settings.secret.as_deref();
+    let credentials = secret.map(|secret| Credentials::new(secret, "hearth-check", expires));
+    let servers = settings.servers.iter();
+    let checks = servers.map(|server| check_server(server, credentials.as_ref()));
+    join_all(checks).await.concat()
+}
+
+/// Tries a server by IPv4 and by IPv6, as far as its name has such addresses.
+async fn check_server(server: &ExternalService, credentials: Option<&Credentials>) -> Vec<Finding> {
+    if matches!(server.kind, ServiceKind::Stuns | ServiceKind::Turns) {
+        let message = text!("{server} was not tried, because this check has no TLS");
+        return vec![Finding::note(SUBJECT, message, text!("try it with a call"))];
+    }
+    let addresses = addresses_of(&server.host).await;
+    if addresses.is_empty() {
+        return vec![Finding::error(
+            SUBJECT,
+            text!("{server} has no address (A, AAAA) that this machine can resolve"),
+            text!("add one, or correct external_services.servers"),
+        )];
+    }
+    let first_of = |is_ipv4| addresses.iter().find(|address| address.is_ipv4() == is_ipv4);
+    let checks = [true, false].into_iter().filter_map(first_of).map(async |address| {
+        let tried = Target {
+            server,
+            address: *address,
+        };
+        let found = tried.check(credentials).await;
+        found.unwrap_or_else(|error| vec![tried.failure(&error)])
+    });
+    join_all(checks).await.concat()
+}
+
+/// A server at one of its addresses.
+#[derive(Clone, Copy)]
+struct Target<'a> {
+    server: &'a ExternalService,
+    address: IpAddr,
+}
+
+impl Target<'_> {
+    async fn check(self, credentials: Option<&Credentials>) -> Result<Vec<Finding>, TurnError> {
+        let Self { server, address } = self;
+        let mut client = Client::connect(SocketAddr::new(address, server.port), server.transport).await?;
+        if !server.is_relay() {
+            let seen = client.bind().await?.ip();
+            let message = text!("{server} answers at {address}, and sees this machine as {seen}");
+            return Ok(vec![Finding::ok(SUBJECT, message)]);
+        }
+        let relayed = client.allocate(credentials).await?;
+        let problems = self.problems(&mut client, relayed.ip()).await;
+        client.release().await;
+        let mut findings = problems?;
+        if findings.is_empty() {
+            let message = text!("{server} accepts the credentials at {address}, and has allocated the relay {relayed}");
+            findings.push(Finding::ok(SUBJECT, message));
+        }
+        Ok(findings)
+    }
+
+    /// Finds out what is wrong with a relay that the server has allocated.
+    async fn problems(self, client: &mut Client, relayed: IpAddr) -> Result<Vec<Finding>, TurnError> {
+        let Self { server, address } = self;
+        let setup = text!("run hearth calls setup on its machine");
+        let mut findings = Vec::new();
+        if !client.has_logged_in() {
+            let message = text!("{server} relays for everybody, without credentials");
+            findings.push(Finding::error(SUBJECT, message, setup.clone()));
+        }
+        if is_private(relayed) {
+            let message = text!("{server} relays at the private address {relayed}, which other networks cannot reach");
+            let advice = text!("run hearth calls setup with --public-address, or set external-ip in coturn");
+            // A server with a private address may be meant for one network.
+            findings.push(match is_private(address) {
+                true => Finding::warning(SUBJECT, message, advice),
+                false => Finding::error(SUBJECT, message, advice),
+            });
+        }
+        if !client.permit(relayed).await? {
+            findings.push(Finding::error(
+                SUBJECT,
+                text!("{server} does not relay to its own address {relayed}, so calls fail if both sides need it"),
+                text!("run hearth calls setup, or add the local address of coturn to its allowed-peer-ip"),
+            ));
+        }
+        for peer in PRIVATE_PEERS {
+            if client.permit(peer.into()).await? {
+                let message = text!("{server} lets users send into private networks, for example to {peer}");
+                findings.push(Finding::warning(SUBJECT, message, setup));
+                break;
+            }
+        }
+        Ok(findings)
+    }
+
+    fn failure(self, error: &TurnError) -> Finding {
+        let Self { server, address } = self;
+        let (port, transport) = (server.port, server.transport.as_str().to_uppercase());
+        let open_port = text!(
+            "start coturn, and open or forward port {port} for {transport}; some routers block such connections from \
+             inside their own network"
+        );
+        match error {
+            TurnError::Timeout => {
+                let message = text!(
+                    "{server} does not answer at {address} within {secs} s",
+                    secs = TIMEOUT.as_secs()
+                );
+                Finding::warning(SUBJECT, message, open_port)
+            }
+            TurnError::Io(error) => {
+                let message = text!("{server} does not answer at {address}: {error}");
+                match error.kind() {
+                    ErrorKind::ConnectionRefused => Finding::error(SUBJECT, message, open_port),
+                    _ => Finding::warning(SUBJECT, message, open_port),
+                }
+            }
+            TurnError::Refused(ErrorCode::UNAUTHORIZED, _) => Finding::error(
+                SUBJECT,
+                text!("{server} refuses the credentials: its secret is not that in external_services.secret"),
+                text!("run hearth calls setup on its machine; if the secrets are equal, compare the clocks"),
+            ),
+            TurnError::Refused(ErrorCode::ALLOCATION_QUOTA_REACHED | ErrorCode::INSUFFICIENT_CAPACITY, _) => {
+                Finding::error(
+                    SUBJECT,
+                    text!("{server} has no free relay: {error}"),
+                    text!("run hearth calls setup again: with more --relay-ports, or because the address has changed"),
+                )
+            }
+            TurnError::Refused(..) | TurnError::Invalid => Finding::error(
+                SUBJECT,
+                text!("{server} answers at {address} with an error: {error}"),
+                text!("see the log of that server, or correct external_services.servers"),
+            ),
+        }
+    }
+}

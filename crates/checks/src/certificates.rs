@@ -1,0 +1,126 @@
+//! Checks whether the certificates cover all hosts, and when they expire.
+
+use std::time::SystemTime;
+
+use ops::certificates::Severity;
+use text::{StaticText, Translatable, text};
+use transport::{CertificateAndKey, CertificateInfo};
+
+use super::Finding;
+use ::certificates::{OrderedCertificates, Origins};
+use ops::timestamp;
+
+const SUBJECT: StaticText = StaticText("certificate");
+
+pub(super) fn check(origins: &Origins, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
+    let Some(files) = origins.configured() else {
+        return domains
+            .iter()
+            .flat_map(|domain| stored(origins, domain, ordered))
+            .collect();
+    };
+    match files.read() {
+        Ok(pair) => {
+            let (named, rest): (Vec<String>, _) = domains.iter().cloned().partition(|domain| pair.is_for(domain));
+            let (put_in, missing): (Vec<String>, _) = rest
+                .into_iter()
+                .partition(|domain| origins.folder().installed(domain).is_some());
+            let file = files.chain.display().to_string();
+            let mut findings = configured(&file, &pair, &[named, missing].concat(), ordered);
+            findings.extend(put_in.iter().flat_map(|domain| stored(origins, domain, ordered)));
+            findings
+        }
+        Err(error) => vec![Finding::error(
+            SUBJECT,
+            error.text(),
+            text!("check tls.certificate and tls.key"),
+        )],
+    }
+}
+
+/// Checks the certificate of a domain in the data directory.
+fn stored(origins: &Origins, domain: &str, ordered: &OrderedCertificates) -> Vec<Finding> {
+    let Some(files) = origins.folder().installed(domain) else {
+        return vec![self_signed(origins, domain)];
+    };
+    match files.read() {
+        Ok(pair) => configured(&files.chain.display().to_string(), &pair, &[domain.to_owned()], ordered),
+        Err(error) => vec![Finding::error(
+            SUBJECT,
+            error.text(),
+            text!("import it again (hearth certificate import)"),
+        )],
+    }
+}
+
+fn self_signed(origins: &Origins, domain: &str) -> Finding {
+    let folder = origins.folder.display();
+    let message = if origins.folder.exists() {
+        text!("self-signed certificate for {domain}, in {folder}, is used")
+    } else {
+        text!("self-signed certificate for {domain}, in {folder}, will be created when the server starts")
+    };
+    let advice = text!(
+        "clients warn of it: get one from an authority, automatically (hearth certificate acme on) or by hand (hearth \
+         certificate csr, then import); or name its files in tls.certificate and tls.key"
+    );
+    Finding::warning(SUBJECT, message, advice)
+}
+
+fn configured(file: &str, pair: &CertificateAndKey, domains: &[String], ordered: &OrderedCertificates) -> Vec<Finding> {
+    let mut findings = vec![dates(file, pair.info(), ordered)];
+    findings.extend(domains.iter().map(|domain| name(file, pair.info(), domain)));
+    if pair.info().self_signed {
+        findings.push(Finding::warning(
+            SUBJECT,
+            text!("{file} is self-signed"),
+            text!("clients will ask whether to trust it"),
+        ));
+    }
+    findings
+}
+
+fn dates(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> Finding {
+    let now = SystemTime::now();
+    let (from, until) = (day(info.not_before), day(info.not_after));
+    if now < info.not_before {
+        return Finding::error(
+            SUBJECT,
+            text!("{file} is not valid before {from}"),
+            text!("check this machine's clock"),
+        );
+    }
+    if now > info.not_after {
+        return Finding::error(SUBJECT, text!("{file} expired on {until}"), text!("renew it"));
+    }
+    match ordered.describe(info).expiry().severity(timestamp(now)) {
+        Severity::Bad => Finding::error(SUBJECT, text!("{file} expires on {until}"), text!("renew it now")),
+        Severity::Warn => Finding::warning(SUBJECT, text!("{file} expires on {until}"), text!("renew it soon")),
+        Severity::Good => Finding::ok(SUBJECT, text!("{file} is valid until {until}")),
+    }
+}
+
+fn name(file: &str, info: &CertificateInfo, domain: &str) -> Finding {
+    // Certificates have host names in ASCII (IDNA).
+    let ascii = to_ascii(domain);
+    if info.covers(&ascii) {
+        return Finding::ok(SUBJECT, text!("{file} is valid for {domain}"));
+    }
+    let names = info.subject_names.join(", ");
+    Finding::error(
+        SUBJECT,
+        text!("{file} is not valid for {domain}, only for {names}"),
+        text!("get a certificate that names all hosts"),
+    )
+}
+
+fn to_ascii(domain: &str) -> String {
+    idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_ascii_lowercase())
+}
+
+fn day(time: SystemTime) -> String {
+    jiff::Timestamp::try_from(time).map_or_else(
+        |_| "an impossible date".to_owned(),
+        |time| time.strftime("%Y-%m-%d").to_string(),
+    )
+}

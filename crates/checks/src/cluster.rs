@@ -1,0 +1,116 @@
+//! Checks whether this server can join its cluster.
+
+use cluster::link::free_port;
+use ops::cluster::{Cluster, NodeState};
+use text::{StaticText, text};
+
+use super::Finding;
+use config::Config;
+
+const SUBJECT: StaticText = StaticText("cluster");
+
+/// Reports the running server's cluster status, or checks that a cluster port is free. `None` if clustering is off.
+pub(super) fn check(config: &Config, is_enabled: bool, running: Option<&Cluster>) -> Option<Finding> {
+    match running {
+        _ if !is_enabled => None,
+        Some(status) => Some(member_status(status)),
+        None => Some(port(config)),
+    }
+}
+
+fn member_status(status: &Cluster) -> Finding {
+    let message = match (status.state, &status.problem) {
+        (Some(NodeState::Member), None) => {
+            return Finding::ok(
+                SUBJECT,
+                text!(
+                    "this server is a member of the cluster; members: {count}",
+                    count = status.members
+                ),
+            );
+        }
+        (Some(state), Some(why)) => text!("clustering is on, but this server is {state}: {why}"),
+        (Some(state), None) => text!("clustering is on, but this server is {state}"),
+        (None, Some(why)) => text!("clustering is on, but this server does not run: {why}"),
+        (None, None) => text!("clustering is on, but this server does not run"),
+    };
+    let advice = text!("see `hearth cluster nodes`, and the log of the running server");
+    Finding::error(SUBJECT, message, advice)
+}
+
+fn port(config: &Config) -> Finding {
+    let ports = &config.cluster.ports;
+    match free_port(&config.link_settings()) {
+        Ok(port) => Finding::ok(SUBJECT, text!("port {port} of {ports} (cluster.ports) is free")),
+        Err(error) => Finding::error(
+            SUBJECT,
+            text!("no port free in {ports} (cluster.ports): {error}"),
+            text!("free one of them, or change cluster.ports or cluster.interfaces"),
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use std::net::TcpListener;
+
+    use super::*;
+    use crate::Level;
+
+    fn status(state: NodeState, problem: Option<&str>) -> Cluster {
+        Cluster {
+            enabled: true,
+            state: Some(state),
+            node: Some(1),
+            group: None,
+            senior: None,
+            members: 2,
+            servers: Some(2),
+            database: "postgres".to_owned(),
+            can_enable: true,
+            reason: None,
+            problem: problem.map(text::Text::untranslated),
+            pending: None,
+            refused: Vec::new(),
+        }
+    }
+
+    fn on_port(port: u16) -> Config {
+        Config {
+            cluster: config::Cluster {
+                ports: port.to_string().parse().unwrap(),
+                interfaces: vec!["127.0.0.1".to_owned()],
+                ..config::Cluster::default()
+            },
+            ..Config::default()
+        }
+    }
+
+    #[test]
+    fn a_taken_port_is_an_error_only_where_it_is_needed() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let config = on_port(taken.local_addr().unwrap().port());
+        assert_eq!(check(&config, false, None), None);
+        let finding = check(&config, true, None).unwrap();
+        assert_eq!(finding.level, Level::Error);
+        let message = finding.message.to_string();
+        assert!(message.starts_with("no port free in "), "{message}");
+        assert_eq!(check(&on_port(0), true, None).unwrap().level, Level::Ok);
+    }
+
+    #[test]
+    fn a_running_server_reports_its_status_and_may_use_its_own_port() {
+        let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+        let config = on_port(taken.local_addr().unwrap().port());
+        for (status, level) in [
+            (status(NodeState::Member, None), Level::Ok),
+            (status(NodeState::Joining, None), Level::Error),
+            (status(NodeState::Alone, Some("no port free")), Level::Error),
+            (status(NodeState::Member, Some("the database is away")), Level::Error),
+        ] {
+            let finding = check(&config, true, Some(&status)).unwrap();
+            assert_eq!(finding.level, level, "{}", finding.message);
+        }
+    }
+}

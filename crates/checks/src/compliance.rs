@@ -1,0 +1,295 @@
+//! Names the tests of the Conversations compliance tester (compliance.conversations.im) that the settings would fail.
+//!
+//! Its list is that of July 2021. A test that counts for the score gives a warning, an informational one a note. No
+//! setting can fail the others: roster versioning, and XEP-0115, 0160, 0163, 0191, 0198, 0280, 0352, 0357, 0384, 0398
+//! and 0411.
+
+use std::net::SocketAddr;
+
+use muc::Creation;
+use protocol::xep::external_services::ExternalService;
+use text::{StaticText, Text, text};
+
+use super::{Finding, dns::is_private, reach::srv_target};
+use config::Config;
+use setting::Values;
+
+const SUBJECT: StaticText = StaticText("compliance");
+
+/// Size and type of the file for which the tester asks for an upload slot.
+const UPLOAD: (u64, &str) = (1234, "image/png");
+
+/// A test of the tester: its name, and the cure if it fails.
+type Test = (&'static str, Option<Text>);
+
+/// The settings that the tests depend on.
+#[derive(Default)]
+pub(super) struct Settings {
+    auth: auth::Settings,
+    c2s: c2s::Settings,
+    features: features::Settings,
+    files: files::Settings,
+    http: web::HttpSettings,
+    muc: muc::Settings,
+}
+
+impl Settings {
+    pub(super) fn of(values: &Values) -> Self {
+        Self {
+            auth: values.read(),
+            c2s: values.read(),
+            features: values.read(),
+            files: values.read(),
+            http: values.read(),
+            muc: values.read(),
+        }
+    }
+}
+
+pub(super) async fn check(config: &Config, settings: &Settings, domains: &[String]) -> Vec<Finding> {
+    // The tester cannot reach private names. They count only as long as there are no others.
+    let has_public = domains.iter().any(|domain| !is_private(domain));
+    let mut hosts = Vec::new();
+    for domain in domains.iter().filter(|domain| !(has_public && is_private(domain))) {
+        let has_record = has_public && srv_target("_xmpps-client._tcp", domain).await.is_some();
+        hosts.push((domain.as_str(), has_record));
+    }
+    evaluate(config, settings, &hosts)
+}
+
+/// `hosts` has each domain, and whether it has an SRV record for direct TLS.
+fn evaluate(config: &Config, settings: &Settings, hosts: &[(&str, bool)]) -> Vec<Finding> {
+    let (mut counted, mut informational) = (counted(config, settings), informational(config, settings));
+    for (domain, has_record) in hosts {
+        counted.push(("XEP-0368 (direct TLS)", direct_tls(config, domain, *has_record)));
+        informational.push(("XEP-0156 (host-meta)", host_meta(config, settings, domain)));
+    }
+    let no_login =
+        login(settings).map(|cure| Finding::warning(SUBJECT, text!("the compliance tester cannot log in"), cure));
+    let mut findings: Vec<_> = no_login.into_iter().collect();
+    findings.extend(counted.into_iter().filter_map(|(test, cure)| {
+        let message = text!("the compliance tester would miss {test}");
+        Some(Finding::warning(SUBJECT, message, cure?))
+    }));
+    if findings.is_empty() {
+        let message =
+            text!("the settings pass all tests that the compliance tester counts, given a trusted certificate");
+        findings.push(Finding::ok(SUBJECT, message));
+    }
+    findings.extend(informational.into_iter().filter_map(|(test, cure)| {
+        let message = text!("the compliance tester would miss {test}, which does not count for the score");
+        Some(Finding::note(SUBJECT, message, cure?))
+    }));
+    findings
+}
+
+fn counted(config: &Config, settings: &Settings) -> Vec<Test> {
+    let calls = &settings.features.external_services;
+    let has_stun = calls.servers.iter().any(|server| !server.is_relay());
+    let has_turn = calls.servers.iter().any(ExternalService::is_relay) && calls.secret.is_some();
+    let setup = text!("run hearth calls setup");
+    let proxy =
+        text!("set proxy65.listen = [\"0.0.0.0:7777\", \"[::]:7777\"] in the configuration file, and open that port");
+    let archive = turn_on("archive.enabled", settings.features.archive.is_enabled);
+    let room_archive = turn_on("muc.default_archived", settings.muc.defaults.is_archived);
+    vec![
+        ("XEP-0045 (MUC)", rooms(settings)),
+        (
+            "XEP-0065 (SOCKS5 proxy)",
+            config.proxy65.listen.is_empty().then_some(proxy),
+        ),
+        ("XEP-0153 (MUC avatars)", new_room(settings)),
+        ("XEP-0215 (STUN)", (!has_stun).then(|| setup.clone())),
+        ("XEP-0215 (TURN)", (!has_turn).then_some(setup)),
+        ("XEP-0313 (MAM)", archive),
+        ("XEP-0313 (MAM for MUC)", new_room(settings).or(room_archive)),
+        (
+            "XEP-0363 (HTTP upload)",
+            turn_on("files.enabled", settings.files.is_enabled),
+        ),
+    ]
+}
+
+fn informational(config: &Config, settings: &Settings) -> Vec<Test> {
+    let can_register = settings.c2s.is_registration_open || settings.c2s.accepts_invitations;
+    let abuse = text!("run hearth property set contacts.abuse mailto:ADDRESS");
+    vec![
+        (
+            "XEP-0077 (registration)",
+            turn_on("registration.by_invitation", can_register),
+        ),
+        (
+            "XEP-0157 (abuse contact)",
+            settings.features.contacts.abuse.is_empty().then_some(abuse),
+        ),
+        ("XEP-0363 (CORS)", upload(config, settings)),
+    ]
+}
+
+fn turn_on(property: &str, is_on: bool) -> Option<Text> {
+    (!is_on).then(|| text!("run hearth property set {property} true"))
+}
+
+/// The tester knows no newer mechanism than SCRAM-SHA-1.
+fn login(settings: &Settings) -> Option<Text> {
+    let has_mechanism = settings.auth.scram_sha_1 || settings.auth.plain;
+    let network = text!("add its network to c2s.allowed, or unset that property");
+    turn_on("sasl.scram_sha_1", has_mechanism).or((!settings.c2s.allowed.is_empty()).then_some(network))
+}
+
+fn rooms(settings: &Settings) -> Option<Text> {
+    let cure = text!("run hearth property unset muc.subdomain");
+    settings.muc.subdomain.is_empty().then_some(cure)
+}
+
+/// Two tests create a room.
+fn new_room(settings: &Settings) -> Option<Text> {
+    let cure = text!("run hearth property unset muc.creation, or add the tester's account to muc.creators");
+    rooms(settings).or((settings.muc.creation == Creation::Administrators).then_some(cure))
+}
+
+fn upload(config: &Config, settings: &Settings) -> Option<Text> {
+    let (files, (bytes, media_type)) = (&settings.files, UPLOAD);
+    let is_allowed = files.largest_file() >= bytes && files.allows(media_type);
+    let limits = text!("let files.types and the limits of uploads allow {bytes} bytes of the type {media_type}");
+    let cure = turn_on("files.enabled", files.is_enabled).or((!is_allowed).then_some(limits));
+    cure.or_else(|| web_listener(config, settings))
+}
+
+/// With a public address, a proxy may be in front of a local listener.
+fn web_listener(config: &Config, settings: &Settings) -> Option<Text> {
+    let is_reachable = !settings.http.public_url.is_empty() || public_ports(&config.http.tls_listen).next().is_some();
+    (!is_reachable).then(|| text!("set http.tls_listen = [\"0.0.0.0:7443\", \"[::]:7443\"] in the configuration file"))
+}
+
+fn direct_tls(config: &Config, domain: &str, has_record: bool) -> Option<Text> {
+    match config.c2s.tls_listen.first().map(SocketAddr::port) {
+        None => Some(text!(
+            "set c2s.tls_listen = [\"0.0.0.0:5223\", \"[::]:5223\"] in the configuration file"
+        )),
+        Some(_) if has_record => None,
+        Some(port) => Some(text!(
+            "add {service}.{domain}. SRV 0 5 {port} <this server's name>.",
+            service = "_xmpps-client._tcp"
+        )),
+    }
+}
+
+/// The tester reads host-meta at the default ports of the domain itself, and tries BOSH without an origin.
+fn host_meta(config: &Config, settings: &Settings, domain: &str) -> Option<Text> {
+    let public_url = settings.http.public_url.trim_end_matches(":443");
+    let is_served = match public_url.strip_prefix("https://") {
+        Some(name) if name.eq_ignore_ascii_case(domain) => true,
+        _ => public_ports(&config.http.tls_listen).any(|port| port == 443),
+    };
+    if !is_served {
+        return Some(text!(
+            "add port 443 to http.tls_listen, or let the web server of {domain} forward /.well-known/host-meta"
+        ));
+    }
+    (!settings.http.origins.is_empty()).then(|| text!("run hearth property unset http.origins"))
+}
+
+fn public_ports(addresses: &[SocketAddr]) -> impl Iterator<Item = u16> {
+    let public = addresses.iter().filter(|address| !address.ip().is_loopback());
+    public.map(SocketAddr::port)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Level;
+
+    type Change = fn(&mut Config, &mut Settings);
+
+    /// The findings that are not fine, for a change of settings that pass all tests.
+    fn missed(change: Change, has_record: bool) -> Vec<String> {
+        let (mut config, mut settings) = (Config::default(), Settings::default());
+        config.proxy65.listen = vec![([0, 0, 0, 0], 7777).into()];
+        config.http.tls_listen = vec![([0, 0, 0, 0], 443).into()];
+        settings.features.contacts.abuse = vec!["mailto:abuse@example.org".to_owned()];
+        let calls = &mut settings.features.external_services;
+        calls.servers = ["stun:example.org", "turn:example.org"]
+            .iter()
+            .flat_map(|uri| uri.parse())
+            .collect();
+        calls.secret = Some("north".to_owned());
+        change(&mut config, &mut settings);
+        let findings = evaluate(&config, &settings, &[("example.org", has_record)]);
+        let missed = findings.into_iter().filter(|finding| finding.level != Level::Ok);
+        missed
+            .map(|finding| format!("{}: {}", finding.message, finding.advice.expect("each has a cure")))
+            .collect()
+    }
+
+    #[test]
+    fn each_setting_that_fails_a_test_is_named_in_its_cure() {
+        assert_eq!(missed(|_, _| {}, true), [""; 0]);
+        assert!(missed(|_, _| {}, false)[0].contains("add _xmpps-client._tcp.example.org. SRV 0 5 5223"));
+        let table: [(Change, &[&str], &str); 16] = [
+            (|c, _| c.proxy65.listen.clear(), &["0065"], "proxy65.listen"),
+            (|c, _| c.c2s.tls_listen.clear(), &["0368"], "c2s.tls_listen"),
+            (|c, _| c.http.tls_listen[0].set_port(7443), &["0156"], "port 443"),
+            (|c, _| c.http.tls_listen.clear(), &["CORS", "0156"], "http.tls_listen"),
+            (|_, s| s.http.origins.push(String::new()), &["0156"], "http.origins"),
+            (
+                |_, s| s.features.external_services.servers.clear(),
+                &["STUN", "TURN"],
+                "calls setup",
+            ),
+            (
+                |_, s| s.features.external_services.secret = None,
+                &["TURN"],
+                "calls setup",
+            ),
+            (
+                |_, s| s.features.archive.is_enabled = false,
+                &["(MAM)"],
+                "archive.enabled",
+            ),
+            (|_, s| s.features.contacts.abuse.clear(), &["0157"], "contacts.abuse"),
+            (
+                |_, s| s.muc.subdomain.clear(),
+                &["0045", "0153", "MAM for MUC"],
+                "muc.subdomain",
+            ),
+            (
+                |_, s| s.muc.creation = Creation::Administrators,
+                &["0153", "MAM for MUC"],
+                "muc.creation",
+            ),
+            (
+                |_, s| s.muc.defaults.is_archived = false,
+                &["MAM for MUC"],
+                "muc.default_archived",
+            ),
+            (
+                |_, s| s.files.is_enabled = false,
+                &["HTTP upload", "CORS"],
+                "files.enabled",
+            ),
+            (
+                |_, s| s.files.types.push("audio/*".to_owned()),
+                &["CORS"],
+                "files.types",
+            ),
+            (
+                |_, s| s.c2s.accepts_invitations = false,
+                &["0077"],
+                "registration.by_invitation",
+            ),
+            (
+                |_, s| (s.auth.plain, s.auth.scram_sha_1) = (false, false),
+                &["log in"],
+                "sasl.scram_sha_1",
+            ),
+        ];
+        for (change, tests, cure) in table {
+            let missed = missed(change, true);
+            assert_eq!(missed.len(), tests.len(), "{cure}: {missed:#?}");
+            for (finding, test) in missed.iter().zip(tests) {
+                assert!(finding.contains(test) && finding.contains(cure), "{finding}");
+            }
+        }
+    }
+}

@@ -1,0 +1,312 @@
+//! Checks whether the database can be reached, and whether this version can use its tables.
+
+use sealing::{KeyStore as _, SealError};
+use std::time::Duration;
+
+use ops::{certificates::AcmeSettings, cluster::CLUSTER_ENABLED};
+use setting::Value;
+use storage::{Inspection, Storage, StorageError};
+use text::{StaticText, Text, Translatable, text};
+use tokio::net::TcpStream;
+
+use super::{Finding, will_be_created};
+use ::certificates::OrderedCertificates;
+use config::{Config, Configuration, mask_url};
+use setting::Values;
+
+const SUBJECT: StaticText = StaticText("database");
+
+/// Timeout for opening and reading the database.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout for the TCP connection to the database.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Findings about the database, and what other checks need from it.
+pub(super) struct Found {
+    /// Domains of the hosts in the database, or those that the first start will add.
+    pub(super) domains: Vec<String>,
+    /// Clustering is enabled.
+    pub(super) is_clustered: bool,
+    pub(super) ordered: OrderedCertificates,
+    /// `None` if the database has no tables of this version, or cannot be read.
+    pub(super) settings: Option<Values>,
+    pub(super) findings: Vec<Finding>,
+}
+
+pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Found {
+    let config = &configuration.config;
+    let shown = mask_url(&config.database.url);
+    // Result for a database that cannot be read.
+    let only = |finding| Found {
+        domains: config.domains.clone(),
+        is_clustered: is_clustering_pinned_on(configuration),
+        ordered: OrderedCertificates::default(),
+        settings: None,
+        findings: vec![finding],
+    };
+    if let Some(path) = config.database.missing_file() {
+        return only(will_be_created(SUBJECT, path));
+    }
+    if let Some(place) = config.database.host_and_port()
+        && let Some(why) = unreachable(&place).await
+    {
+        let advice =
+            text!("check the address, whether the database runs there, and whether it listens for other machines");
+        return only(Finding::error(SUBJECT, why, advice));
+    }
+    match tokio::time::timeout(TIMEOUT, open(configuration)).await {
+        Ok(Ok(Tables::ReadOnly(error))) => only(Finding::error(
+            SUBJECT,
+            text!("{shown} answers, but cannot be written to: {error}"),
+            text!("set database.url to the primary database, not a standby, and to a user who may change its tables"),
+        )),
+        Ok(Ok(Tables::Older(Inspection { found: 0, .. }))) => {
+            let message = text!("{shown} answers; the first start will create its tables");
+            only(Finding::ok(SUBJECT, message))
+        }
+        Ok(Ok(Tables::Older(Inspection { found, known, .. }))) => only(Finding::warning(
+            SUBJECT,
+            text!(
+                "{shown} answers; its tables have version {found}, the next start will upgrade them to version {known}"
+            ),
+            text!("back up the database before the start, to be able to go back"),
+        )),
+        Ok(Ok(Tables::Current(contents))) => current(configuration, &shown, contents),
+        Ok(Err(StorageError::Schema(why))) => only(Finding::error(
+            SUBJECT,
+            why.text(),
+            text!("see the chapter on upgrades in the manual"),
+        )),
+        Ok(Err(error)) => {
+            let advice = if is_running {
+                text!("see the log of the running server")
+            } else {
+                text!("check database.url, and whether the database runs")
+            };
+            only(Finding::error(SUBJECT, text!("{shown}: {error}"), advice))
+        }
+        Err(_) => only(Finding::error(
+            SUBJECT,
+            text!("{shown} has not answered for {secs} s", secs = TIMEOUT.as_secs()),
+            text!("check the address, and firewalls between this machine and the database"),
+        )),
+    }
+}
+
+/// Explains an error from opening the database. It may be that nothing answers at the database's address.
+pub async fn opened<T>(config: &Config, result: Result<T, StorageError>) -> anyhow::Result<T> {
+    let error = match result {
+        Ok(database) => return Ok(database),
+        Err(StorageError::Schema(why)) => return Err(anyhow::Error::new(why).context("the database cannot be opened")),
+        Err(error) => error,
+    };
+    let unreachable = match config.database.host_and_port() {
+        Some(place) if error.is_transient() => unreachable(&place).await,
+        _ => None,
+    };
+    let why = unreachable.unwrap_or_else(|| error.text());
+    Err(anyhow::anyhow!("the database cannot be opened: {why}"))
+}
+
+/// Waits until the database server accepts connections, for `database.wait_secs` at most. Opening it reports any error
+/// that remains.
+pub async fn wait_for_database(config: &Config) {
+    const RETRY_DELAY: Duration = Duration::from_secs(1);
+    let place = config.database.host_and_port();
+    let Some(place) = place.filter(|_| !config.database.wait.is_zero()) else {
+        return;
+    };
+    let waiting = async {
+        let mut logged = String::new();
+        while let Some(why) = unavailable(config, &place).await {
+            if why != logged {
+                tracing::warn!("waiting for the database: {why}");
+                logged = why;
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    };
+    let _ = tokio::time::timeout(config.database.wait, waiting).await;
+}
+
+/// Reason if the database cannot be used now, but may be later.
+async fn unavailable(config: &Config, place: &str) -> Option<String> {
+    if let Some(why) = unreachable(place).await {
+        return Some(why.to_string());
+    }
+    let error = Storage::inspect(&config.storage_options()).await.err()?;
+    error.is_transient().then(|| error.to_string())
+}
+
+/// Reason if nothing accepts TCP connections at the database's address. Checked separately, because a connection pool
+/// retries until its timeout and then reports only that.
+async fn unreachable(place: &str) -> Option<Text> {
+    let why = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(place)).await {
+        Ok(Ok(_)) => return None,
+        Ok(Err(error)) => Text::untranslated(error),
+        Err(_) => text!("no answer for {secs} s", secs = CONNECT_TIMEOUT.as_secs()),
+    };
+    Some(text!("nothing answers at {place}: {why}"))
+}
+
+fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Found {
+    let Contents {
+        hosts,
+        accounts,
+        ordered,
+        secret_findings,
+        settings,
+    } = contents;
+    let mut findings = vec![Finding::ok(SUBJECT, text!("{shown} answers; accounts: {accounts}"))];
+    findings.extend(hosts_differ(configuration, &hosts));
+    findings.extend(secret_findings);
+    findings.extend(
+        settings
+            .as_ref()
+            .and_then(|settings| challenges_unanswered(configuration, settings)),
+    );
+    let domains = if hosts.is_empty() {
+        configuration.config.domains.clone()
+    } else {
+        hosts
+    };
+    Found {
+        domains,
+        is_clustered: settings
+            .as_ref()
+            .is_some_and(|settings| settings.read::<::cluster::Settings>().is_enabled),
+        ordered,
+        settings,
+        findings,
+    }
+}
+
+fn is_clustering_pinned_on(configuration: &Configuration) -> bool {
+    let mut pins = configuration.pins.iter();
+    pins.any(|pin| pin.name == CLUSTER_ENABLED && pin.value == Value::Bool(true))
+}
+
+/// State of the database's tables.
+enum Tables {
+    /// The database does not allow writing; with its error message.
+    ReadOnly(String),
+    /// The next start would upgrade them; a check must not.
+    Older(Inspection),
+    Current(Contents),
+}
+
+/// Contents of up-to-date tables.
+struct Contents {
+    hosts: Vec<String>,
+    accounts: u64,
+    ordered: OrderedCertificates,
+    /// Findings about encrypted secrets.
+    secret_findings: Vec<Finding>,
+    settings: Option<Values>,
+}
+
+async fn open(configuration: &Configuration) -> Result<Tables, StorageError> {
+    let options = configuration.config.storage_options();
+    let inspection = Storage::inspect(&options).await?;
+    if let Some(error) = inspection.write_error {
+        return Ok(Tables::ReadOnly(error));
+    }
+    if inspection.found < inspection.known {
+        return Ok(Tables::Older(inspection));
+    }
+    let storage = Storage::open(&options).await?;
+    let hosts = storage.hosts().list().await?;
+    let mut accounts = 0;
+    for host in &hosts {
+        accounts += storage.accounts().count(host.id).await?;
+    }
+    let settings = settings(configuration, &storage).await;
+    let ordered = OrderedCertificates::read(&storage).await?;
+    let secret_findings = secret_findings(configuration, &storage).await;
+    storage.close().await?;
+    let hosts = hosts.into_iter().map(|host| host.domain).collect();
+    Ok(Tables::Current(Contents {
+        hosts,
+        accounts,
+        ordered,
+        secret_findings,
+        settings,
+    }))
+}
+
+/// The current settings. `None` if the database fails now: other findings report that.
+async fn settings(configuration: &Configuration, storage: &Storage) -> Option<Values> {
+    let sealing = configuration.config.key_file().sealing(storage);
+    let (properties, _) = configuration.properties(storage, &sealing);
+    properties.values().await.ok()
+}
+
+/// Warns if certificates are ordered, but this server does not listen for the authority's challenges.
+fn challenges_unanswered(configuration: &Configuration, settings: &Values) -> Option<Finding> {
+    if !configuration.config.acme.listen.is_empty() || !settings.read::<AcmeSettings>().is_enabled {
+        return None;
+    }
+    Some(Finding::warning(
+        StaticText("certificate"),
+        text!(
+            "certificates are ordered (acme.enabled), but acme.listen is empty: this server does not answer the \
+             authority's challenges"
+        ),
+        text!("set acme.listen = [\"0.0.0.0:80\"] here, or on another server that shares the database"),
+    ))
+}
+
+/// Checks whether this server has the key for secrets, and whether it decrypts them.
+async fn secret_findings(configuration: &Configuration, storage: &Storage) -> Vec<Finding> {
+    const SUBJECT: StaticText = StaticText("secrets");
+    let key = configuration.config.key_file();
+    let sealing = key.sealing(storage);
+    let advice = text!(
+        "until this is fixed, the defaults apply, and administrators with a second factor can log in only with a \
+         recovery code"
+    );
+    if let Err(SealError::Key(why)) = sealing.check_key().await {
+        if !sealing.is_unused().await.unwrap_or(false) {
+            return vec![Finding::error(SUBJECT, why, advice)];
+        }
+        return vec![Finding::warning(
+            SUBJECT,
+            text!("this server does not have the key for login tokens, so its clients always need their passwords"),
+            text!("it gets the key when it joins the cluster; or copy secret.key from another server"),
+        )];
+    }
+    let (properties, _) = configuration.properties(storage, &sealing);
+    let held = properties.effective_values().await.unwrap_or_default();
+    let problems = held
+        .iter()
+        .filter_map(|(name, held)| Some(text!("{name}: {problem}", problem = held.problem.as_ref()?)));
+    let mut findings: Vec<Finding> = problems
+        .map(|problem| Finding::error(SUBJECT, problem, advice.clone()))
+        .collect();
+    if findings.is_empty() && key.load().is_ok_and(|key| key.is_some()) {
+        let message = text!(
+            "the key in {file} decrypts all secrets; keep a copy of it",
+            file = key.location()
+        );
+        findings.push(Finding::ok(SUBJECT, message));
+    }
+    findings
+}
+
+fn hosts_differ(configuration: &Configuration, hosts: &[String]) -> Option<Finding> {
+    let missing: Vec<&str> = configuration.missing_hosts(hosts).collect();
+    if hosts.is_empty() || missing.is_empty() {
+        return None;
+    }
+    let message = text!(
+        "the configuration names {missing}, the database has {hosts}",
+        missing = missing.join(", "),
+        hosts = hosts.join(", ")
+    );
+    Some(Finding::warning(
+        StaticText("hosts"),
+        message,
+        text!("configured hosts are added at the first start only; later use `hearth host add`"),
+    ))
+}

@@ -1,0 +1,255 @@
+//! Checks whether clients and other servers can find this server by DNS: SRV records (RFC 6120 §3.2, XEP-0368).
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use hickory_resolver::{
+    ResolverBuilder, TokioResolver,
+    proto::rr::{RData, RecordType},
+};
+use text::{StaticText, Text, text};
+
+use super::{Finding, Level};
+use config::Config;
+
+const SUBJECT: StaticText = StaticText("DNS");
+
+/// Timeout for all queries about one host.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Top-level domains that do not exist in public DNS (RFC 6761, RFC 6762).
+const PRIVATE_DOMAINS: [&str; 6] = ["localhost", "local", "test", "example", "invalid", "internal"];
+
+/// An XMPP service with its SRV name and the ports that this server listens on.
+struct Service<'a> {
+    name: &'static str,
+    ports: &'a [SocketAddr],
+    default_port: Option<u16>,
+}
+
+/// Services with STARTTLS and with direct TLS, for the same peers.
+type Services<'a> = [Service<'a>; 2];
+
+pub(super) async fn check(config: &Config, domains: &[String]) -> Vec<Finding> {
+    let for_clients = [
+        Service {
+            name: "_xmpp-client._tcp",
+            ports: &config.c2s.listen,
+            default_port: Some(5222),
+        },
+        Service {
+            name: "_xmpps-client._tcp",
+            ports: &config.c2s.tls_listen,
+            default_port: None,
+        },
+    ];
+    let for_servers = [
+        Service {
+            name: "_xmpp-server._tcp",
+            ports: public(&config.s2s.listen),
+            default_port: Some(5269),
+        },
+        Service {
+            name: "_xmpps-server._tcp",
+            ports: public(&config.s2s.tls_listen),
+            default_port: None,
+        },
+    ];
+    let services = [for_clients, for_servers];
+    let mut findings = Vec::new();
+    for domain in domains {
+        if is_private(domain) {
+            let message = text!("{domain} is a private name that only this machine or network can resolve");
+            findings.push(Finding::warning(
+                SUBJECT,
+                message,
+                text!("clients in other networks need a public domain"),
+            ));
+            continue;
+        }
+        match tokio::time::timeout(TIMEOUT, records(domain, &services)).await {
+            Ok(found) => findings.extend(found),
+            Err(_) => {
+                let message = text!("{domain}: no answer for {secs} s", secs = TIMEOUT.as_secs());
+                findings.push(Finding::warning(
+                    SUBJECT,
+                    message,
+                    text!("check this machine's name servers (/etc/resolv.conf)"),
+                ));
+            }
+        }
+    }
+    findings
+}
+
+/// The addresses, if other machines can reach one of them. Other servers need no record otherwise.
+fn public(addresses: &[SocketAddr]) -> &[SocketAddr] {
+    match addresses.iter().all(|address| address.ip().is_loopback()) {
+        true => &[],
+        false => addresses,
+    }
+}
+
+pub(super) fn is_private(domain: &str) -> bool {
+    let last = domain.rsplit('.').next().unwrap_or_default();
+    PRIVATE_DOMAINS.contains(&last) || domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()
+}
+
+async fn records(domain: &str, services: &[Services<'_>]) -> Vec<Finding> {
+    let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build);
+    let resolver = match resolver {
+        Ok(resolver) => resolver,
+        Err(error) => {
+            let advice = text!("check /etc/resolv.conf");
+            return vec![Finding::warning(
+                SUBJECT,
+                text!("DNS does not work on this machine: {error}"),
+                advice,
+            )];
+        }
+    };
+    let mut findings: Vec<Finding> = Vec::new();
+    for peers in services {
+        let mut is_found = false;
+        for service in peers.iter().filter(|service| !service.ports.is_empty()) {
+            let finding = service.check(&resolver, domain, is_found).await;
+            is_found |= finding.level == Level::Ok;
+            findings.push(finding);
+        }
+    }
+    findings
+}
+
+impl Service<'_> {
+    /// Checks the SRV record. `is_found`: the same peers find the server by another service.
+    async fn check(&self, resolver: &TokioResolver, domain: &str, is_found: bool) -> Finding {
+        // The final dot disables the system's search list.
+        let name = format!("{}.{domain}.", self.name);
+        let lookup = match resolver.lookup(name.as_str(), RecordType::SRV).await {
+            Ok(lookup) => lookup,
+            Err(error) if error.is_no_records_found() => return self.missing(resolver, domain, is_found).await,
+            Err(error) => {
+                let message = text!("{name} cannot be looked up: {error}");
+                let advice = text!("check this machine's name servers (/etc/resolv.conf)");
+                return Finding::warning(SUBJECT, message, advice);
+            }
+        };
+        let targets = lookup.answers().iter().filter_map(|record| match &record.data {
+            RData::SRV(srv) => Some((srv.target.to_utf8(), srv.port)),
+            _ => None,
+        });
+        self.evaluate(&name, &targets.collect::<Vec<_>>())
+    }
+
+    fn evaluate(&self, name: &str, targets: &[(String, u16)]) -> Finding {
+        let list = targets
+            .iter()
+            .map(|(target, port)| format!("{}:{port}", target.trim_end_matches('.')));
+        let targets_shown = list.collect::<Vec<_>>().join(", ");
+        let message = text!("{name} points to {targets}", targets = targets_shown);
+        if targets
+            .iter()
+            .any(|(_, port)| self.ports.iter().any(|address| address.port() == *port))
+        {
+            return Finding::ok(SUBJECT, message);
+        }
+        let advice = text!("none of these is a port that this server listens on");
+        Finding::warning(SUBJECT, message, advice)
+    }
+
+    /// Finding for a missing SRV record. Without one, the domain's own address is used, if it has one.
+    async fn missing(&self, resolver: &TokioResolver, domain: &str, is_found: bool) -> Finding {
+        let (service, port) = (self.name, self.ports[0].port());
+        let advice = text!("add {service}.{domain}. SRV 0 5 {port} <this server's name>.");
+        let Some(default_port) = self.default_port else {
+            return self.missing_direct_tls(domain, advice, is_found);
+        };
+        let has_address = resolver
+            .lookup_ip(format!("{domain}."))
+            .await
+            .is_ok_and(|found| found.iter().next().is_some());
+        if has_address && self.ports.iter().any(|address| address.port() == default_port) {
+            return Finding::ok(
+                SUBJECT,
+                text!("{domain} has no record {service}, but an address, which is used instead"),
+            );
+        }
+        let message = text!("{domain} has neither a record {service} nor an address with port {default_port}");
+        Finding::warning(SUBJECT, message, advice)
+    }
+
+    /// Finding for a missing record of direct TLS. It is optional (XEP-0368): whoever finds the server otherwise uses
+    /// STARTTLS.
+    fn missing_direct_tls(&self, domain: &str, advice: Text, is_found: bool) -> Finding {
+        let service = self.name;
+        if is_found {
+            return Finding::ok(
+                SUBJECT,
+                text!("{domain} has no record {service}, which is optional: STARTTLS is used instead"),
+            );
+        }
+        let message = text!("{domain} has no record {service}: nobody will use direct TLS");
+        Finding::warning(SUBJECT, message, advice)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn private_names_are_not_looked_up() {
+        for (domain, expected) in [
+            ("localhost", true),
+            ("chat.test", true),
+            ("192.0.2.1", true),
+            ("[2001:db8::1]", true),
+            ("example.org", false),
+            ("test.org", false),
+        ] {
+            assert_eq!(is_private(domain), expected, "{domain}");
+        }
+    }
+
+    #[test]
+    fn other_servers_need_a_record_only_if_they_can_connect() {
+        let address = |text: &str| text.parse::<SocketAddr>().expect("the address is valid");
+        let (local, open) = (address("127.0.0.1:5269"), address("0.0.0.0:5269"));
+        assert!(public(&[]).is_empty());
+        assert!(public(&[local]).is_empty());
+        assert_eq!(public(&[local, open]), [local, open]);
+    }
+
+    #[test]
+    fn srv_records_must_point_to_a_port_of_this_server() {
+        let ports = ["127.0.0.1:5222".parse().expect("the address is valid")];
+        let service = Service {
+            name: "_xmpp-client._tcp",
+            ports: &ports,
+            default_port: Some(5222),
+        };
+        let target = |port| vec![("chat.example.org.".to_owned(), port)];
+        assert_eq!(service.evaluate("x", &target(5222)).level, Level::Ok);
+        let finding = service.evaluate("x", &target(5269));
+        assert_eq!(
+            (finding.level, finding.message.to_string()),
+            (Level::Warning, "x points to chat.example.org:5269".to_owned())
+        );
+    }
+
+    #[test]
+    fn a_missing_record_for_direct_tls_matters_only_if_clients_find_no_other() {
+        let ports = ["127.0.0.1:5223".parse().expect("the address is valid")];
+        let service = Service {
+            name: "_xmpps-client._tcp",
+            ports: &ports,
+            default_port: None,
+        };
+        for (is_found, expected) in [(true, Level::Ok), (false, Level::Warning)] {
+            let finding = service.missing_direct_tls("example.org", text!("add it"), is_found);
+            assert_eq!(finding.level, expected, "{}", finding.message);
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Checks the limit of open files, which limits the number of connections.
+
+use nix::sys::resource::{Resource, getrlimit};
+use text::{StaticText, text};
+
+use super::Finding;
+
+/// Below this limit the server cannot work.
+const ERROR_BELOW: u64 = 256;
+/// Below this limit a medium-sized server runs out of connections.
+const WARN_BELOW: u64 = 10_000;
+
+pub(super) fn check() -> Finding {
+    evaluate(getrlimit(Resource::RLIMIT_NOFILE).unwrap_or_default().1)
+}
+
+fn evaluate(hard: u64) -> Finding {
+    const SUBJECT: StaticText = StaticText("file limit");
+    let message = text!("{hard} open files; each client needs one");
+    let advice = text!("raise it: LimitNOFILE= in a systemd unit, `ulimit -Hn` in a shell, --ulimit for a container");
+    match hard {
+        ..ERROR_BELOW => Finding::error(SUBJECT, message, advice),
+        ERROR_BELOW..WARN_BELOW => Finding::warning(SUBJECT, message, advice),
+        WARN_BELOW.. => Finding::ok(SUBJECT, message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Level;
+
+    #[test]
+    fn a_low_limit_is_reported() {
+        for (hard, level) in [
+            (64, Level::Error),
+            (1024, Level::Warning),
+            (10_000, Level::Ok),
+            (u64::MAX, Level::Ok),
+        ] {
+            assert_eq!(evaluate(hard).level, level, "{hard}");
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Problems that the health checks of the other members have found. Each member asks all others at intervals, so that
+//! no page and no request for the metrics waits for a member that is slow.
+
+use std::{collections::HashMap, future::ready, sync::Arc, time::Duration};
+
+use cluster::{Cluster, NodeId, Task, TaskError, TaskTargets, Tasks};
+use ops::logins::Finding;
+use serde::{Deserialize, Serialize};
+use text::Text;
+
+use crate::monitor::HealthMonitor;
+
+/// Interval of the requests, and timeout for their answers.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns the problems of the node.
+#[derive(Serialize, Deserialize)]
+struct AskProblems {
+    /// Whether the node also starts its checks again.
+    checks_again: bool,
+}
+
+impl Task for AskProblems {
+    const NAME: &'static str = "hearth.problems";
+    type Answer = Vec<Problem>;
+}
+
+/// Sent between nodes: append, never reorder.
+#[derive(Clone, Serialize, Deserialize)]
+struct Problem {
+    server: String,
+    is_serious: bool,
+    subject: Text,
+    message: Text,
+    advice: Option<Text>,
+}
+
+/// Answers the requests of other members.
+pub fn register(tasks: &Tasks, health: HealthMonitor) {
+    tasks.register(move |_, AskProblems { checks_again }| {
+        if checks_again {
+            health.check_here();
+        }
+        let found = health.own_findings().into_iter().filter(|it| it.severity != "good");
+        ready(Ok(found.map(|it| Problem::of(&health.server, it)).collect()))
+    });
+}
+
+/// Gives the problems of the other members to the monitor. Never returns.
+pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
+    let mut known: HashMap<NodeId, Vec<Problem>> = HashMap::new();
+    loop {
+        let requested = tokio::time::timeout(POLL_INTERVAL, health.requested_elsewhere.notified());
+        let task = AskProblems {
+            checks_again: requested.await.is_ok(),
+        };
+        let answers = cluster.ask(TaskTargets::Others, &task, Some(POLL_INTERVAL)).await;
+        let problems = answers.into_iter().filter_map(|(node, answer)| match answer {
+            Ok(problems) => Some((node, problems)),
+            // A member that is slow has not lost its problems.
+            Err(TaskError::Timeout) => known.remove_entry(&node),
+            // It has left, or its version does not know the request.
+            Err(_) => None,
+        });
+        known = problems.collect();
+        let mut others: Vec<_> = known.values().flatten().cloned().map(Problem::into_finding).collect();
+        others.sort_by(|(one, _), (other, _)| one.cmp(other));
+        health.set_others(others);
+    }
+}
+
+impl Problem {
+    fn of(server: &str, finding: Finding) -> Self {
+        Self {
+            server: server.to_owned(),
+            is_serious: finding.severity == "bad",
+            subject: finding.subject,
+            message: finding.message,
+            advice: finding.advice,
+        }
+    }
+
+    fn into_finding(self) -> (String, Finding) {
+        let finding = Finding {
+            severity: if self.is_serious { "bad" } else { "warn" },
+            subject: self.subject,
+            message: self.message,
+            advice: self.advice,
+        };
+        (self.server, finding)
+    }
+}

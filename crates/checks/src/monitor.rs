@@ -1,0 +1,313 @@
+//! Regular checks of DNS and certificates. The console shows their warnings, those of certificate orders, backups and
+//! limits, and those of the other members of the cluster.
+
+use std::{sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use auth::Authenticator;
+use jiff::Timestamp;
+use ops::{
+    Services,
+    certificates::{Acme, Severity},
+    server::{Certificate, HealthWarnings},
+};
+use parking_lot::Mutex;
+use storage::{AccountFilter, NodeStatus, Server, Storage, StorageError};
+use text::text;
+use tokio::{sync::Notify, time::Instant};
+use transport::{CertificateAndKey, Certificates, ConnectionLimiter};
+
+use crate::Finding;
+use ::certificates::{CertificateManager, OrderedCertificates, Origins};
+use backup::{BackupSettings, LastBackup};
+use config::Configuration;
+
+/// Interval of the checks: DNS and certificates change rarely, and each check queries other people's name servers.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1800);
+/// Interval of the check for changed hosts and certificates, which are in memory.
+const CHANGE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval of the check for changes in the database.
+const DATABASE_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of accounts on a server that is only tried out, and needs no backups.
+const TRIAL_ACCOUNTS_MAX: u32 = 5;
+/// Interval of the check for addresses that have reached a limit.
+const LIMITS_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Duration of the warning about refused connections.
+const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(3600);
+
+/// Latest warnings. Clones share them.
+#[derive(Clone)]
+pub struct HealthMonitor {
+    /// Name of this server.
+    pub server: Arc<str>,
+    results: Arc<Mutex<Results>>,
+    /// Notified when an administrator asks for new checks.
+    requested: Arc<Notify>,
+    /// The same, for the checks of the other members.
+    pub(crate) requested_elsewhere: Arc<Notify>,
+}
+
+#[derive(Default)]
+struct Results {
+    looked_at: Option<Timestamp>,
+    is_checking: bool,
+    checks: Vec<Finding>,
+    limits: Vec<Finding>,
+    /// Warnings about senders. Each member has all of them, from the counts of the whole cluster.
+    senders: Vec<ops::logins::Finding>,
+    /// Problems of the other members, each with the name of its server.
+    others: Vec<(String, ops::logins::Finding)>,
+    ordered: OrderedCertificates,
+}
+
+/// State in the database that can cause warnings.
+pub struct StoredState {
+    /// The database.
+    pub storage: Storage,
+    /// Certificate orders.
+    pub acme: Acme,
+    /// The schedule of backups.
+    pub backup_settings: Arc<ArcSwap<BackupSettings>>,
+}
+
+/// Hosts, certificates and the result of the last backup at the time of a check.
+struct Checked {
+    domains: Arc<Vec<String>>,
+    origins: Arc<Origins>,
+    served: Vec<Arc<CertificateAndKey>>,
+    backup_failure: Option<String>,
+}
+
+impl HealthMonitor {
+    /// Creates the monitor of the server with this name.
+    pub fn new(server: &str) -> Self {
+        Self {
+            server: server.into(),
+            results: Arc::default(),
+            requested: Arc::default(),
+            requested_elsewhere: Arc::default(),
+        }
+    }
+
+    /// Returns the latest warnings of the whole cluster.
+    pub fn warnings(&self) -> HealthWarnings {
+        let own = self.own_findings().into_iter();
+        let results = self.results.lock();
+        let own = own.chain(results.senders.clone());
+        let own = own.map(|it| (self.server.to_string(), it));
+        HealthWarnings {
+            looked_at: results.looked_at,
+            is_checking: results.is_checking,
+            findings: own.chain(results.others.iter().cloned()).collect(),
+        }
+    }
+
+    /// Returns the latest results of this server, good and bad.
+    pub(crate) fn own_findings(&self) -> Vec<ops::logins::Finding> {
+        let results = self.results.lock();
+        results
+            .checks
+            .iter()
+            .chain(&results.limits)
+            .cloned()
+            .map(Into::into)
+            .collect()
+    }
+
+    /// Replaces the problems of the other members.
+    pub(crate) fn set_others(&self, others: Vec<(String, ops::logins::Finding)>) {
+        self.results.lock().others = others;
+    }
+
+    /// Describes the certificates that this server presents.
+    pub fn describe(&self, certificates: &Certificates) -> Vec<Certificate> {
+        let (pairs, results) = (certificates.pairs(), self.results.lock());
+        pairs.iter().map(|pair| results.ordered.describe(pair.info())).collect()
+    }
+
+    /// Starts the checks of all members again.
+    pub fn check_again(&self) {
+        self.check_here();
+        self.requested_elsewhere.notify_one();
+    }
+
+    /// Starts the checks of this server again, once the present ones have ended.
+    pub(crate) fn check_here(&self) {
+        self.results.lock().is_checking = true;
+        self.requested.notify_one();
+    }
+
+    /// Looks for addresses that have reached a limit. Never returns. Strangers cause these findings, so a change does not
+    /// start the other checks.
+    pub async fn watch_limits(self, authenticator: Authenticator, limiter: Arc<ConnectionLimiter>) {
+        loop {
+            let blocked = authenticator
+                .limited_sources()
+                .iter()
+                .filter(|it| it.is_blocked)
+                .count();
+            monitoring::AUTH_BLOCKED_ADDRESSES.set(blocked);
+            let refused = limiter
+                .last_at_limit()
+                .filter(|(_, at)| at.elapsed() < REFUSAL_SHOWN_FOR);
+            let findings = [
+                (blocked > 0).then(crate::blocked_addresses),
+                refused.map(|(address, _)| crate::address_at_limit(address)),
+            ];
+            self.results.lock().limits = findings.into_iter().flatten().collect();
+            tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Looks for senders that flood. Never returns.
+    pub async fn watch_senders(self, services: Arc<Services>) {
+        loop {
+            // Database errors are reported by other checks.
+            if let Ok(findings) = services.sender_findings().await {
+                self.results.lock().senders = findings;
+            }
+            tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Runs the checks regularly, on request, and when hosts, certificates, their orders or the state of backups
+    /// have changed. Never returns.
+    pub async fn run(
+        self,
+        configuration: Configuration,
+        certificates: CertificateManager,
+        stored: StoredState,
+        backup: Arc<LastBackup>,
+    ) {
+        let mut names: Vec<Finding> = Vec::new();
+        loop {
+            let checked = Checked::now(&certificates, &backup);
+            let known = stored.findings().await;
+            // Database errors are reported by other checks.
+            if let Ok(ordered) = OrderedCertificates::read(&stored.storage).await {
+                self.results.lock().ordered = ordered;
+            }
+            let ordered = self.results.lock().ordered.clone();
+            let mut findings = crate::certificates(&checked.origins, &checked.domains, &ordered);
+            findings.extend(known.iter().cloned());
+            findings.extend(checked.backup_failure.as_deref().map(crate::failed_backup));
+            // DNS takes seconds. Until it has answered, its previous results are shown.
+            self.publish(&findings, &names, true);
+            names = crate::names(&configuration, &checked.domains).await;
+            self.publish(&findings, &names, false);
+            self.wait_for_change(&checked, &certificates, &backup, &known, &stored)
+                .await;
+        }
+    }
+
+    fn publish(&self, certificates: &[Finding], names: &[Finding], is_checking: bool) {
+        let mut results = self.results.lock();
+        results.checks = [certificates, names].concat();
+        results.is_checking = is_checking;
+        if !is_checking {
+            results.looked_at = Some(Timestamp::now());
+        }
+    }
+
+    /// Waits until new checks are due.
+    async fn wait_for_change(
+        &self,
+        checked: &Checked,
+        certificates: &CertificateManager,
+        backup: &LastBackup,
+        known: &[Finding],
+        stored: &StoredState,
+    ) {
+        let (started_at, mut read_at) = (Instant::now(), Instant::now());
+        while started_at.elapsed() < CHECK_INTERVAL && checked.is_current(certificates, backup) {
+            if read_at.elapsed() >= DATABASE_POLL_INTERVAL {
+                if stored.findings().await != known {
+                    return;
+                }
+                read_at = Instant::now();
+            }
+            tokio::select! {
+                () = self.requested.notified() => return,
+                () = tokio::time::sleep(CHANGE_POLL_INTERVAL) => {}
+            }
+        }
+    }
+}
+
+impl Checked {
+    fn now(certificates: &CertificateManager, backup: &LastBackup) -> Self {
+        Self {
+            domains: certificates.domains.load_full(),
+            origins: certificates.origins.load_full(),
+            served: certificates
+                .served
+                .as_ref()
+                .map_or_else(Vec::new, |served| served.pairs()),
+            backup_failure: backup.failure(),
+        }
+    }
+
+    /// Whether nothing has changed since.
+    fn is_current(&self, certificates: &CertificateManager, backup: &LastBackup) -> bool {
+        let now = Self::now(certificates, backup);
+        let is_same_certificate = |(before, now): (&Arc<CertificateAndKey>, &Arc<CertificateAndKey>)| {
+            // Files that were read again may have the same contents.
+            Arc::ptr_eq(before, now) || before.chain() == now.chain()
+        };
+        self.domains == now.domains
+            && self.origins == now.origins
+            && self.backup_failure == now.backup_failure
+            && self.served.len() == now.served.len()
+            && self.served.iter().zip(&now.served).all(is_same_certificate)
+    }
+}
+
+impl StoredState {
+    /// Findings for certificate orders, missing backups, and servers without a cluster.
+    async fn findings(&self) -> Vec<Finding> {
+        let mut findings = certificate_orders(&self.acme).await;
+        let makes_backups = self.backup_settings.load().every_days > 0;
+        // Database errors are reported by other checks.
+        if !makes_backups && self.is_in_use().await.unwrap_or_default() {
+            findings.push(crate::no_backups());
+        }
+        if self.has_separate_servers().await.unwrap_or_default() {
+            findings.push(crate::separate_servers());
+        }
+        findings
+    }
+
+    /// Whether several running servers use the database, and each works alone.
+    async fn has_separate_servers(&self) -> Result<bool, StorageError> {
+        let servers = self.storage.cluster().servers().await?;
+        let is_alone =
+            |server: &&Server| server.state.node_status == NodeStatus::Alone && !ops::cluster::is_silent(server);
+        Ok(servers.iter().filter(is_alone).count() > 1)
+    }
+
+    /// Whether there are more accounts than on a server that is only tried out.
+    async fn is_in_use(&self) -> Result<bool, StorageError> {
+        let (accounts, limit) = (self.storage.accounts(), TRIAL_ACCOUNTS_MAX + 1);
+        let mut count = 0;
+        for host in self.storage.hosts().list().await? {
+            // Reads only a few rows, unlike a count.
+            count += accounts.list(host.id, &AccountFilter::default(), limit).await?.len();
+            if count >= limit as usize {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Findings for certificate orders with problems.
+async fn certificate_orders(acme: &Acme) -> Vec<Finding> {
+    // Database errors are reported by other checks.
+    let troubles = acme.failing_hosts().await.unwrap_or_default();
+    let said = troubles.iter().map(|host| {
+        let (severity, state) = host.describe(&ops::time_text);
+        let message = text!("{host} by ACME: {state}", host = host.host);
+        crate::certificate_order(message, severity == Severity::Bad)
+    });
+    said.collect()
+}

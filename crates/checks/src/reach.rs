@@ -1,0 +1,106 @@
+//! Checks whether a domain leads to this server, by connecting to its addresses from this machine.
+
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+use hickory_resolver::{
+    ResolverBuilder, TokioResolver,
+    proto::rr::{RData, RecordType},
+};
+use text::{StaticText, text};
+use tokio::{net::TcpStream, time::timeout};
+
+use super::{Finding, dns::is_private};
+use config::Config;
+
+const SUBJECT: StaticText = StaticText("network");
+
+/// Timeout for the DNS query, and for each connection.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of addresses tried for each domain.
+const ADDRESSES_MAX: usize = 4;
+/// Name of the SRV record for clients.
+const CLIENTS: &str = "_xmpp-client._tcp";
+
+pub(super) async fn check(config: &Config, domains: &[String]) -> Vec<Finding> {
+    let Some(port) = config.c2s.listen.first().map(SocketAddr::port) else {
+        return Vec::new();
+    };
+    let mut findings = Vec::new();
+    for domain in domains.iter().filter(|domain| !is_private(domain)) {
+        findings.extend(check_domain(domain, port).await);
+    }
+    let is_local = config.c2s.listen.iter().all(|address| address.ip().is_loopback());
+    if is_local && domains.iter().any(|domain| !is_private(domain)) {
+        findings.push(Finding::warning(
+            SUBJECT,
+            text!("clients on other machines cannot connect: c2s.listen has only loopback addresses"),
+            text!("set c2s.listen = [\"0.0.0.0:{port}\", \"[::]:{port}\"] in the configuration file"),
+        ));
+    }
+    findings
+}
+
+async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
+    let Ok(resolver) = TokioResolver::builder_tokio().and_then(ResolverBuilder::build) else {
+        return Vec::new();
+    };
+    let announced = srv_target(CLIENTS, domain).await;
+    let (domain, port) = announced.unwrap_or_else(|| (domain.to_owned(), port));
+    let found = timeout(TIMEOUT, resolver.lookup_ip(format!("{domain}."))).await;
+    let Ok(Ok(found)) = found else {
+        let message = text!("{domain} has no address (A, AAAA) that this machine can resolve");
+        let advice = text!("add one, or an SRV record that names this server");
+        return vec![Finding::warning(SUBJECT, message, advice)];
+    };
+    let mut findings = Vec::new();
+    for address in found.iter().take(ADDRESSES_MAX) {
+        let place = SocketAddr::new(address, port);
+        findings.push(match timeout(TIMEOUT, TcpStream::connect(place)).await {
+            Ok(Ok(_)) => Finding::ok(
+                SUBJECT,
+                text!("{domain} resolves to {address}, and port {port} answers there"),
+            ),
+            _ => Finding::warning(
+                SUBJECT,
+                text!("{domain} resolves to {address}, but port {port} does not answer connections from this machine"),
+                text!(
+                    "open the port in the firewall, or forward it; some routers block such connections from inside \
+                     their own network"
+                ),
+            ),
+        });
+    }
+    findings
+}
+
+/// Name at which clients reach the first of these domains that is public.
+pub async fn public_name(domains: &[String]) -> Option<String> {
+    let domain = domains.iter().find(|domain| !is_private(domain))?;
+    let announced = srv_target(CLIENTS, domain).await;
+    Some(announced.map_or_else(|| domain.clone(), |(name, _)| name))
+}
+
+/// IPv4 and IPv6 addresses of a name, as the system resolves it; none if that fails.
+pub async fn addresses_of(name: &str) -> Vec<IpAddr> {
+    let found = tokio::net::lookup_host((name, 0)).await.into_iter().flatten();
+    let mut addresses: Vec<_> = found.map(|address| address.ip()).collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    addresses
+}
+
+/// Name and port that clients try first if the domain has SRV records. The domain itself may then be another machine.
+pub(super) async fn srv_target(service: &str, domain: &str) -> Option<(String, u16)> {
+    let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build).ok()?;
+    let lookup = resolver.lookup(format!("{service}.{domain}."), RecordType::SRV);
+    let lookup = timeout(TIMEOUT, lookup).await.ok()?.ok()?;
+    let records = lookup.answers().iter().filter_map(|record| match &record.data {
+        RData::SRV(srv) if !srv.target.is_root() => Some(srv),
+        _ => None,
+    });
+    let first = records.min_by_key(|srv| srv.priority)?;
+    Some((first.target.to_utf8().trim_end_matches('.').to_owned(), first.port))
+}

@@ -1,0 +1,244 @@
+//! `hearth account`, `hearth stranger policy` and `hearth file list`
+
+use api::Problem;
+use clap::Args;
+use ops::{
+    accounts::{
+        Account, AddAccount, DeleteAccount, ListAccounts, PolicyName, SetPassword, SetStrangerPolicy, ShowAccount,
+        ShowStrangers, Strangers,
+    },
+    files::ListFiles,
+    hosts::{SetHostStrangerPolicy, ShowHostStrangerPolicy},
+    or_dash,
+    sessions::Closed,
+    time_text,
+};
+
+use crate::{Client, Commands, Confirmation, Failure, password::PasswordSource, tree::Handmade};
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<Add>();
+    commands.add_handmade::<List>();
+    commands.add_handmade::<NewPassword>();
+    commands.add_handmade::<Delete>();
+    commands.add_handmade::<Policy>();
+    commands.add_handmade::<Files>();
+}
+
+/// Create an account; asks for the password.
+#[derive(Debug, Args)]
+pub(crate) struct Add {
+    /// Address, such as alice@localhost.
+    address: String,
+    #[command(flatten)]
+    password: PasswordSource,
+    /// Create it even if its name looks like that of another account of the host.
+    #[arg(long)]
+    allow_lookalike: bool,
+}
+
+impl Handmade for Add {
+    const COMMAND: &str = "account.add";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let jid = self.address;
+        // This fails before the terminal asks for a password.
+        match client.try_call(&ShowAccount { jid: jid.clone() }).await? {
+            Ok(account) => {
+                return Err(Failure::Operation(format!(
+                    "there is an account {} already",
+                    account.jid
+                )));
+            }
+            Err(problem) if problem.is("no-account") => {}
+            Err(problem) => return Err(problem.into()),
+        }
+        let request = AddAccount {
+            password: self.password.read(&jid)?,
+            jid,
+            allow_lookalike: self.allow_lookalike,
+            ..AddAccount::default()
+        };
+        let account = client.try_call(&request).await?.map_err(not_added)?;
+        client.output.print(&account, format!("{} added", request.jid))
+    }
+}
+
+/// Reason why an account was not created, with the flag that allows it.
+fn not_added(problem: Problem) -> Failure {
+    let is_lookalike = problem.is("account-looks-like-another");
+    let flag = if is_lookalike { " (--allow-lookalike)" } else { "" };
+    Failure::Operation(problem.detail + flag)
+}
+
+/// List accounts.
+#[derive(Debug, Args)]
+pub(crate) struct List {
+    #[command(flatten)]
+    selection: Selection,
+}
+
+impl Handmade for List {
+    const COMMAND: &str = "account.list";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let mut accounts = Vec::new();
+        for host in client.host_or_all(self.selection.host).await? {
+            let request = ListAccounts {
+                host: Some(host),
+                prefix: self.selection.prefix.clone(),
+                ..ListAccounts::default()
+            };
+            accounts.extend(client.call_for_all(&request).await?.accounts);
+        }
+        client.output.print(&(), Account::table(&accounts))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Selection {
+    /// Only accounts of this host.
+    #[arg(long)]
+    pub(crate) host: Option<String>,
+    /// Only accounts whose user names begin with this text.
+    #[arg(long, default_value = "")]
+    pub(crate) prefix: String,
+}
+
+/// Change an account's password. Its sessions end.
+#[derive(Debug, Args)]
+pub(crate) struct NewPassword {
+    /// Address, such as alice@localhost.
+    address: String,
+    #[command(flatten)]
+    password: PasswordSource,
+}
+
+impl Handmade for NewPassword {
+    const COMMAND: &str = "account.password";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let jid = self.address;
+        // This fails before the terminal asks for a password.
+        client.call(&ShowAccount { jid: jid.clone() }).await?;
+        let done = format!("{jid} has a new password");
+        let request = SetPassword {
+            password: self.password.read(&jid)?,
+            jid,
+        };
+        client
+            .print(&request, |closed| Closed::line(&done, closed.closed_sessions))
+            .await
+    }
+}
+
+/// Delete an account with all its data. Its name stays reserved.
+#[derive(Debug, Args)]
+pub(crate) struct Delete {
+    /// Address, such as alice@localhost.
+    address: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Handmade for Delete {
+    const COMMAND: &str = "account.delete";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let (done, jid) = (format!("{} deleted", self.address), self.address);
+        let account = client.call(&ShowAccount { jid: jid.clone() }).await?;
+        self.confirmation
+            .require(&format!("Delete {} with all its data?", account.jid))?;
+        client
+            .print(&DeleteAccount { jid }, |closed| {
+                Closed::line(&done, closed.closed_sessions)
+            })
+            .await
+    }
+}
+
+/// Word for the lack of an own policy.
+const DEFAULT: &str = "default";
+
+/// Show or set what happens to the messages of strangers, for an account or for a host.
+#[derive(Debug, Args)]
+pub(crate) struct Policy {
+    /// Address, such as alice@localhost; or a host.
+    address: String,
+    /// The new policy. Those with -remote apply only to strangers on other servers. default: an account has the policy
+    /// of its host.
+    #[arg(value_parser = ["deliver", "hold-remote", "hold", "refuse-remote", "refuse", DEFAULT])]
+    policy: Option<String>,
+}
+
+impl Handmade for Policy {
+    const COMMAND: &str = "stranger.policy";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let new = self.policy.map(|policy| PolicyName {
+            policy: Some(policy).filter(|policy| policy != DEFAULT),
+        });
+        if !self.address.contains('@') {
+            let host = self.address;
+            if let Some(body) = new {
+                client
+                    .call(&SetHostStrangerPolicy {
+                        host: host.clone(),
+                        body,
+                    })
+                    .await?;
+            }
+            return client
+                .print(&ShowHostStrangerPolicy { host }, |it| or_dash(it.policy.as_ref()))
+                .await;
+        }
+        let jid = self.address;
+        if let Some(body) = new {
+            client.call(&SetStrangerPolicy { jid: jid.clone(), body }).await?;
+        }
+        let describe = |it: &Strangers| match it.policy {
+            Some(policy) => policy.as_str().to_owned(),
+            None => format!("{}, as the host", it.host_policy.as_str()),
+        };
+        client.print(&ShowStrangers { jid }, describe).await
+    }
+}
+
+/// List uploaded files, the largest of each host first.
+#[derive(Debug, Args)]
+pub(crate) struct Files {
+    /// Only files of this host.
+    #[arg(long)]
+    host: Option<String>,
+    /// Only files of this account, such as alice@localhost.
+    #[arg(long, default_value = "", value_name = "ADDRESS")]
+    owner: String,
+}
+
+impl Handmade for Files {
+    const COMMAND: &str = "file.list";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let of_owner = self.owner.split_once('@').map(|(_, host)| host.to_owned());
+        let mut files = Vec::new();
+        for host in client.host_or_all(self.host.or(of_owner)).await? {
+            let request = ListFiles {
+                host: Some(host),
+                owner: self.owner.clone(),
+                ..ListFiles::default()
+            };
+            files.extend(client.call_for_all(&request).await?.files);
+        }
+        let headings = ["ID", "OWNER", "BYTES", "TYPE", "EXPIRES", "NAME"];
+        client.output.table(&files, headings, |file| {
+            [
+                file.id.clone(),
+                file.owner.clone(),
+                file.bytes.to_string(),
+                file.media_type.clone(),
+                time_text(file.expires_at),
+                file.name.clone(),
+            ]
+        })
+    }
+}

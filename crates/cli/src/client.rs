@@ -1,0 +1,287 @@
+//! The client of the REST API. It turns the request of an operation into HTTP, by the operation's route.
+
+use std::time::Duration;
+
+use anyhow::{Context, anyhow};
+use api::{LocalApi, Problem};
+use bytes::Bytes;
+use futures_util::Stream;
+use http_body_util::{BodyExt as _, Limited, combinators::UnsyncBoxBody};
+use hyper::{
+    Request, Response,
+    body::Body,
+    client::conn::http1::{self, SendRequest},
+    header::{CONTENT_TYPE, HOST},
+};
+use hyper_util::rt::TokioIo;
+use ops::{Actor, Download, JsonOperation, Operation, OpsError, PAGE_MAX, Printout, Route, server::ShowServer};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::{Map, Value, json};
+use tokio::net::UnixStream;
+
+use crate::{Failure, Output};
+
+/// Sends the requests of a command, and prints their results.
+pub struct Client {
+    connection: Connection,
+    /// The format of what is printed.
+    pub output: Output,
+}
+
+/// The way to the REST API.
+pub enum Connection {
+    /// The control socket of a running server.
+    Server(SendRequest<String>),
+    /// Another process that works on the database, while no server runs.
+    Process(SendRequest<String>),
+    /// This process works on the database, for this user.
+    Database(LocalApi, Actor),
+}
+
+type BodyError = Box<dyn std::error::Error + Send + Sync>;
+type ResponseBody = UnsyncBoxBody<Bytes, BodyError>;
+
+/// Timeout for a request to the running server, which completes a change even after that.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum size of a response: several times a page of accounts with their keys.
+const RESPONSE_BYTES_MAX: usize = 80 * 1024 * 1024;
+
+impl Connection {
+    /// Connects to the control socket; `None` if no server listens.
+    pub async fn to_server(socket: &std::path::Path) -> Option<Self> {
+        let stream = UnixStream::connect(socket).await.ok()?;
+        Self::handshake(stream).await.ok().map(Self::Server)
+    }
+
+    /// Starts HTTP on a connection.
+    ///
+    /// # Errors
+    /// If the connection fails.
+    pub async fn handshake(stream: UnixStream) -> hyper::Result<SendRequest<String>> {
+        let (requests, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        // An error of the connection is also an error of the request.
+        tokio::spawn(connection);
+        Ok(requests)
+    }
+}
+
+impl Client {
+    /// A client on this connection.
+    #[must_use]
+    pub fn new(connection: Connection, output: Output) -> Self {
+        Self { connection, output }
+    }
+
+    /// Fails if no server runs on the data directory. Without one, there are no sessions and no log.
+    pub(crate) fn require_running(&self) -> Result<(), Failure> {
+        match self.connection {
+            Connection::Server(_) => Ok(()),
+            _ => Err(Failure::Operation(OpsError::NoServer.to_string())),
+        }
+    }
+
+    /// Runs an operation.
+    ///
+    /// # Errors
+    /// If the server refuses it, or does not answer.
+    pub async fn call<O: JsonOperation>(&mut self, request: &O) -> Result<O::Output, Failure> {
+        Ok(self.try_call(request).await??)
+    }
+
+    /// Runs an operation. If the server refuses it, returns the reason.
+    ///
+    /// # Errors
+    /// If the server does not answer.
+    pub async fn try_call<O: JsonOperation>(&mut self, request: &O) -> Result<Result<O::Output, Problem>, Failure> {
+        match self.send(O::ROUTE, &json!(request)).await? {
+            Ok(result) => read(result).map(Ok),
+            Err(problem) => Ok(Err(problem)),
+        }
+    }
+
+    /// Runs an operation, and prints the result as `describe` says.
+    pub(crate) async fn print<O: JsonOperation, P: Into<Printout>>(
+        &mut self,
+        request: &O,
+        describe: impl FnOnce(&O::Output) -> P,
+    ) -> Result<(), Failure> {
+        let result = self.call(request).await?;
+        self.output.print(&result, describe(&result))
+    }
+
+    /// Runs an operation. Of a list, it reads pages until it has `most` entries, and joins them.
+    pub(crate) async fn call_for_pages<O: JsonOperation>(
+        &mut self,
+        request: &O,
+        most: usize,
+    ) -> Result<O::Output, Failure> {
+        read(self.pages(O::ROUTE, json!(request), most).await?)
+    }
+
+    /// Like [`Client::call_for_pages`], for all pages.
+    pub(crate) async fn call_for_all<O: JsonOperation>(&mut self, request: &O) -> Result<O::Output, Failure> {
+        self.call_for_pages(request, usize::MAX).await
+    }
+
+    async fn pages(&mut self, route: Route, mut fields: Value, most: usize) -> Result<Value, Failure> {
+        if let Some(limit) = fields.get_mut("limit") {
+            *limit = most.clamp(1, PAGE_MAX as usize).into();
+        }
+        let mut all = self.send(route, &fields).await??;
+        while let Some(next) = all.get("next").filter(|next| !next.is_null() && entries(&all) < most) {
+            // A search has a body, and goes back in time.
+            let cursor = if route.body.is_some() { "before" } else { "after" };
+            match fields.get_mut("body") {
+                Some(body) => body[cursor] = next.clone(),
+                None => fields[cursor] = next.clone(),
+            }
+            let mut page = self.send(route, &fields).await??;
+            for (name, value) in page.as_object_mut().into_iter().flatten() {
+                match (&mut all[name], value.take()) {
+                    (Value::Array(list), Value::Array(more)) => list.extend(more),
+                    (before, value) => *before = value,
+                }
+            }
+        }
+        let lists = all.as_object_mut().into_iter().flat_map(Map::values_mut);
+        lists
+            .filter_map(Value::as_array_mut)
+            .for_each(|list| list.truncate(most));
+        Ok(all)
+    }
+
+    /// Runs an operation whose result is too long for the memory.
+    pub(crate) async fn download<O: Operation<Output = Download> + Serialize>(
+        &mut self,
+        request: &O,
+    ) -> Result<impl Stream<Item = Result<Bytes, BodyError>> + use<O>, Failure> {
+        let response = self.exchange(http_request(O::ROUTE, &json!(request))?).await?;
+        if !response.status().is_success() {
+            return Err(read::<Problem>(read_body(response).await?)?.into());
+        }
+        Ok(response.into_body().into_data_stream())
+    }
+
+    /// Domains of all hosts, the default host first.
+    ///
+    /// # Errors
+    /// If the server does not answer.
+    pub async fn hosts(&mut self) -> Result<Vec<String>, Failure> {
+        Ok(self.call(&ShowServer {}).await?.hosts)
+    }
+
+    /// The chosen host, or all hosts.
+    pub(crate) async fn host_or_all(&mut self, chosen: Option<String>) -> Result<Vec<String>, Failure> {
+        match chosen {
+            Some(host) => Ok(vec![host]),
+            None => self.hosts().await,
+        }
+    }
+
+    /// The chosen host, or the first one.
+    pub(crate) async fn host_or_first(&mut self, chosen: Option<String>) -> Result<String, Failure> {
+        Ok(self.host_or_all(chosen).await?.into_iter().next().unwrap_or_default())
+    }
+
+    /// The chosen host, or the only one. `None` if there are several.
+    pub(crate) async fn host_or_only(&mut self, chosen: Option<String>) -> Result<Option<String>, Failure> {
+        let mut hosts = self.host_or_all(chosen).await?;
+        Ok(hosts.pop().filter(|_| hosts.is_empty()))
+    }
+
+    /// Sends the fields of a request. A response without content is null.
+    async fn send(&mut self, route: Route, fields: &Value) -> Result<Result<Value, Problem>, Failure> {
+        let timeout = match self.connection {
+            Connection::Server(_) => RESPONSE_TIMEOUT,
+            // The work would end with this process.
+            _ => Duration::MAX,
+        };
+        let too_late = |_| Failure::Operation(format!("the server took longer than {} s", timeout.as_secs()));
+        let response = async {
+            let response = self.exchange(http_request(route, fields)?).await?;
+            match response.status().is_success() {
+                true => read_body(response).await.map(Ok),
+                false => read(read_body(response).await?).map(Err),
+            }
+        };
+        tokio::time::timeout(timeout, response).await.map_err(too_late)?
+    }
+
+    /// Sends a request, and returns the response.
+    async fn exchange(&mut self, request: Request<String>) -> Result<Response<ResponseBody>, Failure> {
+        match &mut self.connection {
+            Connection::Server(server) | Connection::Process(server) => {
+                let sent = match server.ready().await {
+                    Ok(()) => server.send_request(request).await,
+                    Err(error) => Err(error),
+                };
+                let no_answer = |error| {
+                    Failure::Operation(format!(
+                        "the running server did not answer; is it stopping, or of another version? ({error})"
+                    ))
+                };
+                Ok(sent.map_err(no_answer)?.map(boxed))
+            }
+            Connection::Database(api, actor) => Ok(api.respond(actor.clone(), request).await.map(boxed)),
+        }
+    }
+}
+
+/// Puts each field of a request into the path, the query or the body.
+fn http_request(route: Route, fields: &Value) -> Result<Request<String>, Failure> {
+    let Some(path) = api::path_of(route.path, fields) else {
+        // Often it is a shell variable that is not set.
+        let why = "an argument is empty: this command needs a name or an address there";
+        return Err(Failure::Usage(why.to_owned()));
+    };
+    let others = fields.as_object().into_iter().flatten();
+    let others = others.filter(|(name, _)| route.path_fields().all(|field| field != *name));
+    let (body, query): (Vec<_>, Vec<_>) = others.partition(|(name, _)| route.has_in_body(name));
+    let body = match fields.get("body") {
+        Some(whole) => whole.to_string(),
+        None if route.body.is_none() => String::new(),
+        None => Value::from_iter(body.into_iter().map(|(name, value)| (name, value.clone()))).to_string(),
+    };
+    let request = Request::builder()
+        .method(route.method.name())
+        .uri(path + &api::query_of(query.into_iter()))
+        .header(HOST, "localhost")
+        .header(CONTENT_TYPE, "application/json");
+    Ok(request.body(body).context("this request cannot be sent")?)
+}
+
+/// Number of entries in the longest list of a result.
+fn entries(result: &Value) -> usize {
+    let lists = result
+        .as_object()
+        .into_iter()
+        .flat_map(Map::values)
+        .filter_map(Value::as_array);
+    lists.map(Vec::len).max().unwrap_or(0)
+}
+
+fn boxed<B>(body: B) -> ResponseBody
+where
+    B: Body<Data = Bytes> + Send + 'static,
+    B::Error: Into<BodyError>,
+{
+    body.map_err(Into::into).boxed_unsync()
+}
+
+async fn read_body(response: Response<ResponseBody>) -> Result<Value, Failure> {
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+    let body = body.map_err(|error| anyhow!(error).context("the response is incomplete or too long"))?;
+    match &body.to_bytes()[..] {
+        [] => Ok(Value::Null),
+        json => serde_json::from_slice(json).map_err(other_version),
+    }
+}
+
+fn read<T: DeserializeOwned>(json: Value) -> Result<T, Failure> {
+    serde_json::from_value(json).map_err(other_version)
+}
+
+fn other_version<E>(_: E) -> Failure {
+    let why = "the running server has another version: use the `hearth` program of that version";
+    Failure::Operation(why.to_owned())
+}

@@ -1,0 +1,115 @@
+//! `hearth cluster`
+
+use clap::Args;
+use ops::{
+    OpsError, Printout,
+    cluster::{CacheInfo, ListCaches, ListNodes, Node, ShowCluster, SlowCause, SwitchCluster},
+    or_dash, time_text, yes_or_no,
+};
+
+use crate::{Client, Commands, Failure, tree::Handmade};
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<Enable>();
+    commands.add_handmade::<Disable>();
+    commands.add_handmade::<Nodes>();
+    commands.add_handmade::<Caches>();
+}
+
+/// Enable clustering for all servers that share the database, and wait until this one has joined.
+#[derive(Debug, Args)]
+pub(crate) struct Enable {}
+
+impl Handmade for Enable {
+    const COMMAND: &str = "cluster.enable";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        switch(true, client).await
+    }
+}
+
+/// Disable clustering for all servers that share the database, and wait until this one has left.
+#[derive(Debug, Args)]
+pub(crate) struct Disable {}
+
+impl Handmade for Disable {
+    const COMMAND: &str = "cluster.disable";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        switch(false, client).await
+    }
+}
+
+async fn switch(enabled: bool, client: &mut Client) -> Result<(), Failure> {
+    let cluster = client.call(&SwitchCluster { enabled }).await?;
+    match &cluster.pending {
+        Some(why) => Err(Failure::Operation(why.to_string())),
+        None => client.output.print(&cluster, cluster.printout()),
+    }
+}
+
+/// List the servers that share the database.
+#[derive(Debug, Args)]
+pub(crate) struct Nodes {}
+
+impl Handmade for Nodes {
+    const COMMAND: &str = "cluster.nodes";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let (list, cluster) = (client.call(&ListNodes {}).await?, client.call(&ShowCluster {}).await?);
+        let headings = [
+            "NODE", "NAME", "ADDRESS", "VERSION", "STATE", "SENIOR", "SESSIONS", "JOINED",
+        ];
+        let mut table = Printout::table(&list.nodes, headings, node_row);
+        table
+            .text
+            .extend(cluster.refused.iter().map(|server| format!("\n{}", server.line())));
+        client.output.print(&(), table)
+    }
+}
+
+fn node_row(node: &Node) -> [String; 8] {
+    [
+        node.id.to_string(),
+        node.name.clone(),
+        or_dash(node.addresses.first()),
+        node.version.clone(),
+        match node.slow.as_ref().map(|slow| slow.waits_for) {
+            Some(SlowCause::Processor) => format!("{}, slow (processor)", node.state),
+            Some(SlowCause::Database) => format!("{}, slow (database)", node.state),
+            None => node.state.to_string(),
+        },
+        yes_or_no(node.senior),
+        or_dash(node.sessions),
+        or_dash(node.joined_at.map(time_text)),
+    ]
+}
+
+/// List this server's statistics of the clustered caches.
+#[derive(Debug, Args)]
+pub(crate) struct Caches {}
+
+impl Handmade for Caches {
+    const COMMAND: &str = "cluster.caches";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let Some(node) = client.call(&ShowCluster {}).await?.node else {
+            return Err(Failure::Operation(OpsError::NoServer.to_string()));
+        };
+        let list = client.call(&ListCaches { node }).await?;
+        let headings = ["CACHE", "ENTRIES", "BYTES", "MAX BYTES", "HITS", "MISSES", "EVICTIONS"];
+        client.output.table(&list.caches, headings, cache_row)
+    }
+}
+
+fn cache_row(cache: &CacheInfo) -> [String; 7] {
+    [
+        cache.name.clone(),
+        cache.entries.to_string(),
+        cache.bytes.to_string(),
+        or_dash(cache.max_bytes),
+        cache.hits.to_string(),
+        cache.misses.to_string(),
+        cache.evictions.to_string(),
+    ]
+}

@@ -1,0 +1,263 @@
+//! `hearth group`. Its commands take the first host if none is named.
+
+use clap::Args;
+use ops::{
+    Printout,
+    groups::{
+        AddMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group, ListGroups, ListMembers,
+        RemoveMember, Sharing, ShowGroup, Shown,
+    },
+    time_text,
+};
+use serde_json::json;
+
+use crate::{Client, Commands, Failure, tree::Handmade};
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<List>();
+    commands.add_handmade::<Show>();
+    commands.add_handmade::<Add>();
+    commands.add_handmade::<Delete>();
+    commands.add_handmade::<Share>();
+    commands.add_handmade::<NewMembers>();
+    commands.add_handmade::<RemoveMembers>();
+}
+
+/// Name and host of a group.
+#[derive(Debug, Args)]
+struct GroupArgs {
+    /// Name of the group.
+    group: String,
+    /// Host of the group. Default: the first host.
+    #[arg(long)]
+    host: Option<String>,
+}
+
+impl GroupArgs {
+    /// Returns host and name.
+    async fn resolve(self, client: &mut Client) -> Result<(String, String), Failure> {
+        Ok((client.host_or_first(self.host).await?, self.group))
+    }
+}
+
+/// List the groups of a host, or of all hosts.
+#[derive(Debug, Args)]
+pub(crate) struct List {
+    /// Only groups of this host.
+    #[arg(long)]
+    host: Option<String>,
+}
+
+impl Handmade for List {
+    const COMMAND: &str = "group.list";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let mut groups = Vec::new();
+        for host in client.host_or_all(self.host).await? {
+            let request = ListGroups {
+                host: Some(host),
+                ..ListGroups::default()
+            };
+            groups.extend(client.call_for_all(&request).await?.groups);
+        }
+        client
+            .output
+            .table(&groups, ["GROUP", "HOST", "MEMBERS", "SHOWN", "CREATED"], |group| {
+                [
+                    group.name.clone(),
+                    group.host.clone(),
+                    group.members.to_string(),
+                    group.to_string(),
+                    time_text(group.created_at),
+                ]
+            })
+    }
+}
+
+/// Show a group and its members.
+#[derive(Debug, Args)]
+pub(crate) struct Show {
+    #[command(flatten)]
+    which: GroupArgs,
+}
+
+impl Handmade for Show {
+    const COMMAND: &str = "group.show";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let (host, group) = self.which.resolve(client).await?;
+        let request = ListMembers {
+            host: host.clone(),
+            group: group.clone(),
+            ..ListMembers::default()
+        };
+        let group = client.call(&ShowGroup { host, group }).await?;
+        let members = client.call_for_all(&request).await?.members;
+        let description = Some(group.description.clone()).filter(|description| !description.is_empty());
+        let lines = members.iter().map(|member| match member.is_admin {
+            true => format!("{} (administrator of the group)", member.jid),
+            false => member.jid.clone(),
+        });
+        let printout: Printout = [line(&group)].into_iter().chain(description).chain(lines).collect();
+        client
+            .output
+            .print(&json!({ "group": group, "members": members }), printout)
+    }
+}
+
+fn line(group: &Group) -> String {
+    format!("{} at {}: {group}", group.name, group.host)
+}
+
+/// Create an empty group.
+#[derive(Debug, Args)]
+pub(crate) struct Add {
+    #[command(flatten)]
+    which: GroupArgs,
+    /// Name in rosters. Default: the name of the group.
+    #[arg(long, default_value = "")]
+    display_name: String,
+    /// Description for administrators.
+    #[arg(long, default_value = "")]
+    description: String,
+}
+
+impl Handmade for Add {
+    const COMMAND: &str = "group.add";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let (host, name) = self.which.resolve(client).await?;
+        let done = format!("{name} at {host}: added");
+        let request = CreateGroup {
+            host,
+            name,
+            display_name: self.display_name,
+            description: self.description,
+            sharing: Sharing::default(),
+        };
+        client.print(&request, |_| done).await
+    }
+}
+
+/// Delete a group. The accounts of its members stay.
+#[derive(Debug, Args)]
+pub(crate) struct Delete {
+    #[command(flatten)]
+    which: GroupArgs,
+}
+
+impl Handmade for Delete {
+    const COMMAND: &str = "group.delete";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let (host, group) = self.which.resolve(client).await?;
+        let done = format!("{group} at {host}: deleted");
+        client.print(&DeleteGroup { host, group }, |()| done).await
+    }
+}
+
+/// Set whose rosters show the members of a group.
+#[derive(Debug, Args)]
+pub(crate) struct Share {
+    #[command(flatten)]
+    which: GroupArgs,
+    /// Rosters that show the members.
+    #[arg(long)]
+    with: Shown,
+    /// Group whose members see this one, for --with groups; may be given several times.
+    #[arg(long, required_if_eq("with", "groups"))]
+    viewer: Vec<String>,
+    /// New name in rosters.
+    #[arg(long)]
+    display_name: Option<String>,
+}
+
+impl Handmade for Share {
+    const COMMAND: &str = "group.share";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        if self.with != Shown::Groups && !self.viewer.is_empty() {
+            return Err(Failure::Usage(
+                "--viewer goes with --with groups, and only with it".to_owned(),
+            ));
+        }
+        let (host, group) = self.which.resolve(client).await?;
+        let before = client.call(&ShowGroup { host, group }).await?;
+        let request = ChangeGroup {
+            host: before.host,
+            group: before.name,
+            display_name: self.display_name.unwrap_or(before.display_name),
+            description: before.description,
+            sharing: Sharing {
+                shown_to: self.with,
+                viewers: self.viewer,
+            },
+        };
+        client.print(&request, line).await
+    }
+}
+
+/// Add accounts to a group.
+#[derive(Debug, Args)]
+pub(crate) struct NewMembers {
+    #[command(flatten)]
+    which: GroupArgs,
+    /// Address or name, such as alice@localhost or alice.
+    #[arg(required = true)]
+    members: Vec<String>,
+    /// Make them administrators of the group, who may add their own contacts and remove members.
+    #[arg(long)]
+    admin: bool,
+}
+
+impl Handmade for NewMembers {
+    const COMMAND: &str = "group.member.add";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let (host, group) = self.which.resolve(client).await?;
+        let request = AddMembers {
+            host,
+            group,
+            members: self.members,
+            ..AddMembers::default()
+        };
+        let added = client.call(&request).await?;
+        for jid in request.members {
+            if self.admin && added.refused.iter().all(|refused| refused.jid != jid.trim()) {
+                let (host, group) = (request.host.clone(), request.group.clone());
+                client.call(&GrantGroupAdmin { host, group, jid }).await?;
+            }
+        }
+        let counts = format!("added: {}; there already: {}", added.added, added.already);
+        let refused = added
+            .refused
+            .iter()
+            .map(|it| format!("refused: {}: {}", it.jid, it.reason));
+        let printout: Printout = [counts].into_iter().chain(refused).collect();
+        let failure = (!added.refused.is_empty()).then_some("not all accounts were added");
+        client.output.print(&added, printout.with_failure(failure))
+    }
+}
+
+/// Remove accounts from a group.
+#[derive(Debug, Args)]
+pub(crate) struct RemoveMembers {
+    #[command(flatten)]
+    which: GroupArgs,
+    /// Address or name, such as alice@localhost or alice.
+    #[arg(required = true)]
+    members: Vec<String>,
+}
+
+impl Handmade for RemoveMembers {
+    const COMMAND: &str = "group.member.remove";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let (host, group) = self.which.resolve(client).await?;
+        for jid in self.members {
+            let (host, group, done) = (host.clone(), group.clone(), format!("{jid} is no longer a member"));
+            client.print(&RemoveMember { host, group, jid }, |()| done).await?;
+        }
+        Ok(())
+    }
+}

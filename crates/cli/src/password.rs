@@ -1,0 +1,140 @@
+//! Reads a password from the terminal, standard input or a file. Never from an argument, because every user of the
+//! machine can read those.
+
+use std::{
+    fmt,
+    fs::{File, OpenOptions},
+    io::{self, BufRead, BufReader, IsTerminal, Write},
+    path::{Path, PathBuf},
+};
+
+use clap::Args;
+use nix::sys::termios::{LocalFlags, SetArg, Termios, tcgetattr, tcsetattr};
+use ops::accounts::Password;
+
+use super::Failure;
+
+/// Source of the password. Without any of these, the terminal asks for it.
+#[derive(Debug, Clone, Args)]
+#[group(multiple = false)]
+pub(crate) struct PasswordSource {
+    /// Read the password from the first line of standard input.
+    #[arg(long)]
+    password_stdin: bool,
+    /// Read the password from the first line of this file.
+    #[arg(long, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+}
+
+/// Maximum length, far above any password.
+const BYTES_MAX: u64 = 4096;
+
+impl PasswordSource {
+    /// Reads a password that the command does not need. The terminal is not asked for it.
+    pub(crate) fn read_if_given(&self, address: &str) -> Result<Option<Password>, Failure> {
+        let is_given = self.password_stdin || self.password_file.is_some();
+        is_given.then(|| self.read(address)).transpose()
+    }
+
+    pub(crate) fn read(&self, address: &str) -> Result<Password, Failure> {
+        let password = match (&self.password_file, self.password_stdin) {
+            (Some(path), _) => from_file(path)?,
+            (None, true) => first_line(io::stdin().lock()).map_err(unreadable)?,
+            (None, false) => from_terminal(address)?,
+        };
+        if password.is_empty() {
+            Err(Failure::Usage("the password is empty".to_owned()))
+        } else {
+            Ok(Password::new(password))
+        }
+    }
+}
+
+fn from_file(path: &Path) -> Result<String, Failure> {
+    let unreadable = |error: io::Error| Failure::Usage(format!("{} cannot be read: {error}", path.display()));
+    first_line(BufReader::new(File::open(path).map_err(unreadable)?)).map_err(unreadable)
+}
+
+fn first_line(from: impl BufRead) -> io::Result<String> {
+    let mut line = String::new();
+    from.take(BYTES_MAX).read_line(&mut line)?;
+    line.truncate(line.trim_end_matches(['\r', '\n']).len());
+    Ok(line)
+}
+
+fn unreadable<E: fmt::Display>(error: E) -> Failure {
+    Failure::Usage(format!("the password cannot be read: {error}"))
+}
+
+fn from_terminal(address: &str) -> Result<String, Failure> {
+    if !io::stdin().is_terminal() {
+        let hint = "there is no terminal to ask for the password: give --password-stdin or --password-file";
+        return Err(Failure::Usage(hint.to_owned()));
+    }
+    let terminal = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .open("/dev/tty")
+        .map_err(unreadable)?;
+    let password = prompt(&terminal, &format!("Password for {address}: ")).map_err(unreadable)?;
+    if prompt(&terminal, "Repeat the password: ").map_err(unreadable)? == password {
+        Ok(password)
+    } else {
+        Err(Failure::Usage("the two passwords are different".to_owned()))
+    }
+}
+
+fn prompt(mut terminal: &File, question: &str) -> io::Result<String> {
+    write!(terminal, "{question}")?;
+    let _echo_off = EchoOff::on(terminal)?;
+    let line = first_line(BufReader::new(terminal));
+    writeln!(terminal)?;
+    line
+}
+
+/// Turns off the terminal's echo until dropped.
+struct EchoOff<'a> {
+    terminal: &'a File,
+    settings_before: Termios,
+}
+
+impl<'a> EchoOff<'a> {
+    fn on(terminal: &'a File) -> io::Result<Self> {
+        let settings_before = tcgetattr(terminal)?;
+        let mut settings = settings_before.clone();
+        settings.local_flags.remove(LocalFlags::ECHO);
+        tcsetattr(terminal, SetArg::TCSAFLUSH, &settings)?;
+        Ok(Self {
+            terminal,
+            settings_before,
+        })
+    }
+}
+
+impl Drop for EchoOff<'_> {
+    fn drop(&mut self) {
+        let _ = tcsetattr(self.terminal, SetArg::TCSAFLUSH, &self.settings_before);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::first_line;
+
+    #[test]
+    fn a_password_is_the_first_line_without_its_line_ending() {
+        for (bytes, expected) in [
+            ("secret\n", "secret"),
+            ("secret", "secret"),
+            ("secret\r\nmore\n", "secret"),
+            (" with spaces \n", " with spaces "),
+            ("", ""),
+        ] {
+            assert_eq!(
+                first_line(bytes.as_bytes()).ok().as_deref(),
+                Some(expected),
+                "{bytes:?}"
+            );
+        }
+    }
+}

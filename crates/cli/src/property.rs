@@ -1,0 +1,165 @@
+//! `hearth property`: the commands that ask before a change deletes data, and the history.
+
+use clap::Args;
+use ops::{
+    JsonOperation,
+    properties::{
+        ListPropertyChanges, Property, PropertyChange, SetProperty, UndoPropertyChange, UnsetProperty, ValueScope,
+    },
+    time_text,
+};
+
+use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<Set>();
+    commands.add_handmade::<Unset>();
+    commands.add_handmade::<Changes>();
+    commands.add_handmade::<Undo>();
+}
+
+/// Set a property; most take effect at once, on every node.
+#[derive(Debug, Args)]
+pub(crate) struct Set {
+    /// Name from the list.
+    name: String,
+    /// New value.
+    #[arg(allow_hyphen_values = true)]
+    value: String,
+    #[command(flatten)]
+    place: Place,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Handmade for Set {
+    const COMMAND: &str = "property.set";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let request = |confirmed| SetProperty {
+            confirmed,
+            scope: self.place.scope(),
+            ..SetProperty::of(&self.name, &self.value)
+        };
+        change(request, self.confirmation, client).await
+    }
+}
+
+/// Remove a value, so that the default applies again.
+#[derive(Debug, Args)]
+pub(crate) struct Unset {
+    /// Name from the list.
+    name: String,
+    #[command(flatten)]
+    place: Place,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Handmade for Unset {
+    const COMMAND: &str = "property.unset";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let request = |confirmed| UnsetProperty {
+            name: self.name.clone(),
+            scope: self.place.scope(),
+            confirmed,
+        };
+        change(request, self.confirmation, client).await
+    }
+}
+
+/// Undo one change.
+#[derive(Debug, Args)]
+pub(crate) struct Undo {
+    /// Number from `property history`.
+    id: i64,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Handmade for Undo {
+    const COMMAND: &str = "property.undo";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let request = |confirmed| UndoPropertyChange {
+            change: self.id.to_string(),
+            confirmed,
+        };
+        change(request, self.confirmation, client).await
+    }
+}
+
+#[derive(Debug, Clone, Copy, Args)]
+struct Place {
+    /// Only the value of this node, which overrides the value of the cluster.
+    #[arg(long)]
+    node: bool,
+}
+
+impl Place {
+    fn scope(self) -> ValueScope {
+        if self.node {
+            ValueScope::Node
+        } else {
+            ValueScope::Cluster
+        }
+    }
+}
+
+/// Sends a change of a property. If it deletes data, asks first. `request` is told whether the change is confirmed.
+async fn change<O: JsonOperation<Output = Property>>(
+    request: impl Fn(bool) -> O,
+    confirmation: Confirmation,
+    client: &mut Client,
+) -> Result<(), Failure> {
+    let property = match client.try_call(&request(false)).await? {
+        Err(problem) if problem.is("deletes-messages") => {
+            confirmation.require(&format!("{}. Change the property?", problem.detail))?;
+            client.call(&request(true)).await?
+        }
+        result => result?,
+    };
+    client.output.print(&property, property.printout())
+}
+
+/// Show the history of changes, latest first.
+#[derive(Debug, Args)]
+pub(crate) struct Changes {
+    /// Only changes of this property.
+    name: Option<String>,
+    /// Maximum number of changes.
+    #[arg(long, default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=500))]
+    limit: u32,
+}
+
+impl Handmade for Changes {
+    const COMMAND: &str = "property.history";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let request = ListPropertyChanges {
+            name: self.name,
+            ..ListPropertyChanges::default()
+        };
+        let page = client.call_for_pages(&request, self.limit as usize).await?;
+        let headings = ["NUMBER", "TIME", "WHO", "FOR", "PROPERTY", "BEFORE", "AFTER"];
+        client.output.table(&page.changes, headings, row)
+    }
+}
+
+fn row(change: &PropertyChange) -> [String; 7] {
+    let value = |value: &Option<String>| {
+        value
+            .as_deref()
+            .map_or_else(|| "not set".to_owned(), ops::properties::beginning)
+    };
+    [
+        change.id.clone(),
+        time_text(change.at),
+        change.actor.clone(),
+        change.node.clone().unwrap_or_else(|| "all servers".to_owned()),
+        change.name.clone(),
+        value(&change.before),
+        value(&change.after),
+    ]
+}

@@ -1,0 +1,338 @@
+//! `hearth room`
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use jiff::Timestamp;
+use ops::{
+    Page, Printout, one_line, or_dash, parse_time,
+    rooms::{
+        Affiliation, ConfigureRoom, CreateRoom, DestroyRoom, ListAffiliations, ListOccupants, ListRoomGroups,
+        ListRooms, Occupant, RoomOrder, SearchVisits, SetAffiliation, SetRoomGroup, ShowRoom,
+    },
+    time_text, yes_or_no,
+};
+use serde_json::json;
+
+use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<List>();
+    commands.add_handmade::<Show>();
+    commands.add_handmade::<Create>();
+    commands.add_handmade::<Set>();
+    commands.add_handmade::<Destroy>();
+    commands.add_handmade::<Visits>();
+    commands.add_handmade::<Affiliations>();
+    commands.add_handmade::<SetAffiliations>();
+    commands.add_handmade::<SetGroups>();
+}
+
+/// Name of the setting with the title of a room.
+const TITLE: &str = "muc#roomconfig_roomname";
+
+/// List rooms.
+#[derive(Debug, Args)]
+pub(crate) struct List {
+    /// Only rooms with this text in their name or title, in any case.
+    #[arg(default_value = "")]
+    text: String,
+    /// Only rooms of this host.
+    #[arg(long)]
+    host: Option<String>,
+    /// Only rooms whose last owner was deleted. `room affiliation set` gives them another one.
+    #[arg(long)]
+    without_owner: bool,
+    /// Order of the rooms. Times begin with the latest one.
+    #[arg(long, value_enum, default_value_t)]
+    by: RoomOrder,
+}
+
+impl Handmade for List {
+    const COMMAND: &str = "room.list";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let request = ListRooms {
+            host: self.host,
+            text: self.text,
+            without_owner: self.without_owner,
+            order: self.by,
+            descending: self.by != RoomOrder::Name,
+            page: Page::default(),
+        };
+        let page = client.call_for_all(&request).await?;
+        let headings = ["ROOM", "TITLE", "PEOPLE", "LAST MESSAGE", "OWNER", "CREATED"];
+        client.output.table(&page.rooms, headings, |room| {
+            [
+                room.jid.clone(),
+                room.title.clone(),
+                or_dash(room.occupants),
+                or_dash(room.last_message_at.map(time_text)),
+                if room.has_owner { "yes" } else { "none" }.to_owned(),
+                time_text(room.created_at),
+            ]
+        })
+    }
+}
+
+/// Show a room and the people in it.
+#[derive(Debug, Args)]
+pub(crate) struct Show {
+    /// Address, such as garden@conference.localhost.
+    room: String,
+}
+
+impl Handmade for Show {
+    const COMMAND: &str = "room.show";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let room = client.call(&ShowRoom { room: self.room }).await?;
+        let occupants = client.call(&ListOccupants { room: room.jid.clone() }).await?.occupants;
+        let mut printout = Printout::details(&[
+            ("room", room.jid.clone()),
+            ("title", room.title.clone()),
+            ("in public list", yes_or_no(room.is_public)),
+            ("permanent", yes_or_no(room.is_persistent)),
+            ("has an owner", yes_or_no(room.has_owner)),
+            ("created", time_text(room.created_at)),
+            ("last message", or_dash(room.last_message_at.map(time_text))),
+            ("people", or_dash(room.occupants)),
+        ]);
+        for Occupant {
+            nick,
+            jid,
+            role,
+            affiliation,
+        } in &occupants
+        {
+            printout.text += &format!("\n  {} ({jid}): {role}, {affiliation}", one_line(nick));
+        }
+        client
+            .output
+            .print(&json!({ "room": room, "occupants": occupants }), printout)
+    }
+}
+
+/// Create a room for somebody.
+#[derive(Debug, Args)]
+pub(crate) struct Create {
+    /// Address, such as garden@conference.localhost.
+    room: String,
+    /// Address of its owner.
+    #[arg(long, value_name = "ADDRESS")]
+    owner: String,
+    /// Name for people.
+    #[arg(long)]
+    title: Option<String>,
+    /// Setting, such as muc#roomconfig_membersonly=1; may be given several times.
+    #[arg(long = "set", value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+}
+
+impl Handmade for Create {
+    const COMMAND: &str = "room.create";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let mut settings = parse_settings(&self.settings)?;
+        settings.extend(self.title.map(|title| (TITLE.to_owned(), vec![title])));
+        let request = CreateRoom {
+            jid: self.room,
+            owner: self.owner,
+            settings,
+        };
+        client.print(&request, |room| format!("{}: created", room.jid)).await
+    }
+}
+
+/// Change settings of a room.
+#[derive(Debug, Args)]
+pub(crate) struct Set {
+    /// Address, such as garden@conference.localhost.
+    room: String,
+    /// Setting, such as muc#roomconfig_membersonly=1. A name with several values is given several times.
+    #[arg(required = true, value_name = "NAME=VALUE")]
+    settings: Vec<String>,
+}
+
+impl Handmade for Set {
+    const COMMAND: &str = "room.set";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let request = ConfigureRoom {
+            room: self.room,
+            settings: parse_settings(&self.settings)?,
+        };
+        client.print(&request, |_| format!("{}: changed", request.room)).await
+    }
+}
+
+/// Settings by name, from texts such as `name=value`.
+fn parse_settings(texts: &[String]) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+    let mut settings: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for text in texts {
+        let Some((name, value)) = text.split_once('=') else {
+            let why = format!("{text} is not a setting: write NAME=VALUE");
+            return Err(Failure::Usage(why));
+        };
+        settings.entry(name.to_owned()).or_default().push(value.to_owned());
+    }
+    Ok(settings)
+}
+
+/// Destroy a room with its messages.
+#[derive(Debug, Args)]
+pub(crate) struct Destroy {
+    #[command(flatten)]
+    request: DestroyRoom,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Handmade for Destroy {
+    const COMMAND: &str = "room.destroy";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let room = &self.request.room;
+        let found = client.call(&ShowRoom { room: room.clone() }).await?;
+        self.confirmation
+            .require(&format!("Destroy {} with all its messages?", found.jid))?;
+        client.print(&self.request, |()| format!("{room}: destroyed")).await
+    }
+}
+
+/// List who was in a room, the latest first. The audit log records each search.
+#[derive(Debug, Args)]
+pub(crate) struct Visits {
+    /// Address, such as garden@conference.localhost.
+    room: String,
+    /// Only visits of this address.
+    #[arg(long, default_value = "")]
+    with: String,
+    /// Only people who were there at this time or later, such as 2027-01-31T12:00:00Z. A date means 00:00 UTC.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    since: Option<Timestamp>,
+    /// Only people who entered before this time.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    until: Option<Timestamp>,
+    /// Maximum number of visits.
+    #[arg(long, default_value_t = 50)]
+    limit: usize,
+}
+
+impl Handmade for Visits {
+    const COMMAND: &str = "room.visits";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let request = SearchVisits {
+            room: self.room,
+            with: self.with,
+            since: self.since,
+            until: self.until,
+            ..SearchVisits::default()
+        };
+        let page = client.call_for_pages(&request, self.limit).await?;
+        client
+            .output
+            .table(&page.visits, ["ENTERED", "LEFT", "ADDRESS", "NICKNAME"], |visit| {
+                let left = visit.left_at.map_or_else(|| "still there".to_owned(), time_text);
+                [time_text(visit.entered_at), left, visit.jid.clone(), visit.nick.clone()]
+            })
+    }
+}
+
+/// List the people who have an affiliation with a room.
+#[derive(Debug, Args)]
+pub(crate) struct Affiliations {
+    /// Address, such as garden@conference.localhost.
+    room: String,
+}
+
+impl Handmade for Affiliations {
+    const COMMAND: &str = "room.affiliation.list";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let room = self.room;
+        let page = client
+            .call_for_all(&ListAffiliations {
+                room: room.clone(),
+                ..ListAffiliations::default()
+            })
+            .await?;
+        let headings = ["ADDRESS", "AFFILIATION", "NICKNAME", "REASON"];
+        let table = Printout::table(&page.affiliations, headings, |it| {
+            [
+                it.jid.clone(),
+                it.affiliation.to_string(),
+                or_dash(it.nick.as_ref()),
+                or_dash(it.reason.as_ref()),
+            ]
+        });
+        let note = format!("groups have affiliations, too: see hearth room affiliation groups {room}");
+        let has_groups = !client.call(&ListRoomGroups { room }).await?.groups.is_empty();
+        client.output.print(&(), table.with_note(has_groups.then_some(note)))
+    }
+}
+
+/// Set the affiliation of people.
+#[derive(Debug, Args)]
+pub(crate) struct SetAffiliations {
+    /// Address, such as garden@conference.localhost.
+    room: String,
+    /// New affiliation; none removes it, and outcast is a ban.
+    affiliation: Affiliation,
+    /// Address, such as alice@localhost; or a domain to ban.
+    #[arg(required = true, value_name = "PEOPLE")]
+    addresses: Vec<String>,
+    /// Reason, which the people in the room receive.
+    #[arg(long, default_value = "")]
+    reason: String,
+}
+
+impl Handmade for SetAffiliations {
+    const COMMAND: &str = "room.affiliation.set";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        for address in self.addresses {
+            let request = SetAffiliation {
+                room: self.room.clone(),
+                address,
+                affiliation: self.affiliation,
+                reason: self.reason.clone(),
+            };
+            client
+                .print(&request, |()| format!("{}: changed", request.address))
+                .await?;
+        }
+        Ok(())
+    }
+}
+
+/// Set the affiliation of groups. Their members have it as long as they are members.
+#[derive(Debug, Args)]
+pub(crate) struct SetGroups {
+    /// Address, such as garden@conference.localhost.
+    room: String,
+    /// New affiliation: owner, admin or member; none removes it.
+    affiliation: Affiliation,
+    /// Name of a group of the room's host.
+    #[arg(required = true)]
+    groups: Vec<String>,
+}
+
+impl Handmade for SetGroups {
+    const COMMAND: &str = "room.affiliation.set-group";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        for group in self.groups {
+            let request = SetRoomGroup {
+                room: self.room.clone(),
+                group,
+                affiliation: self.affiliation,
+            };
+            client
+                .print(&request, |()| format!("{}: changed", request.group))
+                .await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,439 @@
+//! `hearth account export` and `import`: accounts as lines of JSON or as XEP-0227 documents.
+
+use backup::copy_download;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{File, OpenOptions},
+    io::{self, BufRead, BufReader, Read, Write},
+    num::NonZeroUsize,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+    thread,
+};
+
+use clap::Args;
+use ops::{
+    PAGE_MAX, Page,
+    accounts::{
+        AccountRecord, EXISTING_NAMED_MAX, ExportAccount, ExportAccounts, ImportAccounts, ImportResult, OmittedData,
+        RefusedAccount,
+    },
+    properties::ShowProperty,
+};
+use text::{Text, Translatable as _, counted};
+
+use crate::{Client, Commands, Failure, account::Selection, portable, tree::Handmade};
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<Export>();
+    commands.add_handmade::<ImportOptions>();
+}
+
+/// Property with the iterations of the password hash.
+const ITERATIONS: &str = "sasl.scram_iterations";
+/// Property with the hosts that offer only SCRAM-SHA-1.
+const SHA_1_HOSTS: &str = "sasl.scram_sha_1_hosts";
+
+/// Print accounts with their password keys, one line of JSON each.
+///
+/// Treat the output like passwords: whoever has the keys can impersonate this server.
+#[derive(Debug, Args)]
+struct Export {
+    #[command(flatten)]
+    selection: Selection,
+    /// Export all data of one account instead, as an XEP-0227 document for other servers.
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["host", "prefix"])]
+    xep0227: Option<String>,
+    /// Write to this new file, which only its owner can read.
+    #[arg(long, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+impl Handmade for Export {
+    const COMMAND: &str = "account.export";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        match self.xep0227 {
+            Some(jid) => export_portable(jid, self.output, client).await,
+            None => export(self.selection, self.output, client).await,
+        }
+    }
+}
+
+/// Create accounts from lines of JSON: {"jid": …, "password": …}, or the output of `export`; or from the exports of
+/// Openfire, ejabberd and Prosody (XEP-0227).
+#[derive(Debug, Args)]
+struct ImportOptions {
+    /// Files to read. Default: standard input.
+    #[arg(value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Iterations of the password hash (SCRAM) for lines of JSON. Default: the property sasl.scram_iterations, as for
+    /// documents. Fewer iterations import faster, but make it easier to guess passwords from a stolen database.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(4096..=1_000_000))]
+    iterations: Option<u32>,
+    /// Do not report existing accounts as an error. They are never changed.
+    #[arg(long)]
+    skip_existing: bool,
+    /// Create accounts even if their names look like those of other accounts of the host.
+    #[arg(long)]
+    allow_lookalikes: bool,
+    /// Host for the accounts of Openfire's own format, which does not name it. Needed if there are several.
+    #[arg(long)]
+    host: Option<String>,
+}
+
+/// Accounts per request.
+const BATCH: usize = 500;
+
+/// Maximum length of a line, far above any record.
+const LINE_MAX: u64 = 64 * 1024;
+
+/// Maximum number of invalid lines. A file with more of them is not a file of accounts.
+const BAD_LINES_MAX: usize = 1000;
+/// Maximum number of refused records that are listed, and of notes about omitted data.
+const LISTED_MAX: usize = 10_000;
+
+/// Ends the list of existing accounts.
+const UNCHANGED: &str = "; they were not changed, and got no contacts or messages from the import";
+
+/// A record, or the reason why its line was refused.
+type Line = Result<AccountRecord, RefusedAccount>;
+
+/// Exports all data of one account as an XEP-0227 document.
+async fn export_portable(jid: String, file: Option<PathBuf>, client: &mut Client) -> Result<(), Failure> {
+    let exported = client.download(&ExportAccount { jid }).await?;
+    match file {
+        Some(path) => {
+            let mut file = tokio::fs::File::from_std(create_private_file(&path)?);
+            copy_download(exported, &mut file).await?;
+        }
+        None => {
+            copy_download(exported, &mut tokio::io::stdout()).await?;
+        }
+    }
+    Ok(())
+}
+
+fn destination(file: Option<&Path>) -> Result<Box<dyn Write>, Failure> {
+    Ok(match file {
+        Some(path) => Box::new(io::BufWriter::new(create_private_file(path)?)),
+        None => Box::new(io::BufWriter::new(io::stdout())),
+    })
+}
+
+fn failed(error: &io::Error) -> Failure {
+    Failure::Operation(format!("the accounts could not be written: {error}"))
+}
+
+async fn export(selection: Selection, file: Option<PathBuf>, client: &mut Client) -> Result<(), Failure> {
+    let mut to = destination(file.as_deref())?;
+    for host in client.host_or_all(selection.host).await? {
+        let mut next = Some(String::new());
+        while let Some(after) = next {
+            let request = ExportAccounts {
+                host: Some(host.clone()),
+                prefix: selection.prefix.clone(),
+                page: Page::after(&after, PAGE_MAX),
+            };
+            let exported = client.call(&request).await?;
+            for record in exported.records {
+                let line = serde_json::to_string(&record).expect("a record has string keys only");
+                writeln!(to, "{line}").map_err(|error| failed(&error))?;
+            }
+            next = exported.next;
+        }
+    }
+    to.flush().map_err(|error| failed(&error))
+}
+
+/// Creates a file that only its owner can read.
+fn create_private_file(path: &Path) -> Result<File, Failure> {
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    file.map_err(|error| Failure::Operation(format!("{} cannot be created: {error}", path.display())))
+}
+
+impl Handmade for ImportOptions {
+    const COMMAND: &str = "account.import";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let mut all = ImportResult::default();
+        let imported = import_files(&self, client, &mut all).await;
+        if imported.is_err() && all.created > 0 {
+            // The next attempt does not name accounts without a password, because they exist by then.
+            client.output.print(&all, report(&all))?;
+        }
+        imported?;
+        print_result(&all, &self, client.output)
+    }
+}
+
+/// Imports the accounts of all files, and adds the results to `all`.
+async fn import_files(options: &ImportOptions, client: &mut Client, all: &mut ImportResult) -> Result<(), Failure> {
+    if options.files.is_empty() {
+        return import_file(None, options, client, all).await;
+    }
+    for file in &options.files {
+        import_file(Some(file), options, client, all).await?;
+    }
+    Ok(())
+}
+
+/// Imports the accounts of one file, and adds the result to `all`.
+async fn import_file(
+    file: Option<&Path>,
+    options: &ImportOptions,
+    client: &mut Client,
+    all: &mut ImportResult,
+) -> Result<(), Failure> {
+    let file = file.filter(|path| path.as_os_str() != "-");
+    let mut source = source(file)?;
+    let allow_lookalikes = options.allow_lookalikes;
+    let cannot_read = |error: io::Error| Failure::Operation(unreadable(file, &error));
+    skip_byte_order_mark(&mut source).map_err(cannot_read)?;
+    if begins_with_markup(&mut source).map_err(cannot_read)? {
+        let host = client.host_or_only(options.host.clone()).await?;
+        return portable::import(file, source, host, allow_lookalikes, client, all).await;
+    }
+    let mut lines = Lines {
+        source,
+        number: 0,
+        invalid: 0,
+    };
+    let iterations = match options.iterations {
+        Some(iterations) => iterations,
+        None => default_iterations(client).await?,
+    };
+    while lines.invalid <= BAD_LINES_MAX {
+        let mut batch = lines.batch().map_err(cannot_read)?;
+        if batch.is_empty() {
+            return Ok(());
+        }
+        derive_keys(&mut batch, iterations);
+        let (records, refused) = split_refused(batch);
+        add_refused(all, refused);
+        let request = ImportAccounts {
+            records,
+            allow_lookalikes,
+            ..ImportAccounts::default()
+        };
+        add_result(all, client.call(&request).await?);
+    }
+    Err(Failure::Operation(format!(
+        "more than {BAD_LINES_MAX} lines are no records, so this is no file of accounts: stopped at line {}, {} \
+         created",
+        lines.number,
+        counted(all.created, "account was", "accounts were")
+    )))
+}
+
+/// Skips the mark that some editors write at the beginning of a file.
+fn skip_byte_order_mark(source: &mut Box<dyn BufRead>) -> io::Result<()> {
+    const MARK: &str = "\u{feff}";
+    if source.fill_buf()?.starts_with(MARK.as_bytes()) {
+        source.consume(MARK.len());
+    }
+    Ok(())
+}
+
+/// Returns whether the input is an XML document; lines of JSON begin with braces.
+fn begins_with_markup(source: &mut Box<dyn BufRead>) -> io::Result<bool> {
+    let bytes = source.fill_buf()?;
+    Ok(bytes.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'<'))
+}
+
+/// Prints the result. Fails if accounts are missing.
+fn print_result(all: &ImportResult, options: &ImportOptions, output: crate::Output) -> Result<(), Failure> {
+    output.print(all, report(all))?;
+    if all.created == 0 && all.existing == 0 {
+        let why = match all.refused.first() {
+            Some(refused) => describe_refused(refused),
+            None => "there are no accounts in the input".to_owned(),
+        };
+        return Err(Failure::Operation(format!("nothing was imported: {why}")));
+    }
+    let are_existing_reported = all.existing > 0 && !options.skip_existing;
+    if all.refused.is_empty() && !are_existing_reported {
+        return Ok(());
+    }
+    let hint = if are_existing_reported {
+        ": some exist already (--skip-existing accepts that)"
+    } else {
+        ""
+    };
+    Err(Failure::Operation(format!("not all accounts were imported{hint}")))
+}
+
+/// Iterations of the password hash for new passwords.
+async fn default_iterations(client: &mut Client) -> Result<u32, Failure> {
+    let property = client
+        .call(&ShowProperty {
+            name: ITERATIONS.to_owned(),
+        })
+        .await?;
+    let iterations = property.value.to_string().parse();
+    iterations.map_err(|error| Failure::Operation(format!("the value of {ITERATIONS} is no number: {error}")))
+}
+
+fn source(file: Option<&Path>) -> Result<Box<dyn BufRead>, Failure> {
+    let Some(path) = file else {
+        return Ok(Box::new(io::stdin().lock()));
+    };
+    let file = File::open(path).map_err(|error| Failure::Usage(unreadable(Some(path), &error)))?;
+    Ok(Box::new(BufReader::new(file)))
+}
+
+fn unreadable(file: Option<&Path>, error: &io::Error) -> String {
+    let name = file.map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
+    format!("{name} cannot be read: {error}")
+}
+
+/// Reads records line by line.
+struct Lines {
+    source: Box<dyn BufRead>,
+    number: usize,
+    /// Number of invalid lines.
+    invalid: usize,
+}
+
+impl Lines {
+    fn batch(&mut self) -> io::Result<Vec<Line>> {
+        let mut batch = Vec::new();
+        while batch.len() < BATCH && self.invalid <= BAD_LINES_MAX {
+            let mut line = Vec::new();
+            if self.source.by_ref().take(LINE_MAX).read_until(b'\n', &mut line)? == 0 {
+                break;
+            }
+            self.number += 1;
+            if !line.trim_ascii().is_empty() {
+                let record = self.record(&line);
+                self.invalid += usize::from(record.is_err());
+                batch.push(record);
+            }
+        }
+        Ok(batch)
+    }
+
+    /// The error must not repeat the line: it may contain a password.
+    fn record(&self, line: &[u8]) -> Line {
+        serde_json::from_slice(line).map_err(|error| RefusedAccount {
+            jid: format!("line {}", self.number),
+            reason: Text::untranslated(format!("is not a record: see column {}", error.column())),
+        })
+    }
+}
+
+/// Derives the password keys, on all processors.
+fn derive_keys(batch: &mut [Line], iterations: u32) {
+    let threads = thread::available_parallelism().map_or(1, NonZeroUsize::get);
+    let share = batch.len().div_ceil(threads).max(1);
+    thread::scope(|scope| {
+        for part in batch.chunks_mut(share) {
+            scope.spawn(move || part.iter_mut().for_each(|line| derive_one(line, iterations)));
+        }
+    });
+}
+
+fn derive_one(line: &mut Line, iterations: u32) {
+    let Ok(record) = line else { return };
+    if let Err(error) = record.derive(iterations) {
+        *line = Err(RefusedAccount {
+            jid: record.jid.clone(),
+            reason: error.text(),
+        });
+    }
+}
+
+fn split_refused(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RefusedAccount>) {
+    let (mut records, mut refused) = (Vec::new(), Vec::new());
+    for line in batch {
+        match line {
+            Ok(record) => records.push(record),
+            Err(why) => refused.push(why),
+        }
+    }
+    (records, refused)
+}
+
+pub(super) fn add_result(all: &mut ImportResult, result: ImportResult) {
+    all.created += result.created;
+    all.existing += result.existing;
+    let free = EXISTING_NAMED_MAX.saturating_sub(all.existing_named.len());
+    all.existing_named.extend(result.existing_named.into_iter().take(free));
+    all.without_password.extend(result.without_password);
+    all.sha_1_only += result.sha_1_only;
+    add_refused(all, result.refused);
+    let free = LISTED_MAX.saturating_sub(all.left_out.len());
+    all.left_out.extend(result.left_out.into_iter().take(free));
+}
+
+pub(super) fn add_refused(all: &mut ImportResult, refused: Vec<RefusedAccount>) {
+    let free = LISTED_MAX.saturating_sub(all.refused.len());
+    all.refused.extend(refused.into_iter().take(free));
+}
+
+fn report(imported: &ImportResult) -> String {
+    let mut text = format!("added: {}; there already: {}", imported.created, imported.existing);
+    text.push_str(&describe_existing(imported));
+    if !imported.without_password.is_empty() {
+        text.push_str(&format!(
+            "\nwithout a password: {}; nobody can log in to these accounts until their users set one: write the \
+             addresses into a file, and run hearth account password-link --file FILE",
+            imported.without_password.len()
+        ));
+    }
+    for jid in &imported.without_password {
+        text.push_str(&format!("\n  {jid}"));
+    }
+    if imported.sha_1_only > 0 {
+        text.push_str(&format!(
+            "\nonly SCRAM-SHA-1: {}; many clients choose SCRAM-SHA-256 and cannot log in to these accounts. Before the \
+             first logins, run hearth property set {SHA_1_HOSTS} HOST, with the host of the accounts; hearth property \
+             get {SHA_1_HOSTS} says why",
+            imported.sha_1_only
+        ));
+    }
+    for refused in &imported.refused {
+        text.push_str(&format!("\nrefused: {}", describe_refused(refused)));
+    }
+    if imported.refused.len() >= LISTED_MAX {
+        text.push_str("\nrefused: more records, not listed here");
+    }
+    text + &describe_omissions(&imported.left_out)
+}
+
+/// The reason continues the name of a line or file, as in "line 3 is not a record". For an account, it is a sentence.
+fn describe_refused(refused: &RefusedAccount) -> String {
+    let RefusedAccount { jid, reason } = refused;
+    let separator = if jid.contains('@') { ": " } else { " " };
+    format!("{jid}{separator}{reason}")
+}
+
+/// Addresses of the first existing accounts, the number of the others, and what this means for them.
+fn describe_existing(imported: &ImportResult) -> String {
+    if imported.existing_named.is_empty() {
+        return String::new();
+    }
+    let names = imported.existing_named.join(", ");
+    match imported.existing - imported.existing_named.len() as u64 {
+        0 => format!(" ({names}){UNCHANGED}"),
+        more => format!(" ({names}, and {more} more){UNCHANGED}"),
+    }
+}
+
+/// One line for each kind of omitted data, with its account or the number of its accounts.
+fn describe_omissions(left_out: &[OmittedData]) -> String {
+    let mut kinds: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+    for OmittedData { jid, what } in left_out {
+        kinds.entry(what.to_string()).or_default().insert(jid);
+    }
+    let lines = kinds.iter().map(|(what, accounts)| match accounts.first() {
+        Some(jid) if accounts.len() == 1 => format!("\nleft out of {jid}: {what}"),
+        _ => format!("\nleft out of {} accounts: {what}", accounts.len()),
+    });
+    let more = if left_out.len() >= LISTED_MAX {
+        "\nleft out: more data, not listed here"
+    } else {
+        ""
+    };
+    lines.collect::<String>() + more
+}

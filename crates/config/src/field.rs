@@ -1,0 +1,36 @@
+//! A field of the configuration, with the name, description and range of its key.
+
+use setting::{BadValue, Kind, Slot, Value};
+use text::Translatable;
+
+use crate::Config;
+
+/// One field of the configuration.
+pub(crate) struct Setting {
+    /// Full name, such as `c2s.tls_listen`.
+    pub(crate) name: &'static str,
+    /// Description for administrators, in full sentences.
+    pub(crate) doc: &'static str,
+    /// Allowed values.
+    pub(crate) kind: Kind,
+    /// Accessor of the field.
+    pub(crate) slot: fn(&mut Config) -> &mut dyn Slot,
+}
+
+impl Setting {
+    /// Reads the value from `settings`.
+    pub(crate) fn get(&self, settings: &Config) -> Value {
+        (self.slot)(&mut settings.clone()).get()
+    }
+
+    /// Checks a value and writes it into `settings`.
+    pub(crate) fn set(&self, settings: &mut Config, value: Value) -> Result<(), BadValue> {
+        let value = self.kind.accept(value)?;
+        match (self.slot)(settings).set(&value) {
+            Some(()) => Ok(()),
+            None => Err(BadValue {
+                allowed: self.kind.text(),
+            }),
+        }
+    }
+}

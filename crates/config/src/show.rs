@@ -1,0 +1,43 @@
+//! `hearth config show`: all effective values with their origins.
+
+use serde::Serialize;
+use setting::Value;
+
+use super::{Configuration, keys::KEYS};
+
+/// One value, with secrets masked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ShownKey {
+    /// Name of the key or of the pinned property.
+    pub name: String,
+    /// Its value. A secret is masked.
+    pub value: Value,
+    /// Place that sets it.
+    pub origin: String,
+}
+
+/// All keys, then the pinned properties.
+pub fn show(configuration: &Configuration) -> Vec<ShownKey> {
+    let keys = KEYS.iter().map(|key| {
+        let value = match key.setting.get(&configuration.config) {
+            Value::Text(text) => Value::Text(key.masked(&text)),
+            other => other,
+        };
+        let origin = configuration.origin(key.setting.name).to_string();
+        ShownKey {
+            name: key.setting.name.to_owned(),
+            value,
+            origin,
+        }
+    });
+    let pins = configuration.pins.iter().map(|pin| ShownKey {
+        name: format!("properties.{}", pin.name),
+        value: if setting::is_secret_name(&pin.name) {
+            Value::Text("****".to_owned())
+        } else {
+            pin.value.clone()
+        },
+        origin: pin.origin.to_string(),
+    });
+    keys.chain(pins).collect()
+}

@@ -1,0 +1,131 @@
+//! Searches for words in an archive (XEP-0431). The next messages are read one by one, then the index of words is used.
+
+use protocol::{Condition, ErrorType, StanzaError};
+use router::Context;
+use storage::{ArchiveFilter, Log, LogRow, PageEnd, SearchedWords, StorageError, TextOf};
+
+use super::query::{Archive, CHUNK_ROWS, Chunk};
+
+/// Messages that are added to the index of words before a search.
+const INDEXED_MAX: u64 = 5000;
+/// Bytes of the messages that a search reads before it uses the index of words. Frequent words are found there at once.
+/// The index returns all messages with a word before it returns the first ones.
+const SCANNED_BYTES_MAX: usize = 1024 * 1024;
+/// Bytes that a shorter message counts for. So the number of these messages is limited, too.
+const SCANNED_BYTES_MIN: usize = 1024;
+
+/// A search for words.
+pub(super) struct Search {
+    words: SearchedWords,
+    text_of: TextOf,
+    /// Bytes that are still read before the index is used.
+    unscanned_bytes: usize,
+}
+
+impl Search {
+    /// Keeps the messages that have the words. Those beyond the limit are left to the index.
+    fn scan(&mut self, chunk: &mut Chunk) {
+        let scanned = chunk.rows.iter().take_while(|row| {
+            let has_space = self.unscanned_bytes > 0;
+            let bytes = row.stanza.len().max(SCANNED_BYTES_MIN);
+            self.unscanned_bytes = self.unscanned_bytes.saturating_sub(bytes);
+            has_space
+        });
+        let scanned = scanned.count();
+        if scanned < chunk.rows.len() {
+            chunk.rows.truncate(scanned);
+            chunk.last = chunk.rows.last().map(|row| row.id);
+        }
+        self.retain_found(&mut chunk.rows);
+    }
+
+    fn retain_found(&self, rows: &mut Vec<LogRow>) {
+        rows.retain(|row| (self.text_of)(&row.stanza).is_some_and(|text| self.words.are_in(&text)));
+    }
+}
+
+impl Archive<'_> {
+    /// Adds new messages to the index of words, and begins a search.
+    pub(super) async fn begin_search(&self, cx: &Context, text: &str) -> Result<Search, StanzaError> {
+        let Some(text_of) = self.text_of else {
+            return Err(StanzaError::with_text(
+                Condition::FeatureNotImplemented,
+                "this server does not search for words",
+            ));
+        };
+        let indexed = cx.storage().log().index_words(text_of, INDEXED_MAX).await;
+        match indexed.map_err(|error| cx.unavailable("searching an archive", &error))? {
+            true => Ok(Search {
+                words: SearchedWords::of(text),
+                text_of,
+                unscanned_bytes: SCANNED_BYTES_MAX,
+            }),
+            false => Err(StanzaError::with_text(
+                Condition::ResourceConstraint,
+                "the server still reads the messages for searches; try again later",
+            )
+            .of_type(ErrorType::Wait)),
+        }
+    }
+
+    /// Reads the next messages that have certain words.
+    pub(super) async fn search(
+        &self,
+        log: &Log,
+        filter: &ArchiveFilter,
+        end: PageEnd,
+        search: &mut Search,
+        wanted: usize,
+    ) -> Result<Chunk, StorageError> {
+        if search.unscanned_bytes == 0 {
+            let limit = u32::try_from(wanted).unwrap_or(u32::MAX);
+            let page = log.search(self.owner, filter, &search.words, end, limit).await?;
+            let mut chunk = Chunk::new(page, end);
+            // The index has only the beginnings of long words.
+            search.retain_found(&mut chunk.rows);
+            return Ok(chunk);
+        }
+        let mut chunk = self.chunk(log, filter, end, CHUNK_ROWS).await?;
+        search.scan(&mut chunk);
+        Ok(chunk)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::{AccountId, LogId};
+
+    use super::*;
+
+    #[test]
+    fn a_search_scans_a_limited_number_of_messages_and_of_bytes() {
+        for (bytes, expected) in [(10, 1024), (300 * 1024, 4)] {
+            let row = |id| {
+                LogRow::received(
+                    AccountId::new(1),
+                    LogId::from_raw(id),
+                    "juliet@localhost",
+                    "x".repeat(bytes),
+                )
+            };
+            let mut chunk = Chunk {
+                rows: (1..=expected + 1).map(row).collect(),
+                last: None,
+            };
+            let mut search = Search {
+                words: SearchedWords::of("xxx"),
+                text_of: |stanza| String::from_utf8(stanza.to_vec()).ok(),
+                unscanned_bytes: SCANNED_BYTES_MAX,
+            };
+            search.scan(&mut chunk);
+            let found = chunk.rows.iter().map(|row| row.id.raw());
+            assert!(found.eq(1..=expected), "{bytes} bytes each");
+            assert_eq!(
+                chunk.last,
+                Some(LogId::from_raw(expected)),
+                "the index has the next one"
+            );
+            assert_eq!(search.unscanned_bytes, 0);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Finds the REST API for a command: of the running server, or in this process over the database if no server runs.
+
+use std::{sync::Arc, time::Duration};
+
+use anyhow::{Context, bail};
+use api::LocalApi;
+use cli::Connection;
+use nix::unistd::Uid;
+use ops::{
+    cluster::NoCluster,
+    federation::{NoComponents, NoRemoteServers},
+    rooms::NoRooms,
+    server::NoServer,
+    sessions::NoSessions,
+};
+use setting::Current;
+use storage::Storage;
+use tokio_util::task::TaskTracker;
+
+use super::owner_process::OwnerProcess;
+use crate::{
+    control::local,
+    links::{Links, WebAddresses},
+    wiring,
+};
+use backup::LocalFiles;
+use certificates::{CertificateManager, Origins};
+use config::{Config, Configuration, DataDir, DataDirLock, absolute, mask_url};
+
+/// What answers the requests of a command.
+pub(crate) enum Backend {
+    /// The running server.
+    Running,
+    /// A process that works on the database as the owner of the data directory.
+    Owner(OwnerProcess),
+    /// This process. The lock prevents a server from starting meanwhile.
+    Database { storage: Storage, _lock: DataDirLock },
+}
+
+/// Timeout for a starting server until it listens on its control socket.
+const TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+impl Backend {
+    /// Connects to the running server, or opens the database if none runs.
+    pub(crate) async fn find(configuration: &Configuration) -> anyhow::Result<(Connection, Self)> {
+        let config = &configuration.config;
+        let data_dir = DataDir::new(&config.data_dir);
+        if config.database.missing_file().is_some() && data_dir.holder().is_none() {
+            bail!(no_database(config));
+        }
+        data_dir.create()?;
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        loop {
+            if data_dir.other_owner().is_some() {
+                if data_dir.holder().is_none() {
+                    let (process, stream) = OwnerProcess::start().await?;
+                    return Ok((
+                        Connection::Process(Connection::handshake(stream).await?),
+                        Self::Owner(process),
+                    ));
+                }
+            } else if let Some(lock) = data_dir.lock_for_command()? {
+                return Self::database(configuration, lock).await;
+            }
+            if let Some(running) = Connection::to_server(&data_dir.control_socket()).await {
+                return Ok((running, Self::Running));
+            }
+            if tokio::time::Instant::now() >= deadline {
+                let holder = data_dir.holder().unwrap_or_default();
+                bail!("a server holds the data directory, but does not answer: {holder}");
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn database(configuration: &Configuration, lock: DataDirLock) -> anyhow::Result<(Connection, Self)> {
+        let config = &configuration.config;
+        let options = config.storage_options();
+        // Only the server creates a database: this command may have been started with the wrong settings.
+        if config.database.missing_file().is_some()
+            || checks::opened(config, Storage::inspect(&options).await).await?.found == 0
+        {
+            bail!(no_database(config));
+        }
+        let storage = checks::opened(config, Storage::open(&options).await).await?;
+        let hosts = storage.hosts().seed(&config.domains).await?;
+        let domains = wiring::enabled_domains(&hosts);
+        let key = config.key_file();
+        let sealing = key.sealing(&storage);
+        let (properties, _) = configuration.properties(&storage, &sealing);
+        let settings = Current::default();
+        settings.replace(properties.values().await?);
+        let certificates = CertificateManager::new(Origins::of(configuration), domains, None);
+        let web_addresses = WebAddresses {
+            plain: &config.http.listen,
+            encrypted: &config.http.tls_listen,
+        };
+        let links = Links::new(config, &web_addresses, &storage, &sealing, &certificates, &settings);
+        let authenticator = wiring::authenticator(&storage, &settings, None).await?;
+        let directories = wiring::directories(&authenticator, &certificates, &settings);
+        let services = wiring::services(wiring::ServiceParts {
+            storage: &storage,
+            properties: &properties,
+            authenticator: &authenticator,
+            directories: &directories,
+            router: None,
+            live: Arc::new(NoSessions),
+            cluster: Arc::new(NoCluster),
+            components: Arc::new(NoComponents),
+            remote_servers: Arc::new(NoRemoteServers),
+            rooms: Arc::new(NoRooms(settings.read::<muc::Settings>().subdomain)),
+            server: Arc::new(NoServer),
+            certificates: &certificates,
+            answers_challenges: !configuration.config.acme.listen.is_empty(),
+            sealing: &sealing,
+            links: &links,
+            server_files: Arc::new(LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates())),
+            settings: &settings,
+            config,
+        });
+        // No client disconnects here: this process waits for each response.
+        let changes = TaskTracker::new();
+        let api = LocalApi::new(Arc::new(services), &changes);
+        let connection = Connection::Database(api, local(Uid::effective()));
+        Ok((connection, Self::Database { storage, _lock: lock }))
+    }
+
+    /// Closes the backend, after its connection. All changes are then on disk.
+    pub(crate) async fn close(self) -> anyhow::Result<()> {
+        match self {
+            Self::Running => Ok(()),
+            Self::Owner(process) => process.wait().await,
+            Self::Database { storage, .. } => storage.close().await.context("the database did not close cleanly"),
+        }
+    }
+}
+
+/// Explains why a command has no database to work on, and what to do.
+fn no_database(config: &Config) -> String {
+    let database = match config.database.missing_file() {
+        Some(path) => absolute(path).display().to_string(),
+        None => mask_url(&config.database.url),
+    };
+    format!(
+        "no server has run with the database {database} yet: start one with `hearth run`, or name the configuration \
+         file of your server with --config FILE, or its data directory with --data-dir DIRECTORY"
+    )
+}

@@ -1,0 +1,31 @@
+//! `hearth config`
+
+use clap::Subcommand;
+
+use cli::{Failure, Output};
+
+use super::Invocation;
+use config::{ShownKey, sample, show};
+
+#[derive(Debug, Clone, Copy, Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Print a sample configuration file: every key with its description and its default.
+    Sample,
+    /// Print every effective value and where it came from; secrets are masked.
+    Show,
+}
+
+/// Example of a pinned property in the sample file.
+const PIN: &str = "\"registration.enabled\" = true";
+
+pub(crate) fn run(command: ConfigCommand, invocation: &Invocation, output: Output) -> Result<(), Failure> {
+    match command {
+        ConfigCommand::Sample => output.print(&sample(PIN), sample(PIN).trim_end()),
+        ConfigCommand::Show => {
+            let shown = show(&invocation.configuration()?);
+            output.table(&shown, ["KEY", "VALUE", "FROM"], |key: &ShownKey| {
+                [key.name.clone(), key.value.to_string(), key.origin.clone()]
+            })
+        }
+    }
+}

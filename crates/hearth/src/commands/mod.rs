@@ -1,0 +1,186 @@
+//! The commands that need the configuration or the data directory themselves. The crate `cli` has all others: `backend`
+//! connects them with the server, or with the database.
+
+mod backend;
+mod calls;
+mod config;
+mod health;
+mod owner_process;
+mod restore;
+mod shell;
+
+use std::path::PathBuf;
+
+use anyhow::Context;
+use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
+use cli::{Commands, Failure, Output};
+use storage::SchemaError;
+
+use self::config::ConfigCommand;
+pub(crate) use backend::Backend;
+use calls::CallsCommand;
+use restore::RestoreOptions;
+
+use ::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags, flags_of};
+use logs::Logs;
+
+/// The order of the commands in the help. Others come after these.
+const ORDER: &str = "run check health config account archive admin token invite registration file group host directory \
+                     lockout property session announce published room calls openfire s2s component report blocklist \
+                     sender trace stranger certificate cluster warning job mail log backup restore completions man-pages";
+
+/// Hearth, an XMPP chat server.
+#[derive(Debug, Parser)]
+#[command(name = "hearth", version, max_term_width = 100)]
+pub(crate) struct Options {
+    /// The configuration file [default: /etc/hearth/hearth.toml for an installed program, else hearth.toml].
+    #[arg(long, global = true, value_name = "FILE", env = CONFIG_VARIABLE)]
+    config: Option<PathBuf>,
+    /// Print JSON.
+    #[arg(long, global = true)]
+    json: bool,
+    #[command(flatten)]
+    pub(crate) run: RunOptions,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Run the server.
+    Run(RunOptions),
+    /// Check configuration, database, certificates, ports, DNS, calls, compliance and limits, and say what to do.
+    Check,
+    /// Ask the running server whether it is ready for clients. The exit status is 0 if it is, and 1 if not.
+    Health,
+    /// Show the configuration.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Audio and video calls: set up coturn, which relays them.
+    #[command(subcommand)]
+    Calls(CallsCommand),
+    /// Restore a backup while no server runs, also to another kind of database.
+    Restore(RestoreOptions),
+    /// Print a script with which a shell completes these commands.
+    Completions {
+        /// The shell that reads the script.
+        shell: clap_complete::Shell,
+    },
+    /// Write the pages for `man`: one for the program, and one for each command.
+    ManPages {
+        /// Directory for the pages, such as /usr/local/share/man/man1.
+        directory: PathBuf,
+    },
+    /// A command of the crate `cli`.
+    #[command(skip)]
+    Other(ArgMatches),
+}
+
+/// Options of `hearth run`.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct RunOptions {
+    /// Write all listening addresses to this file, as JSON, once the server is ready.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) ready_file: Option<PathBuf>,
+}
+
+/// The parsed command line, with the sources of the configuration.
+pub(crate) struct Invocation {
+    pub(crate) options: Options,
+    pub(crate) sources: Sources,
+}
+
+impl Invocation {
+    /// Parses the arguments. Exits the process if they are invalid or ask for help.
+    pub(crate) fn read() -> (Self, Command) {
+        let matches = add_flags(program()).get_matches();
+        let options = Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        let sources = Sources {
+            file: options.config.clone(),
+            environment: std::env::vars_os().collect(),
+            flags: flags_of(&matches),
+        };
+        let command = match matches.subcommand_name() {
+            None => Command::Run(options.run.clone()),
+            Some(name) if Command::has_subcommand(name) => {
+                Command::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+            }
+            Some(_) => Command::Other(matches),
+        };
+        (Self { options, sources }, command)
+    }
+
+    pub(crate) fn configuration(&self) -> Result<Configuration, Failure> {
+        Ok(self.sources.load(&crate::properties::catalogue())?)
+    }
+}
+
+/// All commands of the program, without the flags of the configuration.
+fn program() -> clap::Command {
+    let own = Command::augment_subcommands(clap::Command::new("hearth"));
+    let all = own.get_subcommands().cloned().chain(Commands::default().first_words());
+    Options::command().subcommands(Commands::in_order(all.collect(), ORDER))
+}
+
+/// Runs any command except `run`.
+pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failure> {
+    let output = Output {
+        is_json: invocation.options.json,
+    };
+    match command {
+        Command::Config(command) => return config::run(command, invocation, output),
+        Command::Completions { shell } => return shell::completions(shell),
+        Command::ManPages { directory } => return shell::man_pages(&directory),
+        _ => {}
+    }
+    let configuration = match invocation.sources.load(&crate::properties::catalogue()) {
+        Err(problems) if matches!(command, Command::Check) => {
+            return Err(checks::invalid_configuration(&problems, output));
+        }
+        loaded => loaded?,
+    };
+    let logs = Logs::start("human", "warn").context("logging cannot be started")?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.context("the runtime cannot be started")?;
+    let done = runtime.block_on(run_configured(command, &configuration, output));
+    logs.flush();
+    done
+}
+
+async fn run_configured(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
+    if owner_process::is_current() {
+        return owner_process::serve(configuration).await.map_err(failure);
+    }
+    if calls::is_secret_reader() {
+        return calls::print_secret(configuration).await;
+    }
+    match &command {
+        Command::Check => {
+            // The check has to see what the server's user sees.
+            DataDir::new(&configuration.config.data_dir).become_owner()?;
+            return checks::run(configuration, output).await;
+        }
+        Command::Health => return health::run(&configuration.config, output).await,
+        Command::Restore(options) => return restore::run(options, configuration, output).await,
+        _ => {}
+    }
+    let (connection, backend) = Backend::find(configuration).await.map_err(failure)?;
+    let mut client = cli::Client::new(connection, output);
+    let done = match command {
+        Command::Calls(command) => calls::run(command, &mut client).await,
+        Command::Other(arguments) => Commands::default().run(&arguments, &mut client).await,
+        _ => unreachable!("handled above"),
+    };
+    drop(client);
+    let closed = backend.close().await;
+    done.and(closed.map_err(failure))
+}
+
+/// The failure for an error that may be about the schema of the database.
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+pub(crate) fn failure(error: anyhow::Error) -> Failure {
+    let text = format!("{error:#}");
+    match error.downcast_ref() {
+        None | Some(SchemaError::OldServerRuns { .. }) => Failure::Operation(text),
+        // Another try does not help, so systemd must not restart the server.
+        Some(_) => Failure::Usage(text),
+    }
+}

@@ -1,0 +1,117 @@
+//! `hearth restore`
+
+use std::path::PathBuf;
+
+use backup::{BackupError, BackupFile};
+use clap::Args;
+use cli::{Confirmation, Failure, Output};
+use nix::unistd::Uid;
+use ops::{audit::Audit, time_text};
+use serde_json::json;
+use storage::{RestoreError, Storage};
+
+use super::failure;
+use crate::{
+    control::local,
+    links::{Links, WebAddresses},
+};
+use backup::{LocalFiles, key_conflict};
+use certificates::{CertificateManager, Origins};
+use config::{Configuration, DataDir, mask_url};
+
+#[derive(Debug, Args)]
+pub(crate) struct RestoreOptions {
+    /// File that `hearth backup` has made.
+    file: PathBuf,
+    /// Replace all data, if the database has accounts already.
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+/// Restores a backup. No server may run on the data directory, nor on the database.
+pub(super) async fn run(
+    options: &RestoreOptions,
+    configuration: &Configuration,
+    output: Output,
+) -> Result<(), Failure> {
+    let (config, file) = (&configuration.config, options.file.display());
+    let backup = BackupFile::open(&options.file).map_err(|why| Failure::Operation(format!("{file}: {why}")))?;
+    if let Some(why) = key_conflict(config.secret.key.as_deref(), backup.server_files()) {
+        return Err(Failure::Usage(why));
+    }
+    let made_at = backup.info().created_at;
+    let made = time_text(made_at);
+    let data_dir = DataDir::new(&config.data_dir);
+    data_dir.become_owner()?;
+    data_dir.create()?;
+    if data_dir.lock_for_command()?.is_none() {
+        let holder = data_dir.holder().unwrap_or_default();
+        return Err(Failure::Operation(format!(
+            "a server runs here ({holder}): stop it first"
+        )));
+    }
+    let _lock = data_dir.lock_for_server().await?;
+    if options.replace {
+        options.confirmation.require(&format!(
+            "Delete all data in the database {} and replace it with the backup of {made}?",
+            mask_url(&config.database.url)
+        ))?;
+    }
+    let storage_options = config.storage_options();
+    // Says where nothing answers. The restore would only report a timeout.
+    checks::opened(config, Storage::inspect(&storage_options).await)
+        .await
+        .map_err(failure)?;
+    let restored = backup.restore_tables(&storage_options, options.replace).await;
+    restored.map_err(|error| describe(&error))?;
+    let key = config.key_file();
+    LocalFiles::new(&key, DataDir::new(&config.data_dir).certificates()).write(backup.server_files())?;
+
+    let storage = checks::opened(config, Storage::open(&storage_options).await)
+        .await
+        .map_err(failure)?;
+    let certificates = CertificateManager::new(Origins::of(configuration), Vec::new(), None);
+    let web_addresses = WebAddresses {
+        plain: &config.http.listen,
+        encrypted: &config.http.tls_listen,
+    };
+    let sealing = key.sealing(&storage);
+    let links = Links::new(
+        config,
+        &web_addresses,
+        &storage,
+        &sealing,
+        &certificates,
+        &setting::Current::default(),
+    );
+    let audit = Audit::new(storage.clone(), config.node_name.clone());
+    let files = audit
+        .record_restore(
+            &local(Uid::effective()),
+            file.to_string(),
+            backup.restore_files(&storage, &links.files),
+        )
+        .await;
+    let mut accounts = 0;
+    for host in storage.hosts().list().await.map_err(anyhow::Error::from)? {
+        accounts += storage.accounts().count(host.id).await.map_err(anyhow::Error::from)?;
+    }
+    storage.close().await.map_err(anyhow::Error::from)?;
+    files.map_err(|why| Failure::Operation(format!("the accounts are restored, but not all uploaded files: {why}")))?;
+    let done = json!({ "made": made_at, "accounts": accounts });
+    output.print(
+        &done,
+        format!("restored the backup of {made}; accounts: {accounts}. You can start the server now."),
+    )
+}
+
+/// Describes an error, with the option that allows the restore.
+fn describe(error: &BackupError) -> Failure {
+    let hint = match error {
+        BackupError::Database(RestoreError::NotEmpty(_)) => " (--replace deletes it)",
+        _ => "",
+    };
+    Failure::Operation(format!("nothing was restored: {error}{hint}"))
+}

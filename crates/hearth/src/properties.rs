@@ -1,0 +1,165 @@
+//! The list of all system properties, and the task that reads them again when they change.
+//!
+//! Each crate declares its properties at the fields of its settings: see `setting::Properties`.
+
+use std::{sync::Arc, time::Duration};
+
+use auth::Authenticator;
+use ops::properties::Properties;
+use router::Router;
+use setting::{Catalogue, Current, Live};
+use storage::Changes;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::wiring;
+
+/// Delay before the next attempt after an error.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// All properties. Forms show them in this order.
+pub(crate) fn catalogue() -> Catalogue {
+    Catalogue::default()
+        .with::<c2s::Settings>()
+        .with::<ops::invitations::InvitationSettings>()
+        .with::<auth::PasswordRules>()
+        .with::<features::Settings>()
+        .with::<transport::ConnectionLimits>()
+        .with::<auth::Settings>()
+        .with::<s2s::Settings>()
+        .with::<router::Settings>()
+        .with::<component::Settings>()
+        .with::<muc::Settings>()
+        .with::<files::Settings>()
+        .with::<proxy65::Settings>()
+        .with::<web::HttpSettings>()
+        .with::<ops::chat_page::ChatPageSettings>()
+        .with::<transport::ListenerSettings>()
+        .with::<transport::TlsSettings>()
+        .with::<ldap::Settings>()
+        .with::<cluster::Settings>()
+        .with::<ops::certificates::AcmeSettings>()
+        .with::<ops::logins::ConsoleSettings>()
+        .with::<ops::audit::KeepSettings>()
+        .with::<ops::server::DatabaseSettings>()
+        .with::<mail::Settings>()
+        .with::<backup::BackupSettings>()
+}
+
+/// Watches properties and hosts for changes, on whatever node they are made.
+pub(crate) struct PropertyWatch {
+    pub(crate) changes: Changes,
+    pub(crate) properties: Properties,
+    /// Gets the new values.
+    pub(crate) settings: Current,
+    /// Version of the properties that `settings` has.
+    pub(crate) version: i64,
+    /// Notified when pins have changed, which the database does not know.
+    pub(crate) pins_changed: Arc<Notify>,
+    /// Domains of the enabled hosts.
+    pub(crate) domains: Live<Vec<String>>,
+    pub(crate) authenticator: Authenticator,
+    pub(crate) router: Arc<Router>,
+}
+
+impl PropertyWatch {
+    /// Applies every change, until `stop`.
+    pub(crate) async fn run(mut self, tasks: TaskTracker, stop: CancellationToken) {
+        let (mut newest, mut have_pins_changed) = (self.version, false);
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = self.pins_changed.notified() => have_pins_changed = true,
+                Some(versions) = self.changes.changed() => newest = versions.properties,
+                () = tokio::time::sleep(RETRY_DELAY), if newest != self.version || have_pins_changed => {}
+            }
+            if newest == self.version && !have_pins_changed {
+                continue;
+            }
+            // On an error, retry a little later; `/readyz` reports the database.
+            let router = Arc::clone(&self.router);
+            let (Ok(values), Ok(hosts)) = (self.properties.values().await, router.storage().hosts().list().await)
+            else {
+                continue;
+            };
+            // The values read may be newer than this version. The next notification then reads them again.
+            (self.version, have_pins_changed) = (newest, false);
+            // A new host gets its certificate with the next check of the certificate files.
+            self.domains.store(Arc::new(wiring::enabled_domains(&hosts)));
+            // Before the router accepts logins at a host that was deleted and added again.
+            self.authenticator.forget_hosts();
+            router.replace_hosts(hosts);
+            // After the hosts: services register their domains when they get their settings.
+            self.settings.replace(values);
+            tasks.spawn(stop.clone().run_until_cancelled_owned(async move {
+                router.announce_settings().await;
+                router.apply_blocklist().await;
+            }));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn every_default_is_allowed_and_no_name_or_label_is_used_twice() {
+        let (mut names, mut labels) = (HashSet::new(), HashSet::new());
+        for property in catalogue().iter() {
+            let (name, default) = (property.name, &property.default);
+            assert!(names.insert(name), "{name} is declared twice");
+            assert!(
+                labels.insert(property.label.0),
+                "{name} has the label of another property"
+            );
+            // The text form, which the database and the command line use.
+            assert_eq!(
+                property.kind.parse(&default.to_string()).as_ref(),
+                Ok(default),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn values_that_their_subject_cannot_use_are_refused() {
+        let table: [(&str, &[&str], &[&str]); 6] = [
+            ("cluster.discovery", &["database", "dns"], &["", "Database", "tcp-ip"]),
+            (
+                "cluster.discovery.multicast_address",
+                &["224.2.2.3:54327", "239.255.255.255:1"],
+                &["", "224.2.2.3", "10.0.0.1:54327", "224.2.2.3:0", "[ff02::1]:54327"],
+            ),
+            (
+                "cluster.discovery.multicast_interface",
+                &["0.0.0.0", "10.0.0.7"],
+                &["", "eth0", "224.2.2.3", "::1"],
+            ),
+            (
+                "cluster.discovery.static",
+                &["", "chat1,chat2:5702", "[fd00::7]:5701"],
+                &["chat1 chat2", "chat1:", "http://chat1"],
+            ),
+            (
+                "cluster.discovery.dns",
+                &["", "_hearth._tcp.example.org", "nodes:5701"],
+                &["a b", "https://nodes", "nodes:0"],
+            ),
+            (
+                "pubsub.service",
+                &["", "pubsub", "news.feeds-2"],
+                &["Pubsub", "a..b", "-a", "a b"],
+            ),
+        ];
+        let catalogue = catalogue();
+        for (name, allowed, refused) in table {
+            let allows = |text: &&str| catalogue.find(name).is_some_and(|it| it.kind.parse(text).is_ok());
+            assert_eq!(allowed.iter().find(|text| !allows(text)), None, "{name}");
+            assert_eq!(refused.iter().find(|text| allows(text)), None, "{name}");
+        }
+    }
+}

@@ -1,0 +1,324 @@
+//! Administrators and their roles.
+
+use std::{fmt, net::IpAddr};
+
+use protocol::Jid;
+use storage::{AccountId, RoleChange, Storage};
+
+use crate::{
+    Role, Services,
+    lookup::{account_address, find_account},
+    operation::prelude::*,
+};
+
+/// Role of an administrator or token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum RoleName {
+    /// All operations.
+    Owner,
+    /// All operations on one host.
+    Host,
+    /// Read access to everything, no changes.
+    ReadOnly,
+}
+
+/// List the administrators.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListAdministrators {}
+
+/// All administrators.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AdministratorList {
+    /// The administrators, by address.
+    pub administrators: Vec<Administrator>,
+}
+
+/// An administrator.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Administrator {
+    /// Bare JID.
+    pub jid: String,
+    /// The role.
+    pub role: RoleName,
+    /// The host, for the role `host`.
+    pub host: Option<String>,
+    /// Time when it got the role.
+    pub granted_at: Timestamp,
+    /// Administrator, token or program that granted the role.
+    pub granted_by: String,
+    /// Whether the console asks for a second factor at login.
+    pub has_second_factor: bool,
+}
+
+impl Operation for ListAdministrators {
+    const NAME: &str = "admin.list";
+    const ROUTE: Route = Route::get("/administrators");
+    const NEEDS: Needs = Needs::Server;
+    type Output = AdministratorList;
+
+    async fn run(self, cx: Call<'_>) -> Result<AdministratorList, OpsError> {
+        let hosts = cx.storage.hosts().list().await?;
+        let domain = |id| {
+            let host = hosts.iter().find(|host| host.id == id);
+            host.map_or_else(|| "a deleted host".to_owned(), |host| host.domain.clone())
+        };
+        let administrators = cx.storage.administrators().list().await?.into_iter().map(|stored| {
+            let (role, host) = match stored.role {
+                storage::Role::Owner => (RoleName::Owner, None),
+                storage::Role::Host(id) => (RoleName::Host, Some(domain(id))),
+                storage::Role::ReadOnly => (RoleName::ReadOnly, None),
+            };
+            Administrator {
+                jid: format!("{}@{}", stored.localpart, stored.domain),
+                role,
+                host,
+                granted_at: time(stored.granted_at),
+                granted_by: stored.granted_by,
+                has_second_factor: stored.has_second_factor,
+            }
+        });
+        Ok(AdministratorList {
+            administrators: administrators.collect(),
+        })
+    }
+}
+
+impl Command for ListAdministrators {
+    fn print(&self, list: &AdministratorList) -> Printout {
+        Printout::table(&list.administrators, ["ACCOUNT", "ROLE", "SINCE", "GRANTED BY"], |it| {
+            [
+                it.jid.clone(),
+                it.role.on(it.host.as_deref()).to_string(),
+                time_text(it.granted_at),
+                it.granted_by.clone(),
+            ]
+        })
+    }
+}
+
+/// Show the role of an account. There is none if it is not an administrator.
+#[derive(Debug, Default)]
+pub struct ShowRole {
+    /// Bare JID of the account.
+    pub jid: String,
+}
+
+impl Operation for ShowRole {
+    const NAME: &str = "admin.role";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Option<Role>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Option<Role>, OpsError> {
+        cx.actor.require_host(account_address(&self.jid)?.0.domain())?;
+        present_role(&cx.storage, account_id(&cx.storage, &self.jid).await?).await
+    }
+}
+
+/// Make an account an administrator, or change its role.
+#[derive(Debug, Serialize, Deserialize, ToSchema, Args)]
+pub struct GrantRole {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+    /// Role of the administrator.
+    #[arg(long)]
+    pub role: RoleName,
+    /// Host of an administrator with the role `host`.
+    #[arg(long, required_if_eq("role", "host"))]
+    pub host: Option<String>,
+}
+
+impl Operation for GrantRole {
+    const NAME: &str = "admin.grant";
+    const ROUTE: Route = Route::put("/administrators/{jid}").body("NewRole");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        let role = self.role.on(self.host.as_deref());
+        Some(
+            Entry::of(&self.jid)
+                .before(role_before(cx, &self.jid).await)
+                .after(role.to_string()),
+        )
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let role = self.role.with(self.host.as_deref())?;
+        cx.actor.require_lasting()?;
+        let (account, stored) = (account_id(&cx.storage, &self.jid).await?, stored_role(cx, &role).await?);
+        outcome(
+            cx.storage
+                .administrators()
+                .grant(account, stored, &cx.actor.to_string())
+                .await?,
+            &self.jid,
+        )?;
+        tracing::info!(actor = %cx.actor, account = self.jid, %role, "a role was granted");
+        Ok(())
+    }
+}
+
+impl Command for GrantRole {
+    fn wrong_arguments(&self) -> Option<&str> {
+        self.role.wrong_flags(self.host.as_deref())
+    }
+
+    fn print(&self, (): &()) -> Printout {
+        format!("{} is now: {}", self.jid, self.role.on(self.host.as_deref())).into()
+    }
+}
+
+/// Remove the administrator role from an account. Its console logins and tokens end.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RevokeRole {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+impl Operation for RevokeRole {
+    const NAME: &str = "admin.revoke";
+    const ROUTE: Route = Route::delete("/administrators/{jid}");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        Some(
+            Entry::of(&self.jid)
+                .before(role_before(cx, &self.jid).await)
+                .logged(|actor, _, account| tracing::info!(%actor, account, "a role was revoked")),
+        )
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let account = account_id(&cx.storage, &self.jid).await?;
+        outcome(cx.storage.administrators().revoke(account).await?, &self.jid)
+    }
+}
+
+impl Command for RevokeRole {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} is no longer an administrator", self.jid).into()
+    }
+}
+
+impl Services {
+    /// Returns the account as an actor with its present role; none if it has no role.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn administrator(&self, jid: &Jid, address: IpAddr) -> Result<Option<Actor>, OpsError> {
+        let account = match account_id(&self.storage, jid.bare_str()).await {
+            Ok(account) => account,
+            Err(OpsError::Storage(error)) => return Err(error.into()),
+            Err(_) => return Ok(None),
+        };
+        let role = present_role(&self.storage, account).await?;
+        Ok(role.map(|role| Actor::Account {
+            jid: jid.to_bare(),
+            role,
+            address: Some(address),
+        }))
+    }
+}
+
+async fn present_role(storage: &Storage, account: AccountId) -> Result<Option<Role>, OpsError> {
+    Ok(match storage.administrators().role(account).await? {
+        None => None,
+        Some(storage::Role::Owner) => Some(Role::Owner),
+        Some(storage::Role::ReadOnly) => Some(Role::ReadOnly),
+        Some(storage::Role::Host(id)) => {
+            let hosts = storage.hosts().list().await?;
+            let host = hosts.into_iter().find(|host| host.id == id);
+            host.map(|host| Role::Host(host.domain))
+        }
+    })
+}
+
+pub(super) async fn account_id(storage: &Storage, address: &str) -> Result<AccountId, OpsError> {
+    let (jid, _) = account_address(address)?;
+    let account = find_account(storage, &jid).await?;
+    Ok(account.ok_or(OpsError::NoAccount(jid))?.id)
+}
+
+/// Present role, for the audit log; none if it cannot be read.
+async fn role_before(cx: Call<'_>, address: &str) -> Option<String> {
+    let account = account_id(&cx.storage, address).await.ok()?;
+    let role = cx.storage.administrators().role(account).await.ok()?;
+    Some(match role {
+        None => "no role".to_owned(),
+        Some(storage::Role::Owner) => Role::Owner.to_string(),
+        Some(storage::Role::ReadOnly) => Role::ReadOnly.to_string(),
+        Some(storage::Role::Host(_)) => "administrator of a host".to_owned(),
+    })
+}
+
+fn outcome(change: RoleChange, address: &str) -> Result<(), OpsError> {
+    match change {
+        RoleChange::Done => Ok(()),
+        RoleChange::NoAdministrator => Err(OpsError::NoAdministrator(address.to_owned())),
+        RoleChange::LastOwner => Err(OpsError::LastOwner(address.to_owned())),
+        RoleChange::NotFirst => Err(OpsError::AlreadySetUp),
+    }
+}
+
+pub(super) async fn stored_role(cx: Call<'_>, role: &Role) -> Result<storage::Role, OpsError> {
+    Ok(match role {
+        Role::Owner => storage::Role::Owner,
+        Role::Host(domain) => storage::Role::Host(cx.host(domain).await?),
+        // No request can name the last two.
+        Role::ReadOnly | Role::GroupAdmin | Role::User => storage::Role::ReadOnly,
+    })
+}
+
+impl RoleName {
+    /// Splits a role into its name and its host.
+    #[must_use]
+    pub fn of(role: &Role) -> (Self, Option<String>) {
+        match role {
+            Role::Owner => (Self::Owner, None),
+            Role::Host(domain) => (Self::Host, Some(domain.clone())),
+            // No token and no administrator in the list has one of the last two roles.
+            Role::ReadOnly | Role::GroupAdmin | Role::User => (Self::ReadOnly, None),
+        }
+    }
+
+    /// The role with this name. `host` counts only for the role of one host.
+    #[must_use]
+    pub fn on(self, host: Option<&str>) -> Role {
+        match self {
+            Self::Owner => Role::Owner,
+            Self::Host => Role::Host(host.unwrap_or_default().to_owned()),
+            Self::ReadOnly => Role::ReadOnly,
+        }
+    }
+
+    /// The error for the flags `--role` and `--host` of a command, if they do not fit together.
+    #[must_use]
+    pub fn wrong_flags(self, host: Option<&str>) -> Option<&'static str> {
+        self.with(host)
+            .err()
+            .map(|_| "--host goes with --role host, and only with it")
+    }
+
+    /// Like [`RoleName::on`], for a request: the role of one host needs a host, and no other role has one.
+    pub(super) fn with(self, host: Option<&str>) -> Result<Role, OpsError> {
+        if (self == Self::Host) != host.is_some() {
+            return Err(OpsError::invalid(
+                "host",
+                text!("Give a host with the role host, and only with that role."),
+            ));
+        }
+        Ok(self.on(host))
+    }
+}
+
+impl fmt::Display for RoleName {
+    /// The name in JSON.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}

@@ -1,0 +1,231 @@
+//! Addresses that are blocked or delayed after failed logins, and letting them in again.
+
+use std::{collections::HashMap, net::IpAddr};
+
+use auth::{LimitedSource, LoginKind};
+use storage::{AccountId, HostId};
+use text::quoted;
+
+use crate::operation::prelude::*;
+
+/// Upper limit for the addresses in a list.
+const LISTED_MAX: usize = 500;
+/// Upper limit for the accounts whose names are read for a list.
+const NAMES_MAX: usize = 100;
+
+/// List addresses that are blocked, or whose logins to an account are delayed.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListLockouts {}
+
+/// Addresses with limits after failed logins.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LockoutList {
+    /// The addresses, at most 500.
+    pub lockouts: Vec<Lockout>,
+    /// Number of all addresses.
+    pub total: usize,
+}
+
+/// An address with limits after failed logins.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Lockout {
+    /// An IPv4 address, or an IPv6 network.
+    #[schema(example = "2001:db8::/64")]
+    pub address: String,
+    /// Kind of the logins from this address.
+    pub login: LockoutKind,
+    /// Whether the address is blocked, except for accounts that have logged in from there before.
+    pub is_blocked: bool,
+    /// Number of different accounts with failed logins. They may not exist.
+    pub accounts: u32,
+    /// Accounts with many different wrong passwords. Logins to them from this address are delayed or blocked.
+    pub guessed: Vec<GuessedAccount>,
+    /// End of the limits.
+    pub until: Timestamp,
+}
+
+/// Kind of a login. Each has its own limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum LockoutKind {
+    /// Chat, with a client.
+    Xmpp,
+    /// The console.
+    Console,
+    /// This API.
+    Api,
+}
+
+/// An account with many different wrong passwords from one address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct GuessedAccount {
+    /// Bare JID.
+    pub jid: String,
+    /// Number of different wrong passwords.
+    pub guesses: u32,
+}
+
+impl Operation for ListLockouts {
+    const NAME: &str = "lockout.list";
+    const ROUTE: Route = Route::get("/lockouts");
+    const NEEDS: Needs = Needs::Server;
+    type Output = LockoutList;
+
+    async fn run(self, cx: Call<'_>) -> Result<LockoutList, OpsError> {
+        // Failed logins are only in the memory of running servers.
+        cx.clustering.require_running()?;
+        let mut sources = cx.authenticator.limited_sources();
+        let total = sources.len();
+        sources.truncate(LISTED_MAX);
+        let guessed = sources.iter().flat_map(|limited| &limited.guessed);
+        let accounts: Vec<AccountId> = guessed.map(|(account, _)| *account).take(NAMES_MAX).collect();
+        let names = names(cx, &accounts).await?;
+        let lockouts = sources.iter().map(|limited| Lockout::of(limited, &names));
+        Ok(LockoutList {
+            lockouts: lockouts.collect(),
+            total,
+        })
+    }
+}
+
+impl Command for ListLockouts {
+    fn print(&self, list: &LockoutList) -> Printout {
+        let hidden = list.total.saturating_sub(list.lockouts.len());
+        let note = (hidden > 0).then(|| counted(hidden, "more address is", "more addresses are") + " not listed");
+        Printout::table(&list.lockouts, ["ADDRESS", "LOGIN", "STATE", "ACCOUNTS", "UNTIL"], row).with_note(note)
+    }
+}
+
+fn row(lockout: &Lockout) -> [String; 5] {
+    let kind = match lockout.login {
+        LockoutKind::Xmpp => "chat",
+        LockoutKind::Console => "console",
+        LockoutKind::Api => "API",
+    };
+    let guessed = |account: &GuessedAccount| {
+        let passwords = counted(account.guesses, "password", "passwords");
+        format!("{} ({passwords})", account.jid)
+    };
+    let guessed: Vec<String> = lockout.guessed.iter().map(guessed).collect();
+    [
+        lockout.address.clone(),
+        kind.to_owned(),
+        if lockout.is_blocked { "blocked" } else { "delayed" }.to_owned(),
+        if guessed.is_empty() {
+            lockout.accounts.to_string()
+        } else {
+            format!("{}: {}", lockout.accounts, guessed.join(", "))
+        },
+        time_text(lockout.until),
+    ]
+}
+
+/// Let an address log in again, on all servers of the cluster.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ClearLockout {
+    /// Address such as 192.0.2.7, or 2001:db8::/64.
+    pub address: String,
+}
+
+impl Operation for ClearLockout {
+    const NAME: &str = "lockout.clear";
+    const ROUTE: Route = Route::delete("/lockouts/{address}");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.address).logged(
+            |actor, _, address| tracing::info!(%actor, address, "failed logins from an address were forgotten"),
+        ))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        cx.clustering.require_running()?;
+        for (node, forgotten) in cx
+            .clustering
+            .live
+            .forget_failed_logins(parse_address(&self.address)?)
+            .await
+        {
+            forgotten.map_err(|why| OpsError::NoAnswer { node, why })?;
+        }
+        Ok(())
+    }
+}
+
+impl Command for ClearLockout {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} can log in again", self.address).into()
+    }
+}
+
+/// Addresses of accounts. Deleted accounts have none.
+async fn names(cx: Call<'_>, accounts: &[AccountId]) -> Result<HashMap<AccountId, String>, OpsError> {
+    let hosts = cx.storage.hosts().list().await?.into_iter();
+    let domains: HashMap<HostId, String> = hosts.map(|host| (host.id, host.domain)).collect();
+    let mut names = HashMap::new();
+    for id in accounts {
+        if let Some(account) = cx.storage.accounts().get(*id).await?
+            && let Some(domain) = domains.get(&account.host)
+        {
+            names.insert(*id, format!("{}@{domain}", account.localpart));
+        }
+    }
+    Ok(names)
+}
+
+impl Lockout {
+    fn of(limited: &LimitedSource, names: &HashMap<AccountId, String>) -> Self {
+        let network = limited.source.network;
+        let guessed = limited.guessed.iter().filter_map(|(account, guesses)| {
+            Some(GuessedAccount {
+                jid: names.get(account)?.clone(),
+                guesses: *guesses,
+            })
+        });
+        Self {
+            address: match network {
+                IpAddr::V4(address) => address.to_string(),
+                IpAddr::V6(address) => format!("{address}/64"),
+            },
+            login: match limited.source.kind {
+                LoginKind::Xmpp => LockoutKind::Xmpp,
+                LoginKind::Console => LockoutKind::Console,
+                LoginKind::Api => LockoutKind::Api,
+            },
+            is_blocked: limited.is_blocked,
+            accounts: limited.accounts,
+            guessed: guessed.collect(),
+            until: time(limited.until),
+        }
+    }
+}
+
+/// Parses an address as [`Lockout::address`] writes it, or any other address of the network.
+fn parse_address(text: &str) -> Result<IpAddr, OpsError> {
+    let address = text.trim();
+    let address = address.strip_suffix("/64").unwrap_or(address);
+    address
+        .parse()
+        .map_err(|_| OpsError::Field(text!("{address} is not an IP address", address = quoted(text))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_address;
+
+    #[test]
+    fn addresses_are_read_as_they_are_listed() {
+        for (text, expected) in [
+            ("192.0.2.1", Some("192.0.2.1")),
+            (" 2001:db8::/64 ", Some("2001:db8::")),
+            ("2001:db8::7", Some("2001:db8::7")),
+            ("192.0.2.0/24", None),
+            ("office", None),
+            ("", None),
+        ] {
+            let address = parse_address(text).ok().map(|address| address.to_string());
+            assert_eq!(address.as_deref(), expected, "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,22 @@
+//! Who may manage the server: administrators, their second factors, tokens for programs, and addresses that are blocked
+//! after failed logins.
+
+mod administrators;
+mod lockouts;
+mod second_factors;
+mod tokens;
+
+pub use self::{administrators::*, lockouts::*, second_factors::*, tokens::*};
+use crate::Table;
+
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add_with_command::<GrantRole>();
+    table.add_with_command::<RevokeRole>();
+    table.add_with_command::<RemoveSecondFactor>();
+    table.add_with_command::<ListAdministrators>();
+    table.add::<CreateToken>();
+    table.add_with_command::<ListTokens>();
+    table.add_with_command::<RevokeToken>();
+    table.add_with_command::<ListLockouts>();
+    table.add_with_command::<ClearLockout>();
+}

@@ -1,0 +1,239 @@
+//! Second factors. Administrators set up and remove their own; owners can remove those of others.
+
+use auth::totp;
+use storage::{AccountId, SecondFactor};
+
+use super::administrators::account_id;
+use crate::{logins::recovery, lookup::account_address, operation::prelude::*};
+use sealing::Sealing;
+
+/// Time limit for confirming a new secret, in microseconds. It prevents somebody who finds the browser open later from
+/// taking the secret over.
+const PENDING_MICROS: i64 = 10 * 60 * 1_000_000;
+
+/// Show the state of the actor's own second factor.
+#[derive(Debug, Default)]
+pub struct ShowSecondFactor;
+
+/// State of the second factor of an account.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FactorInfo {
+    /// Time of confirmation; none: no second factor.
+    pub confirmed_at: Option<Timestamp>,
+    /// Number of unused recovery codes.
+    pub recovery_codes: u32,
+}
+
+/// A new secret that has not been confirmed yet.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Enrolment {
+    /// Secret for typing into an app.
+    pub secret: String,
+    /// URI for the QR code.
+    pub uri: String,
+}
+
+impl Operation for ShowSecondFactor {
+    const NAME: &str = "console.second-factor.show";
+    const NEEDS: Needs = Needs::Login;
+    type Output = FactorInfo;
+
+    async fn run(self, cx: Call<'_>) -> Result<FactorInfo, OpsError> {
+        let factor = cx.storage.second_factors().get(own_account(cx).await?).await?;
+        let factor = factor.filter(|factor| factor.confirmed_at.is_some());
+        Ok(FactorInfo {
+            confirmed_at: factor.as_ref().and_then(|factor| factor.confirmed_at).map(time),
+            recovery_codes: factor.map_or(0, |factor| factor.recovery_codes),
+        })
+    }
+}
+
+/// Create a new secret, which the actor must then confirm.
+#[derive(Debug, Default)]
+pub struct BeginSecondFactor;
+
+impl Operation for BeginSecondFactor {
+    const NAME: &str = "console.second-factor.begin";
+    const NEEDS: Needs = Needs::Login;
+    type Output = ();
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let account = own_account(cx).await?;
+        let secret = cx.sealing.seal(&context(account), &totp::secret()).await?;
+        let has_begun = cx.storage.second_factors().begin(account, &secret).await?;
+        has_begun.then_some(()).ok_or(OpsError::HasSecondFactor)
+    }
+}
+
+/// Show the secret that the actor must confirm, if there is one.
+#[derive(Debug, Default)]
+pub struct ShowEnrolment;
+
+impl Operation for ShowEnrolment {
+    const NAME: &str = "console.second-factor.pending";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Option<Enrolment>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Option<Enrolment>, OpsError> {
+        let account = own_account(cx).await?;
+        let Some(factor) = unconfirmed(cx, account).await? else {
+            return Ok(None);
+        };
+        let secret = decrypt_secret(&cx.sealing, account, &factor.secret).await?;
+        Ok(Some(Enrolment {
+            secret: totp::grouped(&secret),
+            uri: totp::uri(&secret, &cx.actor.to_string()),
+        }))
+    }
+}
+
+/// Confirm the new secret. From now on a login needs a code. The result has the recovery codes.
+#[derive(Debug, Default)]
+pub struct ConfirmSecondFactor {
+    /// A code from the app.
+    pub code: String,
+}
+
+impl Operation for ConfirmSecondFactor {
+    const NAME: &str = "console.second-factor.add";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Vec<String>;
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(cx.actor.to_string()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
+        let (account, factors) = (own_account(cx).await?, cx.storage.second_factors());
+        let missing = || OpsError::NoSecondFactor(cx.actor.to_string());
+        let pending = unconfirmed(cx, account).await?.ok_or_else(missing)?;
+        if !factors.attempt(account).await? {
+            return Err(OpsError::TooManyCodes);
+        }
+        let secret = decrypt_secret(&cx.sealing, account, &pending.secret).await?;
+        let step =
+            totp::step_of(&secret, &without_spaces(&self.code), cx.storage.now_micros()).ok_or(OpsError::WrongCode)?;
+        let codes = recovery::codes();
+        let hashes: Vec<_> = codes.iter().map(|code| recovery::hash(code)).collect();
+        let is_confirmed = factors.confirm(account, &pending.secret, step, &hashes).await?;
+        is_confirmed.then_some(codes).ok_or_else(missing)
+    }
+}
+
+/// Replace the actor's recovery codes.
+#[derive(Debug, Default)]
+pub struct RenewRecoveryCodes;
+
+impl Operation for RenewRecoveryCodes {
+    const NAME: &str = "console.second-factor.codes";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Vec<String>;
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(cx.actor.to_string()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
+        let (account, codes) = (own_account(cx).await?, recovery::codes());
+        let hashes: Vec<_> = codes.iter().map(|code| recovery::hash(code)).collect();
+        let is_replaced = cx.storage.second_factors().replace_recovery(account, &hashes).await?;
+        is_replaced
+            .then_some(codes)
+            .ok_or_else(|| OpsError::NoSecondFactor(cx.actor.to_string()))
+    }
+}
+
+/// Remove the actor's own second factor.
+#[derive(Debug, Default)]
+pub struct RemoveOwnSecondFactor;
+
+impl Operation for RemoveOwnSecondFactor {
+    const NAME: &str = "console.second-factor.remove";
+    const NEEDS: Needs = Needs::Login;
+    type Output = ();
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        Some(
+            Entry::of(cx.actor.to_string())
+                .logged(|actor, _, account| tracing::info!(%actor, account, "a second factor was removed")),
+        )
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let is_removed = cx.storage.second_factors().remove(own_account(cx).await?).await?;
+        is_removed
+            .then_some(())
+            .ok_or_else(|| OpsError::NoSecondFactor(cx.actor.to_string()))
+    }
+}
+
+/// Remove the second factor of an administrator who has lost it. Their console logins end.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RemoveSecondFactor {
+    /// Address, such as alice@localhost.
+    #[arg(value_name = "ADDRESS")]
+    pub jid: String,
+}
+
+impl Operation for RemoveSecondFactor {
+    const NAME: &str = "console.second-factor.remove";
+    const ROUTE: Route = Route::delete("/administrators/{jid}/second-factor").local();
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(
+            Entry::of(&self.jid)
+                .logged(|actor, _, account| tracing::info!(%actor, account, "a second factor was removed")),
+        )
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        cx.actor.require_lasting()?;
+        let ((jid, _), account) = (account_address(&self.jid)?, account_id(&cx.storage, &self.jid).await?);
+        if !cx.storage.second_factors().remove(account).await? {
+            return Err(OpsError::NoSecondFactor(jid.to_string()));
+        }
+        if !matches!(cx.actor, Actor::Account { jid: own, .. } if *own == jid) {
+            cx.storage.console_sessions().remove_all(account).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Command for RemoveSecondFactor {
+    const COMMAND: &str = "admin.remove-second-factor";
+
+    fn print(&self, (): &()) -> Printout {
+        format!("{} can now log in without a second factor", self.jid).into()
+    }
+}
+
+async fn unconfirmed(cx: Call<'_>, account: AccountId) -> Result<Option<SecondFactor>, OpsError> {
+    let since = cx.storage.now_micros() - PENDING_MICROS;
+    let factor = cx.storage.second_factors().get(account).await?;
+    Ok(factor.filter(|factor| factor.confirmed_at.is_none() && factor.made_at > since))
+}
+
+async fn own_account(cx: Call<'_>) -> Result<AccountId, OpsError> {
+    match cx.actor {
+        Actor::Account { jid, .. } => account_id(&cx.storage, jid.as_str()).await,
+        // Local users and API tokens do not log in at the console.
+        Actor::Local { user: name } | Actor::Token { name, .. } => Err(OpsError::NoAccountAddress(name.clone())),
+    }
+}
+
+/// Context for the encryption: a secret cannot be used for another account.
+fn context(account: AccountId) -> String {
+    format!("second factor {}", account.get())
+}
+
+/// Removes spaces, which people copy together with the code.
+pub(crate) fn without_spaces(code: &str) -> String {
+    code.chars().filter(|character| !character.is_whitespace()).collect()
+}
+
+/// Decrypts the secret of an account's second factor.
+pub(crate) async fn decrypt_secret(sealing: &Sealing, account: AccountId, secret: &[u8]) -> Result<Vec<u8>, OpsError> {
+    Ok(sealing.open(&context(account), secret).await?)
+}

@@ -1,0 +1,134 @@
+//! Regular work for accounts.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use jobs::Outcome;
+
+use super::{APPROVAL_DAYS, Registration};
+use crate::{Role, access::ListAdministrators, operation::prelude::*};
+
+/// Interval at which the iteration counts of passwords are read.
+const ITERATIONS_PERIOD: Duration = Duration::from_mins(10);
+/// Accounts that one message names.
+const NAMED_MAX: usize = 10;
+
+pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
+    let cx = || Arc::clone(services);
+    let changes = stream::repeat(services.authenticator.clone());
+    let changes = changes.then(|authenticator| async move { authenticator.iterations_changed().await });
+    vec![
+        Job::new(
+            StaticText("Tell administrators of accounts that wait"),
+            MINUTE / 2,
+            cx(),
+            tell_of_waiting,
+        )
+        .not_at_start(),
+        Job::new(StaticText("Delete old registrations"), HOUR, cx(), |cx| async move {
+            cx.expire_registrations(&Actor::server()).await?;
+            Ok(Done::quietly())
+        }),
+        // The index changes with the version of Unicode.
+        Job::new(
+            StaticText("Update the index of look-alike names"),
+            24 * HOUR,
+            cx(),
+            |cx| async move {
+                Ok(match cx.storage.accounts().update_skeletons().await? {
+                    0 => Done::quietly(),
+                    count => Done::saying(text!("updated: {count}")),
+                })
+            },
+        )
+        .on_every_server(),
+        Job::new(
+            StaticText("Read the iteration counts of passwords"),
+            ITERATIONS_PERIOD,
+            cx(),
+            read_iteration_counts,
+        )
+        .on_every_server()
+        .woken_by(changes),
+    ]
+}
+
+/// Logins to accounts that do not exist imitate these counts. All servers of a cluster read them at the same times, so
+/// that they imitate the same accounts.
+async fn read_iteration_counts(cx: Arc<Services>) -> Outcome {
+    cx.authenticator.refresh_fake_credentials().await?;
+    let passed = cx.now().as_duration().unsigned_abs().as_micros() % ITERATIONS_PERIOD.as_micros();
+    Ok(Done::quietly().again_in(ITERATIONS_PERIOD - Duration::from_micros(passed.try_into()?)))
+}
+
+/// Sends chat messages about the accounts that have begun to wait for approval.
+async fn tell_of_waiting(cx: Arc<Services>) -> Outcome {
+    let waiting = cx.take_newly_waiting().await?;
+    if waiting.is_empty() {
+        return Ok(Done::quietly());
+    }
+    for administrator in cx.call(&Actor::server(), ListAdministrators {}).await?.administrators {
+        let role = administrator.role.on(administrator.host.as_deref());
+        if let Some(text) = text(&role, &waiting) {
+            cx.tell(&administrator.jid, &text).await;
+        }
+    }
+    // Strangers decide how many accounts wait.
+    Ok(Done::quietly().again_in(HOUR))
+}
+
+/// The message for an administrator with this role. `None` if it can approve none of the accounts.
+fn text(role: &Role, waiting: &[Registration]) -> Option<String> {
+    let can_approve = |jid: &&str| match role {
+        Role::Owner => true,
+        Role::Host(host) => jid.rsplit('@').next() == Some(host),
+        Role::ReadOnly | Role::GroupAdmin | Role::User => false,
+    };
+    let jids: Vec<&str> = waiting.iter().map(|it| it.jid.as_str()).filter(can_approve).collect();
+    let (named, others) = jids.split_at(jids.len().min(NAMED_MAX));
+    let more = match others.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    let named = Some(named.join(", ")).filter(|named| !named.is_empty())?;
+    Some(format!(
+        "New accounts wait for approval: {named}{more}. Decide on the page Registrations of the console, or with \
+         hearth registration. After {APPROVAL_DAYS} days they are deleted."
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{AccountSource, accounts::AccountOrigin};
+
+    #[test]
+    fn administrators_hear_of_the_accounts_that_they_can_approve() {
+        let registration = |jid: String| Registration {
+            jid,
+            registered_at: Timestamp::UNIX_EPOCH,
+            is_waiting: true,
+            origin: AccountOrigin {
+                source: AccountSource::OpenRegistration,
+                invited_by: None,
+                address: None,
+                young_until: None,
+            },
+        };
+        let jids = (0..11).map(|number| format!("u{number}@one.example"));
+        let waiting: Vec<_> = jids.chain(["ann@two.example".to_owned()]).map(registration).collect();
+        for (role, expected) in [
+            (Role::Owner, Some("u9@one.example and 2 more.")),
+            (Role::Host("two.example".to_owned()), Some("approval: ann@two.example.")),
+            (Role::Host("three.example".to_owned()), None),
+            (Role::ReadOnly, None),
+        ] {
+            let text = text(&role, &waiting);
+            assert_eq!(text.is_some(), expected.is_some(), "{role:?}");
+            assert!(
+                text.unwrap_or_default().contains(expected.unwrap_or_default()),
+                "{role:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! Quotas for imported rosters and block lists.
+
+use storage::ListQuota;
+
+use super::Creator;
+use crate::OpsError;
+
+/// Upper limits for an imported account. No server lets an account collect more items. Without its property, the size has
+/// an upper limit, too.
+const CONTACTS_MAX: usize = 100_000;
+const BLOCKED_MAX: usize = 100_000;
+const BYTES_MAX: usize = super::PORTABLE_MAX_BYTES;
+
+/// Quotas of one account.
+#[derive(Clone, Copy)]
+pub(super) struct ImportQuotas {
+    pub(super) contacts: ListQuota,
+    pub(super) blocked: ListQuota,
+}
+
+impl Creator<'_> {
+    pub(super) async fn import_quotas(&self) -> Result<ImportQuotas, OpsError> {
+        let values = self.cx.properties.effective_values().await?;
+        let quota = |items: usize, name: &str| {
+            let bytes = values.get(name).and_then(|held| held.value.as_int());
+            let bytes = bytes.and_then(|bytes| usize::try_from(bytes).ok());
+            ListQuota {
+                items,
+                bytes: bytes.unwrap_or(BYTES_MAX),
+            }
+        };
+        Ok(ImportQuotas {
+            contacts: quota(CONTACTS_MAX, "roster.max_bytes"),
+            blocked: quota(BLOCKED_MAX, "blocking.max_bytes"),
+        })
+    }
+}

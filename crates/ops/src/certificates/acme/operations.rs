@@ -1,0 +1,239 @@
+//! Operations on automatic certificates.
+
+use super::{AcmeDirectory, AcmeOverview, AcmeState};
+use crate::{
+    Services, accounts::Password, certificates::CertificateRefusal, operation::prelude::*, properties::SetProperties,
+};
+
+/// Show the certificate authority, and the state of each host's certificate.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ShowAcme {}
+
+impl Operation for ShowAcme {
+    const NAME: &str = "certificate.acme.status";
+    const ROUTE: Route = Route::get("/acme");
+    const NEEDS: Needs = Needs::Server;
+    type Output = AcmeOverview;
+
+    async fn run(self, cx: Call<'_>) -> Result<AcmeOverview, OpsError> {
+        let (found, now) = (cx.acme.found().await?, cx.storage.now_micros());
+        Ok(AcmeOverview {
+            hosts: found.hosts.iter().map(|host| cx.acme.host(&found, host, now)).collect(),
+            enabled: found.settings.is_enabled,
+            directory_url: found.settings.directory,
+            contact: found.settings.contact,
+            wanted_hosts: found.settings.hosts,
+            eab_key_id: found.settings.binding_id,
+            consent: found.consent,
+            answers_challenges: cx.acme.here.is_listening(),
+        })
+    }
+}
+
+impl Command for ShowAcme {
+    fn print(&self, overview: &AcmeOverview) -> Printout {
+        overview.printout()
+    }
+}
+
+/// Ask an authority for its requirements.
+#[derive(Debug, Default)]
+pub struct AskAuthority {
+    /// URL of its ACME directory.
+    pub directory: String,
+}
+
+impl Operation for AskAuthority {
+    const NAME: &str = "acme.requirements";
+    const NEEDS: Needs = ChangeAcme::NEEDS;
+    type Output = AcmeDirectory;
+
+    async fn run(self, cx: Call<'_>) -> Result<AcmeDirectory, OpsError> {
+        let reply = cx.acme.here.requirements(&self.directory).await;
+        reply.map_err(|why| refusal("directory", why))
+    }
+}
+
+/// Turn automatic certificates on or off. Fields that are left out keep their values.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ChangeAcme {
+    /// Whether certificates are ordered. Without that, the other fields are ignored.
+    pub enabled: bool,
+    /// URL of the authority's directory.
+    pub directory_url: Option<String>,
+    /// Address for messages from the authority.
+    pub contact: Option<String>,
+    /// Hosts to order certificates for. Empty: all hosts.
+    pub wanted_hosts: Option<Vec<String>>,
+    /// Key ID for external account binding.
+    pub eab_key_id: Option<String>,
+    /// The key for `eab_key_id`, in base64.
+    #[schema(value_type = Option<String>)]
+    pub eab_secret: Option<Password>,
+    /// URL of the authority's terms, to agree to them. If it is missing, the error contains it.
+    pub agreed_terms: Option<String>,
+}
+
+impl Operation for ChangeAcme {
+    const NAME: &str = "acme.turn-on";
+    const ROUTE: Route = Route::put("/acme").body("AcmeChange");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = AcmeOverview;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        self.enabled.then(|| Entry::of("all servers"))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<AcmeOverview, OpsError> {
+        let mut values = vec![("acme.enabled", self.enabled.to_string())];
+        if self.enabled {
+            values.extend(self.prepare(cx).await?);
+        }
+        cx.call(SetProperties::of(values)).await.map_err(of_field)?;
+        cx.call(ShowAcme {}).await
+    }
+}
+
+impl ChangeAcme {
+    /// Checks the settings with the authority, and agrees to its terms. Returns the new values of properties.
+    async fn prepare(self, cx: Call<'_>) -> Result<Vec<(&'static str, String)>, OpsError> {
+        let settings = cx.acme.settings().await?;
+        let directory = self
+            .directory_url
+            .as_deref()
+            .unwrap_or(&settings.directory)
+            .trim()
+            .to_owned();
+        if let Some(error) = cx.properties.refusal("acme.directory_url", &directory) {
+            return Err(refusal("directory", error.text()));
+        }
+        let requirements = cx
+            .call(AskAuthority {
+                directory: directory.clone(),
+            })
+            .await?;
+        if requirements.needs_binding && self.eab_key_id.as_ref().unwrap_or(&settings.binding_id).is_empty() {
+            let why = text!("this authority requires external account binding (EAB): enter the key that it gave you");
+            return Err(refusal("eab_key_id", why));
+        }
+        let hosts = cx.domains().await?;
+        let is_known = |name: &&String| hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
+        if let Some(stranger) = self.wanted_hosts.iter().flatten().find(|name| !is_known(name)) {
+            return Err(refusal("hosts", text!("this server has no host {stranger}")));
+        }
+        cx.agree(cx.actor, &directory, &requirements.terms, self.agreed_terms.as_deref())
+            .await?;
+        let texts = [
+            ("acme.directory_url", self.directory_url),
+            ("acme.contact", self.contact),
+            ("acme.hosts", self.wanted_hosts.map(|hosts| hosts.join(","))),
+            ("acme.eab_key_id", self.eab_key_id),
+            (
+                "acme.eab_secret",
+                self.eab_secret.map(|secret| secret.reveal().to_owned()),
+            ),
+        ];
+        Ok(texts
+            .into_iter()
+            .filter_map(|(name, text)| Some((name, text?.trim().to_owned())))
+            .collect())
+    }
+}
+
+/// Order a certificate for a host now, even if none is due.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct OrderCertificate {
+    /// The host.
+    pub host: String,
+}
+
+impl Operation for OrderCertificate {
+    const NAME: &str = "acme.order";
+    const ROUTE: Route = Route::post("/certificates/{host}/order");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.host))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let (found, now) = (cx.acme.found().await?, cx.storage.now_micros());
+        let Some(known) = found.hosts.iter().find(|known| known.domain == self.host) else {
+            return Err(OpsError::no_host(
+                &self.host,
+                found.hosts.iter().map(|host| host.domain.clone()),
+            ));
+        };
+        let why = match cx.acme.host(&found, known, now).state {
+            AcmeState::Off => text!("no certificate is ordered for it: turn ACME on for it first"),
+            AcmeState::Configured => text!("the configuration names its certificate: change it there"),
+            AcmeState::NoConsent => text!("nobody has agreed to the authority's terms yet"),
+            AcmeState::Ordering => text!("a certificate is already being ordered"),
+            _ if found.order(known).is_some_and(|order| order.held_until > now) => {
+                text!("the authority accepts no new order before the next attempt")
+            }
+            // Any server of the cluster may carry the order out.
+            _ => return Ok(cx.storage.acme().request_order(known.id).await?),
+        };
+        Err(OpsError::Refused(why))
+    }
+}
+
+impl Services {
+    /// Agrees to the present terms of the authority, if orders are enabled and nobody has agreed to its terms yet. The
+    /// server does this by itself for the setting `acme.agree_to_terms`, so the audit log names the configuration.
+    ///
+    /// # Errors
+    /// If the authority does not answer, or the database fails.
+    #[crate::boxed]
+    pub async fn agree_as_configured(&self) -> Result<(), OpsError> {
+        let user = "configuration".to_owned();
+        let actor = &Actor::Local { user };
+        let settings = self.acme.settings().await?;
+        if !settings.is_enabled || self.storage.acme().account(&settings.directory).await?.is_some() {
+            return Ok(());
+        }
+        let directory = settings.directory.clone();
+        let terms = self.call(actor, AskAuthority { directory }).await?.terms;
+        self.agree(actor, &settings.directory, &terms, Some(&terms)).await
+    }
+
+    /// Agrees to the terms, unless somebody has done so before.
+    async fn agree(&self, actor: &Actor, directory: &str, terms: &str, agreed: Option<&str>) -> Result<(), OpsError> {
+        let before = self.storage.acme().account(directory).await?;
+        if before.is_some_and(|account| account.terms == terms) {
+            return Ok(());
+        }
+        if !terms.is_empty() && agreed.map(str::trim) != Some(terms) {
+            let why = text!("the authority's terms are at {terms}: read them and agree to them");
+            return Err(refusal("agreed", why));
+        }
+        let entry = Entry::of(directory).after(terms.to_owned());
+        let work = async {
+            let acme = self.storage.acme();
+            Ok(acme.agree(directory, terms, &actor.to_string()).await?)
+        };
+        self.audit.record_work(actor, "acme.agree", entry, work).await
+    }
+}
+
+fn refusal(field: &str, why: Text) -> OpsError {
+    OpsError::Certificate(CertificateRefusal::of(field, why))
+}
+
+/// Assigns an error about a property to the form field of that property.
+fn of_field(error: OpsError) -> OpsError {
+    let OpsError::Values(wrong) = &error else { return error };
+    let fields = [
+        ("acme.directory_url", "directory"),
+        ("acme.contact", "contact"),
+        ("acme.hosts", "hosts"),
+        ("acme.eab_key_id", "eab_key_id"),
+        ("acme.eab_secret", "eab_secret"),
+    ];
+    let found = fields
+        .iter()
+        .find_map(|(name, field)| Some(refusal(field, wrong.get(*name)?.text())));
+    found.unwrap_or_else(|| error.first())
+}

@@ -1,0 +1,208 @@
+//! The certificates that a server uses, and those that it refuses.
+
+use storage::{CertificateOrigin, StoredCertificate};
+
+use super::{
+    CertificateAction, CertificateAnswer, CertificateFacts, CertificateSource, ChainTrust, HostCertificate,
+    RevocationListInfo, Severity, ask, incompatible_version,
+};
+use crate::operation::prelude::*;
+use crate::server::covers;
+
+/// Ask a server for the certificates of its hosts.
+#[derive(Debug, Default)]
+pub struct ReadCertificates {
+    /// Node number of the server. Default: this one.
+    pub node: Option<u64>,
+}
+
+impl Operation for ReadCertificates {
+    const NAME: &str = "certificate.read";
+    const NEEDS: Needs = Needs::Server;
+    type Output = Vec<HostCertificate>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<HostCertificate>, OpsError> {
+        let CertificateAnswer::Hosts(mut hosts) = ask(cx, self.node, CertificateAction::List).await? else {
+            return Err(incompatible_version(self.node));
+        };
+        mark_ordered(cx, &mut hosts).await;
+        find_uncovered_services(cx, &mut hosts);
+        Ok(hosts)
+    }
+}
+
+/// Marks the certificates that were ordered automatically. If the database does not answer, none are marked; the
+/// list is useful without it.
+async fn mark_ordered(cx: Call<'_>, hosts: &mut [HostCertificate]) {
+    let kept = cx.vault().certificates().await.unwrap_or_default();
+    for host in hosts.iter_mut().filter(|host| host.source == CertificateSource::PutIn) {
+        let print = host.chain.first().map(|leaf| leaf.fingerprint.as_str());
+        let is_this = |kept: &&StoredCertificate| {
+            let chain = transport::read_chain(&kept.chain).unwrap_or_default();
+            kept.domain == host.host && chain.first().map(|leaf| leaf.fingerprint.as_str()) == print
+        };
+        let kept = kept.iter().find(is_this);
+        if kept.is_some_and(|kept| kept.source == CertificateOrigin::Acme) {
+            host.source = CertificateSource::Acme;
+        }
+    }
+}
+
+fn find_uncovered_services(cx: Call<'_>, hosts: &mut [HostCertificate]) {
+    for host in hosts {
+        let Some(leaf) = host.chain.first() else { continue };
+        let is_covered = |service: &String| leaf.names.iter().any(|name| covers(name, service));
+        let mut services = cx.certificates.service_domains(&host.host);
+        services.retain(|service| !is_covered(service));
+        host.uncovered_services = services;
+    }
+}
+
+/// List the certificate of each host, with problems and advice.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListCertificates {
+    /// Node number of a server in the cluster. Default: the server that handles this request.
+    #[arg(skip)]
+    pub node: Option<u64>,
+}
+
+/// Certificates of all hosts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CertificateList {
+    /// One entry for each host.
+    pub certificates: Vec<CertificateReport>,
+}
+
+/// Certificate of one host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = HostCertificate)]
+pub struct CertificateReport {
+    /// The host.
+    pub host: String,
+    /// `made` by the server (self-signed), `put-in` (imported by an operator), `acme` (ordered from an authority) or
+    /// `configuration`.
+    pub source: String,
+    /// The configuration setting that names the file. Then it can be changed only there.
+    pub configured_by: Option<String>,
+    /// Whether it is valid for the host's name.
+    pub covers_host: bool,
+    /// `self-signed`, `complete`, `incomplete` or `unknown`.
+    pub chain_state: String,
+    /// Issuer of the last certificate in the chain, if that does not lead to a trusted authority.
+    pub missing_issuer: Option<String>,
+    /// Days until the first certificate in the chain expires. None: the host has no certificate.
+    pub days_left: Option<i64>,
+    /// The highest severity in `advice`.
+    pub state: Severity,
+    /// Advice, the most severe first.
+    pub advice: Vec<String>,
+    /// The host's certificate first; each further one signed the one before.
+    pub chain: Vec<CertificateFacts>,
+    /// A signing request whose certificate has not been imported yet, in PEM.
+    pub pending_request: Option<String>,
+    /// Creation time of that request.
+    pub pending_request_at: Option<Timestamp>,
+}
+
+impl Operation for ListCertificates {
+    const NAME: &str = "certificate.list";
+    const ROUTE: Route = Route::get("/certificates");
+    const NEEDS: Needs = ReadCertificates::NEEDS;
+    type Output = CertificateList;
+
+    async fn run(self, cx: Call<'_>) -> Result<CertificateList, OpsError> {
+        let (hosts, now) = (cx.call(ReadCertificates { node: self.node }).await?, cx.now());
+        Ok(CertificateList {
+            certificates: hosts.into_iter().map(|host| CertificateReport::of(host, now)).collect(),
+        })
+    }
+}
+
+impl Command for ListCertificates {
+    fn print(&self, list: &CertificateList) -> Printout {
+        Printout::table(
+            &list.certificates,
+            ["HOST", "STATE", "UNTIL", "KEY", "ISSUER", "SHA-256"],
+            |host| {
+                let column = |take: fn(&CertificateFacts) -> String| or_dash(host.chain.first().map(take));
+                [
+                    host.host.clone(),
+                    host.advice
+                        .first()
+                        .map(|text| host.state.label(text))
+                        .unwrap_or_default(),
+                    column(|leaf| time_text(leaf.not_after)),
+                    column(|leaf| leaf.key.clone()),
+                    column(|leaf| leaf.issuer.clone()),
+                    column(|leaf| leaf.fingerprint.clone()),
+                ]
+            },
+        )
+    }
+}
+
+impl CertificateReport {
+    fn of(host: HostCertificate, now: Timestamp) -> Self {
+        let advice = host.advice(now);
+        let (source, configured_by) = match &host.source {
+            CertificateSource::Made => ("made", None),
+            CertificateSource::PutIn => ("put-in", None),
+            CertificateSource::Acme => ("acme", None),
+            CertificateSource::Configuration(by) => ("configuration", Some(by.clone())),
+        };
+        let missing_issuer = match &host.trust {
+            ChainTrust::Incomplete(issuer) => Some(issuer.clone()),
+            _ => None,
+        };
+        Self {
+            source: source.to_owned(),
+            configured_by,
+            covers_host: host.covers_host,
+            chain_state: match host.trust {
+                ChainTrust::SelfSigned => "self-signed",
+                ChainTrust::Complete => "complete",
+                ChainTrust::Incomplete(_) => "incomplete",
+                ChainTrust::Unknown => "unknown",
+            }
+            .to_owned(),
+            missing_issuer,
+            days_left: host.days_left(now),
+            state: advice.first().map_or(Severity::Good, |(severity, _)| *severity),
+            advice: advice.into_iter().map(|(_, text)| text.to_string()).collect(),
+            chain: host.chain,
+            pending_request_at: host.request.as_ref().map(|request| request.made_at),
+            pending_request: host.request.map(|request| request.pem),
+            host: host.host,
+        }
+    }
+}
+
+/// List the revoked certificates of clients and other servers that a server refuses. Its configuration names the files
+/// (`tls.crl`).
+#[derive(Debug, Default)]
+pub struct ListRevocations {
+    /// Node number of the server. Default: this one.
+    pub node: Option<u64>,
+}
+
+impl Operation for ListRevocations {
+    const NAME: &str = "certificate.revocations";
+    const NEEDS: Needs = ReadCertificates::NEEDS;
+    type Output = Vec<RevocationListInfo>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<RevocationListInfo>, OpsError> {
+        match ask(cx, self.node, CertificateAction::Revocations).await? {
+            CertificateAnswer::Revocations(lists) => Ok(lists),
+            _ => Err(incompatible_version(self.node)),
+        }
+    }
+}
+
+impl HostCertificate {
+    /// Whether the certificate is valid for this name.
+    #[must_use]
+    pub fn covers(&self, name: &str) -> bool {
+        let names = self.chain.first().into_iter().flat_map(|leaf| &leaf.names);
+        names.into_iter().any(|known| covers(known, name))
+    }
+}

@@ -1,0 +1,206 @@
+//! The servers that share the database.
+
+use super::{AfterDrain, LinkInfo, Node, NodeMetrics, NodeReport, names::find_server};
+use crate::{Success, operation::prelude::*};
+
+/// List the servers that share the database, by age.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListNodes {}
+
+/// The servers that share the database.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct NodeList {
+    /// The servers, by age.
+    pub nodes: Vec<Node>,
+}
+
+impl Operation for ListNodes {
+    const NAME: &str = "cluster.nodes";
+    const ROUTE: Route = Route::get("/cluster/nodes");
+    const NEEDS: Needs = Needs::Server;
+    type Output = NodeList;
+
+    async fn run(self, cx: Call<'_>) -> Result<NodeList, OpsError> {
+        let (servers, here) = (cx.storage.cluster().servers().await?, cx.clustering.live.here());
+        let nodes = servers.iter().map(|server| Node::of(server, &here, &servers));
+        Ok(NodeList { nodes: nodes.collect() })
+    }
+}
+
+/// Show a server with its current metrics.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ShowNode {
+    /// Its node number.
+    pub node: u64,
+}
+
+/// A server in detail.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OneNode {
+    /// The server.
+    pub node: Node,
+    /// Its current metrics. None if it did not answer.
+    pub metrics: Option<NodeMetrics>,
+    /// Reason why it did not answer.
+    #[schema(value_type = Option<String>)]
+    pub problem: Option<Text>,
+    /// Its links to other servers.
+    pub links: Vec<LinkInfo>,
+}
+
+impl Operation for ShowNode {
+    const NAME: &str = "cluster.node.show";
+    const ROUTE: Route = Route::get("/cluster/nodes/{node}");
+    const NEEDS: Needs = ReadNodeReport::NEEDS;
+    type Output = OneNode;
+
+    async fn run(self, cx: Call<'_>) -> Result<OneNode, OpsError> {
+        let node = existing_node(cx, self.node).await?;
+        let report = cx.call(ReadNodeReport { node: node.id }).await;
+        Ok(OneNode {
+            node,
+            metrics: report.as_ref().ok().map(|report| report.now),
+            problem: report.as_ref().err().map(Translatable::text),
+            links: report.map(|report| report.links).unwrap_or_default(),
+        })
+    }
+}
+
+/// Finds a server by its node number.
+pub(super) async fn existing_node(cx: Call<'_>, number: u64) -> Result<Node, OpsError> {
+    let mut nodes = cx.call(ListNodes {}).await?.nodes.into_iter();
+    nodes
+        .find(|node| node.id == number)
+        .ok_or_else(|| OpsError::NoNode(number.to_string()))
+}
+
+/// Ask a server for its present state and its recent metrics.
+#[derive(Debug, Default)]
+pub struct ReadNodeReport {
+    /// Its node number.
+    pub node: u64,
+}
+
+impl Operation for ReadNodeReport {
+    const NAME: &str = "cluster.node.report";
+    const NEEDS: Needs = Needs::Server;
+    type Output = NodeReport;
+
+    async fn run(self, cx: Call<'_>) -> Result<NodeReport, OpsError> {
+        let node = self.node;
+        let report = cx.clustering.live.reports(Some(node), true).await.into_iter().next();
+        let report = report.map_or_else(|| Err(text!("it is not a member of the cluster")), |(_, report)| report);
+        report.map_err(|why| OpsError::NoAnswer { node, why })
+    }
+}
+
+/// Make a server hand over its sessions and stop.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct DrainNode {
+    /// Number or name of the server, as in `cluster nodes`.
+    pub node: String,
+}
+
+impl Operation for DrainNode {
+    const NAME: &str = "cluster.drain";
+    const ROUTE: Route = Route::post("/cluster/nodes/{node}/drain").success(Success::Accepted);
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Node;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.node))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {
+        drain(cx, &self.node, AfterDrain::Stop).await
+    }
+}
+
+impl Command for DrainNode {
+    fn print(&self, node: &Node) -> Printout {
+        format!("{} (node {}) is draining", node.name, node.id).into()
+    }
+}
+
+/// Make a server hand over its sessions and restart.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RestartNode {
+    /// Number or name of the server, as in `cluster nodes`.
+    pub node: String,
+}
+
+impl Operation for RestartNode {
+    const NAME: &str = "cluster.restart";
+    const ROUTE: Route = Route::post("/cluster/nodes/{node}/restart").success(Success::Accepted);
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Node;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.node))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Node, OpsError> {
+        drain(cx, &self.node, AfterDrain::Restart).await
+    }
+}
+
+impl Command for RestartNode {
+    fn print(&self, node: &Node) -> Printout {
+        format!("{} (node {}) restarts", node.name, node.id).into()
+    }
+}
+
+async fn drain(cx: Call<'_>, node: &str, then: AfterDrain) -> Result<Node, OpsError> {
+    cx.clustering.require_running()?;
+    let servers = cx.storage.cluster().servers().await?;
+    let server = find_server(servers.clone(), node)?;
+    let (id, name) = (server.id, server.name.clone());
+    tracing::info!(actor = %cx.actor, node = id, name, ?then, "a server is to be drained");
+    let drained = cx.clustering.live.drain(id, then).await;
+    drained.map_err(|why| OpsError::NotDrained { name, why })?;
+    Ok(Node::of(&server, &cx.clustering.live.here(), &servers))
+}
+
+/// Remove a failed server that will not come back from the list.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RemoveNode {
+    /// Number or name of the server, as in `cluster nodes`.
+    pub node: String,
+}
+
+impl Operation for RemoveNode {
+    const NAME: &str = "cluster.remove";
+    const ROUTE: Route = Route::delete("/cluster/nodes/{node}");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.node))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let server = find_server(cx.storage.cluster().servers().await?, &self.node)?;
+        let (here, dead_after) = (cx.clustering.live.here(), cx.clustering.dead_after);
+        let millis = u32::try_from(dead_after.as_millis()).unwrap_or(u32::MAX);
+        let why = if here.node == Some(server.id) {
+            text!("it is this server")
+        } else if here.member(server.id).is_some() {
+            text!("it is a member of the cluster")
+        // This uses the database's clock, in the same statement as the removal.
+        } else if cx.storage.cluster().remove_server(server.id, millis).await? {
+            return Ok(());
+        } else {
+            text!(
+                "it sent a heartbeat within the last {secs} seconds",
+                secs = dead_after.as_secs()
+            )
+        };
+        Err(OpsError::StillRunning { name: server.name, why })
+    }
+}
+
+impl Command for RemoveNode {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} removed", self.node).into()
+    }
+}

@@ -1,0 +1,18 @@
+//! Other XMPP servers (federation) and external components.
+
+mod components;
+mod connections;
+
+pub use self::{components::*, connections::*};
+use crate::Table;
+
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add_with_command::<ListConnections>();
+    table.add_with_command::<TestConnection>();
+    table.add_with_command::<CloseConnections>();
+    table.add::<BlockDomain>();
+    table.add_with_command::<UnblockDomain>();
+    table.add_with_command::<ListComponents>();
+    table.add_with_command::<AddComponent>();
+    table.add_with_command::<RemoveComponent>();
+}

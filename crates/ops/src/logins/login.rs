@@ -1,0 +1,225 @@
+//! Login at the console with a password and, if set up, a second factor; and confirmation of both before sensitive
+//! operations.
+
+use auth::totp;
+use std::net::IpAddr;
+
+use auth::LoginKind;
+use protocol::sasl::FailureCondition;
+use storage::AccountId;
+use text::{Text, Translatable, text};
+
+use super::{LoginError, LoginStep, Logins, Token, recovery};
+use crate::{
+    Actor, OpsError,
+    access::{decrypt_secret, without_spaces},
+    accounts::Password,
+    audit::Entry,
+    lookup::account_address,
+};
+
+impl Logins {
+    /// Checks a password and starts a login, or asks for a code. An address without a domain belongs to the first host.
+    ///
+    /// # Errors
+    /// If the address or password is wrong, the account has no role, or there were too many attempts.
+    #[crate::boxed]
+    pub async fn log_in(&self, address: &str, password: &Password, from: IpAddr) -> Result<LoginStep, LoginError> {
+        let parts = self.split_address(address).await?;
+        let account = self.check_administrator(&parts, password, from).await?;
+        let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
+        if factor.is_none_or(|factor| factor.confirmed_at.is_none()) {
+            let (token, actor) = self.enter(account, from).await?;
+            return Ok(LoginStep::In(token, actor));
+        }
+        let token = Token::new();
+        let sessions = self.storage.console_sessions();
+        let waits = sessions.wait(&token.hash(), account, &from.to_string()).await;
+        waits.map_err(unavailable)?;
+        Ok(LoginStep::Code(token))
+    }
+
+    /// Completes a login that waits for a code.
+    ///
+    /// # Errors
+    /// If no login waits with this token, the code is wrong, or there were too many attempts.
+    #[crate::boxed]
+    pub async fn enter_code(&self, token: &Token, code: &str, from: IpAddr) -> Result<(Token, Actor), LoginError> {
+        let sessions = self.storage.console_sessions();
+        let waiting = sessions.find_waiting(&token.hash()).await.map_err(unavailable)?;
+        let (account, local, domain) = waiting.ok_or(LoginError::TooLate)?;
+        self.check_code(account, &(local, domain), code, from).await?;
+        // If two requests use the same token at once, only one succeeds.
+        if sessions.remove_waiting(&token.hash()).await.map_err(unavailable)? {
+            self.enter(account, from).await
+        } else {
+            Err(LoginError::TooLate)
+        }
+    }
+
+    /// Whether a login with this token waits for a code.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn is_waiting(&self, token: &Token) -> Result<bool, OpsError> {
+        let waiting = self.storage.console_sessions().find_waiting(&token.hash()).await?;
+        Ok(waiting.is_some())
+    }
+
+    /// Confirms the identity of an administrator by password and, if set up, second factor. Sensitive operations are
+    /// then allowed for some time.
+    ///
+    /// # Errors
+    /// If the password or the code is wrong, or there were too many attempts.
+    #[crate::boxed]
+    pub async fn prove(
+        &self,
+        actor: &Actor,
+        token: &Token,
+        password: &Password,
+        code: &str,
+        from: IpAddr,
+    ) -> Result<(), LoginError> {
+        let parts = self.split_address(&actor.to_string()).await?;
+        let account = self.check_administrator(&parts, password, from).await?;
+        let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
+        if factor.is_some_and(|factor| factor.confirmed_at.is_some()) {
+            self.check_code(account, &parts, code, from).await?;
+        }
+        self.storage
+            .console_sessions()
+            .prove(&token.hash())
+            .await
+            .map_err(unavailable)
+    }
+
+    /// Checks the password and returns the account if it has a role.
+    async fn check_administrator(
+        &self,
+        (local, domain): &(String, String),
+        password: &Password,
+        from: IpAddr,
+    ) -> Result<AccountId, LoginError> {
+        let proven = self
+            .authenticator
+            .check_password(domain, local, password.reveal(), from)
+            .await;
+        let account = match proven {
+            Ok(authenticated) => authenticated.account_id,
+            Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => {
+                let is_blocked = self.authenticator.is_address_blocked(LoginKind::Console, from);
+                let why = match failure.text {
+                    _ if is_blocked => text!("too many failed logins from this address; try again in an hour"),
+                    Some(why) => Text::untranslated(why),
+                    None => text!("try again later"),
+                };
+                return Err(LoginError::NotNow(why));
+            }
+            Err(_) => None,
+        };
+        let role = match account {
+            Some(account) => self.storage.administrators().role(account).await.map_err(unavailable)?,
+            None => None,
+        };
+        match (account, role) {
+            (Some(account), Some(_)) => Ok(account),
+            _ => {
+                self.record_failed_login(local, domain, from).await;
+                Err(LoginError::Wrong)
+            }
+        }
+    }
+
+    /// Checks a code of the second factor or a recovery code. Each code works only once.
+    pub(super) async fn check_code(
+        &self,
+        account: AccountId,
+        (local, domain): &(String, String),
+        code: &str,
+        from: IpAddr,
+    ) -> Result<(), LoginError> {
+        let factors = self.storage.second_factors();
+        let factor = factors
+            .get(account)
+            .await
+            .map_err(unavailable)?
+            .ok_or(LoginError::TooLate)?;
+        if !factors.attempt(account).await.map_err(unavailable)? {
+            return Err(LoginError::NotNow(OpsError::TooManyCodes.text()));
+        }
+        let code = without_spaces(code);
+        let secret = decrypt_secret(&self.sealing, account, &factor.secret).await;
+        let now = self.storage.now_micros();
+        let step = secret
+            .as_ref()
+            .ok()
+            .and_then(|secret| totp::step_of(secret, &code, now));
+        let is_right = match step {
+            Some(step) => factors.use_step(account, step).await,
+            None => factors.use_recovery(account, &recovery::hash(&code)).await,
+        };
+        if is_right.map_err(unavailable)? {
+            return Ok(());
+        }
+        if let Err(error) = secret {
+            // A recovery code would have worked without the secret.
+            tracing::error!("the second factor of {local}@{domain} cannot be read: {error}");
+            return Err(LoginError::NotNow(text!("your second factor cannot be read: {error}")));
+        }
+        self.authenticator.count_wrong_code(domain, local, from);
+        self.record_failed_login(local, domain, from).await;
+        Err(LoginError::WrongCode)
+    }
+
+    /// Records a failed login. If the address is not valid, it is not recorded: it may be a password typed into the
+    /// wrong field.
+    async fn record_failed_login(&self, local: &str, domain: &str, from: IpAddr) {
+        let address = format!("{local}@{domain}");
+        let target = match account_address(&address) {
+            Ok((jid, _)) => jid.to_string(),
+            Err(_) => "(not an address)".to_owned(),
+        };
+        self.failed
+            .record_failure(from, &target, self.storage.now_micros())
+            .await;
+    }
+
+    async fn enter(&self, account: AccountId, from: IpAddr) -> Result<(Token, Actor), LoginError> {
+        let token = Token::new();
+        let sessions = self.storage.console_sessions();
+        let added = sessions
+            .add(&token.hash(), account, &from.to_string(), self.limits())
+            .await;
+        added.map_err(unavailable)?;
+        let failed = |error: OpsError| LoginError::NotNow(error.text());
+        let login = self.find(&token, from, true).await.map_err(failed)?;
+        let actor = login.ok_or(LoginError::Wrong)?.actor;
+        self.storage.accounts().record_login(account);
+        let recorded = self
+            .audit
+            .record_work(&actor, "console.login", Entry::of(actor.to_string()), async { Ok(()) })
+            .await;
+        recorded.map_err(failed)?;
+        Ok((token, actor))
+    }
+
+    /// Splits an address into localpart and domain. An address that is not valid is accepted here, and no account is
+    /// found for it.
+    async fn split_address(&self, address: &str) -> Result<(String, String), LoginError> {
+        let address = address.trim();
+        if let Some((local, domain)) = address.rsplit_once('@') {
+            let prepared = account_address(address).map(|(jid, local)| (local, jid.domain().to_owned()));
+            return Ok(prepared.unwrap_or_else(|_| (local.to_owned(), domain.to_owned())));
+        }
+        let hosts = self.storage.hosts().list().await.map_err(unavailable)?;
+        let first = hosts.into_iter().next().map(|host| host.domain);
+        Ok((address.to_owned(), first.unwrap_or_default()))
+    }
+}
+
+#[allow(clippy::needless_pass_by_value)]
+pub(super) fn unavailable(error: storage::StorageError) -> LoginError {
+    tracing::error!(%error, "console login failed: the database does not answer");
+    LoginError::NotNow(text!("the database does not answer; try again later"))
+}

@@ -1,0 +1,314 @@
+//! Console logins, and the set-up with the first administrator.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | active logins, and logging out | here |
+//! | logging in, and confirming the identity | `login` |
+//! | tokens in cookies | `token` |
+//! | commands from chat clients: allowed networks and second factor | `chat` |
+//! | recovery codes of second factors | `recovery` |
+//! | allowed networks | `access` |
+//! | failed logins in the audit log | `failed` |
+//! | set-up: domain, database, first administrator | `setup`, and its interface to the process: `install` |
+
+mod access;
+mod chat;
+mod failed;
+mod install;
+mod login;
+pub(crate) mod recovery;
+mod setup;
+mod token;
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use auth::Authenticator;
+use jiff::Timestamp;
+use setting::{Check, Choice, Properties, StaticText};
+use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
+use text::{Text, Translatable, text};
+use transport::Network;
+
+use failed::FailedLogins;
+
+pub(crate) use access::address_blocked;
+pub use install::{CheckResults, Configured, Finding, Install, Written};
+pub(crate) use recovery::code as random_code;
+pub use setup::{Applied, Setup, SetupInfo};
+pub use token::Token;
+
+use crate::{
+    Actor, OpsError, Role,
+    audit::{Audit, Entry},
+    time,
+};
+use sealing::Sealing;
+
+/// Settings of the console.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct ConsoleSettings {
+    /// Time without a request after which an administrator has to log in again. A login always ends after 12 hours.
+    #[property("console.idle_timeout_secs", "Administrators are logged out after", range = 60..=43_200)]
+    #[default(Duration::from_secs(900))]
+    pub idle_timeout: Duration,
+    /// Time for which a password, and a code if there is a second factor, is valid for critical actions, such as
+    /// granting rights or deleting something. After that, the console asks for it again. 0: each time.
+    #[property("console.proof_lasts_secs", "Critical actions need the password again after", range = 0..=43_200)]
+    #[default(Duration::from_secs(600))]
+    pub proof_lasts: Duration,
+    /// Whether every administrator needs a second factor at the console. Administrators without one have to set it up
+    /// on the next page.
+    #[property("console.second_factor", "Second factor of administrators")]
+    #[default(SecondFactorRule::Optional)]
+    pub second_factor: SecondFactorRule,
+    /// Networks that may use the console and the API, besides this machine. Empty: all networks. If there is a proxy in
+    /// front of them, list it in http.proxies.
+    #[property("console.allowed", "Networks that may use the console", list = Network::CHECK)]
+    pub allowed: Vec<Network>,
+    /// Additional host names of the console, such as the name of a proxy in front of it. The console's addresses, this
+    /// server's name, its domains and the names in its certificate are always allowed.
+    #[property("console.hosts", "Further host names of the console", list = HOST_NAMES)]
+    pub hosts: Vec<String>,
+    /// Whether the server sends a chat message about each serious warning, such as a failed server or backup, to all
+    /// administrators who can see the whole server.
+    #[property("console.warning_messages", "Send serious warnings as chat messages")]
+    #[default(true)]
+    pub sends_warnings: bool,
+}
+
+/// Rule for second factors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SecondFactorRule {
+    /// Each administrator decides.
+    Optional,
+    /// Every administrator needs one, and must set it up before anything else.
+    Required,
+}
+
+impl Choice for SecondFactorRule {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Optional, "optional", StaticText("Optional")),
+        (Self::Required, "required", StaticText("Required")),
+    ];
+}
+
+/// Maximum duration of a login, even without idle time.
+const LOGIN_MAX: Duration = Duration::from_secs(12 * 3600);
+
+/// Operations on console logins.
+#[derive(Clone)]
+pub struct Logins {
+    storage: Storage,
+    authenticator: Authenticator,
+    audit: Audit,
+    settings: Arc<ArcSwap<ConsoleSettings>>,
+    failed: FailedLogins,
+    sealing: Sealing,
+}
+
+/// Result of a correct password.
+#[derive(Debug)]
+pub enum LoginStep {
+    /// The login is complete.
+    In(Token, Actor),
+    /// A code is required. The token identifies the login and must come with the code.
+    Code(Token),
+}
+
+/// A logged-in administrator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Login {
+    /// Actor with its present role.
+    pub actor: Actor,
+    /// Whether the identity was confirmed recently enough for sensitive operations.
+    pub is_proven: bool,
+    /// Whether the administrator has a second factor.
+    pub has_second_factor: bool,
+    /// Whether every administrator needs a second factor.
+    pub is_factor_required: bool,
+}
+
+/// One of the administrator's own logins.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LoginInfo {
+    /// IP address of the login.
+    pub address: String,
+    /// Time of the login.
+    pub created_at: Timestamp,
+    /// Time of the last request.
+    pub used_at: Timestamp,
+    /// Whether it is the present login.
+    pub is_this: bool,
+}
+
+/// Reason why a login failed.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum LoginError {
+    /// Wrong address or password, or an account without a role. The client does not learn which.
+    Wrong,
+    /// Wrong code, or one that was used before.
+    WrongCode,
+    /// No login with this token waits for a code.
+    TooLate,
+    /// Logins are not possible now, whatever the password. The value is the reason.
+    NotNow(Text),
+}
+
+impl Translatable for LoginError {
+    fn text(&self) -> Text {
+        match self {
+            Self::Wrong => text!("this address and password do not belong to an administrator"),
+            Self::WrongCode => text!("this code is wrong, or has been used: wait for the next one"),
+            Self::TooLate => text!("this took too long: enter your password again"),
+            Self::NotNow(why) => why.clone(),
+        }
+    }
+}
+
+text::impl_display!(LoginError);
+
+impl Logins {
+    /// Logins of the accounts in `storage`, whose passwords `authenticator` checks.
+    #[must_use]
+    pub fn new(
+        storage: Storage,
+        authenticator: Authenticator,
+        audit: Audit,
+        settings: Arc<ArcSwap<ConsoleSettings>>,
+        sealing: Sealing,
+    ) -> Self {
+        Self {
+            sealing,
+            failed: FailedLogins::new(audit.clone()),
+            storage,
+            authenticator,
+            audit,
+            settings,
+        }
+    }
+
+    /// Finds the login with this token. `is_use` counts as activity and extends the login.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn find(&self, token: &Token, from: IpAddr, is_use: bool) -> Result<Option<Login>, OpsError> {
+        let hash = token.hash();
+        let sessions = self.storage.console_sessions();
+        let Some(session) = sessions.find(&hash, self.limits()).await? else {
+            return Ok(None);
+        };
+        if session.is_locked {
+            return Ok(None);
+        }
+        if is_use {
+            sessions.touch(&hash, &session).await?;
+        }
+        let Some(actor) = actor(&session, from) else {
+            return Ok(None);
+        };
+        let settings = self.settings.load();
+        let since_proof = self.storage.now_micros().saturating_sub(session.proven_at);
+        Ok(Some(Login {
+            actor,
+            is_proven: since_proof < micros(settings.proof_lasts),
+            has_second_factor: session.has_second_factor,
+            is_factor_required: settings.second_factor == SecondFactorRule::Required,
+        }))
+    }
+
+    /// Lists the administrator's logins, latest first; `token` is the present one.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn list(&self, token: &Token) -> Result<Vec<LoginInfo>, OpsError> {
+        let (hash, limits) = (token.hash(), self.limits());
+        let sessions = self.storage.console_sessions();
+        let Some(session) = sessions.find(&hash, limits).await? else {
+            return Ok(Vec::new());
+        };
+        let logins = sessions.list(session.account, limits).await?;
+        let info = |login: ConsoleLogin| LoginInfo {
+            is_this: login.token_hash == hash,
+            address: login.address,
+            created_at: time(login.created_at),
+            used_at: time(login.used_at),
+        };
+        Ok(logins.into_iter().map(info).collect())
+    }
+
+    /// Ends all logins of the administrator, including this one.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn log_out_everywhere(&self, actor: &Actor, token: &Token) -> Result<(), OpsError> {
+        let work = async {
+            let sessions = self.storage.console_sessions();
+            if let Some(session) = sessions.find(&token.hash(), self.limits()).await? {
+                sessions.remove_all(session.account).await?;
+            }
+            Ok(())
+        };
+        self.audit
+            .record_work(actor, "console.logout-everywhere", Entry::of(actor.to_string()), work)
+            .await
+    }
+
+    /// Removes a login that was replaced by another one.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn forget(&self, token: &Token) -> Result<(), OpsError> {
+        Ok(self.storage.console_sessions().remove(&token.hash()).await?)
+    }
+
+    /// Ends a login.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn log_out(&self, actor: &Actor, token: &Token) -> Result<(), OpsError> {
+        let work = async { Ok(self.storage.console_sessions().remove(&token.hash()).await?) };
+        self.audit
+            .record_work(actor, "console.logout", Entry::of(actor.to_string()), work)
+            .await
+    }
+
+    fn limits(&self) -> SessionLimits {
+        SessionLimits {
+            idle_micros: micros(self.settings.load().idle_timeout),
+            absolute_micros: micros(LOGIN_MAX),
+        }
+    }
+}
+
+fn micros(duration: Duration) -> i64 {
+    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
+}
+
+fn actor(session: &ConsoleSession, from: IpAddr) -> Option<Actor> {
+    let role = match (session.role, &session.host) {
+        (storage::Role::Owner, _) => Role::Owner,
+        (storage::Role::Host(_), Some(domain)) => Role::Host(domain.clone()),
+        (storage::Role::Host(_), None) => return None,
+        (storage::Role::ReadOnly, _) => Role::ReadOnly,
+    };
+    let jid = format!("{}@{}", session.localpart, session.domain).parse().ok()?;
+    Some(Actor::Account {
+        jid,
+        role,
+        address: Some(from),
+    })
+}
+
+pub(crate) const HOST_NAMES: Check = Check {
+    allowed: StaticText("host names without a port, as \"console.example.org\""),
+    is_allowed: |text| {
+        let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+        (1..=253).contains(&text.len()) && text.bytes().all(is_name_byte)
+    },
+};

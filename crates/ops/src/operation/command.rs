@@ -1,0 +1,152 @@
+//! The command of an operation, and what it prints. The crate `cli` runs it.
+
+use clap::Args;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::Operation;
+
+/// An operation that is also a command. The fields of the request are its arguments and flags. Of a list, the command
+/// reads all pages.
+pub trait Command: Operation + Args {
+    /// The words after `hearth`, separated by dots: `room.release`.
+    const COMMAND: &str = Self::NAME;
+    /// Whether the command fails while no server runs. Otherwise it then works on the database.
+    const NEEDS_SERVER: bool = false;
+
+    /// The error in the arguments, if there is one that clap cannot find. The exit status is then 2.
+    fn wrong_arguments(&self) -> Option<&str> {
+        None
+    }
+
+    /// Describes the result for people.
+    fn print(&self, output: &Self::Output) -> Printout;
+}
+
+/// What a command prints. A string becomes one with `into()`.
+#[derive(Debug, Default)]
+pub struct Printout {
+    /// The text for standard output.
+    pub text: String,
+    /// The output with `--json`. `None`: the whole result.
+    pub json: Option<String>,
+    /// A remark for standard error.
+    pub note: Option<String>,
+    /// The reason why the command has failed, although there is a result.
+    pub failure: Option<String>,
+}
+
+impl Printout {
+    /// A table with these headings. Each cell becomes one line. With `--json`, the command prints the entries.
+    pub fn table<T: Serialize, const N: usize>(
+        entries: &[T],
+        headings: [&str; N],
+        row: impl Fn(&T) -> [String; N],
+    ) -> Self {
+        let rows: Vec<Vec<String>> = entries.iter().map(|entry| row(entry).into()).collect();
+        Self::from(table(&headings, &rows)).with_json(&entries)
+    }
+
+    /// Names with their values, one on each line.
+    #[must_use]
+    pub fn details(lines: &[(&str, String)]) -> Self {
+        let line = |(name, value): &(&str, String)| format!("{:19}{}", format!("{name}:"), one_line(value));
+        lines.iter().map(line).collect()
+    }
+
+    /// Replaces the output with `--json`.
+    #[must_use]
+    pub fn with_json(self, value: &impl Serialize) -> Self {
+        let json = serde_json::to_string_pretty(value).expect("printed values have string keys only");
+        Self {
+            json: Some(json),
+            ..self
+        }
+    }
+
+    /// Adds a remark for standard error, if there is one.
+    #[must_use]
+    pub fn with_note(self, note: Option<impl Into<String>>) -> Self {
+        Self {
+            note: note.map(Into::into),
+            ..self
+        }
+    }
+
+    /// Lets the command fail after it has printed the result, if there is a reason.
+    #[must_use]
+    pub fn with_failure(self, failure: Option<impl Into<String>>) -> Self {
+        Self {
+            failure: failure.map(Into::into),
+            ..self
+        }
+    }
+}
+
+impl From<String> for Printout {
+    fn from(text: String) -> Self {
+        Self {
+            text,
+            ..Self::default()
+        }
+    }
+}
+
+impl From<&str> for Printout {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+/// Each string is one line.
+impl FromIterator<String> for Printout {
+    fn from_iter<I: IntoIterator<Item = String>>(lines: I) -> Self {
+        lines.into_iter().collect::<Vec<_>>().join("\n").into()
+    }
+}
+
+fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
+    let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
+    let rows = rows.iter().map(|row| row.iter().map(|cell| one_line(cell)).collect());
+    let rows: Vec<Vec<String>> = std::iter::once(headings).chain(rows).collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: Vec<usize> = (0..rows[0].len()).filter_map(width).collect();
+    let line = |row: &Vec<String>| {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+    };
+    rows.iter().map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// Replaces line breaks and other control characters by spaces. In a text of a user, they could imitate other lines.
+#[must_use]
+pub fn one_line(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+/// A cell of a table, with a dash for `None`.
+#[must_use]
+pub fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// A cell of a table: `yes` or `no`.
+#[must_use]
+pub fn yes_or_no(is_so: bool) -> String {
+    if is_so { "yes" } else { "no" }.to_owned()
+}
+
+/// A time for people: UTC, to the second.
+#[must_use]
+pub fn time_text(time: Timestamp) -> String {
+    time.strftime("%Y-%m-%d %H:%M:%SZ").to_string()
+}
+
+/// Parses a time, or a date, which means its beginning in UTC.
+///
+/// # Errors
+/// If the text is neither.
+pub fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
+    let time: Result<Timestamp, _> = text.parse().or_else(|_| format!("{text}T00:00:00Z").parse());
+    time.map_err(|_| "write a date such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z")
+}

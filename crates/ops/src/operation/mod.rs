@@ -1,0 +1,165 @@
+//! What an operation is, and the one function that runs it.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | [`Operation`], and [`Services::call`] | here |
+//! | method and path in the REST API | `route` |
+//! | the command of an operation, and what it prints | `command` |
+//! | pages of lists; IDs and times in requests | `page`, `fields` |
+
+mod command;
+mod fields;
+mod page;
+mod route;
+
+use std::ops::Deref;
+
+use futures_util::{future::BoxFuture, stream::BoxStream};
+use serde::{Serialize, de::DeserializeOwned};
+use utoipa::ToSchema;
+
+pub use command::{Command, Printout, one_line, or_dash, parse_time, time_text, yes_or_no};
+pub(crate) use fields::micros;
+pub use fields::{time, timestamp};
+pub use page::{PAGE_MAX, Page, cut_page};
+pub use route::{Body, Method, Route, Success};
+
+use crate::{Actor, Needs, OpsError, Services, audit::Entry};
+
+/// The names that a file with operations needs.
+pub(crate) mod prelude {
+    pub(crate) use std::sync::Arc;
+
+    pub(crate) use clap::{Args, ValueEnum};
+    pub(crate) use jiff::Timestamp;
+    pub(crate) use jobs::{Done, HOUR, Job, MINUTE};
+    pub(crate) use serde::{Deserialize, Serialize};
+    pub(crate) use text::{StaticText, Text, Translatable, counted, text};
+    pub(crate) use utoipa::ToSchema;
+
+    pub(crate) use super::{
+        Call, Command, Download, Operation, Page, Printout, Route, Table, cut_page,
+        fields::{in_future, parse_id, read_time, time},
+        or_dash, time_text, yes_or_no,
+    };
+    pub(crate) use crate::{Actor, Needs, OpsError, Services, audit::Entry};
+}
+
+/// Something that an administrator can do. The type is the request.
+///
+/// The comments of the type and of its fields are the texts in the OpenAPI description and in the help of the command.
+/// So the first one is an imperative: "Destroy a room."
+// Not `#[async_trait]`: with its bounds on lifetimes, the compiler proves for each operation again that all services are
+// `Sync`. That takes minutes.
+pub trait Operation: Sized + Send + Sync + 'static {
+    /// Name in the audit log, such as `room.destroy`.
+    const NAME: &str;
+    /// Method and path in the REST API. By default, only the console and chat commands have the operation.
+    const ROUTE: Route = Route::NONE;
+    /// The role that the actor needs. `run` checks what depends on the request, such as the host.
+    const NEEDS: Needs;
+    /// The result.
+    type Output: Send;
+
+    /// The entry in the audit log, which is written before `run`. By default, every route but `GET` gets an empty one.
+    ///
+    /// The role is not checked yet. So this must change nothing.
+    fn audit(&self, _cx: Call<'_>) -> impl Future<Output = Option<Entry>> + Send {
+        std::future::ready(Self::ROUTE.is_change().then(Entry::default))
+    }
+
+    /// Does the work. Only [`Services::call`] can call it, because nobody else has a [`Call`].
+    ///
+    /// # Errors
+    /// If the request is refused, or the database fails.
+    fn run(self, cx: Call<'_>) -> impl Future<Output = Result<Self::Output, OpsError>> + Send;
+
+    /// The outcome in the audit log.
+    fn outcome(_output: &Self::Output) -> String {
+        "done".to_owned()
+    }
+}
+
+/// An operation whose request and result are JSON, as the REST API needs it.
+pub trait JsonOperation:
+    Operation<Output: Serialize + DeserializeOwned + ToSchema> + Serialize + DeserializeOwned + ToSchema
+{
+}
+
+impl<O> JsonOperation for O where
+    O: Operation<Output: Serialize + DeserializeOwned + ToSchema> + Serialize + DeserializeOwned + ToSchema
+{
+}
+
+/// A result that is too long for the memory. Without its end, it is not complete.
+pub type Download = BoxStream<'static, Result<Vec<u8>, OpsError>>;
+
+/// A reader of the table of operations: the REST API, or the command line. [`declare`](crate::declare) shows it all
+/// operations that have a route.
+pub trait Table {
+    /// An operation without a command of its own.
+    fn add<O: JsonOperation>(&mut self);
+
+    /// An operation with a command.
+    fn add_with_command<O: JsonOperation + Command>(&mut self) {
+        self.add::<O>();
+    }
+
+    /// An operation whose result is a file of this media type.
+    fn add_download<O>(&mut self, media_type: &'static str)
+    where
+        O: Operation<Output = Download> + DeserializeOwned + ToSchema;
+}
+
+/// The context of a running operation: who asks, and all [`Services`].
+#[derive(Clone, Copy)]
+pub struct Call<'a> {
+    services: &'a Services,
+    /// The person or program that has sent the request.
+    pub(crate) actor: &'a Actor,
+}
+
+impl Services {
+    /// Runs an operation: writes its entry in the audit log, checks the role, and does the work.
+    ///
+    /// # Errors
+    /// If the actor lacks permission, the operation refuses the request, or the database fails.
+    pub fn call<'a, O: Operation>(
+        &'a self,
+        actor: &'a Actor,
+        request: O,
+    ) -> BoxFuture<'a, Result<O::Output, OpsError>> {
+        Box::pin(async move {
+            let cx = Call { services: self, actor };
+            let allowed = actor.require(O::NEEDS);
+            let mut entry = request.audit(cx).await;
+            // An operation may leave its entry to another one that it calls. A refusal comes before that.
+            if allowed.is_err() && O::ROUTE.is_change() {
+                entry.get_or_insert_default();
+            }
+            let work: BoxFuture<'_, _> = match allowed {
+                Ok(()) => Box::pin(request.run(cx)),
+                Err(denied) => Box::pin(std::future::ready(Err(denied))),
+            };
+            match entry {
+                Some(entry) => self.audit.record(actor, O::NAME, entry, work, O::outcome).await,
+                None => work.await,
+            }
+        })
+    }
+}
+
+impl<'a> Call<'a> {
+    /// Runs another operation for the same actor, with its own role and its own entry in the audit log.
+    pub(crate) fn call<O: Operation>(self, request: O) -> BoxFuture<'a, Result<O::Output, OpsError>> {
+        self.services.call(self.actor, request)
+    }
+}
+
+impl Deref for Call<'_> {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        self.services
+    }
+}

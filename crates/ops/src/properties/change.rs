@@ -1,0 +1,240 @@
+//! Setting and removing the values of properties.
+
+use std::collections::BTreeMap;
+
+use storage::{Audit, NewValue, Scope};
+
+use super::{Property, PropertyEdit, PropertyValue, ValueScope};
+use crate::{cluster, operation::prelude::*};
+use setting::Value;
+
+/// Upper limit for properties in one request.
+const SET_MAX: usize = 64;
+
+/// Set a property.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct SetProperty {
+    /// Its name.
+    pub name: String,
+    /// With `false`, nothing changes if the change would delete archived messages.
+    #[serde(default = "is_confirmed")]
+    pub confirmed: bool,
+    /// The new value.
+    pub value: PropertyValue,
+    /// Servers to change. Default: all servers.
+    #[serde(default)]
+    pub scope: ValueScope,
+    /// Version of the stored values that the change depends on. If they have changed, nothing is set.
+    #[serde(skip)]
+    pub read_version: Option<i64>,
+}
+
+/// Default for programs: they do not ask anybody.
+pub(super) fn is_confirmed() -> bool {
+    true
+}
+
+impl Operation for SetProperty {
+    const NAME: &str = "property.set";
+    const ROUTE: Route = Route::put("/properties/{name}").body("NewValue").query(&["confirmed"]);
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Property;
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        Some(entry(cx, self.scope, &self.name, Some(self.value.to_string())).await)
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
+        let (properties, text) = (&cx.properties, self.value.to_string());
+        if !self.confirmed {
+            properties
+                .require_no_loss(PropertyEdit::Set(self.scope, &self.name, &text))
+                .await?;
+        }
+        let (definition, value) = properties.check_value_masked(cx.actor, &self.name, &text).await?;
+        let name = definition.name;
+        if self.scope == ValueScope::Node && cluster::is_cluster_wide(name) {
+            return Err(OpsError::ClusterWide(name));
+        }
+        let kept = properties.kept(definition, &value.to_string()).await?;
+        write(
+            cx,
+            self.read_version,
+            &properties.scope(self.scope),
+            name,
+            &[kept.change(name)],
+        )
+        .await?;
+        properties.get(name).await
+    }
+}
+
+impl SetProperty {
+    /// A request that sets a property for all servers, even if that deletes archived messages.
+    #[must_use]
+    pub fn of(name: &str, text: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            confirmed: true,
+            value: Value::Text(text.to_owned()),
+            scope: ValueScope::Cluster,
+            read_version: None,
+        }
+    }
+}
+
+/// Remove a property's value, so that the default applies again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct UnsetProperty {
+    /// Its name.
+    pub name: String,
+    /// Servers to change. Default: all servers.
+    #[serde(default)]
+    #[schema(inline)]
+    pub scope: ValueScope,
+    /// With `false`, the value stays if its removal would delete archived messages.
+    #[serde(default = "is_confirmed")]
+    pub confirmed: bool,
+}
+
+impl Operation for UnsetProperty {
+    const NAME: &str = "property.unset";
+    const ROUTE: Route = Route::delete("/properties/{name}");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Property;
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        Some(
+            entry(cx, self.scope, &self.name, None)
+                .await
+                .logged(|actor, _, name| tracing::info!(%actor, name, "a property was unset")),
+        )
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
+        if !self.confirmed {
+            cx.properties
+                .require_no_loss(PropertyEdit::Unset(self.scope, &self.name))
+                .await?;
+        }
+        let (name, scope) = (
+            cx.properties.changeable(&self.name)?.name,
+            cx.properties.scope(self.scope),
+        );
+        cx.storage
+            .properties()
+            .unset(&scope, name, &cx.actor.to_string(), Audit::Plain)
+            .await?;
+        cx.properties.get(name).await
+    }
+}
+
+/// Set several properties for all servers. If one value is invalid, nothing changes.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetProperties {
+    /// Values by property name, 64 at most.
+    pub values: BTreeMap<String, PropertyValue>,
+    /// Version of the stored values that the change depends on. If they have changed, nothing is set.
+    #[serde(skip)]
+    pub read_version: Option<i64>,
+}
+
+impl Operation for SetProperties {
+    const NAME: &str = "property.set-all";
+    const ROUTE: Route = Route::put("/settings").body("NewValues");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        let mut values: Vec<_> = self.values.iter().collect();
+        values.sort_by_key(|(name, _)| cx.properties.catalogue.find(name).map(|known| known.place));
+        for &(name, new) in &values {
+            let (old, new) = shown_values(cx, ValueScope::Cluster, name, Some(new.to_string())).await;
+            before.push(format!("{name} = {}", old.unwrap_or_default()));
+            after.push(format!("{name} = {new}"));
+        }
+        let names: Vec<&str> = values.iter().map(|(name, _)| name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            Entry::of(names.join(", "))
+                .before(before.join("; "))
+                .after(after.join("; "))
+        })
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        if self.values.len() > SET_MAX {
+            return Err(OpsError::TooManyProperties(SET_MAX));
+        }
+        let (mut accepted, mut wrong) = (Vec::new(), BTreeMap::new());
+        for (name, value) in self.values {
+            match cx
+                .properties
+                .check_value_masked(cx.actor, &name, &value.to_string())
+                .await
+            {
+                Ok((definition, value)) => accepted.push((
+                    definition.name,
+                    cx.properties.kept(definition, &value.to_string()).await?,
+                )),
+                Err(error) => drop(wrong.insert(name, error)),
+            }
+        }
+        if !wrong.is_empty() {
+            return Err(OpsError::Values(wrong));
+        }
+        let Some((first, _)) = accepted.first() else {
+            return Ok(());
+        };
+        let changes: Vec<NewValue<'_>> = accepted.iter().map(|(name, kept)| kept.change(name)).collect();
+        write(cx, self.read_version, &Scope::Cluster, first, &changes).await
+    }
+}
+
+impl SetProperties {
+    /// A request for these names, each with its value as text.
+    pub fn of(values: impl IntoIterator<Item = (impl Into<String>, String)>) -> Self {
+        let values = values.into_iter().map(|(name, text)| (name.into(), Value::Text(text)));
+        Self {
+            values: values.collect(),
+            read_version: None,
+        }
+    }
+}
+
+/// Writes values, the first of them for the property `first`.
+async fn write(
+    cx: Call<'_>,
+    read_version: Option<i64>,
+    scope: &Scope,
+    first: &'static str,
+    changes: &[NewValue<'_>],
+) -> Result<(), OpsError> {
+    let (stored, actor) = (cx.storage.properties(), cx.actor.to_string());
+    match read_version {
+        None => stored.set_all(scope, changes, &actor).await?,
+        Some(version) if stored.set_all_since(version, scope, changes, &actor).await? => {}
+        Some(_) => return Err(OpsError::ChangedSince(first)),
+    }
+    for change in changes {
+        let value = change.value.filter(|_| !change.is_sealed).unwrap_or(Audit::MASK);
+        tracing::info!(target: "ops::properties", actor = %cx.actor, name = change.name, value, "a property was set");
+    }
+    Ok(())
+}
+
+async fn entry(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> Entry {
+    let (before, after) = shown_values(cx, scope, name, new).await;
+    Entry::of(name).before(before).after(after)
+}
+
+/// The stored value of a property, if it can be read, and the new one, as the audit log has them.
+async fn shown_values(cx: Call<'_>, scope: ValueScope, name: &str, new: Option<String>) -> (Option<String>, String) {
+    let stored = cx.storage.properties().get(&cx.properties.scope(scope), name).await;
+    let is_secret = cx.properties.is_secret(name).await;
+    let shown = |value: Option<String>| match value {
+        Some(_) if is_secret => Audit::MASK.to_owned(),
+        value => value.unwrap_or_else(|| "not set".to_owned()),
+    };
+    (stored.ok().map(shown), shown(new))
+}

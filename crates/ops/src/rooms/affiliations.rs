@@ -1,0 +1,253 @@
+//! Affiliations of users and groups with a room (XEP-0045 §5.2).
+
+use std::fmt;
+
+use protocol::{Jid, xep::muc};
+
+use super::{find_room, occupants::query, reason, room_change, user_address};
+use crate::{lookup::logged_address, operation::prelude::*};
+
+/// Relation of an address to a room (XEP-0045 §5.2).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum Affiliation {
+    /// Owner.
+    Owner,
+    /// Administrator of the room.
+    Admin,
+    /// Member.
+    Member,
+    /// No relation.
+    #[default]
+    None,
+    /// Banned.
+    Outcast,
+}
+
+/// List the owners, administrators and members of a room, and who is banned.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListAffiliations {
+    /// Address of the chat room.
+    pub room: String,
+    /// Only this affiliation.
+    #[schema(inline)]
+    pub affiliation: Option<Affiliation>,
+    /// Only addresses with this text, in any case.
+    #[serde(default)]
+    pub text: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    pub page: Page,
+}
+
+/// A page of affiliations, by address.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AffiliationPage {
+    /// The affiliations.
+    pub affiliations: Vec<Affiliated>,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+}
+
+/// An address with its affiliation.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Affiliated {
+    /// Bare JID, or a domain whose users are all banned.
+    pub jid: String,
+    /// Affiliation.
+    pub affiliation: Affiliation,
+    /// Nickname that only this user may have.
+    pub nick: Option<String>,
+    /// Reason that somebody gave.
+    pub reason: Option<String>,
+}
+
+impl Operation for ListAffiliations {
+    const NAME: &str = "room.affiliation.list";
+    const ROUTE: Route = Route::get("/rooms/{room}/affiliations");
+    const NEEDS: Needs = Needs::Login;
+    type Output = AffiliationPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<AffiliationPage, OpsError> {
+        let (size, found) = (self.page.size()?, find_room(cx, &self.room).await?);
+        let text = self.text.trim().to_lowercase();
+        // A room has at most 10,000.
+        let stored = cx.storage.rooms().affiliations(found.number()).await?;
+        let all = stored.into_iter().filter_map(|stored| {
+            Some(Affiliated {
+                affiliation: Affiliation::parse(&stored.affiliation)?,
+                jid: stored.jid,
+                nick: stored.nick,
+                reason: stored.reason,
+            })
+        });
+        let mut affiliations: Vec<Affiliated> = all
+            .filter(|entry| self.affiliation.is_none_or(|wanted| entry.affiliation == wanted))
+            .filter(|entry| entry.jid.contains(&text) && entry.jid > self.page.after)
+            .take(size as usize + 1)
+            .collect();
+        let next = cut_page(&mut affiliations, size).map(|entry| entry.jid.clone());
+        Ok(AffiliationPage { affiliations, next })
+    }
+}
+
+/// Set the affiliation of somebody with a room.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetAffiliation {
+    /// Address of the chat room.
+    pub room: String,
+    /// Bare JID, or a domain to ban.
+    pub address: String,
+    /// `none` removes it, and `outcast` is a ban.
+    pub affiliation: Affiliation,
+    /// Reason, which the people in the room receive.
+    #[serde(default)]
+    pub reason: String,
+}
+
+impl Operation for SetAffiliation {
+    const NAME: &str = "room.affiliation";
+    const ROUTE: Route = Route::put("/rooms/{room}/affiliations/{address}").body("NewAffiliation");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let after = format!(
+            "{}: {} {}",
+            logged_address(&self.address),
+            self.affiliation,
+            self.reason
+        );
+        Some(room_change(&self.room).after(after.trim().to_owned()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        let jid = match self.affiliation {
+            Affiliation::Member | Affiliation::Admin | Affiliation::Owner => user_address(cx, &self.address).await?,
+            Affiliation::None | Affiliation::Outcast => {
+                let jid = self.address.trim().parse::<Jid>();
+                jid.map_err(|_| OpsError::NoAccountAddress(self.address))?.to_bare()
+            }
+        };
+        let item = muc::Item {
+            affiliation: muc::Affiliation::parse(&self.affiliation.to_string()),
+            jid: Some(jid),
+            reason: reason(&self.reason)?,
+            ..muc::Item::default()
+        };
+        found.change(cx, query(&item)).await
+    }
+}
+
+/// List the groups whose members have an affiliation with the room.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListRoomGroups {
+    /// Address, such as garden@conference.localhost.
+    pub room: String,
+}
+
+/// Groups whose members have an affiliation with a room, by name.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomGroupList {
+    /// The groups.
+    pub groups: Vec<RoomGroup>,
+}
+
+/// A group whose members have an affiliation with a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomGroup {
+    /// Name of the group, which is on the host of the room.
+    pub name: String,
+    /// Affiliation of its members.
+    pub affiliation: Affiliation,
+}
+
+impl Operation for ListRoomGroups {
+    const NAME: &str = "room.affiliation.groups";
+    const ROUTE: Route = Route::get("/rooms/{room}/groups");
+    const NEEDS: Needs = Needs::Login;
+    type Output = RoomGroupList;
+
+    async fn run(self, cx: Call<'_>) -> Result<RoomGroupList, OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        let stored = cx.storage.rooms().groups(found.number()).await?;
+        let groups = stored.into_iter().filter_map(|group| {
+            Some(RoomGroup {
+                affiliation: Affiliation::parse(&group.affiliation)?,
+                name: group.name,
+            })
+        });
+        Ok(RoomGroupList {
+            groups: groups.collect(),
+        })
+    }
+}
+
+impl Command for ListRoomGroups {
+    fn print(&self, list: &RoomGroupList) -> Printout {
+        Printout::table(&list.groups, ["GROUP", "AFFILIATION"], |group| {
+            [group.name.clone(), group.affiliation.to_string()]
+        })
+    }
+}
+
+/// Give the members of a group an affiliation with a room, as long as they are members.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct SetRoomGroup {
+    /// Address of the chat room.
+    pub room: String,
+    /// Name of a group of the room's host.
+    pub group: String,
+    /// `owner`, `admin` or `member`; `none` removes it.
+    pub affiliation: Affiliation,
+}
+
+impl Operation for SetRoomGroup {
+    const NAME: &str = "room.group";
+    const ROUTE: Route = Route::put("/rooms/{room}/groups/{group}").body("NewGroupAffiliation");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(room_change(&self.room).after(format!("{}: {}", self.group, self.affiliation)))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        let given = match self.affiliation {
+            Affiliation::Outcast => return Err(OpsError::Field(text!("a group cannot be banned from a room"))),
+            Affiliation::None => None,
+            other => Some(other.to_string()),
+        };
+        let group = cx.storage.groups().get(found.room.host, &self.group).await?;
+        let group = group.ok_or(OpsError::NoGroup(self.group))?;
+        // The room learns of it within a second.
+        Ok(cx
+            .storage
+            .rooms()
+            .set_group(found.number(), group.number, given.as_deref())
+            .await?)
+    }
+}
+
+impl Affiliation {
+    /// The affiliation with this name in XEP-0045.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::from_str(name, false).ok()
+    }
+}
+
+impl From<muc::Affiliation> for Affiliation {
+    fn from(affiliation: muc::Affiliation) -> Self {
+        Self::parse(affiliation.as_str()).unwrap_or_default()
+    }
+}
+
+impl fmt::Display for Affiliation {
+    /// The name in XEP-0045.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}

@@ -1,0 +1,123 @@
+//! The occupants of a room.
+
+use protocol::{
+    Element, IqType, ns,
+    xep::muc::{Item, Role},
+};
+
+use super::{Affiliation, checked, find_room, reason, room_change};
+use crate::operation::prelude::*;
+
+/// List the occupants of a room.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListOccupants {
+    /// Address of the chat room.
+    pub room: String,
+}
+
+/// The people in a room, by nickname.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OccupantList {
+    /// The people.
+    pub occupants: Vec<Occupant>,
+}
+
+/// A person in a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Occupant {
+    /// Nickname.
+    pub nick: String,
+    /// Real address.
+    pub jid: String,
+    /// Role: `visitor`, `participant` or `moderator`.
+    pub role: String,
+    /// Affiliation.
+    pub affiliation: Affiliation,
+}
+
+impl Operation for ListOccupants {
+    const NAME: &str = "room.occupants";
+    const ROUTE: Route = Route::get("/rooms/{room}/occupants");
+    const NEEDS: Needs = Needs::Login;
+    type Output = OccupantList;
+
+    async fn run(self, cx: Call<'_>) -> Result<OccupantList, OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        let mut occupants = Vec::new();
+        for role in [Role::Moderator, Role::Participant, Role::Visitor] {
+            let wanted = Item {
+                role: Some(role),
+                ..Item::default()
+            };
+            let answer = match cx.rooms.request(&found.jid, IqType::Get, query(&wanted)).await {
+                Err(OpsError::NoServer) => return Ok(OccupantList::default()),
+                answer => answer?,
+            };
+            let items = answer.iter().flat_map(Element::elements);
+            occupants.extend(items.filter_map(|item| Occupant::of(Item::parse(item).ok()?, role)));
+        }
+        // A role may have changed between two answers.
+        occupants.sort_by(|one, other| one.nick.cmp(&other.nick));
+        occupants.dedup_by(|one, other| one.nick == other.nick);
+        Ok(OccupantList { occupants })
+    }
+}
+
+impl Occupant {
+    fn of(item: Item, role: Role) -> Option<Self> {
+        Some(Self {
+            nick: item.nick?,
+            jid: item.jid?.to_string(),
+            role: role.as_str().to_owned(),
+            affiliation: item.affiliation.unwrap_or_default().into(),
+        })
+    }
+}
+
+/// Remove somebody from a room. To keep them out, set their affiliation to outcast.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct KickOccupant {
+    /// Address, such as garden@conference.localhost.
+    pub room: String,
+    /// Nickname.
+    pub nick: String,
+    /// Reason, which the people in the room receive.
+    #[serde(default)]
+    #[arg(long, default_value = "")]
+    pub reason: String,
+}
+
+impl Operation for KickOccupant {
+    const NAME: &str = "room.kick";
+    const ROUTE: Route = Route::delete("/rooms/{room}/occupants/{nick}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(room_change(&self.room).after(format!("{} {}", self.nick, self.reason).trim().to_owned()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = find_room(cx, &self.room).await?;
+        // A nickname may begin with a space, so the result is not used.
+        checked(&self.nick)?;
+        let item = Item {
+            role: Some(Role::None),
+            nick: Some(self.nick),
+            reason: reason(&self.reason)?,
+            ..Item::default()
+        };
+        found.change(cx, query(&item)).await
+    }
+}
+
+impl Command for KickOccupant {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} is no longer in the room", self.nick).into()
+    }
+}
+
+/// Request with one item (XEP-0045 §9).
+pub(super) fn query(item: &Item) -> Element {
+    Element::new("query", ns::MUC_ADMIN).child(item.to_element(ns::MUC_ADMIN))
+}

@@ -1,0 +1,40 @@
+//! Mail: a test of its settings.
+
+use mail::MailError;
+
+use crate::operation::prelude::*;
+
+/// Send a test mail, and wait until the mail server has taken it.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct TestMail {
+    /// Recipient of the test mail, such as alice@example.org.
+    pub address: String,
+}
+
+impl Operation for TestMail {
+    const NAME: &str = "mail.test";
+    const ROUTE: Route = Route::post("/mail/test").body("MailTest");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.address))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let text = "This mail is a test of your chat server. Its settings for mail are right.\n";
+        Ok(cx.mailer.send(&[self.address], "Test mail", text).await?)
+    }
+}
+
+impl Command for TestMail {
+    fn print(&self, (): &()) -> Printout {
+        format!("the mail server has taken a mail to {}", self.address).into()
+    }
+}
+
+impl From<MailError> for OpsError {
+    fn from(error: MailError) -> Self {
+        Self::Refused(error.text())
+    }
+}

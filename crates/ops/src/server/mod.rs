@@ -1,0 +1,24 @@
+//! The running server: its state, its logs, its jobs, its warnings, its database and its mail.
+
+mod database;
+mod jobs;
+mod logs;
+mod mail;
+mod state;
+mod warning_mails;
+mod warning_messages;
+mod warnings;
+
+pub use self::{database::*, jobs::*, logs::*, mail::*, state::*, warnings::*};
+use crate::Table;
+
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add::<ShowServer>();
+    table.add::<ListLogLines>();
+    table.add_with_command::<ListJobs>();
+    table.add_with_command::<ListWarnings>();
+    table.add_with_command::<CheckAgain>();
+    table.add::<DismissWarning>();
+    table.add::<RestoreWarning>();
+    table.add_with_command::<TestMail>();
+}

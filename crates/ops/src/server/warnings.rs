@@ -1,0 +1,479 @@
+//! Warnings for administrators: servers that have failed or are slow, and problems that the health checks found on any
+//! member of the cluster. Each administrator can dismiss a warning. It comes back when it changes.
+
+use data_encoding::HEXLOWER;
+use sha2::{Digest, Sha256};
+use storage::AccountId;
+
+use crate::{
+    Services,
+    certificates::Severity,
+    cluster::{ClusterSummary, FailedServer, NodeState, SlowServer},
+    logins::Finding,
+    lookup::find_account,
+    operation::prelude::*,
+    server::HealthWarnings,
+};
+
+/// All warnings at one moment.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct WarningList {
+    /// Time of the last health checks; none: no checks yet.
+    pub checked_at: Option<Timestamp>,
+    /// Whether new checks are in progress.
+    pub is_checking: bool,
+    /// The warnings, worst first.
+    pub warnings: Vec<Warning>,
+}
+
+/// A warning.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Warning {
+    /// Hash of its text: a changed warning has another one. It does not depend on the servers that have found it.
+    pub id: String,
+    /// Whether the actor has dismissed it.
+    pub is_dismissed: bool,
+    /// Names of the servers that it is about, sorted.
+    pub servers: Vec<String>,
+    cause: Cause,
+    /// Outside of a cluster, a finding needs no name of a server.
+    is_in_cluster: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Cause {
+    Server(FailedServer),
+    Slow(SlowServer),
+    Finding(Finding),
+}
+
+/// Read all warnings. Those that the actor has dismissed are marked.
+#[derive(Debug, Default)]
+pub struct ReadWarnings;
+
+impl Operation for ReadWarnings {
+    const NAME: &str = "warning.read";
+    const NEEDS: Needs = Needs::Server;
+    type Output = WarningList;
+
+    async fn run(self, cx: Call<'_>) -> Result<WarningList, OpsError> {
+        let dismissed = match account(cx).await? {
+            Some(account) => cx.storage.dismissed_warnings().list(account).await?,
+            None => Vec::new(),
+        };
+        let health = cx.server.live.health_warnings();
+        Ok(WarningList::of(cx.clustering.summary().await, health, &dismissed))
+    }
+}
+
+/// List failed servers, and problems that the running servers of the cluster have found. `hearth check` needs no
+/// running server.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListWarnings {}
+
+/// All warnings, worst first.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = WarningList)]
+pub struct DescribedWarnings {
+    /// The warnings.
+    pub warnings: Vec<DescribedWarning>,
+    /// Time of the last health checks. None: the first ones are still running.
+    pub checked_at: Option<Timestamp>,
+    /// Whether new checks are running.
+    pub is_checking: bool,
+}
+
+/// A warning.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = Warning)]
+pub struct DescribedWarning {
+    /// ID. A warning that changes gets a new one.
+    pub id: String,
+    /// Urgency.
+    pub severity: Severity,
+    /// Subject.
+    pub subject: String,
+    /// The problem.
+    pub message: String,
+    /// Advice.
+    pub advice: Option<String>,
+    /// Whether the administrator that the token acts for has dismissed it.
+    pub is_dismissed: bool,
+}
+
+impl Operation for ListWarnings {
+    const NAME: &str = "warning.list";
+    const ROUTE: Route = Route::get("/warnings");
+    const NEEDS: Needs = ReadWarnings::NEEDS;
+    type Output = DescribedWarnings;
+
+    async fn run(self, cx: Call<'_>) -> Result<DescribedWarnings, OpsError> {
+        let list = cx.call(ReadWarnings).await?;
+        let warnings = list.warnings.into_iter().map(|warning| {
+            let finding = warning.describe(&time_text);
+            DescribedWarning {
+                severity: if warning.is_serious() {
+                    Severity::Bad
+                } else {
+                    Severity::Warn
+                },
+                id: warning.id,
+                subject: finding.subject.to_string(),
+                message: finding.message.to_string(),
+                advice: finding.advice.map(|advice| advice.to_string()),
+                is_dismissed: warning.is_dismissed,
+            }
+        });
+        Ok(DescribedWarnings {
+            warnings: warnings.collect(),
+            checked_at: list.checked_at,
+            is_checking: list.is_checking,
+        })
+    }
+}
+
+impl Command for ListWarnings {
+    const NEEDS_SERVER: bool = true;
+
+    fn print(&self, list: &DescribedWarnings) -> Printout {
+        Printout::table(
+            &list.warnings,
+            ["SEVERITY", "SUBJECT", "PROBLEM", "ADVICE"],
+            |warning| {
+                [
+                    if warning.severity == Severity::Bad {
+                        "error"
+                    } else {
+                        "warning"
+                    }
+                    .to_owned(),
+                    warning.subject.clone(),
+                    warning.message.clone(),
+                    warning.advice.clone().unwrap_or_default(),
+                ]
+            },
+        )
+    }
+}
+
+/// Let the running servers check DNS and certificates again. Their results are in the list within seconds.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct CheckAgain {}
+
+impl Operation for CheckAgain {
+    const NAME: &str = "warning.check";
+    const ROUTE: Route = Route::post("/warnings/check");
+    const NEEDS: Needs = Needs::Server;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        None
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        cx.server.live.check_again();
+        Ok(())
+    }
+}
+
+impl Command for CheckAgain {
+    const NEEDS_SERVER: bool = true;
+
+    fn print(&self, (): &()) -> Printout {
+        "the checks have started; their results are in the list within seconds".into()
+    }
+}
+
+/// Hide a warning in the console of the administrator that the token acts for, until it changes.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct DismissWarning {
+    /// ID of the warning.
+    pub warning: String,
+}
+
+impl Operation for DismissWarning {
+    const NAME: &str = "warning.dismiss";
+    const ROUTE: Route = Route::put("/warnings/{warning}/dismissed");
+    const NEEDS: Needs = Needs::Server;
+    type Output = ();
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        Some(entry(cx, &self.warning).await)
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let account = account_to_change(cx, &self.warning).await?;
+        Ok(cx.storage.dismissed_warnings().add(account, &self.warning).await?)
+    }
+}
+
+/// Show a dismissed warning again.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct RestoreWarning {
+    /// ID of the warning.
+    pub warning: String,
+}
+
+impl Operation for RestoreWarning {
+    const NAME: &str = "warning.restore";
+    const ROUTE: Route = Route::delete("/warnings/{warning}/dismissed");
+    const NEEDS: Needs = Needs::Server;
+    type Output = ();
+
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        Some(entry(cx, &self.warning).await)
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let account = account_to_change(cx, &self.warning).await?;
+        Ok(cx.storage.dismissed_warnings().remove(account, &self.warning).await?)
+    }
+}
+
+async fn find(cx: Call<'_>, id: &str) -> Option<Warning> {
+    let list = cx.call(ReadWarnings).await.ok()?;
+    list.warnings.into_iter().find(|warning| warning.id == id)
+}
+
+async fn entry(cx: Call<'_>, id: &str) -> Entry {
+    Entry::of(find(cx, id).await.as_ref().map_or_else(|| id.to_owned(), Warning::text))
+}
+
+/// The account for which the actor dismisses or restores a warning.
+async fn account_to_change(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError> {
+    // A token changes what the administrator sees that it acts for.
+    if matches!(cx.actor, Actor::Token { .. }) {
+        cx.actor.require(Needs::Owner)?;
+    }
+    let no_account = || OpsError::Refused(text!("only an administrator with an account can dismiss a warning"));
+    let account = account(cx).await?.ok_or_else(no_account)?;
+    match find(cx, id).await {
+        Some(_) => Ok(account),
+        None => Err(OpsError::Refused(text!(
+            "this warning has changed, or its cause is gone"
+        ))),
+    }
+}
+
+/// Account of the actor. None for users of this machine.
+async fn account(cx: Call<'_>) -> Result<Option<AccountId>, OpsError> {
+    let (Actor::Account { jid, .. } | Actor::Token { jid, .. }) = cx.actor else {
+        return Ok(None);
+    };
+    let account = find_account(&cx.storage, jid).await?;
+    Ok(account.map(|account| account.id))
+}
+
+impl Services {
+    /// Returns the serious warnings that are new. They are new only once, on whatever server this is called.
+    ///
+    /// # Errors
+    /// If the actor may not see the whole server, or the database fails.
+    #[crate::boxed]
+    pub async fn take_new_warnings(&self, actor: &Actor) -> Result<Vec<Warning>, OpsError> {
+        let mut warnings = self.call(actor, ReadWarnings).await?.warnings;
+        warnings.retain(Warning::is_serious);
+        let ids: Vec<String> = warnings.iter().map(|warning| warning.id.clone()).collect();
+        let new = self.storage.reported_warnings().record(&ids).await?;
+        warnings.retain(|warning| new.contains(&warning.id));
+        Ok(warnings)
+    }
+}
+
+impl WarningList {
+    /// The warnings for this state of the cluster and these results. `dismissed` has IDs of warnings. A problem that
+    /// several servers have found is one warning.
+    #[must_use]
+    pub fn of(summary: ClusterSummary, health: HealthWarnings, dismissed: &[String]) -> Self {
+        let failed = summary
+            .failed
+            .into_iter()
+            .map(|it| (it.name.clone(), Cause::Server(it)));
+        let slow = summary.slow.into_iter().map(|it| (it.name.clone(), Cause::Slow(it)));
+        let problems = health
+            .findings
+            .into_iter()
+            .filter(|(_, found)| found.severity != "good");
+        let problems = problems.map(|(server, found)| (server, Cause::Finding(found)));
+        let mut warnings: Vec<Warning> = Vec::new();
+        for (server, cause) in failed.chain(slow).chain(problems) {
+            let index = warnings.iter().position(|warning| warning.cause == cause);
+            let index = index.unwrap_or_else(|| {
+                warnings.push(Warning {
+                    is_in_cluster: summary.state != NodeState::Alone,
+                    ..Warning::of(cause, dismissed)
+                });
+                warnings.len() - 1
+            });
+            let servers = &mut warnings[index].servers;
+            if let Err(place) = servers.binary_search(&server) {
+                servers.insert(place, server);
+            }
+        }
+        warnings.sort_by_key(|warning| !warning.is_serious());
+        Self {
+            checked_at: health.looked_at,
+            is_checking: health.is_checking,
+            warnings,
+        }
+    }
+}
+
+impl Warning {
+    fn of(cause: Cause, dismissed: &[String]) -> Self {
+        let mut warning = Self {
+            id: String::new(),
+            is_dismissed: false,
+            servers: Vec::new(),
+            cause,
+            is_in_cluster: false,
+        };
+        warning.id = HEXLOWER.encode(&Sha256::digest(warning.text()));
+        warning.is_dismissed = dismissed.contains(&warning.id);
+        warning
+    }
+
+    /// The warning in English, with its severity.
+    fn text(&self) -> String {
+        let Finding {
+            severity,
+            subject,
+            message,
+            ..
+        } = self.describe_cause(&|time| time.as_microsecond().to_string());
+        format!("{severity}: {subject}: {message}")
+    }
+
+    /// Whether it is an error. Administrators get a message about those.
+    #[must_use]
+    pub fn is_serious(&self) -> bool {
+        match &self.cause {
+            Cause::Server(_) => true,
+            Cause::Slow(_) => false,
+            Cause::Finding(finding) => finding.severity == "bad",
+        }
+    }
+
+    /// Its subject without any name, in English and in lower case: `server`, `certificate`, `backup`, …
+    #[must_use]
+    pub fn topic(&self) -> String {
+        match &self.cause {
+            Cause::Server(_) | Cause::Slow(_) => "server".to_owned(),
+            Cause::Finding(finding) => finding.subject.to_string().to_lowercase(),
+        }
+    }
+
+    /// Whether it names a sender that floods. Such a warning is about the whole cluster.
+    #[must_use]
+    pub fn is_about_sender(&self) -> bool {
+        self.topic() == "abuse"
+    }
+
+    /// Describes the warning; `time` formats times. In a cluster, the subject names the servers.
+    #[must_use]
+    pub fn describe(&self, time: &dyn Fn(Timestamp) -> String) -> Finding {
+        let mut finding = self.describe_cause(time);
+        if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) && !self.is_about_sender() {
+            let (subject, servers) = (finding.subject, self.servers.join(", "));
+            finding.subject = text!("{subject} on {servers}");
+        }
+        finding
+    }
+
+    fn describe_cause(&self, time: &dyn Fn(Timestamp) -> String) -> Finding {
+        let server = match &self.cause {
+            Cause::Finding(finding) => return finding.clone(),
+            Cause::Slow(server) => {
+                return Finding {
+                    severity: "warn",
+                    subject: text!("server {name}", name = &server.name),
+                    message: server.message(&time(server.slowness.since)),
+                    advice: Some(server.advice()),
+                };
+            }
+            Cause::Server(server) => server,
+        };
+        let name = &server.name;
+        Finding {
+            severity: "bad",
+            subject: text!("server {name}"),
+            message: match server.silent_since {
+                Some(since) => text!("silent since {since}", since = time(since)),
+                None => text!("cut off from the cluster: it serves no clients"),
+            },
+            advice: Some(match server.silent_since {
+                Some(_) => {
+                    text!("start it again; if it will not come back, remove it from the list (hearth cluster remove)")
+                }
+                None => text!("check its connections to the database and to the other servers"),
+            }),
+        }
+    }
+
+    /// Name for links to the server that the warning is about, as [`crate::cluster::Node::link_name`].
+    #[must_use]
+    pub fn server(&self) -> Option<&str> {
+        match &self.cause {
+            Cause::Server(server) => Some(&server.link_name),
+            Cause::Slow(server) => Some(&server.link_name),
+            Cause::Finding(_) => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(silent_since: Option<i64>) -> Cause {
+        Cause::Server(FailedServer {
+            node: 7,
+            name: "chat2".to_owned(),
+            link_name: "chat2".to_owned(),
+            silent_since: silent_since.map(time),
+        })
+    }
+
+    fn slow(since: i64) -> Cause {
+        Cause::Slow(SlowServer {
+            name: "chat2".to_owned(),
+            link_name: "chat2".to_owned(),
+            slowness: crate::cluster::Slow {
+                waits_for: crate::cluster::SlowCause::Processor,
+                since: time(since),
+            },
+        })
+    }
+
+    fn finding(severity: &'static str, advice: Option<Text>) -> Cause {
+        Cause::Finding(Finding {
+            severity,
+            subject: text!("DNS"),
+            message: text!("words"),
+            advice,
+        })
+    }
+
+    #[test]
+    fn a_dismissed_warning_comes_back_when_it_changes() {
+        let dismissed = [
+            Warning::of(server(Some(1)), &[]).id,
+            Warning::of(slow(1), &[]).id,
+            Warning::of(finding("warn", None), &[]).id,
+        ];
+        for (cause, expected) in [
+            (server(Some(1)), true),
+            (server(Some(2)), false),
+            (server(None), false),
+            (slow(1), true),
+            (slow(2), false),
+            (finding("warn", None), true),
+            (finding("warn", Some(text!("other words"))), true),
+            (finding("bad", None), false),
+        ] {
+            let warning = Warning::of(cause, &dismissed);
+            assert_eq!(warning.is_dismissed, expected, "{warning:?}");
+            assert_eq!(warning.id.len(), 64);
+        }
+    }
+}

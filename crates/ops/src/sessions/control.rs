@@ -1,0 +1,317 @@
+//! Interface to the live sessions.
+
+use std::{pin::Pin, sync::Arc, time::Duration};
+
+use protocol::{Condition, Element, IqType, Jid, Stanza, StanzaError, StreamCondition, StreamError};
+use router::{FoundTraces, Released, Removed, RequestError, Router, SenderList, Share, TraceQuery};
+use storage::{AccountId, Clock, HostId, SystemClock};
+use text::Text;
+
+use crate::{OpsError, abuse::REMOVAL_TIMEOUT, sessions::SessionInfo};
+
+/// Functions of the router that operations use. Without a running server there are no sessions.
+pub trait SessionControl: Send + Sync {
+    /// All sessions of this server, in no order.
+    fn list(&self) -> Vec<SessionInfo>;
+
+    /// Adds details from the presence. [`SessionControl::list`] leaves them out because they take longer.
+    fn add_presence(&self, session: &mut SessionInfo);
+
+    /// Whether a session has this full JID, on any server.
+    fn is_bound(&self, full: &Jid) -> bool;
+
+    /// Whether the account with this bare JID has a session, on any server.
+    fn is_online(&self, account: &Jid) -> bool {
+        let is_own = |jid: &str| jid.split_once('/').is_some_and(|(bare, _)| bare == account.bare_str());
+        self.list().iter().any(|session| is_own(&session.jid))
+    }
+
+    /// Closes the sessions of a bare or full JID. Returns their number.
+    fn close(&self, jid: &Jid, why: &CloseReason) -> usize;
+
+    /// Prepares the deletion of an account: notifies its contacts while it still exists, and closes its sessions.
+    fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a>;
+
+    /// Prepares the deletion of a host: notifies the contacts that its accounts have at other hosts.
+    fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> Notified<'a>;
+
+    /// Removes the cached data of an account that was created or deleted.
+    fn forget(&self, account: &Jid);
+
+    /// Makes a new account and the one that invited it contacts of each other, and notifies their clients.
+    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a>;
+
+    /// Notifies clients after a change of groups.
+    fn sharing_changed(&self) -> Notified<'_>;
+
+    /// Sends a request to the router in the name of an account. The same rules apply as for its own clients, and all of
+    /// them are notified, on every node.
+    fn change<'a>(&'a self, account: &'a Jid, id: AccountId, payload: Element) -> Change<'a>;
+
+    /// Sends a request in the name of a host to that of its services which answers it.
+    fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a>;
+
+    /// Contacts that shared groups add to the roster of an account.
+    fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)>;
+
+    /// Makes all nodes read an account's policy for strangers and its push registrations again.
+    fn profile_changed(&self, _account: &Jid) {}
+
+    /// Delivers the messages that an account holds: those of one bare JID, or all.
+    fn release_held<'a>(&'a self, _account: &'a Jid, _id: AccountId, _peer: Option<&'a str>) -> Change<'a, Released> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    /// Removes what an account has left waiting for others: [`Router::remove_sent_by`].
+    fn remove_sent_by<'a>(&'a self, _sender: &'a Jid, _removed: &'a mut Removed) -> Change<'a, bool> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    /// Finds the messages between two addresses, on all nodes.
+    fn find_traces<'a>(&'a self, _query: &'a TraceQuery) -> Change<'a, FoundTraces> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    /// Counts of the senders that write to strangers or hit limits, on all nodes.
+    fn senders(&self) -> Change<'_, SenderList> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    /// Whether the block list of the server has this address or domain.
+    fn is_blocked(&self, _jid: &Jid) -> bool {
+        false
+    }
+}
+
+/// Future that completes when all clients have been notified.
+pub type Change<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
+
+/// Future that completes when all clients have been notified; it cannot fail.
+pub type Notified<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+
+/// Sessions of the running server.
+#[derive(Clone)]
+pub struct LocalSessions(pub Arc<Router>);
+
+/// Time in which a service must answer.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Reason for closing sessions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CloseReason {
+    /// The password was changed.
+    PasswordChanged,
+    /// The account was locked.
+    Locked,
+    /// The account was deleted.
+    Deleted,
+    /// The directory (LDAP) no longer has an active account with this name.
+    NotInDirectory,
+    /// The device was logged out.
+    LoggedOut,
+    /// An operator closed the session. The value is the text for the client.
+    Operator(String),
+}
+
+/// Implementation for processes without a running server.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct NoSessions;
+
+impl SessionControl for NoSessions {
+    fn list(&self) -> Vec<SessionInfo> {
+        Vec::new()
+    }
+
+    fn add_presence(&self, _session: &mut SessionInfo) {}
+
+    fn is_bound(&self, _full: &Jid) -> bool {
+        false
+    }
+
+    fn close(&self, _jid: &Jid, _why: &CloseReason) -> usize {
+        0
+    }
+
+    fn announce_deletion<'a>(&'a self, _account: &'a Jid, _id: AccountId) -> Notified<'a> {
+        Box::pin(std::future::ready(()))
+    }
+
+    fn announce_host_deletion<'a>(&'a self, _host: HostId, _domain: &'a str) -> Notified<'a> {
+        Box::pin(std::future::ready(()))
+    }
+
+    fn forget(&self, _account: &Jid) {}
+
+    fn make_contacts<'a>(&'a self, _new: (AccountId, &'a Jid), _inviter: (AccountId, &'a Jid)) -> Notified<'a> {
+        Box::pin(std::future::ready(()))
+    }
+
+    fn sharing_changed(&self) -> Notified<'_> {
+        Box::pin(std::future::ready(()))
+    }
+
+    fn change<'a>(&'a self, _account: &'a Jid, _id: AccountId, _payload: Element) -> Change<'a> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    fn change_service<'a>(&'a self, _host: &'a str, _payload: Element) -> Change<'a> {
+        Box::pin(std::future::ready(Err(OpsError::NoServer)))
+    }
+
+    fn shared_contacts(&self, _account: &Jid) -> Vec<(Jid, Share)> {
+        Vec::new()
+    }
+}
+
+impl SessionControl for LocalSessions {
+    fn remove_sent_by<'a>(&'a self, sender: &'a Jid, removed: &'a mut Removed) -> Change<'a, bool> {
+        Box::pin(async move { Ok(self.0.remove_sent_by(sender, removed, REMOVAL_TIMEOUT).await?) })
+    }
+
+    fn list(&self) -> Vec<SessionInfo> {
+        let now = SystemClock.now_micros();
+        self.0
+            .directory()
+            .all()
+            .iter()
+            .map(|session| SessionInfo::of(session, now))
+            .collect()
+    }
+
+    fn add_presence(&self, info: &mut SessionInfo) {
+        let full = info.jid.parse::<Jid>();
+        if let Some(session) = full.ok().and_then(|full| self.0.directory().find(&full)) {
+            info.read_presence(&session);
+        }
+    }
+
+    fn is_bound(&self, full: &Jid) -> bool {
+        self.0.is_bound(full)
+    }
+
+    fn is_online(&self, account: &Jid) -> bool {
+        self.0.directory().has(account.bare_str()) || !self.0.remote_sessions(account).is_empty()
+    }
+
+    fn close(&self, jid: &Jid, why: &CloseReason) -> usize {
+        let remote = self.0.remote_sessions(jid);
+        let matching = remote.iter().filter(|entry| jid.is_bare() || entry.jid == *jid);
+        self.0.close_sessions(jid, &why.error(), None) + matching.count()
+    }
+
+    fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a> {
+        let account = self.0.accounts().get_or_insert(id, account);
+        Box::pin(async move { self.0.prepare_account_deletion(&account).await })
+    }
+
+    fn announce_host_deletion<'a>(&'a self, host: HostId, domain: &'a str) -> Notified<'a> {
+        Box::pin(async move {
+            if let Err(error) = self.0.prepare_host_deletion(host, domain).await {
+                tracing::warn!(%error, "could not inform all contacts of a deleted host");
+            }
+        })
+    }
+
+    fn forget(&self, account: &Jid) {
+        self.0.forget_account(account);
+    }
+
+    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a> {
+        Box::pin(async move { self.0.make_contacts(new, inviter).await })
+    }
+
+    fn sharing_changed(&self) -> Notified<'_> {
+        Box::pin(async {
+            // The change is stored. This server reads it later, like the other nodes, once the database answers.
+            if let Err(error) = self.0.refresh_sharing().await {
+                tracing::warn!(%error, "could not reload groups after a change; retrying later");
+            }
+        })
+    }
+
+    fn change<'a>(&'a self, account: &'a Jid, id: AccountId, payload: Element) -> Change<'a> {
+        let account = self.0.accounts().get_or_insert(id, account);
+        Box::pin(async move {
+            let answer = self.0.request_as_owner(&account, payload).await;
+            answer
+                .map(|_| ())
+                .map_err(|error| OpsError::Refused(Text::untranslated(error_text(&error))))
+        })
+    }
+
+    fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a> {
+        Box::pin(async move {
+            let refused = |error: &StanzaError| OpsError::Refused(Text::untranslated(error_text(error)));
+            let services = self.0.services().list().into_iter();
+            for (domain, _) in services.filter(|(domain, service)| service.disco_item(domain, host).is_some()) {
+                let (Ok(from), Ok(to)) = (host.parse::<Jid>(), domain.parse::<Jid>()) else {
+                    continue;
+                };
+                let request = Stanza::iq(IqType::Set).from(from).to(to).child(&payload);
+                match self.0.request(request, SERVICE_TIMEOUT).await {
+                    Ok(_) => return Ok(()),
+                    Err(RequestError::Refused(error)) if error.condition == Condition::ServiceUnavailable => {}
+                    Err(RequestError::Refused(error)) => return Err(refused(&error)),
+                    Err(RequestError::Timeout | RequestError::TooMany) => {
+                        return Err(refused(&Condition::RemoteServerTimeout.into()));
+                    }
+                }
+            }
+            Err(refused(&Condition::ServiceUnavailable.into()))
+        })
+    }
+
+    fn shared_contacts(&self, account: &Jid) -> Vec<(Jid, Share)> {
+        self.0.sharing().view(account).contacts.into_iter().collect()
+    }
+
+    fn profile_changed(&self, account: &Jid) {
+        self.0.reload_profile(account.bare_str());
+    }
+
+    fn release_held<'a>(&'a self, account: &'a Jid, id: AccountId, peer: Option<&'a str>) -> Change<'a, Released> {
+        let account = self.0.accounts().get_or_insert(id, account);
+        Box::pin(async move { Ok(self.0.release_held(&account, peer).await?) })
+    }
+
+    fn find_traces<'a>(&'a self, query: &'a TraceQuery) -> Change<'a, FoundTraces> {
+        Box::pin(async { Ok(self.0.find_traces(query).await?) })
+    }
+
+    fn senders(&self) -> Change<'_, SenderList> {
+        Box::pin(async { Ok(self.0.senders().await) })
+    }
+
+    fn is_blocked(&self, jid: &Jid) -> bool {
+        self.0.blocklist().blocks(jid)
+    }
+}
+
+/// Text of the error, as a client would see it.
+pub(crate) fn error_text(error: &StanzaError) -> String {
+    error
+        .text
+        .as_deref()
+        .map_or_else(|| error.condition.as_str().replace('-', " "), str::to_owned)
+}
+
+impl CloseReason {
+    fn error(&self) -> StreamError {
+        let (condition, text) = match self {
+            // RFC 6120 §4.9.3.16: the client should log in again.
+            Self::PasswordChanged => (StreamCondition::Reset, "the password has been changed".to_owned()),
+            Self::Locked => (StreamCondition::NotAuthorized, "the account is locked".to_owned()),
+            Self::Deleted => (
+                StreamCondition::NotAuthorized,
+                "the account has been deleted".to_owned(),
+            ),
+            Self::NotInDirectory => (
+                StreamCondition::NotAuthorized,
+                "the directory has no active account with this name".to_owned(),
+            ),
+            Self::LoggedOut => (StreamCondition::NotAuthorized, "this device was logged out".to_owned()),
+            Self::Operator(text) => (StreamCondition::PolicyViolation, text.clone()),
+        };
+        StreamError::with_text(condition, text)
+    }
+}

@@ -1,0 +1,406 @@
+//! Lists of the sessions on all nodes, and closing sessions.
+
+use std::cmp::Ordering;
+
+use protocol::Jid;
+
+use super::{CloseReason, SessionControl, SessionInfo};
+use crate::{PAGE_MAX, Role, operation::prelude::*};
+
+/// List the sessions of this server. The REST API lists those of the whole cluster.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListSessions {
+    /// Only sessions of this host.
+    #[arg(skip)]
+    pub host: Option<String>,
+    /// Only sessions on the server that handles this request.
+    #[serde(default)]
+    #[arg(skip = true)]
+    pub here: bool,
+    /// Only sessions with this text in their JID or IP address, in any case.
+    #[serde(default)]
+    #[arg(skip)]
+    pub text: String,
+    /// The page of the list.
+    #[serde(flatten)]
+    #[arg(skip)]
+    pub page: Page,
+}
+
+/// A page of sessions, by JID.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SessionPage {
+    /// The sessions.
+    pub sessions: Vec<Session>,
+    /// Number of matching sessions on all pages, without those of `silent` servers.
+    pub total: u64,
+    /// Value of `after` for the next page. None after the last page.
+    pub next: Option<String>,
+    /// Servers that did not answer. Their sessions are missing here.
+    pub silent: Vec<Silent>,
+}
+
+/// A session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Session {
+    /// Node number of its server.
+    pub node: u64,
+    /// Everything else about it.
+    #[serde(flatten)]
+    pub info: SessionInfo,
+}
+
+/// A server that did not answer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Silent {
+    /// Its node number.
+    pub node: u64,
+    /// Reason why it did not answer.
+    #[schema(value_type = String)]
+    pub reason: Text,
+}
+
+impl Operation for ListSessions {
+    const NAME: &str = "session.list";
+    const ROUTE: Route = Route::get("/sessions");
+    const NEEDS: Needs = FilterSessions::NEEDS;
+    type Output = SessionPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<SessionPage, OpsError> {
+        if let Some(host) = &self.host {
+            cx.actor.require_host(host)?;
+        }
+        let filter = SessionFilter {
+            host: self.host,
+            text: self.text,
+            limit: self.page.size()?,
+            after: self.page.after,
+            ..SessionFilter::default()
+        };
+        if !self.here {
+            return cx.call(FilterSessions { node: None, filter }).await;
+        }
+        // This does not need the cluster.
+        let sessions = answer(&*cx.sessions, &filter.request(cx.actor));
+        Ok(SessionPage::of(
+            &filter,
+            vec![(cx.clustering.node().unwrap_or_default(), Ok(sessions))],
+        ))
+    }
+}
+
+impl Command for ListSessions {
+    const NEEDS_SERVER: bool = true;
+
+    fn print(&self, page: &SessionPage) -> Printout {
+        let headings = ["SESSION", "ADDRESS", "ENCRYPTED", "MECHANISM", "PRIORITY", "SINCE"];
+        Printout::table(&page.sessions, headings, |Session { info, .. }| {
+            [
+                info.jid.clone(),
+                info.address.clone(),
+                yes_or_no(info.encrypted),
+                info.mechanism.clone(),
+                or_dash(info.priority),
+                time_text(info.bound_at),
+            ]
+        })
+    }
+}
+
+/// List a page of the sessions that the actor may see. Nodes that do not answer in time are named in the result.
+#[derive(Debug, Default)]
+pub struct FilterSessions {
+    /// Only sessions on this node.
+    pub node: Option<u64>,
+    /// Filter, order and page.
+    pub filter: SessionFilter,
+}
+
+impl Operation for FilterSessions {
+    const NAME: &str = "session.filter";
+    const NEEDS: Needs = Needs::Login;
+    type Output = SessionPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<SessionPage, OpsError> {
+        let replies = cx
+            .clustering
+            .live
+            .sessions(self.node, self.filter.request(cx.actor))
+            .await;
+        Ok(SessionPage::of(&self.filter, replies))
+    }
+}
+
+/// Find a session on any node.
+#[derive(Debug, Default)]
+pub struct ShowSession {
+    /// Its full JID.
+    pub jid: String,
+}
+
+impl Operation for ShowSession {
+    const NAME: &str = "session.show";
+    const NEEDS: Needs = FilterSessions::NEEDS;
+    type Output = Session;
+
+    async fn run(self, cx: Call<'_>) -> Result<Session, OpsError> {
+        let full = full_jid(&self.jid)?;
+        cx.actor.require_host(full.domain())?;
+        let filter = SessionFilter {
+            exact: full.to_string(),
+            limit: 1,
+            ..SessionFilter::default()
+        };
+        let mut page = cx.call(FilterSessions { node: None, filter }).await?;
+        page.sessions.pop().ok_or_else(|| match page.silent.into_iter().next() {
+            Some(Silent { node, reason: why }) => OpsError::NoAnswer { node, why },
+            None => OpsError::NoSession(full),
+        })
+    }
+}
+
+/// Close a session (user@host/resource) or all sessions of an account (user@host), on any server.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct CloseSessions {
+    /// Address, such as alice@localhost or alice@localhost/phone.
+    pub jid: String,
+    /// Reason sent to the client.
+    #[serde(default = "default_reason")]
+    #[arg(long, default_value_t = default_reason())]
+    pub reason: String,
+}
+
+fn default_reason() -> String {
+    "closed by an operator".to_owned()
+}
+
+/// Result of a request that ends sessions.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Closed {
+    /// Number of sessions ended, on all servers.
+    pub closed_sessions: usize,
+}
+
+impl Operation for CloseSessions {
+    const NAME: &str = "session.close";
+    const ROUTE: Route = Route::delete("/sessions/{jid}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = Closed;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(
+            Entry::of(&self.jid)
+                .after(self.reason.clone())
+                .logged(|actor, _, account| tracing::info!(%actor, %account, "sessions were closed")),
+        )
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Closed, OpsError> {
+        let jid: Jid = self.jid.parse().map_err(|_| OpsError::NoAccountAddress(self.jid))?;
+        cx.require_account_change(&jid).await?;
+        match cx.sessions.close(&jid, &CloseReason::Operator(self.reason)) {
+            0 => Err(OpsError::NoSession(jid)),
+            closed_sessions => Ok(Closed { closed_sessions }),
+        }
+    }
+}
+
+impl Command for CloseSessions {
+    const NEEDS_SERVER: bool = true;
+
+    fn print(&self, closed: &Closed) -> Printout {
+        format!("closed: {}", closed.closed_sessions).into()
+    }
+}
+
+impl Closed {
+    /// What a command has `done`, with the number of sessions that it has closed.
+    #[must_use]
+    pub fn line(done: &str, sessions: usize) -> String {
+        match sessions {
+            0 => done.to_owned(),
+            sessions => format!("{done}; sessions closed: {sessions}"),
+        }
+    }
+}
+
+/// Filter and page for the sessions of a node. Sent between nodes: append, never reorder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionFilter {
+    /// Host; none: all hosts.
+    pub host: Option<String>,
+    /// Text to find in the JID or IP address, in any case; empty: all.
+    pub text: String,
+    /// Full JID of the last session of the previous page.
+    pub after: String,
+    /// Page size.
+    pub limit: u32,
+    /// Sort order.
+    pub order: SessionOrder,
+    /// Whether the order is descending.
+    pub is_down: bool,
+    /// Sort value of the last session of the previous page; 0 for the order by JID.
+    pub after_place: i64,
+    /// State of the sessions to list.
+    pub only: StateFilter,
+    /// Full JID of the only session to list; empty: all.
+    pub exact: String,
+}
+
+/// Sort order of sessions. Sessions with the same value are sorted by JID. Sent between nodes: append, never reorder.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SessionOrder {
+    /// By JID.
+    #[default]
+    Jid,
+    /// By time of the resource binding.
+    Since,
+    /// By time of the last data from the client.
+    Heard,
+    /// By priority; unavailable sessions come first.
+    Priority,
+    /// By number of stanzas in both directions.
+    Stanzas,
+}
+
+/// Filter by state of a session. Sent between nodes: append, never reorder.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StateFilter {
+    /// All sessions.
+    #[default]
+    All,
+    /// Available sessions.
+    Available,
+    /// Unavailable sessions.
+    Unavailable,
+    /// Sessions of inactive clients (XEP-0352).
+    Inactive,
+    /// Sessions without a connection that can be resumed.
+    Away,
+    /// Sessions without encryption.
+    Plain,
+}
+
+/// Sessions of a node. Sent between nodes: append, never reorder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionList {
+    /// Number of matching sessions on all pages.
+    pub total: u64,
+    /// Page of sessions in the requested order.
+    pub sessions: Vec<SessionInfo>,
+}
+
+/// Lists sessions of this node for a request from any node.
+#[must_use]
+pub fn answer(live: &dyn SessionControl, filter: &SessionFilter) -> SessionList {
+    let mut sessions = live.list();
+    sessions.retain(|session| filter.matches(session));
+    let total = sessions.len() as u64;
+    sessions.retain(|session| filter.is_after(session));
+    sessions.sort_by(|a, b| filter.compare(a, b));
+    sessions.truncate(filter.limit.min(PAGE_MAX + 1) as usize);
+    sessions.iter_mut().for_each(|session| live.add_presence(session));
+    SessionList { total, sessions }
+}
+
+impl SessionPage {
+    /// Merges the replies of nodes to [`SessionFilter::request`].
+    fn of(filter: &SessionFilter, replies: Vec<(u64, Result<SessionList, Text>)>) -> Self {
+        let mut page = Self::default();
+        for (node, reply) in replies {
+            match reply {
+                Ok(answer) => {
+                    page.total += answer.total;
+                    let sessions = answer.sessions.into_iter();
+                    page.sessions
+                        .extend(sessions.map(|session| Session { node, info: session }));
+                }
+                Err(why) => page.silent.push(Silent { node, reason: why }),
+            }
+        }
+        page.sessions.sort_by(|a, b| filter.compare(&a.info, &b.info));
+        page.next = cut_page(&mut page.sessions, filter.limit.clamp(1, PAGE_MAX)).map(|last| last.info.jid.clone());
+        page
+    }
+}
+
+impl SessionFilter {
+    /// The filter for nodes: only sessions that the actor may see, and one more than the page has. Its text is in small
+    /// letters.
+    fn request(&self, actor: &Actor) -> Self {
+        Self {
+            host: match actor.role() {
+                Role::Host(domain) => Some(domain.clone()),
+                _ => self.host.clone(),
+            },
+            text: self.text.trim().to_lowercase(),
+            limit: self.limit.clamp(1, PAGE_MAX) + 1,
+            ..self.clone()
+        }
+    }
+
+    fn matches(&self, session: &SessionInfo) -> bool {
+        if !self.exact.is_empty() && self.exact != session.jid {
+            return false;
+        }
+        let is_there = self.text.is_empty()
+            || session.jid.to_lowercase().contains(&self.text)
+            || session.address.contains(&self.text);
+        let is_at = |host: &String| domain_of(&session.jid).is_some_and(|domain| domain == *host);
+        is_there && self.only.matches(session) && self.host.as_ref().is_none_or(is_at)
+    }
+
+    /// Sort value of a session in this order.
+    #[must_use]
+    pub fn place(&self, session: &SessionInfo) -> i64 {
+        match self.order {
+            SessionOrder::Jid => 0,
+            SessionOrder::Since => session.bound_at.as_microsecond(),
+            SessionOrder::Heard => session.heard_at.as_microsecond(),
+            SessionOrder::Priority => session.priority.map_or(i64::MIN, i64::from),
+            SessionOrder::Stanzas => {
+                i64::try_from(session.stanzas_in.saturating_add(session.stanzas_out)).unwrap_or(i64::MAX)
+            }
+        }
+    }
+
+    fn compare(&self, one: &SessionInfo, other: &SessionInfo) -> Ordering {
+        let order = (self.place(one), &one.jid).cmp(&(self.place(other), &other.jid));
+        if self.is_down { order.reverse() } else { order }
+    }
+
+    fn is_after(&self, session: &SessionInfo) -> bool {
+        if self.after.is_empty() {
+            return true;
+        }
+        let order = (self.place(session), &session.jid).cmp(&(self.after_place, &self.after));
+        order
+            == if self.is_down {
+                Ordering::Less
+            } else {
+                Ordering::Greater
+            }
+    }
+}
+
+impl StateFilter {
+    fn matches(self, session: &SessionInfo) -> bool {
+        match self {
+            Self::All => true,
+            Self::Available => session.priority.is_some(),
+            Self::Unavailable => session.priority.is_none(),
+            Self::Inactive => session.is_inactive,
+            Self::Away => !session.is_connected,
+            Self::Plain => !session.encrypted,
+        }
+    }
+}
+
+fn domain_of(jid: &str) -> Option<String> {
+    jid.parse::<Jid>().ok().map(|jid| jid.domain().to_owned())
+}
+
+pub(super) fn full_jid(jid: &str) -> Result<Jid, OpsError> {
+    let full = jid.parse::<Jid>().ok().filter(|jid| jid.resource().is_some());
+    full.ok_or_else(|| OpsError::NoSessionAddress(jid.to_owned()))
+}

@@ -1,0 +1,404 @@
+use crate::lock_of;
+use jiff::Timestamp;
+use ops::{
+    Actor, OpsError, Page, Role,
+    accounts::{
+        Account, AccountLock, AccountOrder, AddAccount, DeleteAccount, FindAccounts, ListAccounts, SetPassword,
+        ShowAccount, UnlockAccount,
+    },
+    sessions::CloseReason,
+};
+use storage::{RosterItem, Subscription};
+
+use crate::{administrator, fixture, local, password};
+
+fn page(host: &str) -> ListAccounts {
+    ListAccounts {
+        host: Some(host.into()),
+        page: Page::first(100),
+        ..ListAccounts::default()
+    }
+}
+
+fn actor(role: Role) -> Actor {
+    administrator("admin@one.example", role)
+}
+
+#[tokio::test]
+async fn account_is_created_once_under_its_prepared_name() {
+    let fixture = fixture().await;
+    fixture
+        .call(
+            &local(),
+            AddAccount {
+                jid: "Juliet@One.Example".to_owned(),
+                password: password("secret"),
+                ..AddAccount::default()
+            },
+        )
+        .await
+        .unwrap();
+    let again = fixture
+        .call(
+            &local(),
+            AddAccount {
+                jid: "juliet@one.example".to_owned(),
+                password: password("other"),
+                ..AddAccount::default()
+            },
+        )
+        .await
+        .unwrap_err();
+    assert_eq!(again.to_string(), "there is an account juliet@one.example already");
+    let listed = fixture.call(&local(), page("one.example")).await.unwrap().accounts;
+    assert_eq!(
+        listed.iter().map(|account| account.jid.as_str()).collect::<Vec<_>>(),
+        ["juliet@one.example"]
+    );
+    assert!(
+        fixture
+            .call(&local(), page("two.example"))
+            .await
+            .unwrap()
+            .accounts
+            .is_empty()
+    );
+}
+
+#[tokio::test]
+async fn invalid_requests_are_refused_with_the_reason() {
+    let fixture = fixture().await;
+    for (address, secret, expected) in [
+        (
+            "juliet",
+            "x",
+            "\"juliet\" is not an account address: it must look like user@host",
+        ),
+        (
+            "one.example",
+            "x",
+            "\"one.example\" is not an account address: it must look like user@host",
+        ),
+        (
+            "a@one.example/phone",
+            "x",
+            "\"a@one.example/phone\" is the address of a session: leave out the part after the host",
+        ),
+        (
+            "a b@one.example",
+            "x",
+            "\"a b@one.example\" contains a space, which an address cannot have",
+        ),
+        (
+            "a&b@one.example",
+            "x",
+            "the name in \"a&b@one.example\" contains the character &, which a name cannot have",
+        ),
+        ("@one.example", "x", "\"@one.example\" has no name before the @"),
+        (
+            "a@three.example",
+            "x",
+            "this server has no host three.example; its hosts are one.example, two.example",
+        ),
+        ("a@one.example", "", "the password is empty"),
+        (
+            "a@one.example",
+            "\u{1}",
+            "the password has a character that is not allowed, such as a control character",
+        ),
+    ] {
+        let refused = fixture
+            .call(
+                &local(),
+                AddAccount {
+                    jid: address.to_owned(),
+                    password: password(secret),
+                    ..AddAccount::default()
+                },
+            )
+            .await
+            .unwrap_err();
+        assert_eq!(refused.to_string(), expected, "{address}");
+    }
+    let actor = local();
+    for refused in [
+        fixture
+            .call(
+                &actor,
+                SetPassword {
+                    jid: "a@one.example".to_owned(),
+                    password: password("x"),
+                },
+            )
+            .await
+            .unwrap_err(),
+        fixture
+            .call(&actor, lock_of("a@one.example", &crate::FOR_GOOD))
+            .await
+            .unwrap_err(),
+        fixture
+            .call(
+                &actor,
+                UnlockAccount {
+                    jid: "a@one.example".to_owned(),
+                },
+            )
+            .await
+            .unwrap_err(),
+        fixture
+            .call(
+                &actor,
+                DeleteAccount {
+                    jid: "a@one.example".to_owned(),
+                },
+            )
+            .await
+            .unwrap_err(),
+    ] {
+        assert_eq!(refused.to_string(), "there is no account a@one.example");
+    }
+}
+
+#[tokio::test]
+async fn new_password_ends_sessions_and_tokens() {
+    let fixture = fixture().await;
+    fixture.add("a@one.example").await;
+    let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
+    let account = fixture.storage.accounts().find(host, "a").await.unwrap().unwrap();
+    let before = fixture.storage.accounts().credentials(account.id).await.unwrap();
+    let token = storage::NewToken {
+        mechanism: "HT-SHA-256-NONE".into(),
+        secret: vec![1; 32],
+        expires_at: i64::MAX,
+        credentials_version: 0,
+    };
+    fixture
+        .storage
+        .tokens()
+        .issue(account.id, "phone", &token, None)
+        .await
+        .unwrap();
+
+    let closed = fixture
+        .call(
+            &local(),
+            SetPassword {
+                jid: "a@one.example".to_owned(),
+                password: password("other"),
+            },
+        )
+        .await
+        .unwrap()
+        .closed_sessions;
+
+    assert_eq!(closed, 1);
+    assert_eq!(
+        *fixture.live.closed.lock().unwrap(),
+        [("a@one.example".into(), CloseReason::PasswordChanged)]
+    );
+    assert!(
+        fixture
+            .storage
+            .tokens()
+            .find(account.id, "phone")
+            .await
+            .unwrap()
+            .is_empty()
+    );
+    assert_ne!(
+        fixture.storage.accounts().credentials(account.id).await.unwrap(),
+        before
+    );
+}
+
+#[tokio::test]
+async fn lock_ends_sessions_and_stays_until_unlocked() {
+    let fixture = fixture().await;
+    fixture.add("a@one.example").await;
+    let lock = AccountLock {
+        reason: Some("spam".into()),
+        until: Some(Timestamp::constant(4_000_000_000, 0)),
+    };
+    fixture.call(&local(), lock_of("a@one.example", &lock)).await.unwrap();
+    assert_eq!(
+        *fixture.live.closed.lock().unwrap(),
+        [("a@one.example".into(), CloseReason::Locked)]
+    );
+    let listed = fixture.call(&local(), page("one.example")).await.unwrap().accounts;
+    assert_eq!(listed[0].lock, Some(lock));
+    fixture
+        .call(
+            &local(),
+            UnlockAccount {
+                jid: "a@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        fixture.call(&local(), page("one.example")).await.unwrap().accounts[0].lock,
+        None
+    );
+}
+
+#[tokio::test]
+async fn deleted_account_loses_its_sessions_and_cached_data() {
+    let fixture = fixture().await;
+    fixture.add("a@one.example").await;
+    fixture.live.forgotten.lock().unwrap().clear();
+    fixture
+        .call(
+            &local(),
+            DeleteAccount {
+                jid: "a@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        *fixture.live.closed.lock().unwrap(),
+        [("a@one.example".into(), CloseReason::Deleted)]
+    );
+    assert_eq!(*fixture.live.forgotten.lock().unwrap(), ["a@one.example"]);
+    assert!(
+        fixture
+            .call(&local(), page("one.example"))
+            .await
+            .unwrap()
+            .accounts
+            .is_empty()
+    );
+}
+
+#[tokio::test]
+async fn subscriptions_to_a_deleted_account_end_without_a_server() {
+    let fixture = fixture().await;
+    for address in ["a@one.example", "b@one.example"] {
+        fixture.add(address).await;
+    }
+    let storage = &fixture.storage;
+    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
+    let b = storage.accounts().find(host, "b").await.unwrap().unwrap().id;
+    let contact = RosterItem {
+        jid: "a@one.example".into(),
+        subscription: Subscription::Both,
+        listed: true,
+        ..RosterItem::default()
+    };
+    storage.roster().upsert(b, contact, 10).await.unwrap();
+    fixture
+        .call(
+            &local(),
+            DeleteAccount {
+                jid: "a@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let contact = storage.roster().get(b, "a@one.example").await.unwrap().unwrap();
+    assert_eq!(contact.subscription, Subscription::None);
+}
+
+#[tokio::test]
+async fn account_pages_continue_after_the_last_name() {
+    let fixture = fixture().await;
+    for name in ["a", "b", "ba", "c"] {
+        fixture.add(&format!("{name}@one.example")).await;
+    }
+    let of = async |prefix: &str, after: &str, limit| {
+        let page = ListAccounts {
+            prefix: prefix.into(),
+            page: Page::after(after, limit),
+            ..page("one.example")
+        };
+        let listed = fixture.call(&local(), page).await.unwrap().accounts;
+        listed
+            .into_iter()
+            .map(|account| account.jid.replace("@one.example", ""))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(of("", "", 3).await, ["a", "b", "ba"]);
+    assert_eq!(of("", "ba", 3).await, ["c"]);
+    assert_eq!(of("b", "", 3).await, ["b", "ba"]);
+}
+
+#[tokio::test]
+async fn accounts_are_found_on_all_hosts_that_the_actor_may_see() {
+    let fixture = fixture().await;
+    for address in ["petra@one.example", "anna@one.example", "petra@two.example"] {
+        fixture.add(address).await;
+    }
+    let find = async |actor: &Actor, text: &str, host: Option<&str>| {
+        let search = FindAccounts {
+            text: text.to_owned(),
+            host: host.map(str::to_owned),
+            page: Page::first(10),
+            ..FindAccounts::default()
+        };
+        let found = fixture.call(actor, search).await?;
+        assert_eq!((found.total, found.is_cut), (found.accounts.len(), false));
+        Ok::<_, OpsError>(
+            found
+                .accounts
+                .into_iter()
+                .map(|account| account.jid)
+                .collect::<Vec<_>>(),
+        )
+    };
+    let both = ["petra@one.example", "petra@two.example"];
+    for text in ["petra", "PETRA", " etr "] {
+        assert_eq!(find(&local(), text, None).await.unwrap(), both, "{text:?}");
+    }
+    assert_eq!(find(&local(), "petra", Some("two.example")).await.unwrap(), both[1..]);
+    assert_eq!(
+        find(&local(), "Petra@one.example/phone", None).await.unwrap(),
+        both[..1]
+    );
+    for text in ["/", "/*", "petra/phone"] {
+        assert_eq!(find(&local(), text, None).await.unwrap(), [""; 0], "{text:?}");
+    }
+    let host_admin = actor(Role::Host("two.example".into()));
+    assert_eq!(find(&host_admin, "petra", None).await.unwrap(), both[1..]);
+    let denied = find(&host_admin, "petra", Some("one.example")).await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    let denied = find(&actor(Role::User), "petra", None).await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+}
+
+#[tokio::test]
+async fn found_accounts_are_sorted_and_paged() {
+    let fixture = fixture().await;
+    // The fake has a session of a@one.example.
+    for name in ["b", "c", "a"] {
+        fixture.add(&format!("{name}@one.example")).await;
+    }
+    let find = async |order: AccountOrder, is_descending: bool, skip: usize| {
+        let search = FindAccounts {
+            order,
+            descending: is_descending,
+            page: Page::after(&skip.to_string(), 2),
+            ..FindAccounts::default()
+        };
+        let found = fixture.call(&local(), search).await.unwrap();
+        assert_eq!(found.total, 3);
+        let name = |account: Account| account.jid.replace("@one.example", "");
+        found.accounts.into_iter().map(name).collect::<Vec<_>>()
+    };
+    assert_eq!(find(AccountOrder::Name, false, 0).await, ["a", "b"]);
+    assert_eq!(find(AccountOrder::Name, true, 2).await, ["a"]);
+    assert_eq!(find(AccountOrder::Created, false, 0).await, ["b", "c"]);
+    let is_online = async |address: &str| {
+        fixture
+            .call(
+                &local(),
+                ShowAccount {
+                    jid: address.to_owned(),
+                },
+            )
+            .await
+            .unwrap()
+            .is_online
+    };
+    assert!(is_online("a@one.example").await);
+    assert!(!is_online("c@one.example").await);
+}

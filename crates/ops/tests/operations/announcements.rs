@@ -1,0 +1,340 @@
+//! Announcements, inspections, logs and pages of sessions.
+
+use ops::{
+    server::{LEVEL_MINUTES_MAX, LogFilter, LogLevel, ReadLog, SetLogLevel},
+    sessions::{
+        Announce, Audience, EndInspection, InspectSession, InspectionCommand, ReadInspection, SessionFilter,
+        SessionOrder,
+    },
+};
+use storage::AuditFilter;
+use testkit::databases::Kind;
+
+use crate::{
+    FakeSessions,
+    cluster::{ClusterFixture, fixture},
+    local,
+    permissions::of_one,
+    reader,
+};
+
+/// Action, object, new value and outcome of all audit entries.
+async fn acts(fixture: &ClusterFixture) -> Vec<[String; 4]> {
+    let rows = fixture.storage.audit().list(&AuditFilter::default(), 50).await.unwrap();
+    let listed = rows.into_iter().rev().map(|row| {
+        let (after, outcome) = (row.act.after.unwrap_or_default(), row.outcome.unwrap_or_default());
+        [row.act.act, row.act.target, after, outcome]
+    });
+    listed.collect()
+}
+
+fn say(audience: Audience, body: &str) -> Announce {
+    let announce = Announce {
+        subject: "Maintenance".into(),
+        text: body.into(),
+        ..Announce::default()
+    };
+    match audience {
+        Audience::Everybody => announce,
+        Audience::Host(host) => Announce {
+            host: Some(host),
+            ..announce
+        },
+        Audience::Server(node) => Announce {
+            node: Some(node),
+            ..announce
+        },
+        Audience::Accounts(accounts) => Announce {
+            accounts: Some(accounts),
+            ..announce
+        },
+    }
+}
+
+#[tokio::test]
+async fn announcement_needs_permission_for_its_audience() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let host = |domain: &str| Audience::Host(domain.into());
+    let accounts = |jids: &[&str]| Audience::Accounts(jids.iter().map(|jid| (*jid).to_owned()).collect());
+    for (actor, audience, is_allowed) in [
+        (local(), Audience::Everybody, true),
+        (local(), Audience::Server(2), true),
+        (of_one(), host("one.example"), true),
+        (of_one(), accounts(&["a@one.example"]), true),
+        (of_one(), Audience::Everybody, false),
+        (of_one(), Audience::Server(2), false),
+        (of_one(), host("two.example"), false),
+        (of_one(), accounts(&["a@one.example", "c@two.example"]), false),
+        (reader(), Audience::Everybody, false),
+        (reader(), host("one.example"), false),
+        (local(), accounts(&["a@one.example/resource"]), false),
+        (local(), accounts(&["one.example"]), false),
+        (local(), accounts(&[]), false),
+    ] {
+        fixture.live.announced.lock().unwrap().clear();
+        let announced = fixture.call(&actor, say(audience.clone(), "back at ten")).await;
+        assert_eq!(announced.is_ok(), is_allowed, "{actor} {audience:?}: {announced:?}");
+        let listed = fixture.live.announced.lock().unwrap().clone();
+        assert_eq!(listed.len(), usize::from(is_allowed), "{actor} {audience:?}");
+    }
+    assert!(fixture.call(&local(), say(Audience::Everybody, " ")).await.is_err());
+}
+
+#[tokio::test]
+async fn audit_log_has_the_number_of_sessions_an_announcement_reached() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let reached = fixture
+        .call(&local(), say(Audience::Server(2), "back at ten"))
+        .await
+        .unwrap();
+    assert_eq!((reached.sessions, reached.silent.len()), (5, 1));
+    let listed = fixture.live.announced.lock().unwrap().clone();
+    assert_eq!(listed[0].0, Some(2), "the others were asked, too");
+    let expected = [
+        "session.announce",
+        "server 2",
+        "headline: Maintenance: back at ten",
+        "done: 5 sessions reached",
+    ];
+    assert_eq!(acts(&fixture).await, [expected.map(str::to_owned)]);
+}
+
+#[tokio::test]
+async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let (there, nowhere) = ("a@one.example/x", "b@one.example/x");
+    for (actor, jid, minutes) in [
+        (of_one(), there, 5),
+        (reader(), there, 5),
+        (local(), there, 0),
+        (local(), there, 31),
+        (local(), "a@one.example", 5),
+    ] {
+        let inspected = fixture
+            .call(
+                &actor,
+                InspectSession {
+                    jid: jid.to_owned(),
+                    minutes,
+                    shows_text: true,
+                },
+            )
+            .await;
+        assert!(inspected.is_err(), "{actor} {jid} {minutes}");
+    }
+    for actor in [of_one(), reader()] {
+        assert!(
+            fixture
+                .call(
+                    &actor,
+                    ReadInspection {
+                        jid: there.to_owned(),
+                        after: 0
+                    }
+                )
+                .await
+                .is_err(),
+            "{actor}"
+        );
+        assert!(
+            fixture
+                .call(&actor, EndInspection { jid: there.to_owned() })
+                .await
+                .is_err(),
+            "{actor}"
+        );
+    }
+    assert!(fixture.live.inspected.lock().unwrap().is_empty(), "no server was asked");
+
+    let missing = fixture
+        .call(
+            &local(),
+            InspectSession {
+                jid: nowhere.to_owned(),
+                minutes: 5,
+                shows_text: false,
+            },
+        )
+        .await
+        .unwrap_err();
+    assert_eq!(missing.to_string(), "there is no session b@one.example/x");
+    fixture
+        .call(
+            &local(),
+            InspectSession {
+                jid: there.to_owned(),
+                minutes: 30,
+                shows_text: false,
+            },
+        )
+        .await
+        .unwrap();
+    fixture
+        .call(
+            &local(),
+            ReadInspection {
+                jid: there.to_owned(),
+                after: 4,
+            },
+        )
+        .await
+        .unwrap();
+    fixture
+        .call(&local(), EndInspection { jid: there.to_owned() })
+        .await
+        .unwrap();
+    let commands: Vec<_> = fixture
+        .live
+        .inspected
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|it| it.command.clone())
+        .collect();
+    let open = |secs| InspectionCommand::Open {
+        secs,
+        shows_text: false,
+    };
+    assert_eq!(
+        commands,
+        [
+            open(300),
+            open(1800),
+            InspectionCommand::Read { after: 4 },
+            InspectionCommand::Close
+        ]
+    );
+    let acts = acts(&fixture).await;
+    let [.., begin, end] = &acts[..] else {
+        panic!("{acts:?}")
+    };
+    assert_eq!(
+        begin,
+        &["session.inspect", there, "for 30 minutes, text hidden", "done"]
+    );
+    assert_eq!(end, &["session.inspect.end", there, "", "done"]);
+    assert_eq!(acts.len(), 5 + 2 + 3, "{acts:?}");
+}
+
+#[tokio::test]
+async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let all = LogFilter {
+        after: 4,
+        limit: 10,
+        ..LogFilter::default()
+    };
+    assert!(
+        fixture
+            .call(
+                &of_one(),
+                ReadLog {
+                    node: 1,
+                    filter: all.clone()
+                }
+            )
+            .await
+            .is_err()
+    );
+    for actor in [reader(), local()] {
+        assert_eq!(
+            fixture
+                .call(
+                    &actor,
+                    ReadLog {
+                        node: 1,
+                        filter: all.clone()
+                    }
+                )
+                .await
+                .unwrap()
+                .last,
+            5
+        );
+    }
+    let silent = fixture
+        .call(&local(), ReadLog { node: 2, filter: all })
+        .await
+        .unwrap_err();
+    assert_eq!(
+        silent.to_string(),
+        "server 2 does not answer: it did not answer in time"
+    );
+    for (actor, target, minutes) in [
+        (of_one(), "c2s", 5),
+        (reader(), "c2s", 5),
+        (local(), "sqlx", 5),
+        (local(), "c2s", 0),
+        (local(), "c2s", LEVEL_MINUTES_MAX + 1),
+    ] {
+        let switched = fixture
+            .call(
+                &actor,
+                SetLogLevel {
+                    node: 1,
+                    name: "n1".to_owned(),
+                    target: target.to_owned(),
+                    level: Some(LogLevel::Debug),
+                    minutes,
+                },
+            )
+            .await;
+        assert!(switched.is_err(), "{actor} {target} {minutes}");
+    }
+    assert!(fixture.live.switched.lock().unwrap().is_empty(), "no server was asked");
+    let debug = Some(LogLevel::Debug);
+    fixture
+        .call(
+            &local(),
+            SetLogLevel {
+                node: 2,
+                name: "n2".to_owned(),
+                target: "c2s".to_owned(),
+                level: debug,
+                minutes: 5,
+            },
+        )
+        .await
+        .unwrap();
+    let asked = fixture.live.switched.lock().unwrap().pop().unwrap();
+    assert_eq!((asked.0, asked.1.target.as_str(), asked.1.secs), (2, "c2s", 300));
+    let acts = acts(&fixture).await;
+    assert_eq!(
+        acts.last().unwrap(),
+        &["log.level", "c2s of server n2", "debug for 5 minutes", "done"]
+    );
+    assert_eq!(acts.len(), 6, "{acts:?}");
+}
+
+#[test]
+fn session_pages_continue_in_every_sort_order() {
+    for order in [SessionOrder::Jid, SessionOrder::Since, SessionOrder::Priority] {
+        for is_down in [false, true] {
+            let mut filter = SessionFilter {
+                order,
+                is_down,
+                limit: 1,
+                ..SessionFilter::default()
+            };
+            let mut seen = Vec::new();
+            loop {
+                let page = ops::sessions::answer(&FakeSessions::default(), &filter);
+                let Some(last) = page.sessions.last() else { break };
+                assert_eq!(page.total, 3);
+                assert_eq!(
+                    last.status,
+                    Some(format!("{} is here", last.jid)),
+                    "the presence details are included"
+                );
+                filter.after_place = filter.place(last);
+                filter.after.clone_from(&last.jid);
+                seen.push(last.jid.clone());
+            }
+            let mut expected = ["a@one.example/x", "b@one.example/x", "c@two.example/x"];
+            if is_down {
+                expected.reverse();
+            }
+            assert_eq!(seen, expected, "{order:?} {is_down}");
+        }
+    }
+}

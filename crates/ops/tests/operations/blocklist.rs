@@ -1,0 +1,498 @@
+//! The block list of the server, and shared lists.
+
+use std::sync::Arc;
+use testkit_ops::{Parts, list_definition};
+
+use ops::{
+    OpsError, Page, Role, Services,
+    abuse::{
+        Block, BlockAll, CheckBlocklist, Exempt, FollowBlocklist, ListBlocklist, ListSharedBlocklists,
+        RemoveFromBlocklist, UnfollowBlocklist,
+    },
+    federation::UnblockDomain,
+    properties::{SetProperty, ShowProperty},
+};
+use storage::AuditFilter;
+use testkit::{
+    test_cluster::ClusterHarness,
+    test_router::{Harness, jid},
+};
+
+use crate::{administrator, local, reader, remote_servers::FakeServers};
+
+const PROPERTY: &str = "s2s.blocked";
+
+/// The operations, as a running server has them or as a command without one does.
+fn open(harness: &Harness, is_running: bool) -> (Services, Arc<FakeServers>) {
+    let servers = Arc::new(FakeServers::default());
+    let parts = Parts {
+        definitions: vec![list_definition(PROPERTY)],
+        router: is_running.then(|| harness.router.clone()),
+        ..Parts::new(harness.router.storage(), &harness.authenticator)
+    };
+    (
+        Services {
+            federation: servers.clone(),
+            ..parts.services()
+        },
+        servers,
+    )
+}
+
+async fn listed(fixture: &Services, after: &str) -> Vec<String> {
+    let entries = fixture
+        .call(
+            &reader(),
+            ListBlocklist {
+                page: Page::after(after, 2),
+            },
+        )
+        .await
+        .unwrap()
+        .entries;
+    entries.into_iter().map(|entry| entry.jid).collect()
+}
+
+#[tokio::test]
+async fn a_block_holds_at_once_closes_connections_and_says_what_it_removed() {
+    let harness = Harness::open().await;
+    let (fixture, servers) = open(&harness, true);
+    harness.account("juliet@localhost").await;
+    let message = "<message type='chat' from='eve@bücher.example' to='juliet@localhost'><body>Buy</body></message>";
+    harness.arrives(message).await;
+    let result = fixture
+        .call(
+            &local(),
+            Block {
+                address: " XN--bcher-kva.example. ".to_owned(),
+                reason: Some("spam".to_owned()),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        (result.jid.as_str(), result.messages, result.closed_connections),
+        ("bücher.example", 1, 2)
+    );
+    assert!(result.is_finished && result.is_everywhere);
+    assert!(harness.router.blocklist().blocks(&jid("eve@bücher.example")));
+    fixture
+        .call(
+            &local(),
+            Block {
+                address: "Eve@verona.example".to_owned(),
+                reason: Some(String::new()),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        *servers.closed.lock().unwrap(),
+        ["bücher.example"],
+        "others at Verona stay connected"
+    );
+
+    fixture
+        .call(
+            &local(),
+            Exempt {
+                address: "adam@bücher.example".to_owned(),
+                reason: Some(String::new()),
+            },
+        )
+        .await
+        .unwrap();
+    for (address, is_blocked, entry) in [
+        ("eve@chat.bücher.example", true, Some("bücher.example")),
+        ("adam@bücher.example", false, Some("adam@bücher.example")),
+        ("adam@verona.example", false, None),
+    ] {
+        let check = fixture
+            .call(
+                &reader(),
+                CheckBlocklist {
+                    address: address.to_owned(),
+                },
+            )
+            .await
+            .unwrap();
+        assert_eq!(
+            (check.is_blocked, check.entry.as_deref()),
+            (is_blocked, entry),
+            "{address}"
+        );
+    }
+    fixture
+        .call(
+            &local(),
+            RemoveFromBlocklist {
+                address: "BÜCHER.example".to_owned(),
+                keeps_exemption: false,
+            },
+        )
+        .await
+        .unwrap();
+    assert!(!harness.router.blocklist().blocks(&jid("eve@bücher.example")));
+    assert!(matches!(
+        fixture
+            .call(
+                &local(),
+                RemoveFromBlocklist {
+                    address: "bücher.example".to_owned(),
+                    keeps_exemption: false
+                }
+            )
+            .await,
+        Err(OpsError::Field(_))
+    ));
+}
+
+#[tokio::test]
+async fn addresses_of_this_server_and_other_texts_are_refused() {
+    let harness = Harness::open().await;
+    for is_running in [true, false] {
+        let (fixture, _) = open(&harness, is_running);
+        for (address, why) in [
+            ("Localhost.", "belongs to this server"),
+            ("pubsub.example.net", "belongs to this server"),
+            ("juliet@localhost", "lock it instead"),
+            ("eve@spam.example/phone", "neither an address"),
+            ("COM.", "an ending of domains"),
+            ("co.uk", "an ending of domains"),
+            ("github.io", "an ending of domains"),
+            ("two words", "neither an address"),
+            ("", "neither an address"),
+        ] {
+            let error = fixture
+                .call(
+                    &local(),
+                    Block {
+                        address: address.to_owned(),
+                        reason: Some(String::new()),
+                    },
+                )
+                .await
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(why), "{address}: {error}");
+        }
+        assert!(
+            fixture
+                .call(
+                    &local(),
+                    Block {
+                        address: "spam.example".to_owned(),
+                        reason: Some("x".repeat(501))
+                    }
+                )
+                .await
+                .is_err()
+        );
+        assert!(listed(&fixture, "").await.is_empty());
+    }
+}
+
+#[tokio::test]
+async fn a_list_is_blocked_up_to_its_first_refused_address() {
+    let harness = Harness::open().await;
+    let (fixture, servers) = open(&harness, true);
+    let addresses = ["Spam.co.uk", "spam@com", "192.0.2.1", "[2001:db8::1]"];
+    let blocked = fixture
+        .call(
+            &local(),
+            BlockAll {
+                addresses: addresses.map(str::to_owned).into(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(blocked, addresses.map(str::to_lowercase));
+    assert_eq!(servers.closed.lock().unwrap().len(), 3);
+    let refused = fixture
+        .call(
+            &local(),
+            BlockAll {
+                addresses: ["a.example", "org", "b.example"].map(str::to_owned).into(),
+            },
+        )
+        .await;
+    assert!(matches!(refused, Err(OpsError::Field(_))));
+    for (address, expected) in [("eve@a.example", true), ("eve@b.example", false), ("a@b.com", false)] {
+        assert_eq!(harness.router.blocklist().blocks(&jid(address)), expected, "{address}");
+    }
+}
+
+#[tokio::test]
+async fn to_unblock_a_domain_leaves_its_exemption() {
+    let harness = Harness::open().await;
+    let (fixture, _) = open(&harness, true);
+    fixture
+        .call(
+            &local(),
+            Block {
+                address: "spam.example".to_owned(),
+                reason: Some(String::new()),
+            },
+        )
+        .await
+        .unwrap();
+    fixture
+        .call(
+            &local(),
+            Exempt {
+                address: "good.example".to_owned(),
+                reason: Some(String::new()),
+            },
+        )
+        .await
+        .unwrap();
+    fixture
+        .call(
+            &local(),
+            UnblockDomain {
+                domain: "spam.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert!(
+        fixture
+            .call(
+                &local(),
+                UnblockDomain {
+                    domain: "good.example".to_owned()
+                }
+            )
+            .await
+            .is_err()
+    );
+    assert_eq!(listed(&fixture, "").await, ["good.example"]);
+}
+
+#[tokio::test]
+async fn only_owners_change_the_lists_and_the_audit_log_has_the_attempts() {
+    let harness = Harness::open().await;
+    let (fixture, _) = open(&harness, true);
+    let chief = administrator("chief@localhost", Role::Host("localhost".into()));
+    for actor in [&reader(), &chief] {
+        for outcome in [
+            fixture
+                .call(
+                    actor,
+                    Block {
+                        address: "spam.example".to_owned(),
+                        reason: Some(String::new()),
+                    },
+                )
+                .await
+                .map(drop),
+            fixture
+                .call(
+                    actor,
+                    Exempt {
+                        address: "spam.example".to_owned(),
+                        reason: Some(String::new()),
+                    },
+                )
+                .await,
+            fixture
+                .call(
+                    actor,
+                    RemoveFromBlocklist {
+                        address: "spam.example".to_owned(),
+                        keeps_exemption: false,
+                    },
+                )
+                .await,
+            fixture
+                .call(
+                    actor,
+                    FollowBlocklist {
+                        service: "rtbl.example".to_owned(),
+                        node: "bans".to_owned(),
+                        host: Some(String::new()),
+                    },
+                )
+                .await,
+            fixture
+                .call(
+                    actor,
+                    UnfollowBlocklist {
+                        service: "rtbl.example".to_owned(),
+                        node: "bans".to_owned(),
+                    },
+                )
+                .await,
+            fixture
+                .call(&chief, ListBlocklist { page: Page::first(1) })
+                .await
+                .map(drop),
+            fixture
+                .call(
+                    &chief,
+                    CheckBlocklist {
+                        address: "spam.example".to_owned(),
+                    },
+                )
+                .await
+                .map(drop),
+            fixture.call(&chief, ListSharedBlocklists {}).await.map(drop),
+        ] {
+            assert!(matches!(outcome, Err(OpsError::Denied { .. })), "{outcome:?}");
+        }
+    }
+    let entries = harness.router.storage().audit().list(&AuditFilter::default(), 50).await;
+    assert_eq!(entries.unwrap().len(), 10);
+}
+
+#[tokio::test]
+async fn domains_of_the_property_are_entries_of_the_same_list() {
+    let harness = Harness::open().await;
+    let (fixture, _) = open(&harness, false);
+    let value = "C.example,a.example";
+    fixture.call(&local(), SetProperty::of(PROPERTY, value)).await.unwrap();
+    for domain in ["b.example", "c.example"] {
+        assert!(
+            !fixture
+                .call(
+                    &local(),
+                    Block {
+                        address: domain.to_owned(),
+                        reason: Some(String::new())
+                    }
+                )
+                .await
+                .unwrap()
+                .is_finished
+        );
+    }
+    assert_eq!(listed(&fixture, "").await, ["a.example", "b.example"]);
+    assert_eq!(listed(&fixture, "b.example").await, ["c.example"]);
+    for domain in ["a.example", "c.example"] {
+        fixture
+            .call(
+                &local(),
+                RemoveFromBlocklist {
+                    address: domain.to_owned(),
+                    keeps_exemption: false,
+                },
+            )
+            .await
+            .unwrap();
+    }
+    assert_eq!(listed(&fixture, "").await, ["b.example"]);
+}
+
+#[tokio::test]
+async fn a_node_that_does_not_know_the_list_gets_a_blocked_domain_by_the_property() {
+    let cluster = ClusterHarness::open(2).await;
+    let (fixture, _) = open(cluster.harness(1), true);
+    assert!(
+        fixture
+            .call(
+                &local(),
+                Block {
+                    address: "a.example".to_owned(),
+                    reason: Some(String::new())
+                }
+            )
+            .await
+            .unwrap()
+            .is_everywhere
+    );
+    cluster.leave_unanswered(2, 1);
+    assert!(
+        !fixture
+            .call(
+                &local(),
+                Block {
+                    address: "b.example".to_owned(),
+                    reason: Some(String::new())
+                }
+            )
+            .await
+            .unwrap()
+            .is_everywhere
+    );
+    let property = fixture
+        .call(
+            &local(),
+            ShowProperty {
+                name: PROPERTY.to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(property.value.as_list().unwrap(), ["b.example"]);
+}
+
+#[tokio::test]
+async fn the_check_names_the_shared_list_that_blocks_an_address() {
+    let harness = Harness::open().await;
+    let (fixture, _) = open(&harness, true);
+    assert!(
+        fixture
+            .call(
+                &local(),
+                FollowBlocklist {
+                    service: "rtbl.example".to_owned(),
+                    node: "bans".to_owned(),
+                    host: Some("nowhere.example".to_owned())
+                }
+            )
+            .await
+            .is_err()
+    );
+    fixture
+        .call(
+            &local(),
+            FollowBlocklist {
+                service: "RTBL.example".to_owned(),
+                node: "bans".to_owned(),
+                host: Some(String::new()),
+            },
+        )
+        .await
+        .unwrap();
+    let stored = harness.router.storage().blocklist();
+    let list = stored.shared_lists().await.unwrap().remove(0);
+    assert_eq!(list.host, "localhost");
+    let entry = router::rtbl::hash("spam.example");
+    stored.change_shared(list.id, &[], &[entry], 9).await.unwrap();
+    let check = fixture
+        .call(
+            &reader(),
+            CheckBlocklist {
+                address: "eve@spam.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        check.service.zip(check.node),
+        Some(("rtbl.example".to_owned(), "bans".to_owned()))
+    );
+    fixture
+        .call(
+            &local(),
+            UnfollowBlocklist {
+                service: "rtbl.example".to_owned(),
+                node: "bans".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert!(!harness.router.blocklist().blocks(&jid("eve@spam.example")));
+    assert!(
+        fixture
+            .call(
+                &local(),
+                UnfollowBlocklist {
+                    service: "rtbl.example".to_owned(),
+                    node: "bans".to_owned()
+                }
+            )
+            .await
+            .is_err()
+    );
+}

@@ -1,0 +1,625 @@
+mod fake;
+
+pub(crate) use fake::{FakeCluster, local_state};
+
+use std::ops::Deref;
+use std::{sync::Arc, time::Duration};
+use storage::SystemClock;
+use testkit_ops::definition;
+
+use ops::{
+    OpsError, Services,
+    cluster::{
+        AfterDrain, CLUSTER_ENABLED, ClusterMember, DrainNode, FindNode, ListCaches, ListNodes, LocalClusterState,
+        NoCluster, Node, NodeState, RestartNode, ShowCluster, SwitchCluster,
+    },
+    properties::{Pinned, Pins, SetProperty, ValueScope},
+    sessions::{FilterSessions, SessionFilter, SessionPage, Silent},
+};
+use setting::{Kind, Value};
+use storage::{Audit, NewServer, NodeStatus, Options, Scope, ServerState, Storage};
+use testkit::databases::{self, TestDatabase};
+use text::{Text, text};
+
+use crate::{local, permissions};
+
+/// Servers that share a database, and the operations of one of them.
+pub(crate) struct ClusterFixture {
+    base: crate::Fixture,
+    pub(crate) live: Arc<FakeCluster>,
+    _database: TestDatabase,
+}
+
+pub(crate) async fn fixture(kind: databases::Kind) -> ClusterFixture {
+    fixture_with(kind, Pins::new()).await
+}
+
+async fn fixture_with(kind: databases::Kind, pins: Pins) -> ClusterFixture {
+    let database = databases::fresh(kind).await.unwrap();
+    let storage = Storage::open(&Options::new(database.url())).await.unwrap();
+    let live = Arc::new(FakeCluster::default());
+    let base = crate::Fixture::on(storage, Arc::new(SystemClock)).await.with(|parts| {
+        parts.definitions = vec![definition(CLUSTER_ENABLED, Kind::Bool, Value::Bool(false))];
+        parts.pins = pins;
+        parts.cluster = Arc::clone(&live) as _;
+    });
+    ClusterFixture {
+        base,
+        live,
+        _database: database,
+    }
+}
+
+impl Deref for ClusterFixture {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        &self.base
+    }
+}
+
+impl ClusterFixture {
+    /// Sets the states that the server reports, one for each query; the last one stays.
+    pub(crate) fn set_states(&self, states: impl IntoIterator<Item = LocalClusterState>) {
+        *self.live.here.lock().unwrap() = states.into_iter().collect();
+    }
+
+    /// The reason why switching has not finished at once.
+    async fn pending(&self, enabled: bool) -> String {
+        let clustering = self.clustering.clone().with_timeout(Duration::ZERO);
+        let services = Services {
+            clustering,
+            ..Services::clone(self)
+        };
+        let status = services.call(&local(), SwitchCluster { enabled }).await.unwrap();
+        status.pending.unwrap().to_string()
+    }
+
+    /// Error from setting the property directly.
+    async fn set(&self, place: ValueScope, value: &str) -> String {
+        let set = self
+            .call(
+                &local(),
+                SetProperty {
+                    scope: place,
+                    ..SetProperty::of(CLUSTER_ENABLED, value)
+                },
+            )
+            .await;
+        set.unwrap_err().to_string()
+    }
+
+    async fn is_on(&self) -> bool {
+        let held = self.properties.effective_values().await.unwrap();
+        held[CLUSTER_ENABLED].value == Value::Bool(true)
+    }
+
+    async fn changes(&self) -> usize {
+        self.storage.properties().history(None, None, 10).await.unwrap().len()
+    }
+
+    pub(crate) async fn register(&self, key: &str, name: &str, node_status: NodeStatus) -> u64 {
+        let server = NewServer {
+            server_key: key.into(),
+            name: name.into(),
+            version: "1.2.3".into(),
+            protocol_min: 1,
+            protocol_max: 1,
+            link_key: [0; 32],
+            state: ServerState {
+                node_status,
+                addresses: vec![format!("{key}.example:5701"), "10.0.0.1:5701".into()],
+            },
+        };
+        self.storage.cluster().register(&server).await.unwrap()
+    }
+}
+
+#[tokio::test]
+async fn clustering_on_sqlite_is_refused_with_the_reason() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    let refused = fixture
+        .call(&local(), SwitchCluster { enabled: true })
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(
+        refused.contains("SQLite is for one server alone") && refused.contains("set database.url to a PostgreSQL"),
+        "{refused}"
+    );
+    assert_eq!(
+        fixture.set(ValueScope::Cluster, "true").await,
+        refused,
+        "same error for the property itself"
+    );
+    let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
+    assert_eq!(
+        (status.can_enable, status.reason.map(|why| why.to_string())),
+        (false, Some(refused))
+    );
+    assert_eq!((status.enabled, status.database.as_str()), (false, "sqlite"));
+    assert_eq!(fixture.changes().await, 0);
+    fixture.call(&local(), SwitchCluster { enabled: false }).await.unwrap();
+}
+
+#[tokio::test]
+async fn stored_value_does_not_enable_clustering_on_sqlite() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    let properties = fixture.storage.properties();
+    let set = properties.set(&Scope::Cluster, CLUSTER_ENABLED, "true", "x", Audit::Plain);
+    set.await.unwrap();
+    assert!(!fixture.is_on().await);
+}
+
+#[tokio::test]
+async fn clustering_cannot_be_set_for_a_single_node() {
+    let fixture = fixture(databases::Kind::Postgres).await;
+    for value in ["true", "false"] {
+        assert_eq!(
+            fixture.set(ValueScope::Node, value).await,
+            "cluster.enabled applies to all servers that share the database: it cannot be set for one of them"
+        );
+    }
+    assert_eq!(fixture.changes().await, 0);
+}
+
+#[tokio::test]
+async fn enabling_sets_all_servers_and_waits_until_this_one_has_joined() {
+    let fixture = fixture(databases::Kind::Postgres).await;
+    fixture.set_states([NodeStatus::Alone, NodeStatus::Joining, NodeStatus::Member].map(local_state));
+    let status = fixture.call(&local(), SwitchCluster { enabled: true }).await.unwrap();
+    assert_eq!((status.enabled, status.state), (true, Some(NodeState::Member)));
+    assert_eq!((status.can_enable, status.reason), (true, None));
+    let changes = fixture.storage.properties().history(None, None, 10).await.unwrap();
+    assert_eq!(
+        (changes[0].actor.as_str(), &changes[0].scope),
+        ("local:root", &Scope::Cluster)
+    );
+
+    fixture.set_states([NodeStatus::Member, NodeStatus::Alone].map(local_state));
+    let status = fixture.call(&local(), SwitchCluster { enabled: false }).await.unwrap();
+    assert_eq!((status.enabled, status.state), (false, Some(NodeState::Alone)));
+    assert!(!fixture.is_on().await);
+}
+
+#[tokio::test]
+async fn enabling_fails_with_the_reason_if_the_server_does_not_join() {
+    let fixture = fixture(databases::Kind::Postgres).await;
+    let stuck = LocalClusterState {
+        problem: Some(Text::untranslated("no port is free in 5701-5800")),
+        ..local_state(NodeStatus::Joining)
+    };
+    fixture.set_states([stuck]);
+    let failed = fixture.pending(true).await;
+    assert_eq!(
+        failed,
+        "clustering is on, but this server has not joined the cluster within 0 s: no port is free in 5701-5800"
+    );
+    assert!(fixture.is_on().await, "the others may have joined");
+
+    for node_status in [NodeStatus::Member, NodeStatus::Fenced, NodeStatus::Draining] {
+        fixture.set_states([local_state(node_status)]);
+        let failed = fixture.pending(false).await;
+        let word = NodeState::from(node_status);
+        assert_eq!(
+            failed,
+            format!("clustering is off, but this server has not left the cluster within 0 s: it is {word}")
+        );
+    }
+}
+
+#[tokio::test]
+async fn pinned_clustering_cannot_be_enabled() {
+    let pin = Pinned {
+        value: Value::Bool(false),
+        by: "hearth.toml:7".into(),
+    };
+    let fixture = fixture_with(databases::Kind::Postgres, Pins::from([(CLUSTER_ENABLED.into(), pin)])).await;
+    let refused = fixture
+        .call(&local(), SwitchCluster { enabled: true })
+        .await
+        .unwrap_err()
+        .to_string();
+    assert_eq!(refused, "cluster.enabled is pinned by hearth.toml:7: change it there");
+    let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
+    assert_eq!(
+        (status.can_enable, status.reason.map(|why| why.to_string())),
+        (false, Some(refused))
+    );
+    assert_eq!(fixture.changes().await, 0);
+}
+
+#[tokio::test]
+async fn clustering_can_be_enabled_without_a_running_server() {
+    let fixture = fixture(databases::Kind::Postgres).await;
+    let offline = fixture.base.with(|parts| parts.cluster = Arc::new(NoCluster));
+    let status = offline.call(&local(), SwitchCluster { enabled: true }).await.unwrap();
+    assert_eq!((status.enabled, status.state, status.node), (true, None, None));
+    fixture.register("two", "chat2", NodeStatus::Alone).await;
+    assert_eq!(offline.call(&local(), ListNodes {}).await.unwrap().nodes.len(), 1);
+    assert!(
+        !offline
+            .call(&local(), SwitchCluster { enabled: false })
+            .await
+            .unwrap()
+            .enabled
+    );
+    let drained = offline
+        .call(
+            &local(),
+            DrainNode {
+                node: "chat2".to_owned(),
+            },
+        )
+        .await;
+    assert_eq!(
+        drained.unwrap_err().to_string(),
+        "no server runs on this data directory"
+    );
+    let caches = offline
+        .call(&local(), ListCaches { node: 1 })
+        .await
+        .unwrap_err()
+        .to_string();
+    assert!(caches.ends_with("no server runs on this data directory"), "{caches}");
+}
+
+#[tokio::test]
+async fn node_list_combines_database_and_cluster_state() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    let one = fixture.register("one", "chat1", NodeStatus::Joining).await;
+    let two = fixture.register("two", "chat2", NodeStatus::Member).await;
+    let three = fixture.register("three", "chat3", NodeStatus::Alone).await;
+    let member = ClusterMember {
+        node: two,
+        sessions: 9,
+        joined_at_micros: Some(7),
+        is_voter: true,
+    };
+    fixture.set_states([LocalClusterState {
+        node: Some(one),
+        senior: Some(two),
+        group: Some("1-abc".into()),
+        members: vec![member],
+        ..local_state(NodeStatus::Member)
+    }]);
+    let mut nodes = fixture.call(&local(), ListNodes {}).await.unwrap().nodes;
+    assert!(nodes.iter().all(|node| node.silent_secs <= node.up_secs), "{nodes:?}");
+    for node in &mut nodes {
+        // These depend on the time.
+        (node.up_secs, node.silent_secs) = (0, 0);
+    }
+    let node = |id, key: &str, name: &str, state| Node {
+        id,
+        name: name.to_owned(),
+        link_name: name.to_owned(),
+        addresses: vec![format!("{key}.example:5701"), "10.0.0.1:5701".to_owned()],
+        version: "1.2.3".to_owned(),
+        state,
+        senior: false,
+        sessions: None,
+        joined_at: None,
+        voter: None,
+        up_secs: 0,
+        silent_secs: 0,
+        slow: None,
+    };
+    let senior = Node {
+        senior: true,
+        sessions: Some(9),
+        joined_at: Some(ops::time(7)),
+        voter: Some(true),
+        ..node(two, "two", "chat2", NodeState::Member)
+    };
+    assert_eq!(
+        nodes,
+        [
+            node(one, "one", "chat1", NodeState::Member),
+            senior,
+            node(three, "three", "chat3", NodeState::Alone),
+        ]
+    );
+    let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
+    assert_eq!((status.members, status.servers), (1, Some(3)));
+    assert_eq!((status.senior, status.group.as_deref()), (Some(two), Some("1-abc")));
+}
+
+#[tokio::test]
+async fn caches_are_sorted_by_name() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    let caches = fixture.call(&local(), ListCaches { node: 1 }).await.unwrap().caches;
+    let names: Vec<_> = caches.iter().map(|cache| cache.name.as_str()).collect();
+    assert_eq!(names, ["rooms", "sessions"]);
+}
+
+#[tokio::test]
+async fn cluster_status_works_without_the_database() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    fixture.storage.close().await.unwrap();
+    fixture.set_states([local_state(NodeStatus::Member)]);
+    let status = fixture.call(&local(), ShowCluster {}).await.unwrap();
+    assert_eq!((status.enabled, status.state), (true, Some(NodeState::Member)));
+    assert_eq!(status.servers, None);
+    assert!(status.problem.is_some(), "{status:?}");
+}
+
+#[tokio::test]
+async fn drain_needs_an_unambiguous_server() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    for (key, name) in [
+        ("one", "chat1"),
+        ("two", "chat2"),
+        ("three", "twin"),
+        ("four", "twin"),
+        ("five", "1"),
+    ] {
+        fixture.register(key, name, NodeStatus::Member).await;
+    }
+    let drain = async |node: &str| {
+        fixture
+            .call(&local(), DrainNode { node: node.to_owned() })
+            .await
+            .map_err(|error| error.to_string())
+    };
+    for (node, expected) in [
+        (
+            "chat9",
+            "no server that shares this database has the number or name chat9",
+        ),
+        ("9", "no server that shares this database has the number or name 9"),
+        ("", "no server that shares this database has the number or name "),
+        (
+            "twin",
+            "several servers are called twin: use the number instead, one of 3, 4",
+        ),
+    ] {
+        assert_eq!(drain(node).await.unwrap_err(), expected);
+    }
+    assert!(fixture.live.drained.lock().unwrap().is_empty());
+
+    assert_eq!(drain("chat2").await.unwrap().id, 2);
+    assert_eq!(drain("2").await.unwrap().name, "chat2");
+    assert_eq!(
+        drain("1").await.unwrap_err(),
+        "chat1 is not drained: it does not answer"
+    );
+    assert_eq!(drain("4").await.unwrap_err(), "twin is not drained: it does not answer");
+    assert_eq!(
+        fixture
+            .call(
+                &local(),
+                RestartNode {
+                    node: "chat2".to_owned()
+                }
+            )
+            .await
+            .unwrap()
+            .id,
+        2
+    );
+    let drained = fixture.live.drained.lock().unwrap().clone();
+    let stopped = [2, 2, 1, 4].map(|node| (node, AfterDrain::Stop));
+    assert_eq!(drained[..4], stopped, "a number comes before a name");
+    assert_eq!(drained[4..], [(2, AfterDrain::Restart)]);
+}
+
+#[tokio::test]
+async fn host_administrator_has_no_access_to_the_cluster() {
+    let fixture = fixture(databases::Kind::Postgres).await;
+    fixture.register("two", "chat2", NodeStatus::Member).await;
+    let actor = permissions::of_one();
+    let denied = |error: OpsError| assert!(matches!(error, OpsError::Denied { .. }), "{error}");
+    denied(fixture.call(&actor, ShowCluster {}).await.unwrap_err());
+    denied(fixture.call(&actor, ListNodes {}).await.unwrap_err());
+    denied(fixture.call(&actor, ListCaches { node: 1 }).await.unwrap_err());
+    denied(fixture.call(&actor, SwitchCluster { enabled: true }).await.unwrap_err());
+    denied(
+        fixture
+            .call(&actor, SwitchCluster { enabled: false })
+            .await
+            .unwrap_err(),
+    );
+    denied(
+        fixture
+            .call(
+                &actor,
+                DrainNode {
+                    node: "chat2".to_owned(),
+                },
+            )
+            .await
+            .unwrap_err(),
+    );
+    denied(
+        fixture
+            .call(
+                &actor,
+                RestartNode {
+                    node: "chat2".to_owned(),
+                },
+            )
+            .await
+            .unwrap_err(),
+    );
+    assert_eq!(fixture.changes().await, 0);
+    assert!(fixture.live.drained.lock().unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn session_pages_cover_all_nodes_and_name_those_without_an_answer() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    let filter = |text: &str, after: &str| SessionFilter {
+        host: None,
+        text: text.into(),
+        after: after.into(),
+        limit: 2,
+        ..SessionFilter::default()
+    };
+    let page = fixture
+        .call(
+            &local(),
+            FilterSessions {
+                node: None,
+                filter: filter("", ""),
+            },
+        )
+        .await
+        .unwrap();
+    let jids = |page: &SessionPage| -> Vec<String> { page.sessions.iter().map(|on| on.info.jid.clone()).collect() };
+    assert_eq!(jids(&page), ["a@one.example/x", "b@one.example/x"]);
+    assert_eq!((page.total, page.next.is_some(), page.sessions[0].node), (3, true, 1));
+    assert_eq!(
+        page.silent,
+        [Silent {
+            node: 3,
+            reason: text!("it did not answer in time")
+        }]
+    );
+    let rest = fixture
+        .call(
+            &local(),
+            FilterSessions {
+                node: None,
+                filter: filter("", "b@one.example/x"),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        (jids(&rest), rest.next.is_some()),
+        (vec!["c@two.example/x".to_owned()], false)
+    );
+    let found = fixture
+        .call(
+            &local(),
+            FilterSessions {
+                node: None,
+                filter: filter(" TWO.ex", ""),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!((jids(&found), found.total), (vec!["c@two.example/x".to_owned()], 1));
+
+    // An administrator of one host sees only that host, whatever the filter is.
+    let asked = SessionFilter {
+        host: Some("two.example".into()),
+        ..filter("", "")
+    };
+    let own = fixture
+        .call(
+            &permissions::of_one(),
+            FilterSessions {
+                node: None,
+                filter: asked,
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!((jids(&own).len(), own.total), (2, 2));
+}
+
+#[tokio::test]
+async fn error_for_caches_names_the_node_that_does_not_answer() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    for key in ["one", "two", "three"] {
+        fixture.register(key, key, NodeStatus::Member).await;
+    }
+    let caches = fixture.call(&local(), ListCaches { node: 2 }).await.unwrap().caches;
+    assert_eq!(
+        caches.iter().map(|cache| cache.name.as_str()).collect::<Vec<_>>(),
+        ["rooms", "sessions"]
+    );
+    let silent = fixture.call(&local(), ListCaches { node: 3 }).await.unwrap_err();
+    assert_eq!(
+        silent.to_string(),
+        "server 3 does not answer: it did not answer in time"
+    );
+}
+
+#[tokio::test]
+async fn a_server_is_found_by_its_name_and_by_the_numbers_that_it_had() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    let first = fixture.register("one", "chat1", NodeStatus::Member).await;
+    let stopped = fixture.register("two", "chat2", NodeStatus::Member).await;
+    let second = fixture.register("one", "chat1", NodeStatus::Member).await;
+    fixture.storage.cluster().leave(stopped).await.unwrap();
+    let find = async |node: &str| {
+        let found = fixture.call(&local(), FindNode { node: node.to_owned() }).await;
+        found
+            .map(|found| (found.id, found.link_name))
+            .map_err(|error| error.to_string())
+    };
+    for node in ["chat1", &first.to_string(), &second.to_string()] {
+        assert_eq!(find(node).await, Ok((second, "chat1".to_owned())), "{node}");
+    }
+    for node in ["chat2", &stopped.to_string(), "4711", "", "-1"] {
+        let expected = format!("no server that shares this database has the number or name {node}");
+        assert_eq!(find(node).await, Err(expected));
+    }
+    let denied = fixture
+        .call(
+            &permissions::of_one(),
+            FindNode {
+                node: "chat1".to_owned(),
+            },
+        )
+        .await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+}
+
+#[tokio::test]
+async fn cluster_summary_names_the_failed_servers() {
+    let fixture = fixture(databases::Kind::Postgres).await;
+    let here = fixture.register("one", "chat1", NodeStatus::Member).await;
+    let other = fixture.register("two", "chat2", NodeStatus::Member).await;
+    let member = |node| ClusterMember {
+        node,
+        sessions: 0,
+        joined_at_micros: None,
+        is_voter: true,
+    };
+    fixture.set_states([LocalClusterState {
+        node: Some(here),
+        members: vec![member(here), member(other)],
+        ..local_state(NodeStatus::Member)
+    }]);
+    let summary = fixture.clustering.summary().await;
+    assert_eq!((summary.members, summary.failed), (2, Vec::new()));
+    let cut_off = ServerState {
+        node_status: NodeStatus::Fenced,
+        addresses: Vec::new(),
+    };
+    assert!(fixture.storage.cluster().heartbeat(other, &cut_off).await.unwrap());
+    let summary = fixture.clustering.summary().await;
+    let names: Vec<_> = summary.failed.iter().map(|server| server.name.as_str()).collect();
+    assert_eq!((summary.members, names), (1, vec!["chat2"]));
+    // Without the database, a failed server is not forgotten.
+    fixture.storage.close().await.unwrap();
+    assert_eq!(fixture.clustering.summary().await.failed, summary.failed);
+    // This server still knows its own name after it has rejoined with a new ID.
+    fixture.set_states([LocalClusterState {
+        node: Some(other + 1),
+        slowness: Some(storage::Slowness {
+            cause: storage::SlowCause::Database,
+            since: 0,
+        }),
+        ..local_state(NodeStatus::Member)
+    }]);
+    let slow = fixture.clustering.summary().await.slow;
+    assert_eq!(Vec::from_iter(slow.iter().map(|server| &server.name)), ["chat1"]);
+}
+
+#[tokio::test]
+async fn cluster_summary_names_the_senior_node() {
+    let fixture = fixture(databases::Kind::Sqlite).await;
+    let id = fixture.register("k", "n7", NodeStatus::Member).await;
+    let here = |senior| LocalClusterState {
+        senior: Some(senior),
+        ..local_state(NodeStatus::Member)
+    };
+    fixture.set_states([here(id)]);
+    assert_eq!(fixture.clustering.summary().await.senior.as_deref(), Some("n7"));
+    fixture.set_states([here(99)]);
+    assert_eq!(fixture.clustering.summary().await.senior.as_deref(), Some("number 99"));
+}

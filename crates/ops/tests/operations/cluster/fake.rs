@@ -1,0 +1,187 @@
+//! A cluster with scripted answers.
+
+use std::{
+    collections::VecDeque,
+    future::ready,
+    net::IpAddr,
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use ops::{
+    certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
+    cluster::{
+        AfterDrain, CacheInfo, ClusterLive, EntriesFilter, EntriesPage, EntryInfo, LocalClusterState, NodeReplies,
+        NodeReply, NodeReport,
+    },
+    server::{LogFilter, LogLevelChange, LogPage},
+    sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList, answer},
+};
+use storage::NodeStatus;
+use text::{Text, text};
+
+use crate::FakeSessions;
+
+/// A cluster that returns prepared states, one for each query.
+#[derive(Default)]
+pub(crate) struct FakeCluster {
+    pub(super) here: Mutex<VecDeque<LocalClusterState>>,
+    pub(super) drained: Mutex<Vec<(u64, AfterDrain)>>,
+    pub(crate) asked: AtomicUsize,
+    pub(crate) cleared: Mutex<Vec<String>>,
+    pub(crate) forgotten: Mutex<Vec<IpAddr>>,
+    pub(crate) announced: Mutex<Vec<(Option<u64>, Announcement)>>,
+    pub(crate) inspected: Mutex<Vec<Inspection>>,
+    pub(crate) switched: Mutex<Vec<(u64, LogLevelChange)>>,
+}
+
+impl ClusterLive for FakeCluster {
+    fn here(&self) -> LocalClusterState {
+        let mut here = self.here.lock().unwrap();
+        if here.len() > 1 {
+            return here.pop_front().unwrap();
+        }
+        here.front().cloned().unwrap_or(local_state(NodeStatus::Alone))
+    }
+
+    fn caches(&self) -> Vec<CacheInfo> {
+        ["sessions", "rooms"].map(cache).into()
+    }
+
+    fn caches_of(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
+        let silent = || Err(text!("it did not answer in time"));
+        Box::pin(ready(if node == 2 { Ok(self.caches()) } else { silent() }))
+    }
+
+    fn reports(&self, node: Option<u64>, _: bool) -> NodeReplies<'_, NodeReport> {
+        self.asked.fetch_add(1, Ordering::Relaxed);
+        let report = NodeReport {
+            term: Some(7),
+            ..NodeReport::default()
+        };
+        let replies = [(1, Ok(report)), (2, Err(text!("it did not answer in time")))];
+        let replies = replies
+            .into_iter()
+            .filter(move |(number, _)| node.is_none_or(|node| node == *number));
+        Box::pin(ready(replies.collect()))
+    }
+
+    fn entries(&self, node: u64, filter: EntriesFilter) -> NodeReply<'_, Result<Option<EntriesPage>, Text>> {
+        let entry = |number| EntryInfo {
+            key: format!("key {number}"),
+            ..EntryInfo::default()
+        };
+        let page = EntriesPage {
+            total: 9,
+            entries: (0..filter.limit).map(entry).collect(),
+            has_more: false,
+        };
+        Box::pin(ready(match (node, filter.cache.as_str()) {
+            (1, "rooms") => Ok(Some(page)),
+            (1, _) => Ok(None),
+            _ => Err(text!("it did not answer in time")),
+        }))
+    }
+
+    fn clear(&self, cache: String) -> NodeReply<'_, Result<u64, Text>> {
+        self.cleared.lock().unwrap().push(cache);
+        Box::pin(ready(Ok(3)))
+    }
+
+    /// Server 2 does not answer for addresses that end with 2.
+    fn forget_failed_logins(&self, address: IpAddr) -> NodeReplies<'_, ()> {
+        self.forgotten.lock().unwrap().push(address);
+        let is_silent = address.to_string().ends_with('2');
+        let second = if is_silent {
+            Err(text!("it did not answer in time"))
+        } else {
+            Ok(())
+        };
+        Box::pin(ready(vec![(1, Ok(())), (2, second)]))
+    }
+
+    fn announce(&self, node: Option<u64>, what: Announcement) -> NodeReplies<'_, u64> {
+        self.announced.lock().unwrap().push((node, what));
+        let silent = || Err(text!("it did not answer in time"));
+        Box::pin(ready(vec![(1, Ok(2)), (2, Ok(3)), (3, silent())]))
+    }
+
+    /// Server 2 has the session `a@one.example/x`.
+    fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>> {
+        let is_there = inspection.jid == "a@one.example/x";
+        self.inspected.lock().unwrap().push(inspection);
+        let there = is_there.then(Inspected::default);
+        Box::pin(ready(vec![(1, Ok(None)), (2, Ok(there))]))
+    }
+
+    /// Node 1 has all sessions, node 2 has none, node 3 does not answer.
+    fn sessions(
+        &self,
+        node: Option<u64>,
+        filter: SessionFilter,
+    ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>> {
+        let silent = || Err(text!("it did not answer in time"));
+        let everybody = answer(&FakeSessions::default(), &filter);
+        let mut replies = vec![(1, Ok(everybody)), (2, Ok(SessionList::default())), (3, silent())];
+        replies.retain(|(number, _)| node.is_none_or(|node| node == *number));
+        Box::pin(ready(replies))
+    }
+
+    fn certify(
+        &self,
+        _node: u64,
+        _action: CertificateAction,
+    ) -> NodeReply<'_, Result<Result<CertificateAnswer, CertificateRefusal>, Text>> {
+        Box::pin(ready(Err(text!("it did not answer in time"))))
+    }
+
+    fn log(&self, node: u64, filter: LogFilter) -> NodeReply<'_, Result<LogPage, Text>> {
+        let page = LogPage {
+            last: filter.after + 1,
+            ..LogPage::default()
+        };
+        let silent = || Err(text!("it did not answer in time"));
+        Box::pin(ready(if node == 1 { Ok(page) } else { silent() }))
+    }
+
+    fn switch_level(&self, node: u64, params: LogLevelChange) -> NodeReply<'_, Result<(), Text>> {
+        self.switched.lock().unwrap().push((node, params));
+        Box::pin(ready(Ok(())))
+    }
+
+    fn changed(&self) -> NodeReply<'_, ()> {
+        Box::pin(std::future::pending())
+    }
+
+    fn drain(&self, node: u64, then: AfterDrain) -> NodeReply<'_, Result<(), Text>> {
+        self.drained.lock().unwrap().push((node, then));
+        let done = if node == 2 {
+            Ok(())
+        } else {
+            Err(text!("it does not answer"))
+        };
+        Box::pin(ready(done))
+    }
+}
+
+fn cache(name: &str) -> CacheInfo {
+    CacheInfo {
+        name: name.into(),
+        entries: 1,
+        bytes: 2,
+        hits: 3,
+        misses: 4,
+        evictions: 5,
+        kept: (name == "sessions").then(|| text!("it is kept")),
+        ..CacheInfo::default()
+    }
+}
+
+pub(crate) fn local_state(node_status: NodeStatus) -> LocalClusterState {
+    LocalClusterState {
+        node_status,
+        ..LocalClusterState::alone(Some(1))
+    }
+}

@@ -1,0 +1,266 @@
+//! Cluster snapshots, caches and history, and the removal of failed servers.
+
+use std::{sync::atomic::Ordering, time::Duration};
+
+use ops::{
+    OpsError, Page, Services,
+    cluster::{
+        ClearCache, ClusterMember, HISTORY_RETENTION, History, ListCacheEntries, ListNodes, LocalClusterState,
+        NodeMetrics, RemoveNode, ShowNodeHistory, WatchCluster,
+    },
+};
+use storage::NodeStatus;
+use testkit::databases::Kind;
+
+use crate::{
+    cluster::{ClusterFixture, fixture, local_state},
+    local,
+    permissions::of_one,
+    reader,
+};
+
+async fn acts(fixture: &ClusterFixture) -> Vec<(String, String, String)> {
+    let record = fixture.storage.audit();
+    let rows = record.list(&storage::AuditFilter::default(), 50).await.unwrap();
+    let listed = rows.into_iter().rev();
+    listed
+        .map(|row| (row.act.act, row.act.target, row.outcome.unwrap_or_default()))
+        .collect()
+}
+
+#[tokio::test]
+async fn all_receivers_share_one_cluster_snapshot() {
+    let fixture = fixture(Kind::Sqlite).await;
+    fixture.register("two", "chat2", NodeStatus::Member).await;
+    fixture.set_states([local_state(NodeStatus::Member)]);
+    let mut watching = Vec::new();
+    for _ in 0..20 {
+        watching.push(fixture.call(&local(), WatchCluster).await.unwrap());
+    }
+    for pictures in &mut watching {
+        let picture = pictures.wait_for(Option::is_some).await.unwrap().clone().unwrap();
+        assert_eq!(picture.nodes.as_ref().unwrap().len(), 1);
+    }
+    let with_reports = watching[19]
+        .wait_for(|picture| picture.as_ref().is_some_and(|picture| !picture.reports.is_empty()))
+        .await
+        .unwrap()
+        .clone()
+        .unwrap();
+    assert_eq!(with_reports.reports[&1].as_ref().unwrap().term, Some(7));
+    assert!(
+        with_reports.reports[&2].is_err(),
+        "the error of a node that does not answer is kept"
+    );
+    assert_eq!(fixture.live.asked.load(Ordering::Relaxed), 1);
+
+    // The shared task ends with the last receiver, and starts again with the next.
+    drop(watching);
+    while fixture.live.asked.load(Ordering::Relaxed) == 1 {
+        let mut again = fixture.call(&local(), WatchCluster).await.unwrap();
+        again.wait_for(Option::is_some).await.unwrap();
+        drop(again);
+        tokio::task::yield_now().await;
+    }
+    assert!(matches!(
+        fixture.call(&of_one(), WatchCluster).await,
+        Err(OpsError::Denied { .. })
+    ));
+}
+
+#[tokio::test]
+async fn only_a_failed_server_can_be_removed() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let here = fixture.register("one", "chat1", NodeStatus::Member).await;
+    let member = fixture.register("two", "chat2", NodeStatus::Member).await;
+    fixture.register("three", "chat3", NodeStatus::Member).await;
+    fixture.set_states([LocalClusterState {
+        node: Some(here),
+        members: vec![ClusterMember {
+            node: member,
+            sessions: 0,
+            joined_at_micros: None,
+            is_voter: true,
+        }],
+        ..local_state(NodeStatus::Member)
+    }]);
+    let clustering = fixture.clustering.clone().with_dead_after(Duration::ZERO);
+    let without_waiting = Services {
+        clustering,
+        ..Services::clone(&fixture)
+    };
+    for (services, actor, node, expected) in [
+        (
+            &without_waiting,
+            local(),
+            "chat1",
+            "chat1 is not removed: it is this server",
+        ),
+        (
+            &without_waiting,
+            local(),
+            "chat2",
+            "chat2 is not removed: it is a member of the cluster",
+        ),
+        (
+            &*fixture,
+            local(),
+            "chat3",
+            "chat3 is not removed: it sent a heartbeat within the last 10 seconds",
+        ),
+        (
+            &without_waiting,
+            reader(),
+            "chat3",
+            "reader@one.example may not do this on the server",
+        ),
+        (
+            &without_waiting,
+            local(),
+            "chat9",
+            "no server that shares this database has the number or name chat9",
+        ),
+    ] {
+        let refused = services
+            .call(&actor, RemoveNode { node: node.to_owned() })
+            .await
+            .unwrap_err();
+        assert_eq!(refused.to_string(), expected);
+    }
+    assert_eq!(
+        without_waiting.call(&local(), ListNodes {}).await.unwrap().nodes.len(),
+        3
+    );
+    without_waiting
+        .call(
+            &local(),
+            RemoveNode {
+                node: "chat3".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        without_waiting.call(&local(), ListNodes {}).await.unwrap().nodes.len(),
+        2
+    );
+    let acts = acts(&fixture).await;
+    assert_eq!(acts.len(), 6, "{acts:?}");
+    let last = ("cluster.remove".to_owned(), "chat3".to_owned(), "done".to_owned());
+    assert_eq!(acts[5], last);
+}
+
+#[tokio::test]
+async fn owners_can_clear_caches_that_allow_it() {
+    let fixture = fixture(Kind::Sqlite).await;
+    for (actor, cache, expected) in [
+        (reader(), "rooms", "reader@one.example may not do this on the server"),
+        (local(), "sessions", "sessions cannot be cleared: it is kept"),
+        (local(), "others", "there is no cache others"),
+    ] {
+        let refused = fixture
+            .call(
+                &actor,
+                ClearCache {
+                    cache: cache.to_owned(),
+                },
+            )
+            .await
+            .unwrap_err();
+        assert_eq!(refused.to_string(), expected);
+    }
+    assert!(fixture.live.cleared.lock().unwrap().is_empty());
+    assert_eq!(
+        fixture
+            .call(
+                &local(),
+                ClearCache {
+                    cache: "rooms".to_owned()
+                }
+            )
+            .await
+            .unwrap()
+            .cleared_entries,
+        3
+    );
+    assert_eq!(*fixture.live.cleared.lock().unwrap(), ["rooms"]);
+    let acts = acts(&fixture).await;
+    assert_eq!(acts.len(), 4, "{acts:?}");
+    assert!(acts[1].2.starts_with("refused: ") && acts[3].2 == "done", "{acts:?}");
+}
+
+#[tokio::test]
+async fn cache_entries_are_listed_in_pages() {
+    let fixture = fixture(Kind::Sqlite).await;
+    for key in ["one", "two"] {
+        fixture.register(key, key, NodeStatus::Member).await;
+    }
+    let filter = |cache: &str| ListCacheEntries {
+        cache: cache.into(),
+        page: Page::first(2),
+        ..ListCacheEntries::default()
+    };
+    let page = fixture
+        .call(
+            &reader(),
+            ListCacheEntries {
+                node: 1,
+                ..filter("rooms")
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!((page.entries.len(), page.total, page.next.is_some()), (2, 9, true));
+    for (actor, node, cache, expected) in [
+        (local(), 1, "others", "there is no cache others"),
+        (
+            local(),
+            2,
+            "rooms",
+            "server 2 does not answer: it did not answer in time",
+        ),
+        (of_one(), 1, "rooms", "chief@one.example may not do this on the server"),
+    ] {
+        let refused = fixture
+            .call(&actor, ListCacheEntries { node, ..filter(cache) })
+            .await
+            .unwrap_err();
+        assert_eq!(refused.to_string(), expected);
+    }
+}
+
+#[tokio::test]
+async fn metrics_history_covers_a_day_and_survives_a_restart() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let history = History::new(fixture.storage.clone(), "one".into());
+    let day = i64::try_from(HISTORY_RETENTION.as_micros()).unwrap();
+    let (now, hour) = (fixture.storage.now_micros(), day / 24);
+    let at = |at| NodeMetrics {
+        at: ops::time(at),
+        memory_bytes: 5,
+        ..NodeMetrics::default()
+    };
+    for moment in [now - day - 1, now - day + hour, now - 1] {
+        history.add(&at(moment)).await.unwrap();
+    }
+    let other = History::new(fixture.storage.clone(), "two".into());
+    other.add(&at(now)).await.unwrap();
+    let first = fixture.register("one", "chat1", NodeStatus::Alone).await;
+    let second = fixture.register("one", "chat1", NodeStatus::Alone).await;
+    assert_ne!(first, second);
+    let seen = fixture
+        .call(&reader(), ShowNodeHistory { node: second })
+        .await
+        .unwrap()
+        .metrics;
+    let moments: Vec<_> = seen
+        .iter()
+        .map(|node_metrics| (node_metrics.at.as_microsecond(), node_metrics.memory_bytes))
+        .collect();
+    assert_eq!(moments, [(now - day + hour, 5), (now - 1, 5)]);
+    let gone = fixture
+        .call(&reader(), ShowNodeHistory { node: first })
+        .await
+        .unwrap_err();
+    assert!(matches!(gone, OpsError::NoNode(_)), "{gone}");
+}

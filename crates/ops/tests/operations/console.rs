@@ -1,0 +1,431 @@
+//! Console logins, administrators and the audit log.
+
+use crate::Fixture;
+use std::ops::Deref;
+use std::{
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+};
+
+use arc_swap::ArcSwap;
+use ops::{
+    Actor, OpsError, Page, Role, Services,
+    access::{ListAdministrators, RevokeRole, RoleName},
+    accounts::{DeleteAccount, UnlockAccount},
+    audit::ListAuditLog,
+    logins::{
+        Applied, CheckResults, Configured, ConsoleSettings, Install, LoginError, LoginStep, Setup, Token, Written,
+    },
+};
+use storage::{Clock, Options, Storage};
+use testkit_ops::grant;
+
+use crate::{administrator, local, password};
+
+/// A clock that the test sets.
+#[derive(Debug, Default)]
+pub(crate) struct ManualClock(AtomicI64);
+
+impl Clock for ManualClock {
+    fn now_micros(&self) -> i64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+pub(crate) const SECOND: i64 = 1_000_000;
+pub(crate) const FROM: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 7));
+
+pub(crate) struct ConsoleFixture {
+    pub(crate) base: Fixture,
+    pub(crate) clock: Arc<ManualClock>,
+    pub(crate) settings: Arc<ArcSwap<ConsoleSettings>>,
+    pub(crate) setup: Setup,
+}
+
+pub(crate) async fn console_fixture() -> ConsoleFixture {
+    let clock = Arc::new(ManualClock(AtomicI64::new(1_800_000_000 * SECOND)));
+    let options = Options {
+        clock: Arc::clone(&clock) as _,
+        ..Options::new("sqlite::memory:")
+    };
+    let storage = Storage::open(&options).await.unwrap();
+    storage.hosts().seed(&["one.example", "two.example"]).await.unwrap();
+    let base = Fixture::on(storage, Arc::clone(&clock) as _).await;
+    for address in ["a@one.example", "b@one.example", "c@two.example"] {
+        base.add(address).await;
+    }
+    let install = Arc::new(TestInstall {
+        database_by: Some("a test".into()),
+    });
+    ConsoleFixture {
+        clock,
+        settings: Arc::clone(&base.parts.console),
+        setup: Setup::new(base.services.clone(), install, None),
+        base,
+    }
+}
+
+impl Deref for ConsoleFixture {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        &self.base
+    }
+}
+
+/// A process without a configuration file.
+struct TestInstall {
+    /// What fixes the database.
+    database_by: Option<String>,
+}
+
+impl Install for TestInstall {
+    fn configured(&self) -> Configured {
+        Configured {
+            database: "sqlite:".into(),
+            database_by: self.database_by.clone(),
+            domains_by: None,
+        }
+    }
+
+    fn check_domain<'a>(&'a self, _: &'a str) -> CheckResults<'a> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+
+    fn try_database<'a>(&'a self, _: &'a str) -> CheckResults<'a> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+
+    fn write(&self, _: &str, _: &str) -> Written {
+        panic!("a database was chosen that may not be")
+    }
+
+    fn restart(&self, _: &str) {}
+}
+
+impl ConsoleFixture {
+    pub(crate) fn wait(&self, secs: i64) {
+        self.clock.0.fetch_add(secs * SECOND, Ordering::Relaxed);
+    }
+
+    /// Logs in without a second factor.
+    pub(crate) async fn log_in(&self, address: &str) -> (Token, Actor) {
+        match self.logins.log_in(address, &password("secret"), FROM).await.unwrap() {
+            LoginStep::In(token, actor) => (token, actor),
+            LoginStep::Code(_) => panic!("a code is asked for"),
+        }
+    }
+
+    pub(crate) async fn grant(&self, address: &str, role: Role) {
+        self.call(&local(), grant(address, &role)).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn login_ends_after_15_idle_minutes_or_12_hours() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let (token, actor) = fixture.log_in("a@one.example").await;
+    assert_eq!((actor.role(), actor.address()), (&Role::Owner, Some(FROM)));
+    fixture.wait(899);
+    assert!(
+        fixture.logins.find(&token, FROM, true).await.unwrap().is_some(),
+        "a page"
+    );
+    fixture.wait(899);
+    assert!(
+        fixture.logins.find(&token, FROM, false).await.unwrap().is_some(),
+        "does not extend the login"
+    );
+    fixture.wait(3);
+    assert!(fixture.logins.find(&token, FROM, true).await.unwrap().is_none(), "idle");
+
+    let (token, _) = fixture.log_in("a").await;
+    for _ in 0..(12 * 6) {
+        assert!(fixture.logins.find(&token, FROM, true).await.unwrap().is_some());
+        fixture.wait(600);
+    }
+    fixture.wait(1);
+    assert!(
+        fixture.logins.find(&token, FROM, true).await.unwrap().is_none(),
+        "half a day"
+    );
+}
+
+#[tokio::test]
+async fn account_without_a_role_gets_the_same_error_as_a_wrong_password() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::ReadOnly).await;
+    for (address, secret) in [
+        ("a@one.example", "wrong"),
+        ("b@one.example", "secret"),
+        ("nobody@one.example", "secret"),
+        ("a@nowhere.example", "secret"),
+        ("", "secret"),
+        ("a\0b", "sec\0ret"),
+    ] {
+        let refused = fixture.logins.log_in(address, &password(secret), FROM).await;
+        assert!(matches!(refused, Err(LoginError::Wrong)), "{address}: {refused:?}");
+    }
+}
+
+#[tokio::test]
+async fn last_owner_cannot_be_removed() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let is_last = |result: Result<(), OpsError>| assert!(matches!(result, Err(OpsError::LastOwner(_))), "{result:?}");
+    is_last(
+        fixture
+            .call(
+                &local(),
+                RevokeRole {
+                    jid: "a@one.example".to_owned(),
+                },
+            )
+            .await,
+    );
+    is_last(fixture.call(&local(), grant("a@one.example", &Role::ReadOnly)).await);
+    is_last(
+        fixture
+            .call(
+                &local(),
+                DeleteAccount {
+                    jid: "a@one.example".to_owned(),
+                },
+            )
+            .await
+            .map(drop),
+    );
+    fixture.grant("b@one.example", Role::Owner).await;
+    fixture
+        .call(
+            &local(),
+            RevokeRole {
+                jid: "a@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let left = fixture
+        .call(&local(), ListAdministrators {})
+        .await
+        .unwrap()
+        .administrators;
+    assert_eq!(left.len(), 1);
+    assert_eq!((left[0].jid.as_str(), left[0].role), ("b@one.example", RoleName::Owner));
+}
+
+#[tokio::test]
+async fn only_owners_grant_roles_and_only_for_existing_hosts() {
+    let fixture = console_fixture().await;
+    for role in [Role::Host("one.example".into()), Role::ReadOnly] {
+        let actor = administrator("b@one.example", role);
+        let granted = fixture.call(&actor, grant("b@one.example", &Role::Owner)).await;
+        assert!(matches!(granted, Err(OpsError::Denied { .. })), "{granted:?}");
+        let revoked = fixture
+            .call(
+                &actor,
+                RevokeRole {
+                    jid: "a@one.example".to_owned(),
+                },
+            )
+            .await;
+        assert!(matches!(revoked, Err(OpsError::Denied { .. })), "{revoked:?}");
+    }
+    let role = Role::Host("nowhere.example".into());
+    let granted = fixture.call(&local(), grant("a@one.example", &role)).await.unwrap_err();
+    assert_eq!(
+        granted.to_string(),
+        "this server has no host nowhere.example; its hosts are one.example, two.example"
+    );
+}
+
+#[tokio::test]
+async fn set_up_needs_the_token_and_works_once() {
+    let fixture = console_fixture().await;
+    let token = fixture.setup.token().to_owned();
+    let make = |token: String, address: &'static str| {
+        let setup = fixture.setup.clone();
+        async move { setup.make_owner(&token, address, &password("secret")).await }
+    };
+    assert!(matches!(
+        make("x".into(), "d@one.example").await,
+        Err(OpsError::WrongToken)
+    ));
+    assert!(matches!(
+        make(token.clone(), "a@one.example").await,
+        Err(OpsError::Exists(_))
+    ));
+    assert!(fixture.setup.is_open().await.unwrap());
+    make(token.clone(), "d@one.example").await.unwrap();
+    assert!(!fixture.setup.is_open().await.unwrap());
+    assert!(matches!(
+        make(token, "e@one.example").await,
+        Err(OpsError::AlreadySetUp)
+    ));
+}
+
+#[tokio::test]
+async fn set_up_chooses_a_domain_but_not_a_database_fixed_by_the_configuration() {
+    let fixture = console_fixture().await;
+    let (setup, token) = (&fixture.setup, fixture.setup.token().to_owned());
+    for text in ["", "a b", "a@b", "x/y"] {
+        assert!(matches!(
+            setup.choose_domain(&token, text).await,
+            Err(OpsError::NoDomain(_))
+        ));
+    }
+    assert!(matches!(
+        setup.choose_domain("x", "chat.example").await,
+        Err(OpsError::WrongToken)
+    ));
+    assert!(matches!(setup.apply("x").await, Err(OpsError::WrongToken)));
+    assert_eq!(setup.apply(&token).await.unwrap(), Applied::Holds);
+    let fixed = setup.choose_database(&token, Some("postgres://db/x"), true).await;
+    assert!(matches!(fixed, Err(OpsError::Fixed { .. })), "{fixed:?}");
+    setup.choose_domain(&token, "Chat.Example").await.unwrap();
+    assert_eq!(setup.info().await.unwrap().domain, "chat.example");
+    assert_eq!(setup.apply(&token).await.unwrap(), Applied::Restarts);
+    // The other hosts have accounts, so they stay.
+    assert_eq!(
+        setup.domains().await.unwrap(),
+        ["one.example", "two.example", "chat.example"]
+    );
+}
+
+#[tokio::test]
+async fn set_up_leaves_no_accounts_behind_without_a_confirmation() {
+    let fixture = console_fixture().await;
+    let install = Arc::new(TestInstall { database_by: None });
+    let setup = Setup::new(Services::clone(&fixture), install, None);
+    let token = setup.token().to_owned();
+    assert_eq!(setup.info().await.unwrap().accounts, 3);
+    let other = Some("postgres://db/x");
+    let refused = setup.choose_database(&token, other, false).await;
+    assert!(matches!(refused, Err(OpsError::Refused(_))), "{refused:?}");
+    setup.choose_database(&token, other, true).await.unwrap();
+    setup.choose_database(&token, None, false).await.unwrap();
+    for account in ["a@one.example", "b@one.example", "c@two.example"] {
+        fixture
+            .call(
+                &local(),
+                DeleteAccount {
+                    jid: account.to_owned(),
+                },
+            )
+            .await
+            .unwrap();
+    }
+    setup.choose_database(&token, other, false).await.unwrap();
+}
+
+#[tokio::test]
+async fn audit_log_is_listed_latest_first_and_filtered() {
+    let fixture = console_fixture().await;
+    for _ in 0..3 {
+        fixture
+            .call(
+                &local(),
+                UnlockAccount {
+                    jid: "a@one.example".to_owned(),
+                },
+            )
+            .await
+            .unwrap();
+    }
+    let _ = fixture
+        .call(
+            &local(),
+            UnlockAccount {
+                jid: "nobody@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap_err();
+    let page = |operation: &str, limit, before: Option<&str>| ListAuditLog {
+        operation: operation.into(),
+        page: Page::after(before.unwrap_or_default(), limit),
+        ..ListAuditLog::default()
+    };
+    let all = fixture
+        .call(&local(), page("account.unlock", 10, None))
+        .await
+        .unwrap()
+        .entries;
+    assert_eq!(all.len(), 4);
+    assert_eq!(
+        (all[0].outcome.as_deref(), all[0].target.as_str()),
+        (
+            Some("refused: there is no account nobody@one.example"),
+            "nobody@one.example"
+        )
+    );
+    assert_eq!(
+        (all[1].outcome.as_deref(), all[1].node.as_str()),
+        (Some("done"), "here")
+    );
+    let older = fixture
+        .call(&local(), page("account.unlock", 10, Some(&all[1].id)))
+        .await
+        .unwrap()
+        .entries;
+    assert_eq!(older, all[2..]);
+    assert!(
+        fixture
+            .call(&local(), page("%", 10, None))
+            .await
+            .unwrap()
+            .entries
+            .is_empty()
+    );
+    let of_one = crate::permissions::of_one();
+    let denied = fixture.call(&of_one, page("", 10, None)).await.map(|it| it.entries);
+    assert!(matches!(denied, Err(OpsError::Denied { .. })));
+}
+
+#[tokio::test]
+async fn audit_entries_are_deleted_after_their_retention_time() {
+    const DAY: i64 = 86_400;
+    let fixture = console_fixture().await;
+    let keep = ops::audit::KeepSettings {
+        audit_days: 2,
+        history_days: 2,
+    };
+    fixture
+        .call(
+            &local(),
+            UnlockAccount {
+                jid: "a@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    fixture.wait(DAY);
+    fixture
+        .call(
+            &local(),
+            UnlockAccount {
+                jid: "b@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let forget = async || fixture.audit.forget_old(&keep).await.unwrap();
+    assert_eq!(forget().await, (0, 0));
+    fixture.wait(DAY + 1);
+    let (acts, _) = forget().await;
+    let page = ListAuditLog {
+        page: Page::first(10),
+        ..ListAuditLog::default()
+    };
+    let left = fixture.call(&local(), page).await.unwrap().entries;
+    let targets: Vec<_> = left.iter().map(|row| row.target.as_str()).collect();
+    assert_eq!(
+        (acts, targets),
+        (4, vec!["b@one.example"]),
+        "the fixture creates three accounts"
+    );
+}

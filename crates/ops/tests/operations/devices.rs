@@ -1,0 +1,143 @@
+use crate::lock_of;
+use ops::{
+    OpsError,
+    accounts::{ListDevices, Password, RevokeDevice, SetPassword},
+    sessions::CloseReason,
+};
+use storage::{DeviceUse, PushDevice};
+
+use crate::{fixture, local};
+
+#[tokio::test]
+async fn a_device_is_logged_out() {
+    let fixture = fixture().await;
+    let storage = &fixture.storage;
+    let address = "a@one.example";
+    fixture.add(address).await;
+    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
+    let account = storage.accounts().find(host, "a").await.unwrap().unwrap();
+    let used = |resource: &str, credentials_version| DeviceUse {
+        client: resource.to_owned(),
+        resource: resource.to_owned(),
+        software: None,
+        name: None,
+        credentials_version,
+        at: 1,
+    };
+    let version = account.credentials_version;
+    let uses = [("x", Some(version)), ("away", Some(version)), ("without access", None)];
+    let uses = uses.map(|(resource, version)| (account.id, used(resource, version)));
+    storage.devices().record(&uses).await.unwrap();
+
+    let listed = fixture
+        .call(
+            &local(),
+            ListDevices {
+                jid: address.to_owned(),
+            },
+        )
+        .await
+        .unwrap()
+        .devices;
+    let found: Vec<_> = listed
+        .iter()
+        .map(|device| (device.title(), device.is_connected))
+        .collect();
+    assert_eq!(found, [("away", false), ("x", true)]);
+    let knows_password = fixture
+        .call(
+            &local(),
+            RevokeDevice {
+                jid: address.to_owned(),
+                device: listed[1].id.to_string(),
+            },
+        )
+        .await
+        .unwrap()
+        .knows_password;
+    assert!(knows_password);
+    let closed = fixture.live.closed.lock().unwrap().clone();
+    assert_eq!(closed, [("a@one.example/x".to_owned(), CloseReason::LoggedOut)]);
+    let unknown = fixture
+        .call(
+            &local(),
+            RevokeDevice {
+                jid: address.to_owned(),
+                device: i64::MAX.to_string(),
+            },
+        )
+        .await
+        .map(|it| it.knows_password);
+    assert!(matches!(unknown, Err(OpsError::NoDevice)), "{unknown:?}");
+}
+
+#[tokio::test]
+async fn a_phone_that_loses_its_access_gets_no_push_notifications() {
+    let fixture = fixture().await;
+    let (storage, address) = (&fixture.storage, "a@one.example");
+    fixture.add(address).await;
+    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
+    let account = storage.accounts().find(host, "a").await.unwrap().unwrap().id;
+    let used = DeviceUse {
+        client: String::new(),
+        resource: "x".to_owned(),
+        software: None,
+        name: None,
+        credentials_version: None,
+        at: 1,
+    };
+    storage.devices().record(&[(account, used)]).await.unwrap();
+    let id = fixture
+        .call(
+            &local(),
+            ListDevices {
+                jid: address.to_owned(),
+            },
+        )
+        .await
+        .unwrap()
+        .devices[0]
+        .id
+        .clone();
+    let (services, phone) = (
+        storage.push_services(),
+        PushDevice {
+            resource: "x",
+            client: "",
+        },
+    );
+    let (actor, password) = (local(), Password::new("deny thy father".to_owned()));
+    for operation in ["revoke", "password", "lock"] {
+        services
+            .enable(account, "push.example", "n", &phone, None)
+            .await
+            .unwrap();
+        match operation {
+            "revoke" => fixture
+                .call(
+                    &actor,
+                    RevokeDevice {
+                        jid: address.to_owned(),
+                        device: id.to_string(),
+                    },
+                )
+                .await
+                .map(drop),
+            "password" => fixture
+                .call(
+                    &actor,
+                    SetPassword {
+                        jid: address.to_owned(),
+                        password: password.clone(),
+                    },
+                )
+                .await
+                .map(drop),
+            _ => fixture.call(&actor, lock_of(address, &crate::FOR_GOOD)).await.map(drop),
+        }
+        .unwrap();
+        assert_eq!(services.list(account).await.unwrap(), [], "{operation}");
+        let reloaded = std::mem::take(&mut *fixture.live.reloaded.lock().unwrap());
+        assert_eq!(reloaded, [address], "{operation}");
+    }
+}

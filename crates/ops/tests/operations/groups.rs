@@ -1,0 +1,450 @@
+use ops::{
+    OpsError, Page, Role,
+    audit::ListAuditLog,
+    groups::{
+        AddMembers, BULK_LINES_MAX, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, ListGroups, ListMembers,
+        RemoveMember, Sharing, ShowGroup, Shown,
+    },
+};
+use storage::{RosterItem, Subscription};
+
+use crate::{Fixture, administrator, fixture, local};
+
+fn form(shown_to: Shown, viewers: &[&str]) -> Sharing {
+    Sharing {
+        shown_to,
+        viewers: viewers.iter().map(|viewer| (*viewer).to_owned()).collect(),
+    }
+}
+
+pub(crate) fn make_admin(host: &str, group: &str, jid: &str) -> GrantGroupAdmin {
+    GrantGroupAdmin {
+        host: host.to_owned(),
+        group: group.to_owned(),
+        jid: jid.to_owned(),
+    }
+}
+
+async fn members(fixture: &Fixture, name: &str) -> Vec<String> {
+    let (members, next) = fixture
+        .call(
+            &local(),
+            ListMembers {
+                host: "one.example".to_owned(),
+                group: name.to_owned(),
+                ..ListMembers::default()
+            },
+        )
+        .await
+        .map(|it| (it.members, it.next))
+        .unwrap();
+    assert_eq!(next, None);
+    members.into_iter().map(|member| member.jid).collect()
+}
+
+#[tokio::test]
+async fn invalid_member_lines_are_reported_and_the_others_added() {
+    let fixture = fixture().await;
+    for address in ["a@one.example", "b@one.example", "c@two.example"] {
+        fixture.add(address).await;
+    }
+    let members_only = form(Shown::Members, &[]);
+    fixture
+        .call(
+            &local(),
+            CreateGroup {
+                host: "one.example".to_owned(),
+                name: "staff".to_owned(),
+                sharing: members_only,
+                ..CreateGroup::default()
+            },
+        )
+        .await
+        .unwrap();
+    let lines = "a\n\n  B@one.example  \nnobody\nc@two.example\na@one.example\n<b>\na@one.example/x\n";
+    let added = fixture
+        .call(&local(), AddMembers::of_lines("one.example", "staff", lines))
+        .await
+        .unwrap();
+    assert_eq!((added.added, added.already), (2, 1));
+    let refused: Vec<(usize, &str)> = added
+        .refused
+        .iter()
+        .map(|line| (line.line, line.jid.as_str()))
+        .collect();
+    let expected = [(4, "nobody"), (5, "c@two.example"), (7, "<b>"), (8, "a@one.example/x")];
+    assert_eq!(refused, expected);
+    assert_eq!(members(&fixture, "staff").await, ["a@one.example", "b@one.example"]);
+    let changes = *fixture.live.sharing_changes.lock().unwrap();
+    assert_eq!(changes, 2, "clients were notified of the group and of its members");
+    let too_many = "a\n".repeat(BULK_LINES_MAX + 1);
+    let refused = fixture
+        .call(&local(), AddMembers::of_lines("one.example", "staff", &too_many))
+        .await;
+    assert!(matches!(refused, Err(OpsError::TooManyLines { .. })), "{refused:?}");
+}
+
+#[tokio::test]
+async fn group_administrators_add_only_accounts_that_share_their_presence() {
+    let fixture = fixture().await;
+    for name in ["admin", "friend", "fan", "idol", "stranger", "shared"] {
+        fixture.add(&format!("{name}@one.example")).await;
+    }
+    let (host, storage) = ("one.example", &fixture.storage);
+    let host_id = storage.hosts().find(host).await.unwrap().unwrap();
+    for (name, subscription) in [
+        ("friend", Subscription::Both),
+        ("fan", Subscription::To),
+        ("idol", Subscription::From),
+    ] {
+        let account = storage.accounts().find(host_id, name).await.unwrap().unwrap();
+        let entry = RosterItem {
+            jid: "admin@one.example".into(),
+            subscription,
+            listed: true,
+            ..RosterItem::default()
+        };
+        storage.roster().upsert(account.id, entry, 10).await.unwrap();
+    }
+    let members_only = form(Shown::Members, &[]);
+    fixture
+        .call(
+            &local(),
+            CreateGroup {
+                host: host.to_owned(),
+                name: "staff".to_owned(),
+                sharing: members_only,
+                ..CreateGroup::default()
+            },
+        )
+        .await
+        .unwrap();
+    fixture
+        .call(&local(), AddMembers::of_lines(host, "staff", "admin"))
+        .await
+        .unwrap();
+    fixture
+        .call(&local(), make_admin(host, "staff", "admin"))
+        .await
+        .unwrap();
+    let admin = administrator("admin@one.example", Role::GroupAdmin);
+    let lines = "friend\nfan\nidol\nstranger\nnobody\nshared\nadmin";
+    let added = fixture
+        .call(&admin, AddMembers::of_lines(host, "staff", lines))
+        .await
+        .unwrap();
+    assert_eq!((added.added, added.already), (2, 1));
+    for (line, name) in added.refused.iter().zip(["fan", "idol", "stranger", "nobody"]) {
+        let why = format!("{name}@one.example does not share its presence with you: subscribe to each other first");
+        assert_eq!((line.jid.as_str(), line.reason.to_string()), (name, why));
+    }
+    assert_eq!(added.refused.len(), 4);
+    let present = ["admin@one.example", "friend@one.example", "shared@one.example"];
+    assert_eq!(members(&fixture, "staff").await, present);
+    // An administrator of the server adds at once.
+    let added = fixture
+        .call(&local(), AddMembers::of_lines(host, "staff", "stranger"))
+        .await
+        .unwrap();
+    assert_eq!(added.added, 1);
+}
+
+#[tokio::test]
+async fn group_can_be_created_found_changed_and_deleted() {
+    let fixture = fixture().await;
+    for (name, display) in [("staff", ""), ("a team", "Team"), ("Zoo", "Tiere")] {
+        fixture
+            .call(
+                &local(),
+                CreateGroup {
+                    host: "one.example".to_owned(),
+                    name: name.to_owned(),
+                    display_name: display.to_owned(),
+                    ..CreateGroup::default()
+                },
+            )
+            .await
+            .unwrap();
+    }
+    let list = async |text: &str, after: &str, limit| {
+        let page = ListGroups {
+            host: Some("one.example".into()),
+            text: text.into(),
+            page: Page::after(after, limit),
+        };
+        let (found, next) = fixture
+            .call(&local(), page)
+            .await
+            .map(|it| (it.groups, it.next))
+            .unwrap();
+        (found.into_iter().map(|group| group.name).collect::<Vec<_>>(), next)
+    };
+    assert_eq!(
+        list("", "", 2).await,
+        (vec!["Zoo".into(), "a team".into()], Some("a team".into()))
+    );
+    assert_eq!(list("", "a team", 2).await, (vec!["staff".into()], None));
+    assert_eq!(list("TIER", "", 9).await.0, ["Zoo"]);
+    let staff = fixture
+        .call(
+            &local(),
+            ShowGroup {
+                host: "one.example".to_owned(),
+                group: "staff".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(staff.display_name, "staff");
+    let chosen = form(Shown::Groups, &["Zoo"]);
+    fixture
+        .call(
+            &local(),
+            ChangeGroup {
+                host: "one.example".to_owned(),
+                group: "staff".to_owned(),
+                sharing: chosen,
+                ..ChangeGroup::default()
+            },
+        )
+        .await
+        .unwrap();
+    let unknown = form(Shown::Groups, &["nowhere"]);
+    let refused = fixture
+        .call(
+            &local(),
+            ChangeGroup {
+                host: "one.example".to_owned(),
+                group: "staff".to_owned(),
+                sharing: unknown,
+                ..ChangeGroup::default()
+            },
+        )
+        .await;
+    assert!(
+        matches!(
+            &refused,
+            Err(OpsError::Invalid {
+                field: "sharing.viewers",
+                ..
+            })
+        ),
+        "{refused:?}"
+    );
+    let staff = fixture
+        .call(
+            &local(),
+            ShowGroup {
+                host: "one.example".to_owned(),
+                group: "staff".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(staff.sharing.viewers, ["Zoo"], "what is refused changes nothing");
+    fixture
+        .call(
+            &local(),
+            DeleteGroup {
+                host: "one.example".to_owned(),
+                group: "Zoo".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let staff = fixture
+        .call(
+            &local(),
+            ShowGroup {
+                host: "one.example".to_owned(),
+                group: "staff".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert!(staff.sharing.viewers.is_empty());
+    for name in ["", " ", " x", "x ", "a\nb", "\u{ffff}", ".", ".."] {
+        let refused = fixture
+            .call(
+                &local(),
+                CreateGroup {
+                    host: "one.example".to_owned(),
+                    name: name.to_owned(),
+                    ..CreateGroup::default()
+                },
+            )
+            .await;
+        assert!(matches!(refused, Err(OpsError::BadGroupName)), "{name:?}: {refused:?}");
+    }
+    let taken = fixture
+        .call(
+            &local(),
+            CreateGroup {
+                host: "one.example".to_owned(),
+                name: "staff".to_owned(),
+                ..CreateGroup::default()
+            },
+        )
+        .await;
+    assert!(matches!(taken, Err(OpsError::GroupExists(_))), "{taken:?}");
+}
+
+#[tokio::test]
+async fn groups_are_protected_from_other_hosts_and_read_only_administrators() {
+    let fixture = fixture().await;
+    fixture.add("a@one.example").await;
+    fixture
+        .call(
+            &local(),
+            CreateGroup {
+                host: "one.example".to_owned(),
+                name: "staff".to_owned(),
+                ..CreateGroup::default()
+            },
+        )
+        .await
+        .unwrap();
+    let actor = |role: Role| administrator("chief@two.example", role);
+    let (host_admin, reader) = (actor(Role::Host("two.example".into())), actor(Role::ReadOnly));
+    fixture
+        .call(
+            &reader,
+            ShowGroup {
+                host: "one.example".to_owned(),
+                group: "staff".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let page = ListGroups {
+        host: Some("one.example".into()),
+        ..ListGroups::default()
+    };
+    assert!(fixture.call(&host_admin, page).await.is_err());
+    assert!(
+        fixture
+            .call(
+                &host_admin,
+                ShowGroup {
+                    host: "one.example".to_owned(),
+                    group: "staff".to_owned()
+                }
+            )
+            .await
+            .is_err()
+    );
+    for actor in [&host_admin, &reader] {
+        let host = "one.example";
+        let refused = [
+            fixture
+                .call(
+                    actor,
+                    CreateGroup {
+                        host: host.to_owned(),
+                        name: "new".to_owned(),
+                        ..CreateGroup::default()
+                    },
+                )
+                .await
+                .err(),
+            fixture
+                .call(
+                    actor,
+                    ChangeGroup {
+                        host: host.to_owned(),
+                        group: "staff".to_owned(),
+                        ..ChangeGroup::default()
+                    },
+                )
+                .await
+                .err(),
+            fixture
+                .call(actor, AddMembers::of_lines(host, "staff", "a"))
+                .await
+                .err(),
+            fixture
+                .call(
+                    actor,
+                    RemoveMember {
+                        host: host.to_owned(),
+                        group: "staff".to_owned(),
+                        jid: "a".to_owned(),
+                    },
+                )
+                .await
+                .err(),
+            fixture.call(actor, make_admin(host, "staff", "a")).await.err(),
+            fixture
+                .call(
+                    actor,
+                    DeleteGroup {
+                        host: host.to_owned(),
+                        group: "staff".to_owned(),
+                    },
+                )
+                .await
+                .err(),
+        ];
+        for (place, refused) in refused.iter().enumerate() {
+            assert!(
+                matches!(refused, Some(OpsError::Denied { .. })),
+                "{actor}, {place}: {refused:?}"
+            );
+        }
+    }
+    assert!(members(&fixture, "staff").await.is_empty());
+}
+
+#[tokio::test]
+async fn audit_entry_shows_a_change_before_the_operation_ends() {
+    let fixture = fixture().await;
+    fixture.live.storage.set(fixture.storage.clone()).ok().unwrap();
+    fixture
+        .call(
+            &local(),
+            CreateGroup {
+                host: "one.example".to_owned(),
+                name: "staff".to_owned(),
+                ..CreateGroup::default()
+            },
+        )
+        .await
+        .unwrap();
+    assert!(
+        fixture
+            .call(
+                &local(),
+                CreateGroup {
+                    host: "one.example".to_owned(),
+                    name: "staff".to_owned(),
+                    ..CreateGroup::default()
+                }
+            )
+            .await
+            .is_err()
+    );
+    fixture
+        .call(
+            &local(),
+            DeleteGroup {
+                host: "one.example".to_owned(),
+                group: "staff".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let outcomes = fixture.live.outcomes.lock().unwrap().clone();
+    let changed = || Some(storage::AuditLog::CHANGED.to_owned());
+    assert_eq!(outcomes, [changed(), changed()], "the one that failed changed nothing");
+    let page = ListAuditLog {
+        page: Page::first(10),
+        ..ListAuditLog::default()
+    };
+    let acts = fixture.call(&local(), page).await.unwrap().entries;
+    let ends: Vec<&str> = acts.iter().filter_map(|act| act.outcome.as_deref()).collect();
+    assert_eq!(
+        ends,
+        ["done", "refused: there is a group staff at one.example already", "done"]
+    );
+    assert!(acts.iter().all(|act| !act.is_open()));
+}

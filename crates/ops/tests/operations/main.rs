@@ -1,0 +1,276 @@
+//! Operations on a real database. A fake for live sessions records its calls.
+#![allow(clippy::unwrap_used, missing_docs)]
+
+mod account_data;
+mod accounts;
+mod announcements;
+mod archive;
+mod backup;
+mod blocklist;
+mod cluster;
+mod cluster_views;
+mod components;
+mod console;
+mod devices;
+mod directories;
+mod files;
+mod groups;
+mod hosts;
+mod invitations;
+mod lockouts;
+mod mail;
+mod other_servers;
+mod passwords;
+mod permissions;
+mod portable;
+mod properties;
+mod published;
+mod registrations;
+mod remote_servers;
+mod reports;
+mod rooms;
+mod second_factor;
+mod secrets;
+mod senders;
+mod tokens;
+mod transfer;
+mod warnings;
+
+use std::{
+    ops::Deref,
+    sync::{Arc, Mutex, OnceLock},
+};
+
+use auth::{Authenticator, SystemRandom};
+use futures_util::TryStreamExt;
+use ops::{
+    Actor, Role, Services,
+    accounts::{AccountLock, AddAccount, ExportAccount, LockAccount, Password},
+    sessions::{Change, CloseReason, Notified, SessionControl, SessionInfo},
+};
+use protocol::{Element, Jid};
+use router::Share;
+use storage::{AccountId, Clock, HostId, Options, Storage, SystemClock};
+use testkit_ops::Parts;
+
+/// A server without network connections.
+struct Fixture {
+    services: Services,
+    parts: Parts,
+    live: Arc<FakeSessions>,
+}
+
+/// Records its calls, and has three sessions.
+#[derive(Default)]
+struct FakeSessions {
+    closed: Mutex<Vec<(String, CloseReason)>>,
+    left: Mutex<Vec<String>>,
+    forgotten: Mutex<Vec<String>>,
+    reloaded: Mutex<Vec<String>>,
+    sharing_changes: Mutex<usize>,
+    /// Database for reading the audit log while groups change.
+    storage: OnceLock<Storage>,
+    outcomes: Mutex<Vec<Option<String>>>,
+    changed: Mutex<Vec<(String, String)>>,
+    new_contacts: Mutex<Vec<(String, String)>>,
+}
+
+impl SessionControl for FakeSessions {
+    fn list(&self) -> Vec<SessionInfo> {
+        ["b@one.example/x", "a@one.example/x", "c@two.example/x"]
+            .map(session)
+            .into()
+    }
+
+    fn add_presence(&self, session: &mut SessionInfo) {
+        session.status = Some(format!("{} is here", session.jid));
+    }
+
+    fn senders(&self) -> Change<'_, router::SenderList> {
+        Box::pin(std::future::ready(Ok(Default::default())))
+    }
+
+    fn is_bound(&self, full: &Jid) -> bool {
+        self.list().iter().any(|session| session.jid == full.as_str())
+    }
+
+    fn close(&self, jid: &Jid, why: &CloseReason) -> usize {
+        self.closed.lock().unwrap().push((jid.to_string(), why.clone()));
+        1
+    }
+
+    fn announce_deletion<'a>(&'a self, account: &'a Jid, _: AccountId) -> Notified<'a> {
+        self.left.lock().unwrap().push(account.to_string());
+        Box::pin(std::future::ready(()))
+    }
+
+    fn announce_host_deletion<'a>(&'a self, _: HostId, domain: &'a str) -> Notified<'a> {
+        self.left.lock().unwrap().push(domain.to_owned());
+        Box::pin(std::future::ready(()))
+    }
+
+    fn profile_changed(&self, account: &Jid) {
+        self.reloaded.lock().unwrap().push(account.to_string());
+    }
+
+    fn forget(&self, account: &Jid) {
+        self.forgotten.lock().unwrap().push(account.to_string());
+    }
+
+    fn make_contacts<'a>(&'a self, new: (AccountId, &'a Jid), inviter: (AccountId, &'a Jid)) -> Notified<'a> {
+        let pair = (new.1.to_string(), inviter.1.to_string());
+        self.new_contacts.lock().unwrap().push(pair);
+        Box::pin(std::future::ready(()))
+    }
+
+    fn sharing_changed(&self) -> Notified<'_> {
+        *self.sharing_changes.lock().unwrap() += 1;
+        Box::pin(async {
+            if let Some(storage) = self.storage.get() {
+                let last = storage.audit().list(&storage::AuditFilter::default(), 1).await.unwrap();
+                self.outcomes.lock().unwrap().push(last[0].outcome.clone());
+            }
+        })
+    }
+
+    fn change<'a>(&'a self, account: &'a Jid, _: AccountId, payload: Element) -> Change<'a> {
+        self.changed
+            .lock()
+            .unwrap()
+            .push((account.to_string(), payload.to_xml()));
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn change_service<'a>(&'a self, host: &'a str, payload: Element) -> Change<'a> {
+        self.changed.lock().unwrap().push((host.to_owned(), payload.to_xml()));
+        Box::pin(std::future::ready(Ok(())))
+    }
+
+    fn shared_contacts(&self, _: &Jid) -> Vec<(Jid, Share)> {
+        let share = Share {
+            to: true,
+            from: true,
+            groups: vec!["Staff".to_owned()],
+        };
+        vec![("shared@one.example".parse().unwrap(), share)]
+    }
+}
+
+fn session(jid: &str) -> SessionInfo {
+    SessionInfo {
+        jid: jid.into(),
+        address: "127.0.0.1:1".into(),
+        encrypted: true,
+        mechanism: "PLAIN".into(),
+        ..SessionInfo::default()
+    }
+}
+
+/// Two hosts without accounts. Few iterations keep the tests fast.
+async fn fixture() -> Fixture {
+    let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
+    storage.hosts().seed(&["one.example", "two.example"]).await.unwrap();
+    Fixture::on(storage, Arc::new(SystemClock)).await
+}
+
+/// A lock without a reason and without an end.
+const FOR_GOOD: AccountLock = AccountLock {
+    reason: None,
+    until: None,
+};
+
+fn lock_of(jid: &str, lock: &AccountLock) -> LockAccount {
+    let AccountLock { reason, until } = lock.clone();
+    LockAccount {
+        jid: jid.to_owned(),
+        reason,
+        until,
+        remove_waiting: false,
+    }
+}
+
+fn local() -> Actor {
+    Actor::Local { user: "root".into() }
+}
+
+/// An account with this role.
+fn administrator(address: &str, role: Role) -> Actor {
+    Actor::Account {
+        jid: address.parse().unwrap(),
+        role,
+        address: None,
+    }
+}
+
+fn reader() -> Actor {
+    administrator("reader@one.example", Role::ReadOnly)
+}
+
+fn password(text: &str) -> Password {
+    Password::new(text.into())
+}
+
+impl Deref for Fixture {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        &self.services
+    }
+}
+
+impl Fixture {
+    async fn on(storage: Storage, clock: Arc<dyn Clock>) -> Self {
+        let settings = auth::Settings {
+            iterations: 4096,
+            ..auth::Settings::default()
+        };
+        let authenticator = Authenticator::new(storage.clone(), settings, None, clock, Arc::new(SystemRandom));
+        let live = Arc::new(FakeSessions::default());
+        let parts = Parts {
+            sessions: Arc::clone(&live) as _,
+            ..Parts::new(&storage, &authenticator.await.unwrap())
+        };
+        Self {
+            services: parts.clone().services(),
+            parts,
+            live,
+        }
+    }
+
+    /// A server on the same database, with other parts.
+    fn with(&self, change: impl FnOnce(&mut Parts)) -> Self {
+        let mut parts = self.parts.clone();
+        change(&mut parts);
+        Self {
+            services: parts.clone().services(),
+            parts,
+            live: Arc::clone(&self.live),
+        }
+    }
+    /// The XEP-0227 document of an account.
+    async fn document(&self, address: &str) -> String {
+        let parts = self
+            .call(
+                &local(),
+                ExportAccount {
+                    jid: address.to_owned(),
+                },
+            )
+            .await
+            .unwrap();
+        String::from_utf8(parts.try_concat().await.unwrap()).unwrap()
+    }
+
+    async fn add(&self, address: &str) {
+        self.call(
+            &local(),
+            AddAccount {
+                jid: address.to_owned(),
+                password: password("secret"),
+                ..AddAccount::default()
+            },
+        )
+        .await
+        .unwrap();
+    }
+}

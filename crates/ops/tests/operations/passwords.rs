@@ -1,0 +1,157 @@
+//! Rules for new passwords, and the time of the last login.
+
+use auth::{PasswordError, PasswordRules};
+use ops::{
+    OpsError, Role,
+    accounts::{AddAccount, CheckNewAccount, Password, SetPassword, ShowAccount},
+    logins::LoginError,
+};
+
+use crate::{
+    console::{ConsoleFixture, FROM, console_fixture},
+    local, password,
+};
+
+async fn strict_fixture() -> ConsoleFixture {
+    let fixture = console_fixture().await;
+    fixture.authenticator.set_password_rules(PasswordRules::default());
+    fixture.grant("a@one.example", Role::ReadOnly).await;
+    fixture
+}
+
+/// The minimum length in the error. None: the password was accepted.
+fn min_length<T>(result: Result<T, OpsError>) -> Option<usize> {
+    match result {
+        Ok(_) => None,
+        Err(OpsError::Password(PasswordError::TooShort(min))) => Some(min),
+        Err(error) => panic!("{error}"),
+    }
+}
+
+#[tokio::test]
+async fn new_passwords_have_a_minimum_length_which_is_greater_for_administrators() {
+    let fixture = strict_fixture().await;
+    let set = async |address: &str, text: &str| {
+        min_length(
+            fixture
+                .call(
+                    &local(),
+                    SetPassword {
+                        jid: address.to_owned(),
+                        password: password(text),
+                    },
+                )
+                .await
+                .map(|it| it.closed_sessions),
+        )
+    };
+    assert_eq!(set("a@one.example", "wherefore").await, Some(12));
+    assert_eq!(set("b@one.example", "wherefore").await, None);
+    assert_eq!(set("b@one.example", "short").await, Some(8));
+    let added = fixture
+        .call(
+            &local(),
+            AddAccount {
+                jid: "d@one.example".to_owned(),
+                password: password("short"),
+                ..AddAccount::default()
+            },
+        )
+        .await;
+    assert_eq!(min_length(added), Some(8));
+    let taken = fixture
+        .call(
+            &local(),
+            AddAccount {
+                jid: "b@one.example".to_owned(),
+                password: password("short"),
+                ..AddAccount::default()
+            },
+        )
+        .await;
+    assert!(
+        matches!(taken, Err(OpsError::Exists(_))),
+        "the name comes first: {taken:?}"
+    );
+}
+
+#[tokio::test]
+async fn name_and_password_can_be_checked_before_an_account_is_created() {
+    let fixture = strict_fixture().await;
+    let errors = async |jid: &str, text: &str| {
+        let check = CheckNewAccount {
+            jid: jid.to_owned(),
+            password: password(text),
+            allow_lookalike: false,
+        };
+        fixture.call(&local(), check).await.unwrap()
+    };
+    let taken = errors("b@one.example", "").await.name;
+    assert!(matches!(taken, Some(OpsError::Exists(_))), "{taken:?}");
+    // A Cyrillic а.
+    let alike = errors("\u{430}@one.example", "").await.name;
+    assert!(matches!(alike, Some(OpsError::LooksLike { .. })), "{alike:?}");
+    assert!(errors("d@one.example", "").await.name.is_none());
+    let check = async |jid: &str, text: &str| min_length(errors(jid, text).await.password.map_or(Ok(()), Err));
+    assert_eq!(check("d@one.example", "short").await, Some(8));
+    assert_eq!(check("@one.example", "short").await, Some(8));
+    // It has no letters, but is not the name that is missing.
+    assert_eq!(check("@one.example", "7391-5528").await, None);
+}
+
+#[tokio::test]
+async fn the_first_administrator_needs_a_strong_password() {
+    let fixture = console_fixture().await;
+    fixture.authenticator.set_password_rules(PasswordRules::default());
+    let setup = &fixture.setup;
+    let make = async |text: &str| {
+        let made = setup.make_owner(setup.token(), "d@one.example", &password(text)).await;
+        min_length(made)
+    };
+    assert_eq!(make("wherefore").await, Some(12));
+    assert!(setup.is_open().await.unwrap(), "nothing was created");
+    assert_eq!(make("wherefore art thou").await, None);
+}
+
+#[tokio::test]
+async fn a_generated_password_is_strong_enough_for_everybody() {
+    let fixture = strict_fixture().await;
+    let generated = Password::generate();
+    assert_ne!(generated, Password::generate());
+    let set = fixture
+        .call(
+            &local(),
+            SetPassword {
+                jid: "a@one.example".to_owned(),
+                password: generated.clone(),
+            },
+        )
+        .await
+        .map(|it| it.closed_sessions);
+    assert_eq!(min_length(set), None);
+    assert!(fixture.logins.log_in("a@one.example", &generated, FROM).await.is_ok());
+}
+
+#[tokio::test]
+async fn only_a_login_that_succeeds_at_the_console_is_a_last_login() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::ReadOnly).await;
+    let last_login = async |address: &str| {
+        fixture.storage.log().flush().await.unwrap();
+        fixture
+            .call(
+                &local(),
+                ShowAccount {
+                    jid: address.to_owned(),
+                },
+            )
+            .await
+            .unwrap()
+            .last_login
+    };
+    let refused = fixture.logins.log_in("b@one.example", &password("secret"), FROM).await;
+    assert!(matches!(refused, Err(LoginError::Wrong)), "b has no role");
+    assert_eq!(last_login("b@one.example").await, None);
+    fixture.log_in("a@one.example").await;
+    assert!(last_login("a@one.example").await.is_some());
+}

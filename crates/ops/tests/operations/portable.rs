@@ -1,0 +1,278 @@
+//! Malicious import documents: they are refused, and nothing of them is imported.
+
+use std::sync::Arc;
+
+use auth::{Directories, DirectoryAnswer, DirectoryReply};
+use ops::accounts::{ImportAccounts, ListAccounts, PORTABLE_MAX_BYTES, ShowAccount};
+
+use crate::{fixture, local};
+
+/// A document with one account; `before` goes before its root element, `inside` into the account.
+fn document(before: &str, inside: &str) -> String {
+    format!(
+        "{before}<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'>\
+         <user name='eve' password='secret'>{inside}</user></host></server-data>"
+    )
+}
+
+/// Ten levels of ten entities: 10¹⁰ copies of the text.
+fn billion_laughs() -> String {
+    let levels = (1..10).map(|level| {
+        let before = format!("&l{};", level - 1).repeat(10);
+        format!("<!ENTITY l{level} \"{before}\">")
+    });
+    let levels: String = levels.collect();
+    document(
+        &format!("<!DOCTYPE server-data [<!ENTITY l0 \"ha\">{levels}]>"),
+        "<vCard xmlns='vcard-temp'><FN>&l9;</FN></vCard>",
+    )
+}
+
+#[tokio::test]
+async fn malicious_documents_are_refused() {
+    let card = |text: &str| format!("<vCard xmlns='vcard-temp'><FN>{text}</FN></vCard>");
+    let depth = 100_000;
+    let rows: Vec<(&str, String)> = vec![
+        ("a DTD", document("<!DOCTYPE server-data>", "")),
+        (
+            "an external DTD",
+            document("<!DOCTYPE x SYSTEM \"http://127.0.0.1:1/x.dtd\">", ""),
+        ),
+        (
+            "an external entity",
+            document("<!DOCTYPE x [<!ENTITY f SYSTEM \"file:///etc/passwd\">]>", &card("&f;")),
+        ),
+        (
+            "a parameter entity",
+            document("<!DOCTYPE x [<!ENTITY % p SYSTEM \"file:///etc/passwd\"> %p;]>", ""),
+        ),
+        ("a billion laughs", billion_laughs()),
+        ("an undefined entity", document("", &card("&f;"))),
+        ("an instruction", document("<?xml-stylesheet href='x'?>", "")),
+        ("an instruction inside", document("", "<?php system('id') ?>")),
+        (
+            "two declarations",
+            document("<?xml version='1.0'?><?xml version='1.0'?>", ""),
+        ),
+        ("a comment", document("", "<!-- x -->")),
+        ("CDATA that never ends", document("", "<![CDATA[")),
+        ("no end tag", document("", "<vCard xmlns='vcard-temp'>")),
+        ("two roots", document("", "") + &document("", "")),
+        ("text after the root", document("", "") + "x"),
+        ("an invalid character", document("", &card("&#0;"))),
+        ("NUL", document("", &card("\0"))),
+        ("too deep", document("", &("<a>".repeat(depth) + &"</a>".repeat(depth)))),
+        (
+            "a duplicate attribute",
+            document("", "<vCard xmlns='vcard-temp' a='1' a='2'/>"),
+        ),
+        ("too long", document("", &card(&"x".repeat(PORTABLE_MAX_BYTES)))),
+        ("an empty document", String::new()),
+    ];
+    let fixture = fixture().await;
+    for (what, xml) in rows {
+        let outcome = fixture
+            .call(
+                &local(),
+                ImportAccounts {
+                    document: Some(xml.clone()),
+                    ..ImportAccounts::default()
+                },
+            )
+            .await;
+        assert!(outcome.is_err(), "{what} was imported: {outcome:?}");
+    }
+    assert_eq!(
+        fixture.call(&local(), ListAccounts::default()).await.unwrap().accounts,
+        []
+    );
+    // Control: the same document without an attack is accepted.
+    let outcome = fixture
+        .call(
+            &local(),
+            ImportAccounts {
+                document: Some(document("", &card("x"))),
+                ..ImportAccounts::default()
+            },
+        )
+        .await;
+    assert_eq!(outcome.unwrap().created, 1);
+}
+
+#[tokio::test]
+async fn a_message_as_deep_as_a_stream_allows_does_not_prevent_an_import() {
+    let deep = "<a>".repeat(63) + &"</a>".repeat(63);
+    let message = format!("<message xmlns='jabber:client' from='a@b.example'><body>hi</body>{deep}</message>");
+    let xml = document("", &format!("<offline-messages>{message}</offline-messages>"));
+    let outcome = fixture()
+        .await
+        .call(
+            &local(),
+            ImportAccounts {
+                document: Some(xml.clone()),
+                ..ImportAccounts::default()
+            },
+        )
+        .await;
+    assert_eq!(outcome.unwrap().created, 1);
+}
+
+#[tokio::test]
+async fn portable_import_refuses_names_that_are_not_accounts() {
+    let fixture = fixture().await;
+    for name in [
+        "../../etc/passwd",
+        "eve@two.example",
+        "/etc/passwd",
+        "a/b",
+        "",
+        "a\u{202e}b c",
+        "-",
+    ] {
+        let xml = document("", "").replace("'eve'", &format!("'{name}'"));
+        let imported = fixture
+            .call(
+                &local(),
+                ImportAccounts {
+                    document: Some(xml.clone()),
+                    ..ImportAccounts::default()
+                },
+            )
+            .await
+            .unwrap();
+        let expected = u64::from(name == "-");
+        assert_eq!(imported.created, expected, "{name:?}: {imported:?}");
+    }
+    let elsewhere = document("", "").replace("one.example", "nowhere.example");
+    let imported = fixture
+        .call(
+            &local(),
+            ImportAccounts {
+                document: Some(elsewhere.clone()),
+                ..ImportAccounts::default()
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!((imported.created, imported.refused.len()), (0, 1));
+}
+
+/// A directory of the host `one.example` that has only Alice.
+pub(crate) struct OnlyAlice;
+
+impl Directories for OnlyAlice {
+    fn has(&self, host: &str) -> bool {
+        host == "one.example"
+    }
+
+    fn ask<'a>(&'a self, _: &'a str, localpart: &'a str, _: Option<&'a str>) -> DirectoryReply<'a> {
+        Box::pin(std::future::ready(Some(match localpart {
+            "alice" => DirectoryAnswer::Accepted {
+                password_changed_at: None,
+            },
+            _ => DirectoryAnswer::Unknown,
+        })))
+    }
+}
+
+#[tokio::test]
+async fn people_in_a_directory_are_imported_without_a_password() {
+    let fixture = fixture().await;
+    let contact = "<query xmlns='jabber:iq:roster'><item jid='bob@two.example' subscription='both'/></query>";
+    let document = format!(
+        "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'><user name='Alice'>{contact}</user>\
+         <user name='carol' password='carol'/><user name='eve'/></host><host jid='two.example'><user name='bob'/></host></server-data>"
+    );
+    fixture.authenticator.use_directories(Arc::new(OnlyAlice));
+    let imported = fixture
+        .call(
+            &local(),
+            ImportAccounts {
+                document: Some(document.clone()),
+                ..ImportAccounts::default()
+            },
+        )
+        .await
+        .unwrap();
+    let refused: Vec<String> = imported.refused.iter().map(|refused| refused.jid.clone()).collect();
+    assert_eq!(
+        (imported.created, refused.join(" ")),
+        (2, "carol@one.example eve@one.example".to_owned())
+    );
+    assert_eq!(imported.without_password, ["bob@two.example"]);
+    let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
+    let alice = fixture.storage.accounts().find(host, "alice").await.unwrap().unwrap();
+    assert!(alice.is_in_directory);
+    fixture.add("dave@two.example").await;
+    for (address, expected) in [
+        ("alice@one.example", (true, true)),
+        ("bob@two.example", (false, false)),
+        ("dave@two.example", (true, false)),
+    ] {
+        let account = fixture
+            .call(
+                &local(),
+                ShowAccount {
+                    jid: address.to_owned(),
+                },
+            )
+            .await
+            .unwrap();
+        assert_eq!((account.has_password, account.is_in_directory), expected, "{address}");
+    }
+    let (contacts, _) = fixture.storage.roster().load(alice.id).await.unwrap();
+    assert_eq!(contacts.len(), 1);
+    let again = fixture
+        .call(
+            &local(),
+            ImportAccounts {
+                document: Some(document.clone()),
+                ..ImportAccounts::default()
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        (again.created, again.existing),
+        (0, 2),
+        "a second import changes nothing"
+    );
+}
+
+#[tokio::test]
+async fn accounts_with_and_without_other_data_are_imported_in_order() {
+    let fixture = fixture().await;
+    let contact = "<query xmlns='jabber:iq:roster'><item jid='bob@two.example' subscription='both'/></query>";
+    let private = "<query xmlns='jabber:iq:private'><notes xmlns='urn:x'/></query>";
+    let simple = |name: &str| format!("<user name='{name}' password='secret'>{contact}</user>");
+    // The second Romeo and the second Juliet exist already. The fourth user has no name.
+    let users = [
+        simple("nurse"),
+        format!("<user name='romeo' password='secret'>{contact}{private}</user>"),
+        simple("romeo"),
+        simple(""),
+        simple("juliet"),
+        format!("<user name='juliet' password='secret'>{private}</user>"),
+    ]
+    .concat();
+    let document = format!("<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'>{users}</host></server-data>");
+    let imported = fixture
+        .call(
+            &local(),
+            ImportAccounts {
+                document: Some(document.clone()),
+                ..ImportAccounts::default()
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!((imported.created, imported.refused.len()), (3, 1), "{imported:?}");
+    assert_eq!(imported.existing_named, ["romeo@one.example", "juliet@one.example"]);
+    let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
+    for (name, elements) in [("nurse", 0), ("romeo", 1), ("juliet", 0)] {
+        let id = fixture.storage.accounts().find(host, name).await.unwrap().unwrap().id;
+        let (contacts, _) = fixture.storage.roster().load(id).await.unwrap();
+        let private = fixture.storage.private().all(id).await.unwrap();
+        assert_eq!((contacts.len(), private.len()), (1, elements), "{name}");
+    }
+}

@@ -1,0 +1,433 @@
+use testkit_ops::{definition, list_definition};
+
+use ops::{
+    Actor, OpsError, Page, Role,
+    properties::{
+        ListPropertyChanges, Pinned, Pins, PropertyEdit, PropertySource, SetProperties, SetProperty, ShowProperty,
+        UndoPropertyChange, UnsetProperty, ValueScope,
+    },
+};
+use setting::{Kind, Value};
+use storage::{Audit, Scope};
+
+use crate::{Fixture, fixture, local};
+
+async fn with_properties(pins: Pins) -> Fixture {
+    let definitions = vec![
+        definition("sm.resume_secs", Kind::Int { min: 0, max: 600 }, Value::Int(300)),
+        definition("archive.keep_days", Kind::Int { min: 0, max: 36_500 }, Value::Int(365)),
+        definition("registration.enabled", Kind::Bool, Value::Bool(false)),
+        list_definition("console.allowed"),
+        list_definition("sasl.certificate_accounts"),
+    ];
+    fixture()
+        .await
+        .with(|parts| (parts.definitions, parts.pins) = (definitions, pins))
+}
+
+#[tokio::test]
+async fn expiring_token_cannot_map_a_certificate_to_an_account() {
+    let fixture = with_properties(Pins::new()).await;
+    let token = |ends_at| Actor::Token {
+        name: "backup".into(),
+        jid: "a@one.example".parse().unwrap(),
+        role: Role::Owner,
+        address: None,
+        ends_at,
+    };
+    let name = "sasl.certificate_accounts";
+    let set = async |actor: &Actor| fixture.call(actor, SetProperty::of(name, "00=a@one.example")).await;
+    let refused = set(&token(Some(i64::MAX))).await;
+    assert!(matches!(refused, Err(OpsError::TokenExpires)), "{refused:?}");
+    let all = [(name.to_owned(), "00=a@one.example".to_owned())];
+    assert!(
+        fixture
+            .call(&token(Some(i64::MAX)), SetProperties::of(all))
+            .await
+            .is_err()
+    );
+    set(&token(None)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_change_that_deletes_archived_messages_needs_a_confirmation() {
+    let fixture = with_properties(Pins::new()).await;
+    let name = "archive.keep_days";
+    let deletes = async |edit| match fixture.properties.require_no_loss(edit).await {
+        Err(OpsError::DeletesMessages(days)) => Some(days),
+        other => {
+            other.unwrap();
+            None
+        }
+    };
+    let (all, here) = (ValueScope::Cluster, ValueScope::Node);
+    for (text, expected) in [("0", None), ("400", None), ("30", Some(30)), ("many", None)] {
+        assert_eq!(deletes(PropertyEdit::Set(all, name, text)).await, expected, "{text}");
+    }
+    assert_eq!(deletes(PropertyEdit::Set(all, "sm.resume_secs", "1")).await, None);
+
+    fixture
+        .call(
+            &local(),
+            SetProperty {
+                scope: all,
+                ..SetProperty::of(name, "0")
+            },
+        )
+        .await
+        .unwrap();
+    fixture
+        .call(
+            &local(),
+            SetProperty {
+                scope: here,
+                ..SetProperty::of(name, "1000")
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(deletes(PropertyEdit::Unset(all, name)).await, Some(365));
+    assert_eq!(deletes(PropertyEdit::Unset(here, name)).await, None);
+    let changes = fixture
+        .call(
+            &local(),
+            ListPropertyChanges {
+                name: Some(name.to_owned()),
+                page: Page::first(10),
+            },
+        )
+        .await
+        .unwrap()
+        .changes;
+    assert_eq!(deletes(PropertyEdit::Undo(changes[0].id.parse().unwrap())).await, None);
+    assert_eq!(
+        deletes(PropertyEdit::Undo(changes[1].id.parse().unwrap())).await,
+        Some(365)
+    );
+}
+
+#[tokio::test]
+async fn node_value_overrides_cluster_value_and_default() {
+    let fixture = with_properties(Pins::new()).await;
+    let holds = async |expected: i64, source: PropertySource| {
+        let property = fixture
+            .call(
+                &local(),
+                ShowProperty {
+                    name: "sm.resume_secs".to_owned(),
+                },
+            )
+            .await
+            .unwrap();
+        assert_eq!((property.value, property.source), (Value::Int(expected), source));
+    };
+    holds(300, PropertySource::Default).await;
+    fixture
+        .call(&local(), SetProperty::of("sm.resume_secs", "100"))
+        .await
+        .unwrap();
+    holds(100, PropertySource::Cluster).await;
+    fixture
+        .call(
+            &local(),
+            SetProperty {
+                scope: ValueScope::Node,
+                ..SetProperty::of("sm.resume_secs", "50")
+            },
+        )
+        .await
+        .unwrap();
+    holds(50, PropertySource::Node).await;
+    fixture
+        .call(
+            &local(),
+            UnsetProperty {
+                name: "sm.resume_secs".to_owned(),
+                scope: ValueScope::Node,
+                confirmed: true,
+            },
+        )
+        .await
+        .unwrap();
+    holds(100, PropertySource::Cluster).await;
+    fixture
+        .call(
+            &local(),
+            UnsetProperty {
+                name: "sm.resume_secs".to_owned(),
+                scope: ValueScope::Cluster,
+                confirmed: true,
+            },
+        )
+        .await
+        .unwrap();
+    holds(300, PropertySource::Default).await;
+}
+
+#[tokio::test]
+async fn property_names_and_values_are_checked() {
+    let fixture = with_properties(Pins::new()).await;
+    for (name, value, expected) in [
+        (
+            "sm.resume_secs",
+            "601",
+            "sm.resume_secs = \"601\" is not allowed: allowed are whole numbers from 0 to 600",
+        ),
+        (
+            "registration.enabled",
+            "yes",
+            "registration.enabled = \"yes\" is not allowed: allowed are true and false",
+        ),
+        (
+            "sm.resume_sec",
+            "1",
+            "there is no property sm.resume_sec; did you mean sm.resume_secs?",
+        ),
+        ("zzz", "1", "there is no property zzz"),
+    ] {
+        let refused = fixture.call(&local(), SetProperty::of(name, value)).await.unwrap_err();
+        assert_eq!(refused.to_string(), expected);
+    }
+    assert_eq!(
+        fixture.storage.properties().version().await.unwrap(),
+        0,
+        "nothing was changed"
+    );
+}
+
+#[tokio::test]
+async fn pinned_property_cannot_be_changed() {
+    let pinned = Pinned {
+        value: Value::Int(10),
+        by: "hearth.toml:7".into(),
+    };
+    let fixture = with_properties(Pins::from([("sm.resume_secs".to_owned(), pinned)])).await;
+    fixture
+        .storage
+        .properties()
+        .set(&Scope::Cluster, "sm.resume_secs", "5", "x", Audit::Plain)
+        .await
+        .unwrap();
+    let property = fixture
+        .call(
+            &local(),
+            ShowProperty {
+                name: "sm.resume_secs".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        (property.value, property.source, property.pinned_by),
+        (Value::Int(10), PropertySource::Pinned, Some("hearth.toml:7".into()))
+    );
+    let expected = "sm.resume_secs is pinned by hearth.toml:7: change it there";
+    let set = fixture
+        .call(&local(), SetProperty::of("sm.resume_secs", "1"))
+        .await
+        .unwrap_err();
+    let unset = fixture
+        .call(
+            &local(),
+            UnsetProperty {
+                name: "sm.resume_secs".to_owned(),
+                scope: ValueScope::Node,
+                confirmed: true,
+            },
+        )
+        .await
+        .unwrap_err();
+    assert_eq!([set.to_string(), unset.to_string()], [expected, expected]);
+}
+
+#[tokio::test]
+async fn stored_value_that_is_no_longer_allowed_is_ignored() {
+    let fixture = with_properties(Pins::new()).await;
+    fixture
+        .storage
+        .properties()
+        .set(&Scope::Cluster, "sm.resume_secs", "9999", "x", Audit::Plain)
+        .await
+        .unwrap();
+    let property = fixture
+        .call(
+            &local(),
+            ShowProperty {
+                name: "sm.resume_secs".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        (property.value, property.source),
+        (Value::Int(300), PropertySource::Default)
+    );
+}
+
+#[tokio::test]
+async fn property_history_has_the_actor() {
+    let fixture = with_properties(Pins::new()).await;
+    fixture
+        .call(&local(), SetProperty::of("registration.enabled", "true"))
+        .await
+        .unwrap();
+    let changes = fixture.storage.properties().history(None, None, 10).await.unwrap();
+    let change = &changes[0];
+    assert_eq!(
+        (change.actor.as_str(), change.after.as_deref()),
+        ("local:root", Some("true"))
+    );
+}
+
+fn pairs(values: &[(&str, &str)]) -> Vec<(String, String)> {
+    let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
+    values.iter().map(owned).collect()
+}
+
+#[tokio::test]
+async fn several_properties_are_set_together_or_not_at_all() {
+    let fixture = with_properties(Pins::new()).await;
+    let wrong = pairs(&[
+        ("sm.resume_secs", "601"),
+        ("registration.enabled", "true"),
+        ("zzz", "1"),
+    ]);
+    let refused = fixture.call(&local(), SetProperties::of(wrong)).await;
+    let Err(OpsError::Values(wrong)) = refused else {
+        panic!("{refused:?}");
+    };
+    let mut names: Vec<_> = wrong.keys().map(String::as_str).collect();
+    names.sort_unstable();
+    assert_eq!(names, ["sm.resume_secs", "zzz"], "each invalid property has an error");
+    let right = pairs(&[("sm.resume_secs", "60"), ("registration.enabled", "true")]);
+    let denied = fixture
+        .call(&crate::permissions::of_one(), SetProperties::of(right.clone()))
+        .await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert_eq!(
+        fixture.storage.properties().version().await.unwrap(),
+        0,
+        "nothing was changed"
+    );
+    fixture.call(&local(), SetProperties::of(right)).await.unwrap();
+    assert_eq!(fixture.storage.properties().version().await.unwrap(), 1);
+}
+
+#[tokio::test]
+async fn owners_undo_a_property_change_once_but_not_for_secrets() {
+    let fixture = with_properties(Pins::new()).await;
+    let set = async |value: &str| {
+        let set = fixture
+            .call(
+                &local(),
+                SetProperty {
+                    scope: ValueScope::Node,
+                    ..SetProperty::of("sm.resume_secs", value)
+                },
+            )
+            .await;
+        set.unwrap();
+        fixture
+            .call(
+                &local(),
+                ListPropertyChanges {
+                    name: None,
+                    page: Page::first(1),
+                },
+            )
+            .await
+            .unwrap()
+            .changes[0]
+            .clone()
+    };
+    let (first, second) = (set("1").await, set("2").await);
+    assert_eq!(second.node.as_deref(), Some("node1"));
+    let owner = local();
+    let undo = async |id: &str| {
+        fixture
+            .call(
+                &owner,
+                UndoPropertyChange {
+                    change: id.to_string(),
+                    confirmed: true,
+                },
+            )
+            .await
+    };
+    let denied = fixture
+        .call(
+            &crate::permissions::of_one(),
+            UndoPropertyChange {
+                change: second.id.to_string(),
+                confirmed: true,
+            },
+        )
+        .await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    assert!(matches!(undo(&first.id).await, Err(OpsError::ChangedSince(_))));
+    assert_eq!(undo(&second.id).await.unwrap().value, Value::Int(1));
+    assert!(
+        matches!(undo(&second.id).await, Err(OpsError::ChangedSince(_))),
+        "it is undone"
+    );
+    assert_eq!(undo(&first.id).await.unwrap().source, PropertySource::Default);
+    assert!(matches!(undo(&i64::MAX.to_string()).await, Err(OpsError::NoChange(_))));
+
+    let stored = fixture.storage.properties();
+    let (scope, name) = (Scope::Cluster, "sm.resume_secs");
+    stored.set(&scope, name, "7", "x", Audit::Masked).await.unwrap();
+    let secret = &stored.history(Some(name), None, 1).await.unwrap()[0];
+    assert!(matches!(
+        undo(&secret.id.to_string()).await,
+        Err(OpsError::SecretChange(_))
+    ));
+    assert_eq!(stored.get(&scope, name).await.unwrap().as_deref(), Some("7"));
+}
+
+#[tokio::test]
+async fn no_property_change_can_lock_out_its_actor() {
+    let fixture = with_properties(Pins::new()).await;
+    let owner = Actor::Account {
+        jid: "juliet@one.example".parse().unwrap(),
+        role: Role::Owner,
+        address: Some("198.51.100.7".parse().unwrap()),
+    };
+    let (name, office, own) = ("console.allowed", "192.0.2.0/24", "192.0.2.0/24,198.51.100.0/24");
+    let set = async |text: &str| fixture.call(&owner, SetProperty::of(name, text)).await;
+    assert!(matches!(set(office).await, Err(OpsError::WouldLockOut(_))));
+    let form = [(name.to_owned(), office.to_owned())];
+    let in_a_form = fixture.call(&owner, SetProperties::of(form)).await;
+    assert!(matches!(in_a_form, Err(OpsError::Values(wrong)) if matches!(wrong[name], OpsError::WouldLockOut(_))));
+    // A local user may set this value; the owner may not return to it.
+    for text in [office, own] {
+        fixture.call(&local(), SetProperty::of(name, text)).await.unwrap();
+    }
+    let last = fixture
+        .call(
+            &local(),
+            ListPropertyChanges {
+                name: Some(name.to_owned()),
+                page: Page::first(1),
+            },
+        )
+        .await
+        .unwrap()
+        .changes;
+    let undone = fixture
+        .call(
+            &owner,
+            UndoPropertyChange {
+                change: last[0].id.to_string(),
+                confirmed: true,
+            },
+        )
+        .await;
+    assert!(matches!(undone, Err(OpsError::WouldLockOut(_))), "{undone:?}");
+    let held = fixture
+        .call(&local(), ShowProperty { name: name.to_owned() })
+        .await
+        .unwrap()
+        .value;
+    assert_eq!(held.to_string(), own);
+    set("").await.unwrap();
+}

@@ -1,0 +1,127 @@
+//! Accounts that nobody approves, and records that have had their time.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicI64, Ordering},
+};
+
+use ops::{
+    Page,
+    accounts::{APPROVAL_DAYS, ListRegistrations, ShowAccount, UnlockAccount},
+};
+use storage::{AccountSource, Clock, Credentials, Lock, NewAccount, NewRegistration, Options, Storage, SystemClock};
+
+use crate::{fixture, local};
+
+const DAY: i64 = 86_400_000_000;
+
+/// A clock that a test sets back.
+#[derive(Default)]
+struct DaysAgo(AtomicI64);
+
+impl Clock for DaysAgo {
+    fn now_micros(&self) -> i64 {
+        SystemClock.now_micros() - self.0.load(Ordering::Relaxed) * DAY
+    }
+}
+
+#[tokio::test]
+async fn accounts_that_nobody_approves_and_old_addresses_expire() {
+    let clock = Arc::new(DaysAgo::default());
+    let options = Options {
+        clock: clock.clone(),
+        ..Options::new("sqlite::memory:")
+    };
+    let storage = Storage::open(&options).await.unwrap();
+    let host = storage.hosts().add("one.example").await.unwrap();
+    let (lock, no_keys, days) = (Lock::until_approval(), Credentials::default(), i64::from(APPROVAL_DAYS));
+    let registration = NewRegistration {
+        address: [192, 0, 2, 1].into(),
+        invited_by: None,
+        young_until: None,
+        quota: None,
+        reserved_since: 0,
+    };
+    for (name, age, waits) in [
+        ("old", 31, false),
+        ("ignored", days + 1, true),
+        ("new", days - 1, true),
+        ("today", 0, false),
+    ] {
+        clock.0.store(age, Ordering::Relaxed);
+        let new = NewAccount {
+            lock: waits.then_some(&lock),
+            source: AccountSource::OpenRegistration,
+            registration: Some(&registration),
+            ..NewAccount::open(host, name, &no_keys)
+        };
+        storage.accounts().add(&new).await.unwrap();
+    }
+    let fixture = crate::Fixture::on(storage.clone(), clock).await;
+    fixture.expire_registrations(&local()).await.unwrap();
+
+    let page = ListRegistrations {
+        page: Page::first(10),
+        ..ListRegistrations::default()
+    };
+    let (listed, _) = fixture
+        .call(&local(), page)
+        .await
+        .map(|it| (it.registrations, it.next))
+        .unwrap();
+    let listed: Vec<_> = listed.iter().map(|it| it.jid.as_str()).collect();
+    assert_eq!(listed, ["today@one.example", "new@one.example"]);
+    assert_eq!(storage.accounts().find(host, "ignored").await.unwrap(), None);
+    let old = fixture
+        .call(
+            &local(),
+            ShowAccount {
+                jid: "old@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap()
+        .origin
+        .unwrap();
+    assert_eq!((old.source, old.address), (AccountSource::OpenRegistration, None));
+}
+
+#[tokio::test]
+async fn the_young_days_begin_when_an_account_that_waits_is_unlocked() {
+    let (fixture, lock, no_keys) = (fixture().await, Lock::until_approval(), Credentials::default());
+    let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
+    let registration = NewRegistration {
+        address: [192, 0, 2, 1].into(),
+        invited_by: None,
+        young_until: Some(1),
+        quota: None,
+        reserved_since: 0,
+    };
+    let new = NewAccount {
+        lock: Some(&lock),
+        source: AccountSource::OpenRegistration,
+        registration: Some(&registration),
+        ..NewAccount::open(host, "bot", &no_keys)
+    };
+    fixture.storage.accounts().add(&new).await.unwrap();
+    let bot = "bot@one.example";
+    fixture
+        .call(&local(), UnlockAccount { jid: bot.to_owned() })
+        .await
+        .unwrap();
+    assert_eq!(
+        fixture
+            .call(&local(), ShowAccount { jid: bot.to_owned() })
+            .await
+            .unwrap()
+            .lock,
+        None
+    );
+    let origin = fixture
+        .call(&local(), ShowAccount { jid: bot.to_owned() })
+        .await
+        .unwrap()
+        .origin
+        .unwrap();
+    assert!(origin.young_until.is_some());
+}

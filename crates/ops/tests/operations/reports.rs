@@ -1,0 +1,80 @@
+use ops::{
+    OpsError, Page,
+    abuse::{DismissReport, ListReports},
+};
+use storage::Report;
+
+use crate::{Fixture, fixture, local, permissions::of_one, reader};
+
+async fn report(fixture: &Fixture, host: &str, jid: &str) {
+    let address = format!("a@{host}");
+    fixture.add(&address).await;
+    let host = fixture.storage.hosts().find(host).await.unwrap().unwrap();
+    let account = fixture.storage.accounts().find(host, "a").await.unwrap().unwrap().id;
+    let report = Report {
+        id: fixture.storage.log().next_id(),
+        jid: jid.to_owned(),
+        reason: "spam".to_owned(),
+        text: String::new(),
+    };
+    fixture.storage.reports().add(account, &[report], 10).await.unwrap();
+}
+
+#[tokio::test]
+async fn host_administrators_see_and_dismiss_only_the_reports_of_their_users() {
+    let fixture = fixture().await;
+    report(&fixture, "one.example", "x@spam.example").await;
+    report(&fixture, "two.example", "y@spam.example").await;
+    let all = fixture
+        .call(&local(), ListReports { page: Page::first(10) })
+        .await
+        .unwrap()
+        .reports;
+    let reported: Vec<_> = all.iter().map(|report| (&*report.reporter, &*report.jid)).collect();
+    let expected = [("a@two.example", "y@spam.example"), ("a@one.example", "x@spam.example")];
+    assert_eq!(reported, expected);
+    assert_eq!(
+        fixture
+            .call(&of_one(), ListReports { page: Page::first(10) })
+            .await
+            .unwrap()
+            .reports,
+        all[1..]
+    );
+
+    let refused = fixture
+        .call(
+            &reader(),
+            DismissReport {
+                report: all[1].id.to_string(),
+            },
+        )
+        .await;
+    assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+    let hidden = fixture
+        .call(
+            &of_one(),
+            DismissReport {
+                report: all[0].id.to_string(),
+            },
+        )
+        .await;
+    assert!(matches!(hidden, Err(OpsError::NoReport)), "{hidden:?}");
+    fixture
+        .call(
+            &of_one(),
+            DismissReport {
+                report: all[1].id.to_string(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        fixture
+            .call(&local(), ListReports { page: Page::first(10) })
+            .await
+            .unwrap()
+            .reports,
+        all[..1]
+    );
+}

@@ -1,0 +1,912 @@
+//! Chat rooms: a real room service runs them.
+
+use std::sync::Arc;
+use std::{collections::BTreeMap, ops::Deref};
+use testkit_ops::Parts;
+
+use ops::{
+    Actor, OpsError, Page, Role, Services,
+    accounts::MessageSearch,
+    rooms::{
+        Affiliation, ConfigureRoom, CreateRoom, DeleteRoomArchive, DestroyRoom, KickOccupant, ListAffiliations,
+        ListOccupants, ListRoomGroups, ListRooms, NoRooms, Occupancy, RetractMessage, Room, RoomAnswer, RoomControl,
+        RoomFuture, RoomOrder, RoomSettingKind, SearchRoomArchive, SearchVisits, SetAffiliation, SetRoomGroup,
+        ShowRoom, ShowRoomArchive, ShowRoomSettings,
+    },
+};
+use protocol::{Element, IqType, Jid, xep::data_forms::Form};
+use router::Context;
+use storage::{AuditFilter, GroupConfig, LogId, RoomConfig, Storage};
+use testkit::{
+    test_rooms::{RoomHarness, join},
+    test_router::Client,
+};
+
+use crate::{administrator, local};
+
+const PARK: &str = "park@conference.localhost";
+const OTHER: &str = "park@conference.example.net";
+const ALICE: &str = "alice@localhost";
+
+/// The room service of a test server.
+struct LiveRooms(Arc<RoomHarness>);
+
+impl LiveRooms {
+    fn cx(&self) -> Context {
+        self.0.harness.router.context()
+    }
+}
+
+impl RoomControl for LiveRooms {
+    fn domain(&self, host: &str) -> Option<String> {
+        self.0.settings.load().domain_of(host)
+    }
+
+    fn request<'a>(&'a self, room: &'a Jid, kind: IqType, payload: Element) -> RoomAnswer<'a, Option<Element>> {
+        Box::pin(async move {
+            self.0
+                .rooms
+                .administer(&self.cx(), room, kind, &payload)
+                .await
+                .map_err(OpsError::from)
+        })
+    }
+
+    fn create<'a>(&'a self, room: &'a Jid, owner: &'a Jid, form: Form) -> RoomAnswer<'a, ()> {
+        Box::pin(async move {
+            self.0
+                .rooms
+                .create(&self.cx(), room, owner, &form)
+                .await
+                .map_err(OpsError::from)
+        })
+    }
+
+    fn forget_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomAnswer<'a, ()> {
+        Box::pin(async move {
+            self.0
+                .rooms
+                .forget_messages(&self.cx(), room, before)
+                .await
+                .map_err(OpsError::from)
+        })
+    }
+
+    fn count_occupants(&self, rooms: Vec<String>) -> RoomFuture<'_, Occupancy> {
+        Box::pin(async move {
+            let counted = self.0.rooms.count_occupants(&self.cx(), rooms).await;
+            Occupancy {
+                rooms: counted.rooms,
+                is_complete: counted.is_complete,
+            }
+        })
+    }
+
+    fn fullest(&self, max: usize) -> RoomFuture<'_, Occupancy> {
+        Box::pin(async move {
+            let fullest = self.0.rooms.fullest(&self.cx(), max).await;
+            Occupancy {
+                rooms: fullest.rooms,
+                is_complete: fullest.is_complete,
+            }
+        })
+    }
+}
+
+struct Fixture {
+    server: Arc<RoomHarness>,
+    services: Services,
+}
+
+impl Deref for Fixture {
+    type Target = Services;
+
+    fn deref(&self) -> &Services {
+        &self.services
+    }
+}
+
+impl Fixture {
+    /// A server with Alice and Bob.
+    async fn open() -> Self {
+        let server = Arc::new(RoomHarness::open().await);
+        for account in [ALICE, "bob@localhost", "carol@example.net"] {
+            server.harness.account(account).await;
+        }
+        let parts = Parts::new(server.harness.router.storage(), &server.harness.authenticator);
+        let services = Services {
+            rooms: Arc::new(LiveRooms(Arc::clone(&server))),
+            ..parts.services()
+        };
+        Self { server, services }
+    }
+
+    fn storage(&self) -> &Storage {
+        self.server.harness.router.storage()
+    }
+
+    async fn create(&self, jid: &str, title: &str) {
+        let owner = match jid.ends_with("localhost") {
+            true => ALICE,
+            false => "carol@example.net",
+        };
+        let new = new_room(jid, owner, &[("muc#roomconfig_roomname", title)]);
+        self.call(&local(), new).await.unwrap();
+    }
+
+    async fn bob_enters(&self, room: &str) -> Client {
+        let mut bob = self.server.online("bob@localhost/a").await;
+        bob.sends(&join(&format!("{room}/bob"))).await;
+        bob.skips();
+        bob
+    }
+
+    async fn listed(&self, actor: &Actor, page: ListRooms) -> Result<String, OpsError> {
+        Ok(jids(&self.call(actor, page).await?.rooms))
+    }
+}
+
+fn jids(rooms: &[Room]) -> String {
+    let jids: Vec<&str> = rooms.iter().map(|room| room.jid.as_str()).collect();
+    jids.join(" ")
+}
+
+fn new_room(jid: &str, owner: &str, settings: &[(&str, &str)]) -> CreateRoom {
+    CreateRoom {
+        jid: jid.to_owned(),
+        owner: owner.to_owned(),
+        settings: changes(settings),
+    }
+}
+
+fn changes(settings: &[(&str, &str)]) -> BTreeMap<String, Vec<String>> {
+    let change = |(name, value): &(&str, &str)| ((*name).to_owned(), vec![(*value).to_owned()]);
+    settings.iter().map(change).collect()
+}
+
+fn with_role(role: Role) -> Actor {
+    administrator("admin@localhost", role)
+}
+
+#[tokio::test]
+async fn rooms_are_found_on_the_hosts_that_the_actor_may_see() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "Garden of <Capulet>").await;
+    fixture.create(OTHER, "Garden of Montague").await;
+    fixture.create("hall@conference.localhost", "").await;
+    let text = |text: &str| ListRooms {
+        text: text.to_owned(),
+        ..ListRooms::default()
+    };
+    for (wanted, expected) in [
+        (" GARDEN", format!("{PARK} {OTHER}")),
+        (OTHER, format!("{PARK} {OTHER}")),
+        ("capulet", PARK.to_owned()),
+        ("nowhere", String::new()),
+    ] {
+        let found = fixture.listed(&local(), text(wanted)).await.unwrap();
+        let sorted = |jids: &str| {
+            let mut jids: Vec<String> = jids.split(' ').map(str::to_owned).collect();
+            jids.sort();
+            jids
+        };
+        assert_eq!(sorted(&found), sorted(&expected), "{wanted}");
+    }
+    let of_host = |host: &str| ListRooms {
+        host: Some(host.to_owned()),
+        ..ListRooms::default()
+    };
+    let chief = with_role(Role::Host("example.net".into()));
+    assert_eq!(fixture.listed(&chief, text("")).await.unwrap(), OTHER);
+    assert_eq!(fixture.listed(&local(), of_host("example.net")).await.unwrap(), OTHER);
+    let denied = fixture.listed(&chief, of_host("localhost")).await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    let denied = fixture.listed(&with_role(Role::User), text("")).await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    let list = |page| ListRooms {
+        page,
+        ..ListRooms::default()
+    };
+    let first = fixture.call(&local(), list(Page::first(2))).await.unwrap();
+    let last = fixture
+        .call(&local(), list(Page::after(&first.next.unwrap(), 2)))
+        .await
+        .unwrap();
+    assert_eq!((first.rooms.len(), last.rooms.len(), last.next), (2, 1, None));
+}
+
+#[tokio::test]
+async fn the_list_tells_who_is_there_and_when_something_was_said() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    fixture.create("hall@conference.localhost", "").await;
+    let mut bob = fixture.bob_enters(PARK).await;
+    let before = fixture
+        .call(&local(), ShowRoom { room: PARK.to_owned() })
+        .await
+        .unwrap();
+    assert_eq!((before.occupants, before.last_message_at), (Some(1), None));
+    bob.sends(&format!(
+        "<message type='groupchat' to='{PARK}'><body>hi</body></message>"
+    ))
+    .await;
+    let after = fixture
+        .call(&local(), ShowRoom { room: PARK.to_owned() })
+        .await
+        .unwrap();
+    assert!(after.last_message_at > Some(after.created_at), "{after:?}");
+    assert!(after.is_persistent && after.has_owner);
+    let hall = fixture
+        .call(
+            &local(),
+            ShowRoom {
+                room: "hall@conference.localhost".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    assert_eq!((hall.occupants, hall.last_message_at), (Some(0), None));
+    for order in [RoomOrder::Occupants, RoomOrder::LastMessage] {
+        let page = ListRooms {
+            order,
+            descending: true,
+            ..ListRooms::default()
+        };
+        let listed = fixture.listed(&local(), page).await.unwrap();
+        let expected = match order {
+            RoomOrder::Occupants => PARK.to_owned(),
+            _ => format!("{PARK} hall@conference.localhost"),
+        };
+        assert_eq!(listed, expected);
+    }
+}
+
+#[tokio::test]
+async fn rooms_are_created_only_at_valid_addresses_and_for_existing_accounts() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let create = async |jid: &str, owner: &str| {
+        let new = new_room(jid, owner, &[]);
+        fixture.call(&local(), new).await.unwrap_err()
+    };
+    assert!(matches!(create(PARK, ALICE).await, OpsError::RoomExists(_)));
+    for address in ["conference.localhost", "x@conference.localhost/nick", "a b", ""] {
+        assert!(
+            matches!(create(address, ALICE).await, OpsError::NoRoomAddress(_)),
+            "{address}"
+        );
+    }
+    for address in ["x@localhost", "x@conference.elsewhere.example"] {
+        assert!(matches!(create(address, ALICE).await, OpsError::NoRoom(_)), "{address}");
+    }
+    let new = "new@conference.localhost";
+    assert!(matches!(create(new, "nobody@localhost").await, OpsError::NoAccount(_)));
+    assert!(matches!(create(new, "localhost").await, OpsError::NoAccountAddress(_)));
+    let misspelled = new_room(new, ALICE, &[("muc#roomconfig_mebersonly", "1")]);
+    let refused = fixture.call(&local(), misspelled).await.unwrap_err();
+    assert_eq!(refused.to_string(), "a room has no setting muc#roomconfig_mebersonly");
+    assert!(matches!(
+        fixture.call(&local(), ShowRoom { room: new.to_owned() }).await,
+        Err(OpsError::NoRoom(_))
+    ));
+}
+
+#[tokio::test]
+async fn settings_are_changed_and_the_password_is_never_shown() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "Park").await;
+    let wanted = [
+        ("muc#roomconfig_passwordprotectedroom", "1"),
+        ("muc#roomconfig_roomsecret ", "sesame"),
+    ];
+    fixture
+        .call(
+            &local(),
+            ConfigureRoom {
+                room: PARK.to_owned(),
+                settings: changes(&wanted),
+            },
+        )
+        .await
+        .unwrap();
+    // An empty password is none that was typed.
+    let unchanged = [("muc#roomconfig_roomsecret", ""), ("muc#roomconfig_maxusers", "33")];
+    fixture
+        .call(
+            &local(),
+            ConfigureRoom {
+                room: PARK.to_owned(),
+                settings: changes(&unchanged),
+            },
+        )
+        .await
+        .unwrap();
+    let settings = fixture
+        .call(&local(), ShowRoomSettings { room: PARK.to_owned() })
+        .await
+        .unwrap()
+        .settings;
+    let value = |name: &str| {
+        let setting = settings.iter().find(|setting| setting.name == name).unwrap();
+        (setting.kind, setting.values.join(" "))
+    };
+    for (name, kind, expected) in [
+        ("muc#roomconfig_roomname", RoomSettingKind::Text, "Park"),
+        ("muc#roomconfig_passwordprotectedroom", RoomSettingKind::Flag, "1"),
+        ("muc#roomconfig_roomsecret", RoomSettingKind::Password, ""),
+        ("muc#roomconfig_maxusers", RoomSettingKind::Choice, "33"),
+    ] {
+        assert_eq!(value(name), (kind, expected.to_owned()), "{name}");
+    }
+    for wrong in [
+        ("muc#roomconfig_whois", "nobody"),
+        ("muc#roomconfig_nothing", "1"),
+        ("muc#roomconfig_roomname", "\u{1}"),
+        ("roomconfig_roomsecret", "sesame"),
+    ] {
+        let refused = fixture
+            .call(
+                &local(),
+                ConfigureRoom {
+                    room: PARK.to_owned(),
+                    settings: changes(&[wrong]),
+                },
+            )
+            .await;
+        assert!(refused.is_err(), "{wrong:?}");
+    }
+    let entries = fixture
+        .storage()
+        .audit()
+        .list(&AuditFilter::default(), 50)
+        .await
+        .unwrap();
+    assert!(!format!("{entries:?}").contains("sesame"));
+    let mut bob = fixture.server.online("bob@localhost/a").await;
+    bob.sends(&join(&format!("{PARK}/bob"))).await;
+    assert!(
+        bob.next_stanza().unwrap().kind.is_error(),
+        "he does not know the password"
+    );
+}
+
+#[tokio::test]
+async fn people_are_kicked_and_banned() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let mut bob = fixture.bob_enters(PARK).await;
+    let occupants = fixture
+        .call(&local(), ListOccupants { room: PARK.to_owned() })
+        .await
+        .unwrap()
+        .occupants;
+    let [present] = occupants.as_slice() else {
+        panic!("{occupants:?}")
+    };
+    assert_eq!(
+        (present.nick.as_str(), present.jid.as_str()),
+        ("bob", "bob@localhost/a")
+    );
+    assert_eq!(
+        (present.role.as_str(), present.affiliation),
+        ("participant", Affiliation::None)
+    );
+
+    assert!(
+        fixture
+            .call(
+                &local(),
+                KickOccupant {
+                    room: PARK.to_owned(),
+                    nick: "nobody".to_owned(),
+                    reason: String::new()
+                }
+            )
+            .await
+            .is_err()
+    );
+    // XML does not allow it, so the room must never get it.
+    let unreadable = fixture
+        .call(
+            &local(),
+            KickOccupant {
+                room: PARK.to_owned(),
+                nick: "bob\u{1}".to_owned(),
+                reason: String::new(),
+            },
+        )
+        .await;
+    assert!(matches!(unreadable, Err(OpsError::Field(_))), "{unreadable:?}");
+    fixture
+        .call(
+            &local(),
+            KickOccupant {
+                room: PARK.to_owned(),
+                nick: "bob".to_owned(),
+                reason: "Spam".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let kicked = bob.next_stanza().unwrap().to_xml();
+    assert!(
+        kicked.contains("307") && kicked.contains("<reason>Spam</reason>"),
+        "{kicked}"
+    );
+    assert!(
+        fixture
+            .call(&local(), ListOccupants { room: PARK.to_owned() })
+            .await
+            .unwrap()
+            .occupants
+            .is_empty()
+    );
+
+    let set = async |person: &str, affiliation: Affiliation| {
+        fixture
+            .call(
+                &local(),
+                SetAffiliation {
+                    room: PARK.to_owned(),
+                    address: person.to_owned(),
+                    affiliation,
+                    reason: String::new(),
+                },
+            )
+            .await
+    };
+    set("bob@localhost", Affiliation::Outcast).await.unwrap();
+    bob.sends(&join(&format!("{PARK}/bob"))).await;
+    assert!(bob.next_stanza().unwrap().kind.is_error());
+    set("spam.example", Affiliation::Outcast).await.unwrap();
+    let list = async |affiliation| {
+        let page = ListAffiliations {
+            affiliation,
+            page: Page::first(9),
+            ..ListAffiliations::default()
+        };
+        let (found, _) = fixture
+            .call(
+                &local(),
+                ListAffiliations {
+                    room: PARK.to_owned(),
+                    ..page
+                },
+            )
+            .await
+            .map(|it| (it.affiliations, it.next))
+            .unwrap();
+        let jids: Vec<String> = found.into_iter().map(|info| info.jid).collect();
+        jids.join(" ")
+    };
+    assert_eq!(list(Some(Affiliation::Outcast)).await, "bob@localhost spam.example");
+    set("bob@localhost", Affiliation::None).await.unwrap();
+    assert_eq!(list(None).await, format!("{ALICE} spam.example"));
+    // Somebody could register the name, and would own the room.
+    let unknown = set("nobody@localhost", Affiliation::Owner).await;
+    assert!(matches!(unknown, Err(OpsError::NoAccount(_))), "{unknown:?}");
+    assert!(set(ALICE, Affiliation::Member).await.is_err(), "she is the last owner");
+    assert!(set("spam.example", Affiliation::Member).await.is_err());
+}
+
+#[tokio::test]
+async fn a_group_has_an_affiliation_with_a_room() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let storage = fixture.storage();
+    let host = storage.hosts().find("localhost").await.unwrap().unwrap();
+    let config = GroupConfig::default();
+    assert!(storage.groups().create(host, "staff", &config).await.unwrap());
+    let set = async |group: &str, affiliation: Affiliation| {
+        fixture
+            .call(
+                &local(),
+                SetRoomGroup {
+                    room: PARK.to_owned(),
+                    group: group.to_owned(),
+                    affiliation,
+                },
+            )
+            .await
+    };
+    let list = async || {
+        let groups = fixture
+            .call(&local(), ListRoomGroups { room: PARK.to_owned() })
+            .await
+            .unwrap()
+            .groups;
+        let groups = groups.into_iter().map(|group| (group.name, group.affiliation));
+        groups.collect::<Vec<_>>()
+    };
+    set("staff", Affiliation::Member).await.unwrap();
+    set("staff", Affiliation::Admin).await.unwrap();
+    assert_eq!(list().await, [("staff".to_owned(), Affiliation::Admin)]);
+    let unknown = set("nobody", Affiliation::Admin).await;
+    assert!(matches!(unknown, Err(OpsError::NoGroup(_))), "{unknown:?}");
+    let banned = set("staff", Affiliation::Outcast).await;
+    assert!(matches!(banned, Err(OpsError::Field(_))), "{banned:?}");
+    set("staff", Affiliation::None).await.unwrap();
+    assert!(list().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_room_without_an_owner_is_shown_and_taken_over() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let of_bob = new_room("hall@conference.localhost", "bob@localhost", &[]);
+    fixture.call(&local(), of_bob).await.unwrap();
+    let without_owner = ListRooms {
+        without_owner: true,
+        ..ListRooms::default()
+    };
+    assert_eq!(fixture.listed(&local(), without_owner.clone()).await.unwrap(), "");
+    let router = &fixture.server.harness.router;
+    let alice = fixture.server.harness.account(ALICE).await;
+    router.prepare_account_deletion(&alice).await;
+    fixture.storage().accounts().delete(alice.id).await.unwrap();
+    router.forget_account(&alice.jid);
+    assert_eq!(fixture.listed(&local(), without_owner.clone()).await.unwrap(), PARK);
+    assert!(
+        !fixture
+            .call(&local(), ShowRoom { room: PARK.to_owned() })
+            .await
+            .unwrap()
+            .has_owner
+    );
+    let taken = fixture
+        .call(
+            &local(),
+            SetAffiliation {
+                room: PARK.to_owned(),
+                address: "bob@localhost".to_owned(),
+                affiliation: Affiliation::Owner,
+                reason: String::new(),
+            },
+        )
+        .await;
+    taken.unwrap();
+    assert_eq!(fixture.listed(&local(), without_owner).await.unwrap(), "");
+}
+
+#[tokio::test]
+async fn messages_are_read_by_owners_of_the_server_and_deleted_for_everybody() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let mut bob = fixture.bob_enters(PARK).await;
+    for text in ["one", "two"] {
+        bob.sends(&format!(
+            "<message type='groupchat' to='{PARK}'><body>{text}</body></message>"
+        ))
+        .await;
+    }
+    let search = MessageSearch::default();
+    for role in [Role::ReadOnly, Role::Host("localhost".into())] {
+        let denied = fixture
+            .call(
+                &with_role(role),
+                SearchRoomArchive {
+                    room: PARK.to_owned(),
+                    body: search.clone(),
+                },
+            )
+            .await;
+        assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    }
+    let texts = async || {
+        let found = fixture
+            .call(
+                &local(),
+                SearchRoomArchive {
+                    room: PARK.to_owned(),
+                    body: search.clone(),
+                },
+            )
+            .await
+            .unwrap();
+        let texts = found.messages.into_iter().map(|message| (message.id, message.body));
+        texts.collect::<Vec<_>>()
+    };
+    let found = texts().await;
+    let bodies: Vec<_> = found.iter().filter_map(|(_, body)| body.as_deref()).collect();
+    assert_eq!(bodies, ["two", "one"]);
+    let entries = fixture
+        .storage()
+        .audit()
+        .list(&AuditFilter::default(), 50)
+        .await
+        .unwrap();
+    assert!(entries.iter().any(|entry| entry.act.act == "room.archive.search"));
+
+    bob.skips();
+    fixture
+        .call(
+            &local(),
+            RetractMessage {
+                room: PARK.to_owned(),
+                message: found[1].0.to_string(),
+                reason: "Spam".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let retracted = bob.next_stanza().unwrap().to_xml();
+    assert!(retracted.contains("<reason>Spam</reason>"), "{retracted}");
+    assert!(!texts().await.iter().any(|(_, body)| body.as_deref() == Some("one")));
+    let unknown = fixture
+        .call(
+            &local(),
+            RetractMessage {
+                room: PARK.to_owned(),
+                message: 1.to_string(),
+                reason: String::new(),
+            },
+        )
+        .await;
+    assert!(matches!(unknown, Err(OpsError::NoMessage)), "{unknown:?}");
+
+    assert!(
+        fixture
+            .call(&local(), ShowRoomArchive { room: PARK.to_owned() })
+            .await
+            .unwrap()
+            .first_at
+            .is_some()
+    );
+    // Two messages, and the one that retracts.
+    assert_eq!(
+        fixture
+            .call(&local(), DeleteRoomArchive { room: PARK.to_owned() })
+            .await
+            .unwrap()
+            .deleted_messages,
+        3
+    );
+    assert_eq!(
+        fixture
+            .call(&local(), ShowRoomArchive { room: PARK.to_owned() })
+            .await
+            .unwrap()
+            .first_at,
+        None
+    );
+    let mut alice = fixture.server.online("alice@localhost/a").await;
+    alice.sends(&join(&format!("{PARK}/alice"))).await;
+    let received: String = std::iter::from_fn(|| alice.next_stanza())
+        .map(|stanza| stanza.to_xml())
+        .collect();
+    assert!(!received.contains("<body>"), "{received}");
+}
+
+#[tokio::test]
+async fn a_destroyed_room_sends_its_people_elsewhere() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let mut bob = fixture.bob_enters(PARK).await;
+    let wrong = fixture
+        .call(
+            &local(),
+            DestroyRoom {
+                room: PARK.to_owned(),
+                reason: String::new(),
+                alternate: "not an address".to_owned(),
+            },
+        )
+        .await;
+    assert!(matches!(wrong, Err(OpsError::NoRoomAddress(_))), "{wrong:?}");
+    fixture
+        .call(
+            &local(),
+            DestroyRoom {
+                room: PARK.to_owned(),
+                reason: "It rains".to_owned(),
+                alternate: "hall@conference.localhost".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let left = bob.next_stanza().unwrap().to_xml();
+    assert!(
+        left.contains("<destroy jid='hall@conference.localhost'><reason>It rains</reason>"),
+        "{left}"
+    );
+    let gone = fixture
+        .call(
+            &local(),
+            DestroyRoom {
+                room: PARK.to_owned(),
+                reason: String::new(),
+                alternate: String::new(),
+            },
+        )
+        .await;
+    assert!(matches!(gone, Err(OpsError::NoRoom(_))), "{gone:?}");
+}
+
+#[tokio::test]
+async fn only_owners_and_administrators_of_the_host_change_a_room() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let _bob = fixture.bob_enters(PARK).await;
+    let new = new_room("new@conference.localhost", ALICE, &[]);
+    for role in [Role::ReadOnly, Role::Host("example.net".into()), Role::User] {
+        let actor = with_role(role);
+        let results = [
+            fixture.call(&actor, new.clone()).await.map(drop),
+            fixture
+                .call(
+                    &actor,
+                    ConfigureRoom {
+                        room: PARK.to_owned(),
+                        settings: changes(&[("muc#roomconfig_roomname", "x")]),
+                    },
+                )
+                .await
+                .map(drop),
+            fixture
+                .call(
+                    &actor,
+                    KickOccupant {
+                        room: PARK.to_owned(),
+                        nick: "bob".to_owned(),
+                        reason: String::new(),
+                    },
+                )
+                .await,
+            fixture
+                .call(
+                    &actor,
+                    SetAffiliation {
+                        room: PARK.to_owned(),
+                        address: "bob@localhost".to_owned(),
+                        affiliation: Affiliation::Owner,
+                        reason: String::new(),
+                    },
+                )
+                .await,
+            fixture
+                .call(&actor, DeleteRoomArchive { room: PARK.to_owned() })
+                .await
+                .map(drop),
+            fixture
+                .call(
+                    &actor,
+                    RetractMessage {
+                        room: PARK.to_owned(),
+                        message: 1.to_string(),
+                        reason: String::new(),
+                    },
+                )
+                .await,
+            fixture
+                .call(
+                    &actor,
+                    DestroyRoom {
+                        room: PARK.to_owned(),
+                        reason: String::new(),
+                        alternate: String::new(),
+                    },
+                )
+                .await,
+        ];
+        for (number, result) in results.iter().enumerate() {
+            assert!(
+                matches!(result, Err(OpsError::Denied { .. })),
+                "{actor:?} {number}: {result:?}"
+            );
+        }
+    }
+    let chief = with_role(Role::Host("localhost".into()));
+    fixture.call(&chief, new).await.unwrap();
+    fixture
+        .call(
+            &chief,
+            DestroyRoom {
+                room: PARK.to_owned(),
+                reason: String::new(),
+                alternate: String::new(),
+            },
+        )
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn without_a_server_rooms_are_listed_but_not_changed() {
+    let fixture = crate::fixture().await;
+    let storage = &fixture.storage;
+    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
+    let config = RoomConfig::default();
+    let created = storage.rooms().create(host, "park", "a@one.example", &config);
+    created.await.unwrap().unwrap();
+    let with_subdomain = |subdomain: &str| Services {
+        rooms: Arc::new(NoRooms(subdomain.to_owned())),
+        ..fixture.services.clone()
+    };
+    let (services, actor, park) = (with_subdomain("rooms"), local(), || "park@rooms.one.example".to_owned());
+    let found = services.call(&actor, ListRooms::default()).await.unwrap().rooms;
+    assert_eq!((jids(&found), found[0].occupants), (park(), Some(0)));
+    assert_eq!(
+        services
+            .call(&actor, ListOccupants { room: park() })
+            .await
+            .unwrap()
+            .occupants,
+        []
+    );
+    assert_eq!(
+        services
+            .call(&actor, DeleteRoomArchive { room: park() })
+            .await
+            .unwrap()
+            .deleted_messages,
+        0
+    );
+    let refused = services
+        .call(
+            &actor,
+            DestroyRoom {
+                room: park(),
+                ..DestroyRoom::default()
+            },
+        )
+        .await;
+    assert!(matches!(refused, Err(OpsError::NoServer)), "{refused:?}");
+    // An empty subdomain switches rooms off.
+    assert_eq!(
+        with_subdomain("")
+            .call(&actor, ListRooms::default())
+            .await
+            .unwrap()
+            .rooms,
+        []
+    );
+}
+
+#[tokio::test]
+async fn owners_of_the_server_see_who_was_in_a_room() {
+    let fixture = Fixture::open().await;
+    fixture.create(PARK, "").await;
+    let mut bob = fixture.bob_enters(PARK).await;
+    // Nicknames, and whether the person has left.
+    let visits = async || {
+        let found = fixture
+            .call(
+                &local(),
+                SearchVisits {
+                    room: PARK.to_owned(),
+                    ..SearchVisits::default()
+                },
+            )
+            .await
+            .unwrap();
+        assert!(found.visits.iter().all(|visit| visit.jid == "bob@localhost"));
+        let visits = found
+            .visits
+            .into_iter()
+            .map(|visit| (visit.nick, visit.left_at.is_some()));
+        visits.collect::<Vec<_>>()
+    };
+    assert_eq!(visits().await, [("bob".to_owned(), false)]);
+    bob.sends(&format!("<presence to='{PARK}/robert'/>")).await;
+    assert_eq!(visits().await, [("robert".to_owned(), false), ("bob".to_owned(), true)]);
+    bob.sends(&format!("<presence type='unavailable' to='{PARK}/robert'/>"))
+        .await;
+    assert_eq!(visits().await, [("robert".to_owned(), true), ("bob".to_owned(), true)]);
+
+    let denied = fixture
+        .call(
+            &with_role(Role::ReadOnly),
+            SearchVisits {
+                room: PARK.to_owned(),
+                ..SearchVisits::default()
+            },
+        )
+        .await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    let filter = AuditFilter {
+        act: "room.visits.search".to_owned(),
+        ..AuditFilter::default()
+    };
+    let entries = fixture.storage().audit().list(&filter, 10).await.unwrap();
+    assert_eq!(entries.len(), 4, "{entries:?}");
+}

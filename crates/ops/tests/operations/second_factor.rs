@@ -1,0 +1,430 @@
+//! Second factors, and confirmation of the identity.
+
+use ops::{
+    Actor, OpsError, Page, Role,
+    access::{
+        BeginSecondFactor, ConfirmSecondFactor, RemoveSecondFactor, RenewRecoveryCodes, ShowEnrolment, ShowSecondFactor,
+    },
+    audit::ListAuditLog,
+    logins::{ConsoleSettings, LoginError, LoginStep, SecondFactorRule, Token},
+};
+use sealing::{KeyStore, SecretKey};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use storage::Clock;
+use testkit::authenticator_app::AuthenticatorApp;
+
+use crate::{
+    console::{ConsoleFixture, FROM, console_fixture},
+    local, password,
+};
+
+impl ConsoleFixture {
+    fn now(&self) -> i64 {
+        self.clock.now_micros()
+    }
+
+    /// Sets up a second factor. Returns the app and the recovery codes.
+    async fn enrol(&self, actor: &Actor) -> (AuthenticatorApp, Vec<String>) {
+        self.call(actor, BeginSecondFactor).await.unwrap();
+        let pending = self.call(actor, ShowEnrolment).await.unwrap().unwrap();
+        assert!(pending.uri.contains(&pending.secret.replace(' ', "")));
+        let app = AuthenticatorApp::from_text(&pending.secret);
+        let codes = self
+            .call(
+                actor,
+                ConfirmSecondFactor {
+                    code: app.code_at(self.now()),
+                },
+            )
+            .await
+            .unwrap();
+        (app, codes)
+    }
+
+    /// Logs in with a code.
+    async fn enter(&self, code: &str) -> Result<(), LoginError> {
+        let token = self.waits("a").await;
+        self.logins.enter_code(&token, code, FROM).await.map(drop)
+    }
+
+    async fn waits(&self, address: &str) -> Token {
+        match self.logins.log_in(address, &password("secret"), FROM).await.unwrap() {
+            LoginStep::Code(token) => token,
+            LoginStep::In(..) => panic!("no code is asked for"),
+        }
+    }
+}
+
+#[tokio::test]
+async fn login_with_a_second_factor_needs_a_code() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let (_, actor) = fixture.log_in("a").await;
+    fixture.call(&actor, BeginSecondFactor).await.unwrap();
+    let wrong = fixture
+        .call(
+            &actor,
+            ConfirmSecondFactor {
+                code: "000000x".to_owned(),
+            },
+        )
+        .await;
+    assert!(matches!(wrong, Err(OpsError::WrongCode)), "{wrong:?}");
+    fixture.log_in("a").await; // Not asked for before it is confirmed.
+    let (app, _) = fixture.enrol(&actor).await;
+    assert!(matches!(
+        fixture.call(&actor, BeginSecondFactor).await,
+        Err(OpsError::HasSecondFactor)
+    ));
+    assert!(
+        fixture.call(&actor, ShowEnrolment).await.unwrap().is_none(),
+        "a confirmed secret is not shown again"
+    );
+
+    let token = fixture.waits("a").await;
+    assert!(
+        fixture.logins.find(&token, FROM, true).await.unwrap().is_none(),
+        "the login is not complete without a code"
+    );
+    let code = app.code_at(fixture.now());
+    let replayed = fixture.logins.enter_code(&token, &code, FROM).await;
+    assert!(
+        matches!(replayed, Err(LoginError::WrongCode)),
+        "it was used to confirm: {replayed:?}"
+    );
+    fixture.wait(30);
+    let code = app.code_at(fixture.now());
+    let (entered, _) = fixture
+        .logins
+        .enter_code(&token, &format!(" {} {} ", &code[..3], &code[3..]), FROM)
+        .await
+        .unwrap();
+    assert!(fixture.logins.find(&entered, FROM, true).await.unwrap().is_some());
+    let again = fixture
+        .logins
+        .enter_code(&token, &app.code_at(fixture.now()), FROM)
+        .await;
+    assert!(matches!(again, Err(LoginError::TooLate)), "{again:?}");
+    let token = fixture.waits("a").await;
+    let replayed = fixture.logins.enter_code(&token, &code, FROM).await;
+    assert!(matches!(replayed, Err(LoginError::WrongCode)), "{replayed:?}");
+}
+
+#[tokio::test]
+async fn unconfirmed_second_factor_expires() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let (_, actor) = fixture.log_in("a").await;
+    fixture.call(&actor, BeginSecondFactor).await.unwrap();
+    let app = AuthenticatorApp::from_text(&fixture.call(&actor, ShowEnrolment).await.unwrap().unwrap().secret);
+    fixture.wait(601);
+    assert!(fixture.call(&actor, ShowEnrolment).await.unwrap().is_none());
+    let late = fixture
+        .call(
+            &actor,
+            ConfirmSecondFactor {
+                code: app.code_at(fixture.now()),
+            },
+        )
+        .await;
+    assert!(matches!(late, Err(OpsError::NoSecondFactor(_))), "{late:?}");
+}
+
+#[tokio::test]
+async fn login_that_waits_for_a_code_expires_after_five_minutes() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let (_, actor) = fixture.log_in("a").await;
+    let (app, _) = fixture.enrol(&actor).await;
+    let token = fixture.waits("a").await;
+    fixture.wait(301);
+    let late = fixture
+        .logins
+        .enter_code(&token, &app.code_at(fixture.now()), FROM)
+        .await;
+    assert!(matches!(late, Err(LoginError::TooLate)), "{late:?}");
+}
+
+#[tokio::test]
+async fn recovery_code_works_once() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let (_, actor) = fixture.log_in("a").await;
+    let (_, codes) = fixture.enrol(&actor).await;
+    assert_eq!(codes.len(), 10);
+    let token = fixture.waits("a").await;
+    fixture
+        .logins
+        .enter_code(&token, &codes[0].to_uppercase(), FROM)
+        .await
+        .unwrap();
+    let token = fixture.waits("a").await;
+    let again = fixture.logins.enter_code(&token, &codes[0], FROM).await;
+    assert!(matches!(again, Err(LoginError::WrongCode)), "{again:?}");
+    assert_eq!(fixture.call(&actor, ShowSecondFactor).await.unwrap().recovery_codes, 9);
+    let renewed = fixture.call(&actor, RenewRecoveryCodes).await.unwrap();
+    let old = fixture.logins.enter_code(&token, &codes[1], FROM).await;
+    assert!(matches!(old, Err(LoginError::WrongCode)), "{old:?}");
+    fixture.logins.enter_code(&token, &renewed[0], FROM).await.unwrap();
+}
+
+#[tokio::test]
+async fn wrong_codes_block_the_account_and_count_for_the_address() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let (_, actor) = fixture.log_in("a").await;
+    let (app, _) = fixture.enrol(&actor).await;
+    fixture.wait(30);
+    let token = fixture.waits("a").await;
+    for _ in 0..5 {
+        let wrong = fixture.logins.enter_code(&token, "12345", FROM).await;
+        assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
+    }
+    // The correct code is refused as well, even with the right password and from another address.
+    let elsewhere: IpAddr = "198.51.100.9".parse().unwrap();
+    let token = fixture.waits("a").await;
+    let right = fixture
+        .logins
+        .enter_code(&token, &app.code_at(fixture.now()), elsewhere)
+        .await;
+    assert!(matches!(right, Err(LoginError::NotNow(_))), "{right:?}");
+    fixture.wait(900);
+    let token = fixture.waits("a").await;
+    fixture
+        .logins
+        .enter_code(&token, &app.code_at(fixture.now()), FROM)
+        .await
+        .unwrap();
+    // Wrong codes are counted for their address, and a correct password does not reset the counter.
+    fixture.authenticator.set_settings(auth::Settings {
+        failures_per_address: 1,
+        iterations: 4096,
+        ..auth::Settings::default()
+    });
+    for _ in 0..2 {
+        let Ok(LoginStep::Code(token)) = fixture.logins.log_in("a", &password("secret"), elsewhere).await else {
+            panic!("an administrator who has logged in from there is not refused");
+        };
+        let wrong = fixture.logins.enter_code(&token, "12345", elsewhere).await;
+        assert!(matches!(wrong, Err(LoginError::WrongCode)), "{wrong:?}");
+    }
+    let refused = fixture.logins.log_in("b", &password("secret"), elsewhere).await;
+    assert!(matches!(refused, Err(LoginError::NotNow(_))), "{refused:?}");
+}
+
+#[tokio::test]
+async fn confirmed_identity_expires() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    fixture.grant("b@one.example", Role::Owner).await;
+    let (token, actor) = fixture.log_in("a").await;
+    let is_proven = async || {
+        fixture
+            .logins
+            .find(&token, FROM, true)
+            .await
+            .unwrap()
+            .unwrap()
+            .is_proven
+    };
+    assert!(is_proven().await, "just logged in");
+    fixture.wait(601);
+    assert!(!is_proven().await);
+    let wrong = fixture.logins.prove(&actor, &token, &password("wrong"), "", FROM).await;
+    assert!(
+        matches!(wrong, Err(LoginError::Wrong)) && !is_proven().await,
+        "{wrong:?}"
+    );
+    fixture
+        .logins
+        .prove(&actor, &token, &password("secret"), "", FROM)
+        .await
+        .unwrap();
+    assert!(is_proven().await);
+
+    let (app, _) = fixture.enrol(&actor).await;
+    fixture.wait(601);
+    let alone = fixture
+        .logins
+        .prove(&actor, &token, &password("secret"), "", FROM)
+        .await;
+    assert!(matches!(alone, Err(LoginError::WrongCode)), "{alone:?}");
+    let code = app.code_at(fixture.now());
+    fixture
+        .logins
+        .prove(&actor, &token, &password("secret"), &code, FROM)
+        .await
+        .unwrap();
+    assert!(is_proven().await);
+
+    fixture.settings.store(std::sync::Arc::new(ConsoleSettings {
+        proof_lasts: Duration::ZERO,
+        ..ConsoleSettings::default()
+    }));
+    assert!(!is_proven().await, "each time");
+}
+
+#[tokio::test]
+async fn required_second_factor_must_be_set_up_first() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    fixture.settings.store(std::sync::Arc::new(ConsoleSettings {
+        second_factor: SecondFactorRule::Required,
+        ..ConsoleSettings::default()
+    }));
+    let (token, actor) = fixture.log_in("a").await;
+    let login = fixture.logins.find(&token, FROM, true).await.unwrap().unwrap();
+    assert!(login.is_factor_required && !login.has_second_factor);
+    fixture.enrol(&actor).await;
+    assert!(
+        fixture
+            .logins
+            .find(&token, FROM, true)
+            .await
+            .unwrap()
+            .unwrap()
+            .has_second_factor
+    );
+}
+
+#[tokio::test]
+async fn only_owners_remove_the_second_factor_of_others() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    fixture.grant("b@one.example", Role::Host("one.example".into())).await;
+    let (owner, host_admin) = (fixture.log_in("a").await.1, fixture.log_in("b").await.1);
+    fixture.enrol(&owner).await;
+    fixture.enrol(&host_admin).await;
+    let denied = fixture
+        .call(
+            &host_admin,
+            RemoveSecondFactor {
+                jid: "a@one.example".to_owned(),
+            },
+        )
+        .await;
+    assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
+    fixture
+        .call(
+            &owner,
+            RemoveSecondFactor {
+                jid: "b@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    fixture.log_in("b").await;
+    let none = fixture
+        .call(
+            &local(),
+            RemoveSecondFactor {
+                jid: "b@one.example".to_owned(),
+            },
+        )
+        .await;
+    assert!(matches!(none, Err(OpsError::NoSecondFactor(_))), "{none:?}");
+    fixture
+        .call(
+            &owner,
+            RemoveSecondFactor {
+                jid: "a@one.example".to_owned(),
+            },
+        )
+        .await
+        .unwrap();
+    let page = ListAuditLog {
+        operation: "console.second-factor.remove".into(),
+        page: Page::first(10),
+        ..ListAuditLog::default()
+    };
+    let entries = fixture.call(&local(), page).await.unwrap().entries;
+    assert_eq!(entries.len(), 4, "those that were refused as well");
+}
+
+#[tokio::test]
+async fn failed_logins_share_one_audit_entry_per_address_and_minute() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let elsewhere: IpAddr = "198.51.100.9".parse().unwrap();
+    for (address, secret, from) in [
+        ("a@one.example", "wrong", FROM),
+        ("b@one.example", "secret", FROM),
+        ("hunter2\0", "a", FROM),
+        ("hunter2\0", "a", elsewhere),
+    ] {
+        let refused = fixture.logins.log_in(address, &password(secret), from).await;
+        assert!(refused.is_err());
+    }
+    let page = ListAuditLog {
+        operation: "console.login-failed".into(),
+        page: Page::first(10),
+        ..ListAuditLog::default()
+    };
+    let entries = fixture.call(&local(), page.clone()).await.unwrap().entries;
+    let seen: Vec<_> = entries
+        .iter()
+        .map(|entry| {
+            (
+                entry.address.as_deref().unwrap(),
+                entry.target.as_str(),
+                entry.outcome.as_deref().unwrap(),
+            )
+        })
+        .collect();
+    assert_eq!(
+        seen,
+        [
+            ("198.51.100.9", "(not an address)", "refused"),
+            ("192.0.2.7", "a@one.example", "refused 3 times within a minute"),
+        ]
+    );
+    fixture.wait(60);
+    let _ = fixture.logins.log_in("a", &password("wrong"), FROM).await;
+    assert_eq!(fixture.call(&local(), page).await.unwrap().entries.len(), 3);
+}
+
+#[tokio::test]
+async fn logging_out_everywhere_ends_all_own_logins() {
+    let fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    fixture.grant("b@one.example", Role::Owner).await;
+    let (one, actor) = fixture.log_in("a").await;
+    let (other, _) = fixture.log_in("a").await;
+    let (foreign, _) = fixture.log_in("b").await;
+    let logins = fixture.logins.list(&one).await.unwrap();
+    assert_eq!(
+        (logins.len(), logins.iter().filter(|login| login.is_this).count()),
+        (2, 1)
+    );
+    fixture.logins.log_out_everywhere(&actor, &one).await.unwrap();
+    for token in [&one, &other] {
+        assert!(fixture.logins.find(token, FROM, true).await.unwrap().is_none());
+    }
+    assert!(fixture.logins.find(&foreign, FROM, true).await.unwrap().is_some());
+}
+
+#[tokio::test]
+async fn second_factor_secret_is_encrypted() {
+    let mut fixture = console_fixture().await;
+    fixture.grant("a@one.example", Role::Owner).await;
+    let (_, actor) = fixture.log_in("a").await;
+    let (app, codes) = fixture.enrol(&actor).await;
+    let factors = fixture.storage.second_factors();
+    let (_, sealed) = factors.secrets().await.unwrap().remove(0);
+    let has_it = |bytes: &[u8]| bytes.windows(app.secret().len()).any(|part| part == app.secret());
+    assert!(!has_it(&sealed), "{sealed:?}");
+
+    // With another key, the secret cannot be decrypted, but a recovery code still works.
+    let other = testkit_ops::MemoryKeyStore::default();
+    other.store(Some(&SecretKey::generate())).unwrap();
+    fixture.base = fixture.base.with(|parts| parts.key_store = std::sync::Arc::new(other));
+    fixture.wait(60);
+    let refused = fixture.enter(&app.code_at(fixture.now())).await.unwrap_err();
+    assert!(
+        matches!(&refused, LoginError::NotNow(why) if why.to_string().contains("cannot be read")),
+        "{refused:?}"
+    );
+    fixture.enter(&codes[0]).await.unwrap();
+}

@@ -1,0 +1,261 @@
+//! API tokens: creation and expiry.
+
+use std::{
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+};
+
+use crate::lock_of;
+use ops::{
+    Actor, OpsError, Role,
+    access::{CreateToken, CreatedToken, ListTokens, RemoveSecondFactor, RevokeToken, RoleName, TokenError},
+    accounts::{AddAccount, SetPassword, UnlockAccount},
+};
+use storage::{Clock, Options, Storage};
+use testkit_ops::grant;
+
+use crate::{administrator, fixture, local, password};
+
+/// A clock that the test sets.
+#[derive(Debug)]
+struct ManualClock(AtomicI64);
+
+impl Clock for ManualClock {
+    fn now_micros(&self) -> i64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+const SECOND: i64 = 1_000_000;
+const NOW: i64 = 1_800_000_000 * SECOND;
+const FROM: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 7));
+
+async fn token_fixture() -> (Arc<ManualClock>, crate::Fixture) {
+    let clock = Arc::new(ManualClock(AtomicI64::new(NOW)));
+    let options = Options {
+        clock: Arc::clone(&clock) as _,
+        ..Options::new("sqlite::memory:")
+    };
+    let storage = Storage::open(&options).await.unwrap();
+    storage.hosts().seed(&["one.example"]).await.unwrap();
+    let fixture = crate::Fixture::on(storage, Arc::clone(&clock) as _).await;
+    for (address, role) in [("a@one.example", Role::Owner), ("b@one.example", Role::ReadOnly)] {
+        fixture
+            .call(
+                &local(),
+                AddAccount {
+                    jid: address.to_owned(),
+                    password: password("secret"),
+                    ..AddAccount::default()
+                },
+            )
+            .await
+            .unwrap();
+        fixture.call(&local(), grant(address, &role)).await.unwrap();
+    }
+    (clock, fixture)
+}
+
+fn token_request(name: &str, owner: Option<&str>) -> CreateToken {
+    CreateToken {
+        name: name.into(),
+        role: RoleName::Owner,
+        host: None,
+        expires_at: None,
+        owner: owner.map(Into::into),
+    }
+}
+
+fn owner() -> Actor {
+    administrator("a@one.example", Role::Owner)
+}
+
+#[tokio::test]
+async fn token_expires_and_cannot_create_one_that_expires_later() {
+    let (clock, fixture) = token_fixture().await;
+    let until = CreateToken {
+        expires_at: Some(ops::time(NOW + 10 * SECOND)),
+        ..token_request("short", None)
+    };
+    let CreatedToken { token, info } = fixture.call(&owner(), until).await.unwrap();
+    assert_eq!(
+        (info.owner.as_str(), info.role_now()),
+        ("a@one.example", Some(Role::Owner))
+    );
+    let actor = fixture.token_actor(&token, FROM).await.unwrap();
+    assert_eq!(actor.to_string(), "token short of a@one.example");
+    assert_eq!((actor.role(), actor.address()), (&Role::Owner, Some(FROM)));
+    for (expires_at, is_allowed) in [
+        (None, false),
+        (Some(NOW + 11 * SECOND), false),
+        (Some(NOW + 10 * SECOND), true),
+    ] {
+        let child = CreateToken {
+            expires_at: expires_at.map(ops::time),
+            ..token_request("child", None)
+        };
+        let made = fixture.call(&actor, child).await;
+        assert!(
+            if is_allowed {
+                made.is_ok()
+            } else {
+                matches!(made, Err(OpsError::TokenOutlives))
+            },
+            "{expires_at:?}"
+        );
+    }
+    clock.0.store(NOW + 10 * SECOND - 1, Ordering::Relaxed);
+    assert!(fixture.token_actor(&token, FROM).await.is_ok());
+    clock.0.store(NOW + 10 * SECOND, Ordering::Relaxed);
+    assert!(matches!(
+        fixture.token_actor(&token, FROM).await,
+        Err(TokenError::Wrong)
+    ));
+    assert!(
+        fixture
+            .call(&local(), ListTokens {})
+            .await
+            .unwrap()
+            .tokens
+            .iter()
+            .all(|token| token.effective_role.is_none())
+    );
+}
+
+#[tokio::test]
+async fn expiring_token_gives_no_rights_that_outlast_it() {
+    let fixture = fixture().await;
+    let (chief, user) = ("a@one.example", "b@one.example");
+    fixture.add(chief).await;
+    fixture.add(user).await;
+    fixture.call(&local(), grant(chief, &Role::Owner)).await.unwrap();
+    let token = |ends_at| Actor::Token {
+        name: "backup".into(),
+        jid: chief.parse().unwrap(),
+        role: Role::Owner,
+        address: None,
+        ends_at,
+    };
+    let (expiring, lasting) = (token(Some(i64::MAX)), token(None));
+    fixture.call(&expiring, lock_of(chief, &crate::FOR_GOOD)).await.unwrap();
+    let refused = [
+        fixture.call(&expiring, grant(user, &Role::ReadOnly)).await.err(),
+        fixture
+            .call(
+                &expiring,
+                SetPassword {
+                    jid: chief.to_owned(),
+                    password: password("mine"),
+                },
+            )
+            .await
+            .err(),
+        fixture
+            .call(&expiring, UnlockAccount { jid: chief.to_owned() })
+            .await
+            .err(),
+        fixture
+            .call(&expiring, RemoveSecondFactor { jid: chief.to_owned() })
+            .await
+            .err(),
+    ];
+    for (place, refused) in refused.iter().enumerate() {
+        assert!(matches!(refused, Some(OpsError::TokenExpires)), "{place}: {refused:?}");
+    }
+    // An ordinary account has no rights on the server.
+    fixture
+        .call(
+            &expiring,
+            SetPassword {
+                jid: user.to_owned(),
+                password: password("new"),
+            },
+        )
+        .await
+        .unwrap();
+    fixture.call(&expiring, lock_of(user, &crate::FOR_GOOD)).await.unwrap();
+    fixture
+        .call(&expiring, UnlockAccount { jid: user.to_owned() })
+        .await
+        .unwrap();
+    fixture
+        .call(&lasting, UnlockAccount { jid: chief.to_owned() })
+        .await
+        .unwrap();
+    fixture.call(&lasting, grant(user, &Role::ReadOnly)).await.unwrap();
+}
+
+#[tokio::test]
+async fn owners_create_tokens_only_for_themselves() {
+    let (_, fixture) = token_fixture().await;
+    for role in [Role::ReadOnly, Role::Host("one.example".into())] {
+        let actor = administrator("b@one.example", role);
+        assert!(matches!(
+            fixture.call(&actor, token_request("x", None)).await,
+            Err(OpsError::Denied { .. })
+        ));
+        assert!(matches!(
+            fixture.call(&actor, RevokeToken { name: "x".to_owned() }).await,
+            Err(OpsError::Denied { .. })
+        ));
+    }
+    let other = fixture.call(&owner(), token_request("x", Some("b@one.example"))).await;
+    assert!(matches!(other, Err(OpsError::Denied { .. })));
+    assert!(matches!(
+        fixture.call(&local(), token_request("x", None)).await,
+        Err(OpsError::TokenWithoutOwner)
+    ));
+    // A local user names the owner; the token has no more permissions than the owner.
+    let CreatedToken { token, .. } = fixture
+        .call(&local(), token_request("x", Some("b@one.example")))
+        .await
+        .unwrap();
+    assert_eq!(fixture.token_actor(&token, FROM).await.unwrap().role(), &Role::ReadOnly);
+    let again = fixture.call(&owner(), token_request("x", None)).await;
+    assert!(matches!(again, Err(OpsError::TokenExists(_))));
+    fixture
+        .call(&owner(), RevokeToken { name: "x".to_owned() })
+        .await
+        .unwrap();
+    assert!(matches!(
+        fixture.token_actor(&token, FROM).await,
+        Err(TokenError::Wrong)
+    ));
+}
+
+#[tokio::test]
+async fn twenty_wrong_tokens_block_others_from_their_address_for_an_hour() {
+    let (clock, fixture) = token_fixture().await;
+    let CreatedToken { token, .. } = fixture.call(&owner(), token_request("x", None)).await.unwrap();
+    let wrong = |number: u32| format!("hearth_{number:0>43}");
+    // A program with an old token counts once.
+    for _ in 0..100 {
+        let old = fixture.token_actor(&wrong(0), FROM).await;
+        assert!(matches!(old, Err(TokenError::Wrong)), "{old:?}");
+    }
+    let others = (1..17).map(wrong);
+    for guess in ["", "x", token.strip_prefix("hearth_").unwrap()]
+        .map(str::to_owned)
+        .into_iter()
+        .chain(others)
+    {
+        let guessed = fixture.token_actor(&guess, FROM).await;
+        assert!(matches!(guessed, Err(TokenError::Wrong)), "{guess}: {guessed:?}");
+    }
+    let guessed = fixture.token_actor(&wrong(17), FROM).await;
+    assert!(matches!(guessed, Err(TokenError::TooManyAttempts)), "{guessed:?}");
+    assert!(
+        fixture.token_actor(&token, FROM).await.is_ok(),
+        "a valid token always works"
+    );
+    let elsewhere = "192.0.2.8".parse().unwrap();
+    assert!(matches!(
+        fixture.token_actor("x", elsewhere).await,
+        Err(TokenError::Wrong)
+    ));
+    clock.0.store(NOW + 3_601 * SECOND, Ordering::Relaxed);
+    assert!(matches!(fixture.token_actor("x", FROM).await, Err(TokenError::Wrong)));
+}

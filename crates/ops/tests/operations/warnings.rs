@@ -1,0 +1,288 @@
+//! Warnings, which each administrator can dismiss until they change.
+
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicUsize, Ordering},
+};
+
+use ops::{
+    Actor, OpsError, Role, Services,
+    cluster::LocalClusterState,
+    logins::Finding,
+    server::{
+        Certificate, CheckAgain, DismissWarning, HealthWarnings, ReadWarnings, RestoreWarning, Server, ServerLive,
+        ShowServer, ThisServer,
+    },
+};
+use storage::{Credentials, NodeStatus, ServerState};
+use testkit::databases::Kind;
+use text::{Text, text};
+
+use crate::{
+    administrator,
+    cluster::{ClusterFixture, fixture, local_state},
+    local,
+    permissions::of_one,
+};
+
+/// A server with prepared results of the health checks.
+#[derive(Default)]
+struct FakeServer {
+    health: Mutex<HealthWarnings>,
+    certificates: Vec<Certificate>,
+    checks: AtomicUsize,
+}
+
+impl ServerLive for FakeServer {
+    fn info(&self) -> Server {
+        Server {
+            version: String::new(),
+            node: String::new(),
+            pid: 1,
+            started_at: ops::time(0),
+            database: String::new(),
+            listeners: Vec::new(),
+            certificates: self.certificates.clone(),
+            not_ready: Vec::new(),
+            hosts: Vec::new(),
+        }
+    }
+
+    fn health_warnings(&self) -> HealthWarnings {
+        self.health.lock().unwrap().clone()
+    }
+
+    fn check_again(&self) {
+        self.checks.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn names(&self) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+impl FakeServer {
+    fn find(&self, findings: &[(&'static str, Text)]) {
+        let finding = |(severity, message): &(&'static str, Text)| Finding {
+            severity,
+            subject: text!("DNS"),
+            message: message.clone(),
+            advice: None,
+        };
+        *self.health.lock().unwrap() = HealthWarnings {
+            looked_at: Some(ops::time(1)),
+            is_checking: false,
+            findings: findings.iter().map(|it| ("chat1".to_owned(), finding(it))).collect(),
+        };
+    }
+}
+
+fn operations(fixture: &ClusterFixture, live: &Arc<FakeServer>) -> Services {
+    let server = ThisServer::new(fixture.storage.clone(), Arc::clone(live) as _, Arc::default());
+    Services {
+        server,
+        ..Services::clone(fixture)
+    }
+}
+
+async fn account(fixture: &ClusterFixture, name: &str, role: Role) -> Actor {
+    let host = fixture.storage.hosts().seed(&["one.example"]).await.unwrap()[0].id;
+    let accounts = fixture.storage.accounts();
+    accounts.create(host, name, &Credentials::default()).await.unwrap();
+    administrator(&format!("{name}@one.example"), role)
+}
+
+/// The warnings that are not dismissed: ID and text.
+async fn shown(services: &Services, actor: &Actor) -> Vec<(String, String)> {
+    let list = services.call(actor, ReadWarnings).await.unwrap().warnings.into_iter();
+    let shown = list.filter(|warning| !warning.is_dismissed);
+    shown
+        .map(|warning| {
+            let finding = warning.describe(&|_| "noon".to_owned());
+            (warning.id, format!("{}: {}", finding.subject, finding.message))
+        })
+        .collect()
+}
+
+#[tokio::test]
+async fn a_warning_is_dismissed_for_one_administrator_until_it_changes() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let live = Arc::new(FakeServer::default());
+    let services = operations(&fixture, &live);
+    let olga = account(&fixture, "olga", Role::Owner).await;
+    let rita = account(&fixture, "rita", Role::ReadOnly).await;
+    live.find(&[("good", text!("a")), ("warn", text!("b")), ("bad", text!("c"))]);
+    let both = shown(&services, &olga).await;
+    let texts: Vec<_> = both.iter().map(|(_, text)| text.as_str()).collect();
+    assert_eq!(texts, ["DNS: c", "DNS: b"], "the worst one is first");
+
+    let (id, _) = &both[0];
+    services
+        .call(&olga, DismissWarning { warning: id.clone() })
+        .await
+        .unwrap();
+    services
+        .call(&rita, DismissWarning { warning: id.clone() })
+        .await
+        .unwrap();
+    services
+        .call(&rita, RestoreWarning { warning: id.clone() })
+        .await
+        .unwrap();
+    assert_eq!(shown(&services, &olga).await, both[1..]);
+    assert_eq!(shown(&services, &rita).await, both);
+    live.find(&[("bad", text!("d"))]);
+    assert_eq!(shown(&services, &olga).await.len(), 1, "it has changed");
+
+    let gone = services
+        .call(&olga, DismissWarning { warning: id.clone() })
+        .await
+        .unwrap_err()
+        .to_string();
+    assert_eq!(gone, "this warning has changed, or its cause is gone");
+    let (id, _) = shown(&services, &olga).await.remove(0);
+    let nobody = services.call(&local(), DismissWarning { warning: id.clone() }).await;
+    assert!(matches!(nobody, Err(OpsError::Refused(_))), "{nobody:?}");
+    let record = fixture.storage.audit().list(&storage::AuditFilter::default(), 50).await;
+    let acts: Vec<_> = record.unwrap().into_iter().rev().map(|row| row.act).collect();
+    assert_eq!(
+        (acts[0].act.as_str(), acts[0].target.as_str(), acts[0].actor.as_str()),
+        ("warning.dismiss", "bad: DNS: c", "olga@one.example")
+    );
+}
+
+#[tokio::test]
+async fn a_read_only_token_dismisses_no_warnings() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let live = Arc::new(FakeServer::default());
+    let services = operations(&fixture, &live);
+    let olga = account(&fixture, "olga", Role::Owner).await;
+    let token = |role| Actor::Token {
+        name: "monitor".into(),
+        jid: "olga@one.example".parse().unwrap(),
+        role,
+        address: None,
+        ends_at: None,
+    };
+    live.find(&[("bad", text!("c"))]);
+    let (id, _) = shown(&services, &olga).await.remove(0);
+    let reader = token(Role::ReadOnly);
+    for refused in [
+        services.call(&reader, DismissWarning { warning: id.clone() }).await,
+        services.call(&reader, RestoreWarning { warning: id.clone() }).await,
+    ] {
+        assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+    }
+    assert_eq!(shown(&services, &olga).await.len(), 1);
+    services
+        .call(&token(Role::Owner), DismissWarning { warning: id.clone() })
+        .await
+        .unwrap();
+    assert_eq!(shown(&services, &olga).await, []);
+}
+
+#[tokio::test]
+async fn a_serious_warning_is_new_once() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let live = Arc::new(FakeServer::default());
+    let services = operations(&fixture, &live);
+    let new = async || {
+        let new = services.take_new_warnings(&local()).await.unwrap().into_iter();
+        let texts = new.map(|warning| warning.describe(&|_| String::new()).message.to_string());
+        texts.collect::<Vec<_>>()
+    };
+    live.find(&[("good", text!("a")), ("warn", text!("b")), ("bad", text!("c"))]);
+    assert_eq!(new().await, ["c"]);
+    live.find(&[("bad", text!("c")), ("bad", text!("d"))]);
+    assert_eq!(new().await, ["d"]);
+    assert_eq!(new().await, [""; 0]);
+}
+
+#[tokio::test]
+async fn a_problem_of_several_members_is_one_warning_and_new_once() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let live = Arc::new(FakeServer::default());
+    let services = operations(&fixture, &live);
+    fixture.set_states([local_state(NodeStatus::Member)]);
+    live.find(&[("bad", text!("c"))]);
+    let (id, text) = shown(&services, &local()).await.remove(0);
+    assert_eq!(text, "DNS on chat1: c");
+    assert_eq!(services.take_new_warnings(&local()).await.unwrap().len(), 1);
+    {
+        let findings = &mut live.health.lock().unwrap().findings;
+        findings.push(("chat0".to_owned(), findings[0].1.clone()));
+    }
+    let expected = (id, "DNS on chat0, chat1: c".to_owned());
+    assert_eq!(shown(&services, &local()).await, [expected]);
+    assert_eq!(services.take_new_warnings(&local()).await.unwrap(), []);
+}
+
+#[tokio::test]
+async fn a_failed_server_is_a_warning() {
+    let fixture = fixture(Kind::Postgres).await;
+    let live = Arc::new(FakeServer::default());
+    let services = operations(&fixture, &live);
+    let here = fixture.register("one", "chat1", NodeStatus::Member).await;
+    let other = fixture.register("two", "chat2", NodeStatus::Member).await;
+    fixture.set_states([LocalClusterState {
+        node: Some(here),
+        ..local_state(NodeStatus::Member)
+    }]);
+    assert_eq!(shown(&services, &local()).await, []);
+    let cut_off = ServerState {
+        node_status: NodeStatus::Fenced,
+        addresses: Vec::new(),
+    };
+    fixture.storage.cluster().heartbeat(other, &cut_off).await.unwrap();
+    let found = services.call(&local(), ReadWarnings).await.unwrap().warnings;
+    assert_eq!((found.len(), found[0].server()), (1, Some("chat2")));
+    let (_, text) = shown(&services, &local()).await.remove(0);
+    assert_eq!(text, "server chat2: cut off from the cluster: it serves no clients");
+}
+
+#[tokio::test]
+async fn an_administrator_of_one_host_sees_no_warnings() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let live = Arc::new(FakeServer::default());
+    let services = operations(&fixture, &live);
+    live.find(&[("bad", text!("c"))]);
+    let (id, _) = shown(&services, &local()).await.remove(0);
+    assert!(matches!(
+        services.call(&of_one(), ReadWarnings).await,
+        Err(OpsError::Denied { .. })
+    ));
+    for refused in [
+        services.call(&of_one(), DismissWarning { warning: id.clone() }).await,
+        services.call(&of_one(), RestoreWarning { warning: id.clone() }).await,
+        services.call(&of_one(), CheckAgain {}).await,
+    ] {
+        assert!(matches!(refused, Err(OpsError::Denied { .. })), "{refused:?}");
+    }
+    assert_eq!(live.checks.load(Ordering::Relaxed), 0);
+    services.call(&local(), CheckAgain {}).await.unwrap();
+    assert_eq!(live.checks.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test]
+async fn an_administrator_of_one_host_sees_the_certificates_for_it() {
+    let fixture = fixture(Kind::Sqlite).await;
+    let certificate = |name: &str| Certificate {
+        names: vec![name.to_owned()],
+        not_before: ops::time(0),
+        not_after: ops::time(1),
+        is_self_signed: false,
+        is_ordered: false,
+    };
+    let names = ["one.example", "*.example", "two.example", "*.one.example"];
+    let live = Arc::new(FakeServer {
+        certificates: names.map(certificate).into(),
+        ..FakeServer::default()
+    });
+    let services = operations(&fixture, &live);
+    let seen = services.call(&of_one(), ShowServer {}).await.unwrap().certificates;
+    assert_eq!(seen, ["one.example", "*.example"].map(certificate));
+    assert_eq!(
+        services.call(&local(), ShowServer {}).await.unwrap().certificates.len(),
+        names.len()
+    );
+}

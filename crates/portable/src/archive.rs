@@ -1,0 +1,204 @@
+//! Message archive of an account in a document (§4.11). An archive may be larger than the memory. So it is exported in
+//! parts, and can be imported in several documents.
+//!
+//! An exported archive has the messages that the user has sent or received. Those that still wait are offline messages.
+
+use futures_util::{Stream, stream};
+use protocol::{
+    Element, Jid, Kind, Stanza, ns,
+    stream::tree,
+    xep::{forward, mam, stanza_id},
+};
+use storage::{AccountId, ArchiveFilter, LogDirection, LogId, LogRow, PageEnd, Storage, StorageError};
+
+use text::{Text, text};
+
+use super::{Omissions, limits, read::stored};
+
+/// Messages read from the database, or written to it, at a time.
+const ROWS_AT_ONCE: u32 = 64;
+/// Number of IDs that messages of one microsecond can have.
+const IDS_PER_MICROSECOND: i64 = 4096;
+/// Maximum number of IDs that are tried for a message.
+const TAKEN_IDS_MAX: usize = 1000;
+
+/// A message of an imported archive.
+#[derive(Debug)]
+pub struct ArchivedMessage {
+    /// Time at which the server got it, in microseconds since 1970.
+    at: i64,
+    /// The ID that it had on a server like this one.
+    id: Option<LogId>,
+    /// Address of the other party.
+    peer: Jid,
+    direction: LogDirection,
+    stanza: Vec<u8>,
+}
+
+/// The exported messages of an archive, oldest first.
+pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = Result<String, StorageError>> + Send {
+    stream::try_unfold((storage, None), move |(storage, after)| async move {
+        let filter = ArchiveFilter {
+            after,
+            ..ArchiveFilter::default()
+        };
+        let log = storage.log();
+        let rows = log
+            .archived(owner.into(), &filter, PageEnd::Oldest, ROWS_AT_ONCE)
+            .await?;
+        let Some(last) = rows.last().map(|row| row.id) else {
+            return Ok(None);
+        };
+        let results: String = rows.iter().filter(|row| row.is_delivered).filter_map(result).collect();
+        Ok::<_, StorageError>(Some((results, (storage, Some(last)))))
+    })
+}
+
+/// A message as the result of a query.
+fn result(row: &LogRow) -> Option<String> {
+    let message = Stanza::parse(&row.stanza).ok()?;
+    let result = mam::result(None, &row.id.to_string(), row.id.timestamp(), &message);
+    String::from_utf8(result.bytes().to_vec()).ok()
+}
+
+/// Reads a document that has only an `archive` element.
+///
+/// # Errors
+/// If it is not such an element.
+pub fn read_archive(xml: &str, account: &Jid, left_out: &mut Omissions) -> Result<Vec<ArchivedMessage>, Text> {
+    match tree::parse_within(xml.as_bytes(), "", limits()) {
+        Ok(archive) if archive.is("archive", ns::PORTABLE_ARCHIVE) => Ok(read(&archive, account, left_out)),
+        _ => Err(text!("this is not a message archive of XEP-0227")),
+    }
+}
+
+/// Reads the messages of an archive. What is not valid is left out and noted.
+pub(super) fn read(archive: &Element, account: &Jid, left_out: &mut Omissions) -> Vec<ArchivedMessage> {
+    let (mut messages, mut has_old) = (Vec::new(), false);
+    for result in archive.elements() {
+        match ArchivedMessage::read(result, account) {
+            // No ID has an earlier time.
+            Some(message) if LogId::first_at(message.at) == LogId::first_at(0) => has_old = true,
+            Some(message) => messages.push(message),
+            None => left_out.add(text!("an archived message that is not valid")),
+        }
+    }
+    if has_old {
+        left_out.add(text!("archived messages from before 2025"));
+    }
+    messages
+}
+
+impl ArchivedMessage {
+    fn read(result: &Element, account: &Jid) -> Option<Self> {
+        let (mut message, delay) = forward::unwrap(result)?;
+        if !matches!(message.kind, Kind::Message(_)) {
+            return None;
+        }
+        stanza_id::strip(&mut message, account);
+        let at = delay?.stamp.as_microsecond();
+        let id = result.get("id").and_then(|id| id.parse::<LogId>().ok());
+        let is_sent = message
+            .from
+            .as_ref()
+            .is_some_and(|from| from.bare_str() == account.as_str());
+        let (direction, peer) = if is_sent {
+            (LogDirection::Sent, &message.to)
+        } else {
+            (LogDirection::Received, &message.from)
+        };
+        Some(Self {
+            at,
+            id: id.filter(|id| id.timestamp() == at),
+            peer: peer.clone().unwrap_or_else(|| account.clone()),
+            direction,
+            stanza: stored(&message),
+        })
+    }
+
+    /// The message as a row of the archive. `last`: the ID of the message before it. `now`: no message is newer.
+    fn into_row(self, owner: AccountId, last: Option<LogId>, now: i64) -> LogRow {
+        let new_id = || id_at(self.at.min(now), owner);
+        let id = self.id.filter(|id| id.timestamp() <= now).unwrap_or_else(new_id);
+        // Some servers write times without fractions of a second.
+        let id = match last {
+            Some(last) if last >= id && last.timestamp() == id.timestamp() => next(last),
+            _ => id,
+        };
+        LogRow {
+            direction: self.direction,
+            is_archived: true,
+            is_delivered: true,
+            ..LogRow::received(owner, id, self.peer.as_str(), self.stanza)
+        }
+    }
+}
+
+/// ID for a message of this time. Both parties of a message may be here. Their rows have the same time, but should not
+/// have the same ID.
+#[must_use]
+pub fn id_at(at: i64, owner: AccountId) -> LogId {
+    LogId::from_raw(LogId::first_at(at).raw() + owner.get() % IDS_PER_MICROSECOND)
+}
+
+fn next(id: LogId) -> LogId {
+    LogId::from_raw(id.raw() + 1)
+}
+
+/// Adds messages to the archive of an account.
+///
+/// # Errors
+/// If the database fails.
+#[crate::boxed]
+pub async fn store_archive(
+    storage: &Storage,
+    owner: AccountId,
+    messages: Vec<ArchivedMessage>,
+) -> Result<(), StorageError> {
+    let now = storage.now_micros();
+    let mut rows: Vec<LogRow> = Vec::with_capacity(messages.len());
+    for message in messages {
+        let last = rows.last().map(|row| row.id);
+        rows.push(message.into_row(owner, last, now));
+    }
+    store_rows(storage, &rows).await?;
+    match rows.iter().map(|row| row.id).min() {
+        Some(first) => storage.log().index_again_from(first).await,
+        None => Ok(()),
+    }
+}
+
+/// Stores messages. Those that an interrupted import has stored with the same IDs are not stored twice.
+///
+/// # Errors
+/// If the database fails.
+#[crate::boxed]
+pub async fn store_rows(storage: &Storage, rows: &[LogRow]) -> Result<(), StorageError> {
+    let log = storage.log();
+    for rows in rows.chunks(ROWS_AT_ONCE as usize) {
+        let mut waiting = Vec::with_capacity(rows.len());
+        for row in rows {
+            waiting.push(log.append(row.clone())?);
+        }
+        for (row, written) in rows.iter().zip(waiting) {
+            match written.await {
+                Err(StorageError::Conflict(_)) => store_with_free_id(storage, row.clone()).await?,
+                written => written?,
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Stores a message whose ID is taken with the next free one.
+async fn store_with_free_id(storage: &Storage, mut row: LogRow) -> Result<(), StorageError> {
+    let mut tries = 0;
+    loop {
+        row.id = next(row.id);
+        tries += 1;
+        match storage.log().append(row.clone())?.await {
+            Err(StorageError::Conflict(_)) if tries < TAKEN_IDS_MAX => {}
+            written => return written,
+        }
+    }
+}

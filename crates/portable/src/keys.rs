@@ -1,0 +1,256 @@
+//! Passwords and SCRAM keys (§4.2, §4.3) in an imported document, also in the forms that ejabberd writes.
+
+use std::fmt;
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use protocol::Element;
+use serde::{Deserialize, Serialize};
+use storage::{Credentials, ScramKeys};
+use text::{Text, text};
+
+use super::{AccountData, SCRAM};
+
+/// SCRAM keys of a password (RFC 5802 §3); bytes in base64.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Keys {
+    /// The salt.
+    pub salt: String,
+    /// The iteration count.
+    pub iterations: u32,
+    /// `StoredKey`.
+    pub stored_key: String,
+    /// `ServerKey`.
+    pub server_key: String,
+}
+
+/// Upper limit for salts and valid range of iteration counts. Values outside are mistakes.
+const SALT_MAX: usize = 1024;
+const ITERATIONS: std::ops::RangeInclusive<u32> = 1..=10_000_000;
+
+impl Keys {
+    /// The text form of these keys.
+    #[must_use]
+    pub fn of(keys: &ScramKeys) -> Self {
+        Self {
+            salt: STANDARD.encode(&keys.salt),
+            iterations: keys.iterations,
+            stored_key: STANDARD.encode(&keys.stored_key),
+            server_key: STANDARD.encode(&keys.server_key),
+        }
+    }
+
+    /// Decodes keys that have this length in bytes.
+    ///
+    /// # Errors
+    /// If they are not valid.
+    pub fn read(&self, length: usize) -> Result<ScramKeys, Text> {
+        let bytes = |text: &str| STANDARD.decode(text).map_err(|_| text!("a key or salt is not base64"));
+        let (salt, stored_key, server_key) = (bytes(&self.salt)?, bytes(&self.stored_key)?, bytes(&self.server_key)?);
+        if stored_key.len() != length || server_key.len() != length {
+            return Err(text!("a key has the wrong length for its mechanism"));
+        }
+        if salt.is_empty() || salt.len() > SALT_MAX || !ITERATIONS.contains(&self.iterations) {
+            return Err(text!("a salt or an iteration count is out of range"));
+        }
+        Ok(ScramKeys {
+            salt,
+            iterations: self.iterations,
+            stored_key,
+            server_key,
+        })
+    }
+}
+
+impl fmt::Debug for Keys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keys")
+            .field("iterations", &self.iterations)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Mechanisms whose keys can be used, with the length of a key in bytes.
+const SHA1: (&str, usize) = ("SCRAM-SHA-1", 20);
+const SHA256: (&str, usize) = ("SCRAM-SHA-256", 32);
+
+/// Reads how the user logs in. Without a password and keys, only a directory (LDAP) can know the user.
+///
+/// # Errors
+/// If there are keys, but none that can be used.
+pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
+    let mut data = AccountData::default();
+    let mut keys: Vec<(&str, Result<Keys, Text>)> = user
+        .elements()
+        .filter(|part| part.is("scram-credentials", SCRAM))
+        .map(|part| (part.get("mechanism").unwrap_or_default(), parse(part)))
+        .collect();
+    if let Some(password) = user.get("password") {
+        match in_password(password) {
+            Some((mechanism, old)) => keys.push((mechanism, Ok(old))),
+            None => data.password = Some(password.to_owned()),
+        }
+    }
+    let mut problem = None;
+    for (mechanism, keys) in keys {
+        match keys.and_then(|keys| credentials(mechanism, keys)) {
+            Ok(Credentials { sha1, sha256 }) => {
+                data.credentials.sha1 = sha1.or(data.credentials.sha1);
+                data.credentials.sha256 = sha256.or(data.credentials.sha256);
+            }
+            Err(why) => problem = Some(why),
+        }
+    }
+    let has_keys = data.credentials.sha1.is_some() || data.credentials.sha256.is_some();
+    if data.password.is_some() || has_keys {
+        return Ok(data);
+    }
+    problem.map_or(Ok(data), Err)
+}
+
+fn parse(part: &Element) -> Result<Keys, Text> {
+    let text = |name: &str| {
+        let text = part.find(name, SCRAM).map(Element::own_text).unwrap_or_default();
+        text.trim().to_owned()
+    };
+    Ok(Keys {
+        salt: text("salt"),
+        iterations: text("iter-count")
+            .parse()
+            .map_err(|_| text!("an iteration count is not a number"))?,
+        stored_key: text("stored-key"),
+        server_key: text("server-key"),
+    })
+}
+
+/// Reads the keys that older versions of ejabberd write instead of a password: `scram:`, then the name of the hash
+/// function unless it is SHA-1, stored key, server key, salt and iterations. `None` if this is a password.
+fn in_password(password: &str) -> Option<(&'static str, Keys)> {
+    let parts: Vec<&str> = password.strip_prefix("scram:")?.split(',').collect();
+    let (mechanism, keys) = match parts.as_slice() {
+        ["sha256", keys @ ..] => (SHA256.0, keys),
+        ["sha512", keys @ ..] => ("SCRAM-SHA-512", keys),
+        keys => (SHA1.0, keys),
+    };
+    let [stored_key, server_key, salt, iterations] = *keys else {
+        return None;
+    };
+    let keys = Keys {
+        salt: salt.to_owned(),
+        iterations: iterations.parse().ok()?,
+        stored_key: stored_key.to_owned(),
+        server_key: server_key.to_owned(),
+    };
+    Some((mechanism, keys))
+}
+
+/// Checks keys and decodes them.
+fn credentials(mechanism: &str, keys: Keys) -> Result<Credentials, Text> {
+    let (sha1, sha256) = match mechanism {
+        "SCRAM-SHA-1" => (Some(with_one_base64(keys, SHA1.1).read(SHA1.1)?), None),
+        "SCRAM-SHA-256" => (None, Some(with_one_base64(keys, SHA256.1).read(SHA256.1)?)),
+        _ => {
+            let mechanism: String = mechanism.chars().take(40).collect();
+            return Err(text!("only keys for {mechanism}, which this server does not support"));
+        }
+    };
+    Ok(Credentials { sha1, sha256 })
+}
+
+/// Removes the second layer of base64 that ejabberd adds. The length of the keys tells whether there is one.
+fn with_one_base64(keys: Keys, key_bytes: usize) -> Keys {
+    let inner = |text: &str| String::from_utf8(STANDARD.decode(text).ok()?).ok();
+    let is_key = |text: &String| STANDARD.decode(text).is_ok_and(|key| key.len() == key_bytes);
+    let inner_key = |text: &str| inner(text).filter(is_key);
+    let (Some(stored_key), Some(server_key)) = (inner_key(&keys.stored_key), inner_key(&keys.server_key)) else {
+        return keys;
+    };
+    Keys {
+        salt: inner(&keys.salt).unwrap_or(keys.salt),
+        iterations: keys.iterations,
+        stored_key,
+        server_key,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use protocol::stream::tree;
+    use storage::ScramKeys;
+
+    use super::*;
+
+    /// Keys of each length, and a salt.
+    const KEY: [u8; 32] = *b"0123456789abcdef0123456789ABCDEF";
+    const SALT: &[u8] = b"salt";
+
+    fn encode(bytes: &[u8], layers: usize) -> String {
+        (1..layers).fold(STANDARD.encode(bytes), |text, _| STANDARD.encode(text))
+    }
+
+    fn element(mechanism: &str, key_bytes: usize, layers: usize) -> String {
+        let (key, salt) = (encode(&KEY[..key_bytes], layers), encode(SALT, layers));
+        format!(
+            "<scram-credentials xmlns='urn:xmpp:pie:0#scram' mechanism='{mechanism}'><iter-count>\n4096 </iter-count>\
+             <salt>{salt}</salt><server-key>{key}</server-key><stored-key>{key}</stored-key></scram-credentials>"
+        )
+    }
+
+    fn old(prefix: &str, key_bytes: usize) -> String {
+        let (key, salt) = (encode(&KEY[..key_bytes], 1), encode(SALT, 1));
+        format!("{prefix}{key},{key},{salt},4096")
+    }
+
+    /// Password, and lengths of the two keys.
+    type Found<'a> = (Option<&'a str>, Option<usize>, Option<usize>);
+
+    fn check(password: Option<&str>, inside: &str, expected: Result<Found<'_>, &str>) {
+        let user = tree::parse(format!("<user>{inside}</user>").as_bytes(), "").unwrap();
+        let read = read(&user.maybe_attr("password", password));
+        let length = |keys: Option<ScramKeys>| {
+            keys.map(|keys| {
+                assert_eq!((keys.salt.as_slice(), keys.iterations), (SALT, 4096), "{inside}");
+                assert_eq!(keys.stored_key, keys.server_key);
+                keys.stored_key.len()
+            })
+        };
+        let found = match &read {
+            Ok(data) => {
+                let Credentials { sha1, sha256 } = data.credentials.clone();
+                Ok((data.password.as_deref(), length(sha1), length(sha256)))
+            }
+            Err(why) => Err(why.to_string()),
+        };
+        assert_eq!(found, expected.map_err(str::to_owned), "{password:?} {inside}");
+    }
+
+    #[test]
+    fn keys_are_read_in_all_forms() {
+        for layers in [1, 2] {
+            check(None, &element("SCRAM-SHA-1", 20, layers), Ok((None, Some(20), None)));
+            check(None, &element("SCRAM-SHA-256", 32, layers), Ok((None, None, Some(32))));
+        }
+        let both = element("SCRAM-SHA-512", 32, 1) + &element("SCRAM-SHA-1", 20, 1) + &element("SCRAM-SHA-256", 32, 1);
+        check(None, &both, Ok((None, Some(20), Some(32))));
+        check(Some(&old("scram:", 20)), "", Ok((None, Some(20), None)));
+        check(Some(&old("scram:sha256,", 32)), "", Ok((None, None, Some(32))));
+        for password in ["secret", "scram:", "scram:secret", "scram:a,b,c", "scram:a,b,c,d", ""] {
+            check(Some(password), "", Ok((Some(password), None, None)));
+        }
+    }
+
+    #[test]
+    fn accounts_that_nobody_could_use_are_refused() {
+        let length = "a key has the wrong length for its mechanism";
+        check(None, "", Ok((None, None, None)));
+        check(Some("scram:aaaa,bbbb,cccc,4096"), "", Err(length));
+        check(None, &element("SCRAM-SHA-1", 32, 1), Err(length));
+        check(None, &element("SCRAM-SHA-256", 20, 2), Err(length));
+        check(
+            None,
+            &element("SCRAM-SHA-512", 32, 1),
+            Err("only keys for SCRAM-SHA-512, which this server does not support"),
+        );
+    }
+}

@@ -1,0 +1,55 @@
+//! Notes about data that an import leaves out.
+
+use text::{Text, text};
+
+/// Maximum number of notes for one account. A file can have any number of errors.
+const LISTED_MAX: usize = 100;
+
+/// Notes about the data of one account that is not imported: what it is, and why.
+#[derive(Debug, Default)]
+pub struct Omissions {
+    listed: Vec<Text>,
+    /// Number of further ones.
+    more: usize,
+}
+
+impl Omissions {
+    /// Adds a note.
+    pub fn add(&mut self, what: Text) {
+        if self.listed.len() < LISTED_MAX {
+            self.listed.push(what);
+        } else {
+            self.more += 1;
+        }
+    }
+
+    /// The notes. If there were too many, the last one has the number of the others.
+    #[must_use]
+    pub fn into_texts(self) -> Vec<Text> {
+        let Self { mut listed, more } = self;
+        match more {
+            0 => {}
+            1 => listed.push(text!("1 more entry")),
+            _ => listed.push(text!("{more} more entries")),
+        }
+        listed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_number_of_notes_is_limited() {
+        for (more, expected) in [(1, "1 more entry"), (2, "2 more entries")] {
+            let mut omissions = Omissions::default();
+            for _ in 0..LISTED_MAX + more {
+                omissions.add(Text::new("x"));
+            }
+            let texts = omissions.into_texts();
+            assert_eq!(texts.len(), LISTED_MAX + 1);
+            assert_eq!(texts[LISTED_MAX].to_string(), expected);
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! PEP nodes of an account (XEP-0163) in a document (§4.10): the settings of each node, and its items.
+
+use std::collections::BTreeMap;
+
+use protocol::{
+    Element, Jid, ns,
+    stream::tree,
+    xep::{
+        data_forms::{Form, FormKind},
+        pubsub::{
+            AccessModel, Affiliation, Limit, NodeConfig, NodeKind, SubscriptionOptions, SubscriptionState, Unknown,
+            known_nodes,
+        },
+    },
+};
+use storage::{
+    AccountId, ItemStart, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubAffiliation, PubsubItem, PubsubNode,
+    PubsubSubscription, Storage, StorageError,
+};
+use text::text;
+
+use super::{Omissions, PORTABLE_MAX_BYTES, pep, read::shown, too_large};
+
+/// Nodes read from the database at a time.
+const NODES_AT_ONCE: u32 = 50;
+/// Items read from the database at a time.
+const ITEMS_AT_ONCE: u32 = 50;
+/// Upper limit for the items of an imported node. No server lets a node collect more.
+const ITEMS_MAX: u32 = 1_000_000;
+
+/// A node with everything that belongs to it.
+#[derive(Debug)]
+pub struct NodeData {
+    name: String,
+    config: NodeConfig,
+    affiliations: Vec<PubsubAffiliation>,
+    subscriptions: Vec<PubsubSubscription>,
+    /// The oldest first. Their positions and times do not matter.
+    items: Vec<PubsubItem>,
+}
+
+/// Reads all nodes of an account. `bytes` grows by the size of their items.
+pub(super) async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<Vec<NodeData>, StorageError> {
+    let (mut nodes, mut after) = (Vec::new(), String::new());
+    loop {
+        let found = storage.pubsub().nodes(owner, "", &after, NODES_AT_ONCE).await?;
+        let Some((last, _)) = found.last() else {
+            return Ok(nodes);
+        };
+        after = last.name.clone();
+        for (node, _) in found {
+            nodes.push(load_node(storage, node, bytes).await?);
+        }
+    }
+}
+
+async fn load_node(storage: &Storage, node: PubsubNode, bytes: &mut usize) -> Result<NodeData, StorageError> {
+    let pubsub = storage.pubsub();
+    // A damaged configuration must not show private items to others.
+    let config = NodeConfig::of_stored(&node.config, NodeConfig::of_account()).unwrap_or_else(private);
+    Ok(NodeData {
+        config,
+        affiliations: pubsub.affiliations(&node).await?,
+        subscriptions: pubsub.subscriptions(&node).await?,
+        items: published_items(storage, &node, bytes).await?,
+        name: node.name,
+    })
+}
+
+/// Stores a node of a new account.
+///
+/// # Errors
+/// If the database fails.
+#[crate::boxed]
+pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &NodeData) -> Result<(), StorageError> {
+    let owner = NodeOwner {
+        jid: jid.to_string(),
+        id: NodeOwnerId::Account(id),
+    };
+    let mut change = storage.pubsub().change(&owner).await?;
+    let config = node.config.to_stored(&NodeConfig::of_account());
+    let Some(stored) = change.create(&node.name, &owner.jid, &config, None).await? else {
+        return Ok(());
+    };
+    let lifetime = match node.config.item_expire {
+        Limit::Max => None,
+        Limit::Count(seconds) => Some(i64::from(seconds) * 1_000_000),
+    };
+    for item in &node.items {
+        let item = NewPubsubItem {
+            id: &item.id,
+            publisher: if item.publisher.is_empty() {
+                &owner.jid
+            } else {
+                &item.publisher
+            },
+            payload: &item.payload,
+            lifetime,
+        };
+        change.put(&stored, &item).await?;
+    }
+    change.trim(&stored, node.config.max_items.within(ITEMS_MAX)).await?;
+    // The account itself is the owner in any case.
+    for entry in node.affiliations.iter().filter(|entry| entry.jid != owner.jid) {
+        change.affiliate(&stored, &entry.jid, Some(&entry.affiliation)).await?;
+    }
+    for subscription in &node.subscriptions {
+        let subscriber = subscription.jid.split('/').next().unwrap_or_default();
+        change.subscribe(&stored, subscriber, subscription).await?;
+    }
+    change.commit().await
+}
+
+/// Reads all items of a node, the oldest first. `bytes` grows by their size, up to [`PORTABLE_MAX_BYTES`].
+///
+/// # Errors
+/// If they are larger, or the database fails.
+#[crate::boxed]
+pub async fn published_items(
+    storage: &Storage,
+    node: &PubsubNode,
+    bytes: &mut usize,
+) -> Result<Vec<PubsubItem>, StorageError> {
+    let (mut items, mut after) = (Vec::new(), 0);
+    loop {
+        let start = ItemStart::After(after);
+        let rows = storage.pubsub().items(node, start, ITEMS_AT_ONCE).await?;
+        let Some(last) = rows.last() else {
+            return Ok(items);
+        };
+        after = last.ordinal;
+        *bytes += rows.iter().map(|item| item.payload.len()).sum::<usize>();
+        if *bytes > PORTABLE_MAX_BYTES {
+            return Err(too_large());
+        }
+        items.extend(rows);
+    }
+}
+
+/// Items as a client gets them (XEP-0060 §6.5.2).
+#[must_use]
+pub fn items_element(node: &str, items: &[PubsubItem]) -> Element {
+    let items = items.iter().map(|item| {
+        Element::new("item", ns::PUBSUB)
+            .attr("id", &item.id)
+            .attr("publisher", &item.publisher)
+            .children_from(tree::parse(&item.payload, "").ok())
+    });
+    Element::new("items", ns::PUBSUB)
+        .attr("node", node)
+        .children_from(items)
+}
+
+/// The elements for all nodes.
+pub(super) fn write(nodes: &[NodeData]) -> Vec<Element> {
+    if nodes.is_empty() {
+        return Vec::new();
+    }
+    let settings = nodes.iter().flat_map(NodeData::settings);
+    let items = nodes.iter().map(|node| items_element(&node.name, &node.items));
+    vec![
+        Element::new("pubsub", pep::SETTINGS).children_from(settings),
+        Element::new("pubsub", pep::NS).children_from(items),
+    ]
+}
+
+/// Reads the nodes of a user. What is not valid is left out and noted.
+pub(super) fn read(user: &Element, left_out: &mut Omissions) -> Vec<NodeData> {
+    let mut nodes = BTreeMap::new();
+    let is_of_nodes = |part: &&Element| part.is("pubsub", pep::SETTINGS) || part.is("pubsub", pep::NS);
+    for part in user.elements().filter(is_of_nodes).flat_map(Element::elements) {
+        let name = part.get("node").unwrap_or_default();
+        // The old bookmarks are private XML, too.
+        if name.is_empty() || name == ns::OLD_BOOKMARKS {
+            continue;
+        }
+        let node = nodes.entry(name).or_insert_with(|| NodeData::new(name));
+        match part.name.as_str() {
+            "configure" => node.read_config(part, left_out),
+            "affiliations" => {
+                node.affiliations = part.elements().filter_map(|entry| affiliation(name, entry)).collect();
+            }
+            "subscriptions" => {
+                node.subscriptions = part.elements().filter_map(|entry| subscription(name, entry)).collect();
+            }
+            "items" => node.items = part.elements().filter_map(item).collect(),
+            _ => {}
+        }
+    }
+    nodes.into_values().collect()
+}
+
+impl NodeData {
+    fn new(name: &str) -> Self {
+        Self {
+            name: name.to_owned(),
+            config: known_nodes::config(name),
+            affiliations: Vec::new(),
+            subscriptions: Vec::new(),
+            items: Vec::new(),
+        }
+    }
+
+    fn read_config(&mut self, configure: &Element, left_out: &mut Omissions) {
+        let Some(form) = configure.elements().find_map(Form::parse) else {
+            return;
+        };
+        let mut config = self.config.clone();
+        if config.apply(&form, Unknown::Ignored).is_err() {
+            let name = shown(&self.name);
+            left_out.add(text!(
+                "the settings of the node {name}, which only its owner can read now"
+            ));
+            self.config = private();
+            return;
+        }
+        if known_nodes::is_private(&self.name) {
+            config.access = AccessModel::Whitelist;
+        }
+        // Accounts have no collections.
+        config.kind = NodeKind::Leaf;
+        config.collection = String::new();
+        self.config = config;
+    }
+
+    fn settings(&self) -> Vec<Element> {
+        let of_node = |name: &str| Element::new(name, pep::SETTINGS).attr("node", &self.name);
+        let mut settings = vec![of_node("configure").child(self.config.to_form(FormKind::Submit).to_element())];
+        if !self.affiliations.is_empty() {
+            let entry = |entry: &PubsubAffiliation| {
+                Element::new("affiliation", pep::SETTINGS)
+                    .attr("jid", &entry.jid)
+                    .attr("affiliation", &entry.affiliation)
+            };
+            settings.push(of_node("affiliations").children_from(self.affiliations.iter().map(entry)));
+        }
+        if !self.subscriptions.is_empty() {
+            let entry = |entry: &PubsubSubscription| {
+                Element::new("subscription", pep::SETTINGS)
+                    .attr("jid", &entry.jid)
+                    .attr("subscription", &entry.state)
+            };
+            settings.push(of_node("subscriptions").children_from(self.subscriptions.iter().map(entry)));
+        }
+        settings
+    }
+}
+
+/// Configuration of a node that only its owner can read.
+fn private() -> NodeConfig {
+    NodeConfig {
+        access: AccessModel::Whitelist,
+        max_items: Limit::Max,
+        ..NodeConfig::of_account()
+    }
+}
+
+fn affiliation(node: &str, entry: &Element) -> Option<PubsubAffiliation> {
+    let affiliation = Affiliation::parse(entry.get("affiliation")?)?;
+    (affiliation != Affiliation::None).then_some(PubsubAffiliation {
+        node: node.to_owned(),
+        jid: entry.get("jid")?.parse::<Jid>().ok()?.to_bare().to_string(),
+        affiliation: affiliation.as_str().to_owned(),
+    })
+}
+
+fn subscription(node: &str, entry: &Element) -> Option<PubsubSubscription> {
+    let state = SubscriptionState::parse(entry.get("subscription")?)?;
+    (state != SubscriptionState::None).then_some(PubsubSubscription {
+        node: node.to_owned(),
+        jid: entry.get("jid")?.parse::<Jid>().ok()?.to_string(),
+        state: state.as_str().to_owned(),
+        options: SubscriptionOptions::default().to_stored(),
+    })
+}
+
+fn item(item: &Element) -> Option<PubsubItem> {
+    let publisher = item.get("publisher").and_then(|jid| jid.parse::<Jid>().ok());
+    Some(PubsubItem {
+        ordinal: 0,
+        id: item.get("id")?.to_owned(),
+        publisher: publisher.map(|jid| jid.to_bare().to_string()).unwrap_or_default(),
+        published_at: 0,
+        payload: pep::payload(item).map(Element::to_xml).unwrap_or_default().into_bytes(),
+    })
+}

@@ -1,0 +1,126 @@
+//! `#[derive(Properties)]`. The crate `setting` documents it, and has what the generated code uses.
+
+use proc_macro2::TokenStream;
+use quote::quote;
+use syn::{
+    Attribute, Data, DeriveInput, Error, Expr, ExprLit, Field, Ident, Lit, LitStr, Token, Type, parse::ParseStream,
+    parse_macro_input,
+};
+
+/// Implements `Properties` and `Default` for a struct of settings.
+#[proc_macro_derive(Properties, attributes(property, properties, default))]
+pub fn derive(input: proc_macro::TokenStream) -> proc_macro::TokenStream {
+    let input = parse_macro_input!(input as DeriveInput);
+    expand(&input).unwrap_or_else(Error::into_compile_error).into()
+}
+
+fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
+    let Data::Struct(data) = &input.data else {
+        return Err(Error::new_spanned(input, "only a struct can have properties"));
+    };
+    let (mut defaults, mut visits) = (Vec::new(), Vec::new());
+    for field in &data.fields {
+        let (name, mut default) = (&field.ident, quote!(Default::default()));
+        for attribute in &field.attrs {
+            if attribute.path().is_ident("default") {
+                default = attribute.parse_args()?;
+            } else if attribute.path().is_ident("properties") {
+                visits.push(quote!(::setting::Properties::visit(&mut self.#name, each);));
+            } else if attribute.path().is_ident("property") {
+                visits.push(attribute.parse_args_with(|arguments: ParseStream<'_>| property(field, arguments))?);
+            }
+        }
+        defaults.push(quote!(#name: #default));
+    }
+    let name = &input.ident;
+    Ok(quote! {
+        impl Default for #name {
+            fn default() -> Self {
+                Self { #(#defaults),* }
+            }
+        }
+
+        impl ::setting::Properties for #name {
+            fn visit(&mut self, each: &mut dyn FnMut(::setting::Declaration, &mut dyn ::setting::Slot)) {
+                #(#visits)*
+            }
+        }
+    })
+}
+
+/// The statement that shows one property and its field to `each`.
+fn property(field: &Field, arguments: ParseStream<'_>) -> syn::Result<TokenStream> {
+    let name: LitStr = arguments.parse()?;
+    arguments.parse::<Token![,]>()?;
+    let label: LitStr = arguments.parse()?;
+    let (ident, field_type) = (&field.ident, &field.ty);
+    let (mut description, mut part) = (first_paragraph(&field.attrs), None);
+    let mut kind = quote!(<#field_type as ::setting::Closed>::KIND);
+    let mut slot = quote!(self.#ident);
+    let (mut applies, mut has_lines) = (quote!(Live), false);
+    while arguments.parse::<Option<Token![,]>>()?.is_some() && !arguments.is_empty() {
+        let key: Ident = arguments.parse()?;
+        let value = || arguments.parse::<Token![=]>().and_then(|_| arguments.parse::<Expr>());
+        match key.to_string().as_str() {
+            "range" => kind = value().map(|range| quote!(::setting::Kind::number(#range)))?,
+            "text" => {
+                kind = value().map(|check| quote!(::setting::Kind::Text(#check)))?;
+                if !is_option(field_type) {
+                    slot = quote!(::setting::AsText(&mut #slot));
+                }
+            }
+            "list" => {
+                kind = value().map(|check| quote!(::setting::Kind::List(#check)))?;
+                slot = quote!(::setting::AsList(&mut #slot));
+            }
+            "part" => part = Some(value()?),
+            "description" => description = text_of(&value()?),
+            "restart" => applies = quote!(Restart),
+            "lines" => has_lines = true,
+            _ => {
+                return Err(Error::new_spanned(
+                    key,
+                    "expected range, text, list, part, description, restart or lines",
+                ));
+            }
+        }
+    }
+    if !description.ends_with('.') {
+        return Err(Error::new_spanned(
+            name,
+            "the comment of this field is its description: write full sentences",
+        ));
+    }
+    let part = part.iter();
+    Ok(quote! {
+        let declaration = ::setting::Declaration {
+            name: #name,
+            label: ::setting::StaticText(#label),
+            doc: ::setting::StaticText(#description),
+            kind: #kind,
+            applies: ::setting::Applies::#applies,
+            has_lines: #has_lines,
+        };
+        each(declaration, &mut #slot #(.#part)*);
+    })
+}
+
+/// The first paragraph of a doc comment, on one line.
+fn first_paragraph(attributes: &[Attribute]) -> String {
+    let comments = attributes.iter().filter(|attribute| attribute.path().is_ident("doc"));
+    let lines = comments.filter_map(|comment| Some(text_of(&comment.meta.require_name_value().ok()?.value)));
+    lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join(" ")
+}
+
+fn text_of(literal: &Expr) -> String {
+    match literal {
+        Expr::Lit(ExprLit {
+            lit: Lit::Str(text), ..
+        }) => text.value().trim().to_owned(),
+        _ => String::new(),
+    }
+}
+
+fn is_option(field_type: &Type) -> bool {
+    matches!(field_type, Type::Path(named) if named.path.segments[0].ident == "Option")
+}

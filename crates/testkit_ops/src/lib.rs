@@ -1,0 +1,266 @@
+//! The services of `ops` for tests. They are not in `testkit`, so that other tests need not wait for `ops` to compile.
+
+use std::{collections::BTreeMap, future::ready, path::PathBuf, sync::Arc};
+
+use arc_swap::ArcSwap;
+use auth::Authenticator;
+use backup::ServerFiles;
+use ops::{
+    Role, Services,
+    access::{GrantRole, RoleName},
+    accounts::Password,
+    audit::Audit,
+    certificates::{
+        Acme, AcmeDirectory, CertificateAction, CertificateAnswer, CertificateRefusal, LocalAcme, LocalCertificates,
+    },
+    chat_page::{ChatPage, ChatPageParts},
+    cluster::{ClusterLive, Clustering, NoCluster, NodeReply},
+    directories::Directories,
+    federation::{NoComponents, NoRemoteServers},
+    invitations::Invitations,
+    logins::{ConsoleSettings, Logins},
+    properties::{Pins, Properties},
+    rooms::NoRooms,
+    server::{NoServer, ThisServer},
+    sessions::{LocalSessions, NoSessions, SessionControl},
+};
+use parking_lot::Mutex;
+use router::Router;
+use sealing::{KeyStore, Sealing, SecretKey};
+use setting::{Applies, Catalogue, Check, Declaration, Definition, Kind, Value, is_secret_name};
+use storage::Storage;
+use text::{StaticText, Text};
+use transport::PublicUrl;
+
+/// What several services share. Other parts can be replaced in the result of [`Parts::services`].
+#[derive(Clone)]
+pub struct Parts {
+    /// The database.
+    pub storage: Storage,
+    /// Checks passwords.
+    pub authenticator: Authenticator,
+    /// The router, if a server runs.
+    pub router: Option<Arc<Router>>,
+    /// Live sessions.
+    pub sessions: Arc<dyn SessionControl>,
+    /// The cluster.
+    pub cluster: Arc<dyn ClusterLive>,
+    /// The properties that exist.
+    pub definitions: Vec<Definition>,
+    /// Those that the configuration pins.
+    pub pins: Pins,
+    /// The place of the key for secrets.
+    pub key_store: Arc<dyn KeyStore>,
+    /// Settings of the console.
+    pub console: Arc<ArcSwap<ConsoleSettings>>,
+}
+
+impl Parts {
+    /// The parts of a command that runs without a server.
+    #[must_use]
+    pub fn new(storage: &Storage, authenticator: &Authenticator) -> Self {
+        Self {
+            storage: storage.clone(),
+            authenticator: authenticator.clone(),
+            router: None,
+            sessions: Arc::new(NoSessions),
+            cluster: Arc::new(NoCluster),
+            definitions: Vec::new(),
+            pins: Pins::new(),
+            key_store: Arc::new(MemoryKeyStore::default()),
+            console: Arc::default(),
+        }
+    }
+
+    /// The parts of a server with this router.
+    #[must_use]
+    pub fn running(router: &Arc<Router>, authenticator: &Authenticator) -> Self {
+        Self {
+            router: Some(Arc::clone(router)),
+            sessions: Arc::new(LocalSessions(Arc::clone(router))),
+            ..Self::new(router.storage(), authenticator)
+        }
+    }
+
+    /// The services of the node `node1`. It has no files.
+    #[must_use]
+    pub fn services(self) -> Services {
+        let Self {
+            storage,
+            authenticator,
+            sessions,
+            console,
+            ..
+        } = self;
+        let (audit, sealing) = (
+            Audit::new(storage.clone(), "here".into()),
+            Sealing::new(storage.clone(), self.key_store),
+        );
+        let mut catalogue = Catalogue::default();
+        for definition in self.definitions {
+            catalogue.add(definition.declaration, definition.default);
+        }
+        let pins = Arc::new(ArcSwap::from_pointee(self.pins));
+        let properties = Properties::new(
+            storage.clone(),
+            sealing.clone(),
+            Arc::new(catalogue),
+            pins,
+            "node1".into(),
+        );
+        let public_url = Arc::new(PublicUrl::new(Some(443)));
+        let ldap = ldap::Directories::new(Arc::new(|| Err("there is no TLS".to_owned())));
+        Services {
+            account_counts: Default::default(),
+            acme: Acme::new(storage.clone(), properties.clone(), Arc::new(NoFiles)),
+            certificates: Arc::new(NoFiles),
+            chat_page: ChatPage::new(ChatPageParts {
+                directories: Vec::new(),
+                domains: Arc::default(),
+                settings: Arc::default(),
+                public_url: Arc::clone(&public_url),
+            }),
+            clustering: Clustering::new(storage.clone(), properties.clone(), self.cluster),
+            components: Arc::new(NoComponents),
+            database_address: String::new(),
+            directories: Directories::new(storage.clone(), Arc::clone(&sessions), ldap),
+            federation: Arc::new(NoRemoteServers),
+            files: testkit::uploads::Uploads::new(&storage).files,
+            invitations: Invitations {
+                storage: storage.clone(),
+                sessions: Arc::clone(&sessions),
+                authenticator: authenticator.clone(),
+                settings: Arc::default(),
+                public_url,
+            },
+            logins: Logins::new(
+                storage.clone(),
+                authenticator.clone(),
+                audit.clone(),
+                Arc::clone(&console),
+                sealing.clone(),
+            ),
+            mailer: mail::Mailer::new(Arc::new(Vec::<PathBuf>::new)),
+            rooms: Arc::new(NoRooms("conference".to_owned())),
+            router: self.router,
+            server: ThisServer::new(storage.clone(), Arc::new(NoServer), console),
+            server_files: Arc::new(NoFiles),
+            audit,
+            authenticator,
+            properties,
+            sealing,
+            sessions,
+            storage,
+        }
+    }
+}
+
+/// Any text that has its translations.
+const WORDS: StaticText = StaticText("Result");
+
+/// Allows every text.
+pub const ANY_TEXT: Check = Check {
+    allowed: WORDS,
+    is_allowed: |_| true,
+};
+
+/// A property whose changes apply at once.
+#[must_use]
+pub fn definition(name: &'static str, kind: Kind, default: Value) -> Definition {
+    Definition {
+        declaration: Declaration {
+            name,
+            label: WORDS,
+            doc: WORDS,
+            kind,
+            applies: Applies::Live,
+            has_lines: false,
+        },
+        place: 0,
+        default,
+        is_secret: is_secret_name(name),
+    }
+}
+
+/// A property with a list of any texts.
+#[must_use]
+pub fn list_definition(name: &'static str) -> Definition {
+    definition(name, Kind::List(ANY_TEXT), Value::List(Vec::new()))
+}
+
+/// The request that grants a role.
+#[must_use]
+pub fn grant(jid: &str, role: &Role) -> GrantRole {
+    let (role, host) = RoleName::of(role);
+    GrantRole {
+        jid: jid.to_owned(),
+        role,
+        host,
+    }
+}
+
+/// Keeps a key in memory, and can ask another store for one.
+#[derive(Clone, Default)]
+pub struct MemoryKeyStore {
+    /// The key.
+    pub key: Arc<Mutex<Option<SecretKey>>>,
+    /// The store that it asks for a key.
+    pub other_node: Option<Arc<MemoryKeyStore>>,
+}
+
+impl KeyStore for MemoryKeyStore {
+    fn load(&self) -> Result<Option<SecretKey>, Text> {
+        Ok(self.key.lock().clone())
+    }
+
+    fn store(&self, key: Option<&SecretKey>) -> Result<(), Text> {
+        *self.key.lock() = key.cloned();
+        Ok(())
+    }
+
+    fn ask(&self) -> NodeReply<'_, Option<SecretKey>> {
+        let key = self.other_node.as_ref().and_then(|other| other.key.lock().clone());
+        Box::pin(ready(key))
+    }
+
+    fn location(&self) -> String {
+        "the test key store".to_owned()
+    }
+}
+
+/// A server without certificates and other files.
+struct NoFiles;
+
+impl ServerFiles for NoFiles {
+    fn read(&self) -> Result<BTreeMap<String, String>, Text> {
+        Ok(BTreeMap::new())
+    }
+}
+
+impl LocalCertificates for NoFiles {
+    fn handle(&self, _: CertificateAction) -> NodeReply<'_, Result<CertificateAnswer, CertificateRefusal>> {
+        Box::pin(ready(Ok(CertificateAnswer::Hosts(Vec::new()))))
+    }
+
+    fn key_for(&self, _: &str) -> Option<Password> {
+        None
+    }
+
+    fn service_domains(&self, _: &str) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+impl LocalAcme for NoFiles {
+    fn requirements<'a>(&'a self, _: &'a str) -> NodeReply<'a, Result<AcmeDirectory, Text>> {
+        Box::pin(ready(Err(Text::untranslated("there is no authority"))))
+    }
+
+    fn is_listening(&self) -> bool {
+        false
+    }
+
+    fn is_configured(&self, _: &str) -> bool {
+        false
+    }
+}

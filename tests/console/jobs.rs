@@ -1,0 +1,33 @@
+//! The list of jobs.
+
+use anyhow::Result;
+
+use crate::fixture::{Fixture, eventually};
+
+#[test]
+fn jobs_are_listed_with_their_last_results_and_failures_come_first() -> Result<()> {
+    let mut fixture = Fixture::start()?;
+    let line = |fixture: &Fixture, job: &str| {
+        let jobs = fixture.hearth(&["job", "list"]).unwrap_or_default();
+        jobs.lines()
+            .find(|line| line.starts_with(job))
+            .unwrap_or_default()
+            .to_owned()
+    };
+    eventually(|| line(&fixture, "Delete old entries of the audit log").ends_with(" done"))?;
+    assert!(line(&fixture, "Make backups").ends_with(" -"), "it is turned off");
+
+    for (name, value) in [("backup.directory", "/dev/null/backups"), ("backup.every_days", "1")] {
+        fixture.hearth(&["property", "set", name, value])?;
+    }
+    // Jobs run at the start.
+    fixture.server = fixture.server.stop()?.0.start()?;
+    eventually(|| line(&fixture, "Make backups").contains("FAILED: /dev/null/backups cannot be read"))?;
+    let page = fixture.logged_in("owner").get("/jobs");
+    let first = page.body.split("<tr>").nth(2).unwrap_or_default();
+    assert!(
+        first.contains("Make backups") && first.contains("/dev/null/backups cannot be read"),
+        "{first}"
+    );
+    Ok(())
+}
