@@ -202,7 +202,7 @@ impl Server {
             self.router.trace(&delivery.stanza, router::Step::BlockedByServer);
         }
         if let (true, Some(row)) = (is_blocked, delivery.log_id) {
-            self.router.discard_row(session, row);
+            self.router.discard_message(session, row);
         }
         is_blocked
     }
@@ -217,7 +217,7 @@ impl Server {
             .log()
             .acknowledge(session.account.id, rows.iter().copied());
         for row in rows {
-            session.release_row(row);
+            session.release_message(row);
         }
     }
 }

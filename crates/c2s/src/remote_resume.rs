@@ -16,7 +16,7 @@ use stream::{
 use crate::{
     Server,
     bound_stream::{BoundStream, end},
-    resume::{ResumeError, Resumed, claim, synchronize},
+    resume::{ResumeError, Resumed, request_stream, synchronize},
     stream_management::StreamManagement,
 };
 
@@ -136,7 +136,7 @@ async fn release(server: &Server, request: ResumeRequest<'_>) -> DetachResult {
             None => DetachResult::Unknown,
         };
     };
-    let Some(mut bound) = claim(&resumption, RELEASE_TIMEOUT).await else {
+    let Some(mut bound) = request_stream(&resumption, RELEASE_TIMEOUT).await else {
         return DetachResult::Unknown;
     };
     match synchronize(server, &mut bound, request.h, RELEASE_TIMEOUT).await {

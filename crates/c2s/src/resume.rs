@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Timeout for the task that has the stream to release it, and again for commits in progress.
-const CLAIM_TIMEOUT: Duration = Duration::from_secs(5);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of ended streams that are remembered, so that their clients learn how many stanzas were handled.
 const ENDED_MAX: usize = 1000;
 
@@ -50,13 +50,13 @@ pub(crate) struct Resumption {
     /// 128 random bits, known to the client only.
     pub(crate) id: String,
     pub(crate) session: Arc<Session>,
-    claim: Mutex<Option<Claim>>,
+    resume_request: Mutex<Option<ResumeRequest>>,
 }
 
-/// The connection that claims a stream.
-pub(crate) struct Claim(oneshot::Sender<BoundStream>);
+/// The request of a new connection for a stream that another task has.
+pub(crate) struct ResumeRequest(oneshot::Sender<BoundStream>);
 
-impl Claim {
+impl ResumeRequest {
     /// Passes the stream on.
     pub(crate) fn send(self, bound: BoundStream) {
         // If the claiming connection is gone, this drops the stream, which then waits for its client again.
@@ -70,9 +70,9 @@ impl Claim {
 }
 
 impl Resumption {
-    /// Takes the claim, if there is one.
-    pub(crate) fn take_claim(&self) -> Option<Claim> {
-        self.claim.lock().take().filter(Claim::is_waiting)
+    /// Takes the request, if there is one.
+    pub(crate) fn take_resume_request(&self) -> Option<ResumeRequest> {
+        self.resume_request.lock().take().filter(ResumeRequest::is_waiting)
     }
 }
 
@@ -87,7 +87,7 @@ impl Resumptions {
         let resumption = Arc::new(Resumption {
             id,
             session: session.clone(),
-            claim: Mutex::default(),
+            resume_request: Mutex::default(),
         });
         self.streams.lock().insert(resumption.id.clone(), resumption.clone());
         resumption
@@ -150,7 +150,7 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
         }
     }
     match wait(server, &mut bound).await {
-        Some(claim) => claim.send(bound),
+        Some(resume_request) => resume_request.send(bound),
         None if !server.can_resume() => sleep::end_with_server(server, bound).await,
         None => end(server, bound).await,
     }
@@ -159,17 +159,21 @@ pub(crate) async fn keep(server: &Server, mut bound: BoundStream) {
 /// Collects stanzas for a client without a connection, until the client resumes the stream. More than it may leave
 /// unacknowledged stays in the inbox. Returns `None` if the stream cannot be resumed, after the timeout, or if the
 /// session was closed.
-async fn wait(server: &Server, bound: &mut BoundStream) -> Option<Claim> {
+async fn wait(server: &Server, bound: &mut BoundStream) -> Option<ResumeRequest> {
     if !bound.is_resumable() || !server.can_resume() {
         return None;
     }
     let settings = server.settings();
     let timeout = Duration::from_secs(u64::from(settings.resume_secs));
     let session = bound.session.clone();
-    let claimed = async {
+    let requested = async {
         loop {
-            if let Some(claim) = bound.management.as_ref().and_then(StreamManagement::take_claim) {
-                return Some(claim);
+            if let Some(resume_request) = bound
+                .management
+                .as_ref()
+                .and_then(StreamManagement::take_resume_request)
+            {
+                return Some(resume_request);
             }
             let outbox = &bound.management.as_ref()?.outbox;
             let is_full = outbox.is_full(settings.unacked_stanzas, settings.unacked_bytes);
@@ -185,7 +189,7 @@ async fn wait(server: &Server, bound: &mut BoundStream) -> Option<Claim> {
             bound.keep_due(settings.held_presences);
         }
     };
-    tokio::time::timeout(timeout, claimed).await.ok().flatten()
+    tokio::time::timeout(timeout, requested).await.ok().flatten()
 }
 
 /// A resumed stream, and the reply to the client.
@@ -220,7 +224,7 @@ pub(crate) async fn take_over(
     request: &Element,
 ) -> Result<Resumed, ResumeError> {
     let version = client.credentials_version;
-    let resumed = match claim_requested(server, account, client, request).await {
+    let resumed = match take_requested(server, account, client, request).await {
         Err(ResumeError::Failed(failed)) => return Err(Box::pin(explain(server, account, request, failed)).await),
         other => other?,
     };
@@ -265,7 +269,7 @@ pub(crate) fn outdated_login() -> StreamError {
     StreamError::with_text(StreamCondition::NotAuthorized, text)
 }
 
-async fn claim_requested(
+async fn take_requested(
     server: &Arc<Server>,
     account: &Arc<Account>,
     client: ClientInfo,
@@ -282,8 +286,10 @@ async fn claim_requested(
             None => remote_resume::take_over(server, account, client, id, h).await,
         };
     };
-    let mut bound = claim(&resumption, CLAIM_TIMEOUT).await.ok_or_else(unknown)?;
-    match synchronize(server, &mut bound, h, CLAIM_TIMEOUT).await {
+    let mut bound = request_stream(&resumption, HAND_OVER_TIMEOUT)
+        .await
+        .ok_or_else(unknown)?;
+    match synchronize(server, &mut bound, h, HAND_OVER_TIMEOUT).await {
         Ok(h) => {
             bound.session.set_address(client.address);
             Ok(Resumed {
@@ -306,14 +312,14 @@ async fn end_uncancelled(server: &Arc<Server>, bound: BoundStream) {
 }
 
 /// Gets a stream from the task that has it.
-pub(crate) async fn claim(resumption: &Resumption, timeout: Duration) -> Option<BoundStream> {
+pub(crate) async fn request_stream(resumption: &Resumption, timeout: Duration) -> Option<BoundStream> {
     let (sender, receiver) = oneshot::channel();
     {
-        let mut claim = resumption.claim.lock();
-        if claim.as_ref().is_some_and(Claim::is_waiting) {
+        let mut resume_request = resumption.resume_request.lock();
+        if resume_request.as_ref().is_some_and(ResumeRequest::is_waiting) {
             return None;
         }
-        *claim = Some(Claim(sender));
+        *resume_request = Some(ResumeRequest(sender));
     }
     resumption.session.inbox.notify();
     tokio::time::timeout(timeout, receiver).await.ok()?.ok()

@@ -31,7 +31,7 @@ use crate::{
     Server, Settings,
     bound_stream::{BoundStream, end},
     close, fence,
-    resume::{self, Claim},
+    resume::{self, ResumeRequest},
     sleep,
 };
 use answers::WaitingAnswers;
@@ -54,7 +54,7 @@ enum Disconnect {
     /// The connection was lost.
     Lost,
     /// The client resumes the stream on another connection.
-    Claimed(Claim),
+    ResumeRequested(ResumeRequest),
     /// The node was fenced for too long. Nothing may be written any more.
     Fenced,
 }
@@ -113,8 +113,8 @@ async fn disconnect(mut stream: Box<ConnectedStream>, reason: Disconnect) {
             drop(connection);
             end(&server, bound).await;
         }
-        Disconnect::Claimed(claim) => {
-            claim.send(bound);
+        Disconnect::ResumeRequested(resume_request) => {
+            resume_request.send(bound);
             let error = StreamError::with_text(StreamCondition::Conflict, "another connection has resumed the stream");
             close(connection, Some(&error)).await;
         }

@@ -21,9 +21,9 @@ pub(crate) async fn keep(server: Arc<Server>, mut bound: BoundStream) {
     };
     loop {
         let management = bound.management.as_ref().filter(|_| sleeper.is_resumable());
-        if let Some(claim) = management.and_then(StreamManagement::take_claim) {
+        if let Some(resume_request) = management.and_then(StreamManagement::take_resume_request) {
             bound.keep_all(sleeper.wake());
-            return claim.send(bound);
+            return resume_request.send(bound);
         }
         match sleeper.next().await {
             SleepEvent::Handled => {}
@@ -37,7 +37,7 @@ pub(crate) async fn keep(server: Arc<Server>, mut bound: BoundStream) {
     if let Some(management) = &bound.management {
         server.resumptions.forget(management);
         // A client that waits for the stream logs in anew.
-        drop(management.take_claim());
+        drop(management.take_resume_request());
     }
     let (_, unacked) = bound.into_parts();
     tokio::spawn(sleeper.run(unacked));

@@ -8,7 +8,7 @@ use stream::{Connection, Outbox};
 
 use crate::{
     Server,
-    resume::{Claim, Resumption},
+    resume::{ResumeRequest, Resumption},
 };
 
 /// Stream management of one stream.
@@ -54,9 +54,9 @@ impl StreamManagement {
         self.resumption.is_some()
     }
 
-    /// Takes the claim of another connection that resumes this stream.
-    pub(crate) fn take_claim(&self) -> Option<Claim> {
-        self.resumption.as_ref()?.take_claim()
+    /// Takes the request of another connection that resumes this stream.
+    pub(crate) fn take_resume_request(&self) -> Option<ResumeRequest> {
+        self.resumption.as_ref()?.take_resume_request()
     }
 
     /// Answers `<r/>` with the number of stanzas that are handled and stored. Other stanzas are acknowledged later.

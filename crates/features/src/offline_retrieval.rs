@@ -1,6 +1,6 @@
 //! XEP-0013: Flexible Offline Message Retrieval. A client lists its offline messages, reads some, and deletes them.
 //!
-//! The first request of a session claims the waiting messages. So they are not sent by themselves any more, neither to
+//! The first request of a session locks the waiting messages. So they are not sent by themselves any more, neither to
 //! this session nor to others of the account (§2.2). When the session ends, the rest waits again.
 
 use std::{
@@ -18,10 +18,10 @@ use protocol::{
     },
 };
 use router::{
-    Account, Answer, ClaimError, Context, Disco, Feature, IqPayload, LogCursor, Request, Session, To, Xep, async_trait,
+    Account, Answer, Context, Disco, Feature, IqPayload, LockError, LogCursor, Request, Session, To, Xep, async_trait,
     read_stored,
 };
-use storage::{LOG_PAGE_BYTES, LogId, LogRow};
+use storage::{LOG_PAGE_BYTES, LogId, StoredMessage};
 
 use crate::{contact::audience::send_to_session, errors, host_info::identity, offline::Quota};
 
@@ -35,9 +35,9 @@ pub(crate) struct OfflineRetrieval {
     quota: Arc<Quota>,
 }
 
-/// The claimed messages of each session, by its generation.
+/// The locked messages of each session, by its generation.
 type Lists = Arc<Mutex<HashMap<u64, List>>>;
-/// Claimed messages and their senders.
+/// Locked messages and their senders.
 type List = BTreeMap<LogId, Option<Jid>>;
 
 #[async_trait]
@@ -97,21 +97,21 @@ impl OfflineRetrieval {
         }
     }
 
-    /// The messages of the requesting session. Claims those that have no session yet.
+    /// The messages of the requesting session. Locks those that have no session yet.
     async fn list<'a>(&self, request: &'a Request) -> Result<(&'a Arc<Session>, List), StanzaError> {
         errors::owner(request)?;
         let session = request.sender.as_ref().ok_or(Condition::Forbidden)?;
         let mut cursor = LogCursor::default();
         let mut list = self.add(&request.cx, session, Vec::new());
         while !cursor.is_at_end() && list.len() < LISTED_MAX {
-            let rows = claim(&request.cx, session, &mut cursor).await?;
+            let rows = lock_next(&request.cx, session, &mut cursor).await?;
             list = self.add(&request.cx, session, rows);
         }
         Ok((session, list))
     }
 
-    /// Adds claimed messages to the session's list, and returns the list.
-    fn add(&self, cx: &Context, session: &Arc<Session>, rows: Vec<LogRow>) -> List {
+    /// Adds locked messages to the session's list, and returns the list.
+    fn add(&self, cx: &Context, session: &Arc<Session>, rows: Vec<StoredMessage>) -> List {
         let mut lists = self.lists.lock();
         let list = lists.entry(session.generation).or_insert_with(|| {
             tokio::spawn(return_at_end(self.lists.clone(), cx.clone(), session.clone()));
@@ -120,7 +120,7 @@ impl OfflineRetrieval {
         for row in rows {
             let sender: Option<Jid> = row.peer_address().parse().ok();
             if cx.blocklist().refuses_row(&row) {
-                cx.discard_row(session, row.id);
+                cx.discard_message(session, row.id);
             } else if is_blocked(&session.account, sender.as_ref()) {
                 delete(cx, session, row.id);
             } else {
@@ -143,22 +143,22 @@ impl OfflineRetrieval {
     }
 }
 
-/// Claims the next messages, so that no session gets them by itself.
-async fn claim(cx: &Context, session: &Session, cursor: &mut LogCursor) -> Result<Vec<LogRow>, StanzaError> {
-    match cx.claim_rows(session, cursor).await {
+/// Locks the next messages, so that no session gets them by itself.
+async fn lock_next(cx: &Context, session: &Session, cursor: &mut LogCursor) -> Result<Vec<StoredMessage>, StanzaError> {
+    match cx.lock_messages(session, cursor).await {
         Ok(rows) => Ok(rows.into_iter().filter_map(|(_, row)| row).collect()),
-        Err(ClaimError::Storage(error)) => Err(cx.unavailable("listing offline messages", &error)),
-        Err(ClaimError::Later(_)) => Err(StanzaError::with_text(
+        Err(LockError::Storage(error)) => Err(cx.unavailable("listing offline messages", &error)),
+        Err(LockError::Later(_)) => Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "another node may have some of the messages; try again later",
         )),
     }
 }
 
-/// Deletes a claimed message. If it belongs to the archive, it stays there.
+/// Deletes a locked message. If it belongs to the archive, it stays there.
 fn delete(cx: &Context, session: &Session, id: LogId) {
     cx.storage().log().acknowledge(session.account.id, [id]);
-    session.release_row(id);
+    session.release_message(id);
 }
 
 /// Waits for the end of the session. Then its remaining messages wait for another one.
@@ -170,7 +170,7 @@ async fn return_at_end(lists: Lists, cx: Context, session: Arc<Session>) {
     }
     let rows: Vec<LogId> = list.into_keys().collect();
     rows.iter().for_each(|row| session.account.mark_waiting(*row));
-    cx.return_rows(&session, &rows);
+    cx.unlock_messages(&session, &rows);
     cx.replay_again(&session.account).await;
 }
 
@@ -244,7 +244,7 @@ fn too_many() -> StanzaError {
     )
 }
 
-fn message(account: &Account, row: &LogRow) -> Option<Stanza> {
+fn message(account: &Account, row: &StoredMessage) -> Option<Stanza> {
     let message = read_stored(account, row)?;
     Some(message.child(&mark(&row.id.to_string())))
 }

@@ -227,7 +227,7 @@ impl Client {
     pub(crate) fn acknowledge(&mut self) {
         for row in self.unacknowledged.drain(..).filter_map(|delivery| delivery.log_id) {
             self.router.storage().log().acknowledge(self.session.account.id, [row]);
-            self.session.release_row(row);
+            self.session.release_message(row);
         }
     }
 

@@ -26,7 +26,7 @@ const CONNECTIONS_MAX: usize = 16;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which the trusted authorities are read again.
 const TLS_AGE_MAX: Duration = Duration::from_secs(600);
-/// Number of people and groups in a sample.
+/// Number of users and groups in a sample.
 const SAMPLE_MAX: usize = 20;
 /// Maximum size of a photo. Greater ones are left out.
 const PHOTO_BYTES_MAX: usize = 96 * 1024;
@@ -51,7 +51,7 @@ pub struct Directory {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct DirectorySample {
     /// Names of some accounts.
-    pub people: Vec<String>,
+    pub users: Vec<String>,
     /// Number of found entries without a usable name.
     pub unnamed: usize,
     /// Names of some groups.
@@ -157,7 +157,7 @@ impl Directory {
         }))
     }
 
-    /// Looks for some people and groups, to test the settings.
+    /// Looks for some users and groups, to test the settings.
     ///
     /// # Errors
     /// If the directory does not answer, or refuses a search.
@@ -167,7 +167,7 @@ impl Directory {
             let settings = &self.settings;
             let mut ldap = self.connect().await?;
             let attribute = settings.name_attribute.as_str();
-            let people = first(
+            let users = first(
                 &mut ldap,
                 &settings.base_dn,
                 &settings.user_filter,
@@ -175,10 +175,10 @@ impl Directory {
                 SAMPLE_MAX,
             )
             .await?;
-            let names: Vec<String> = people.iter().filter_map(|entry| self.localpart_of(entry)).collect();
+            let names: Vec<String> = users.iter().filter_map(|entry| self.localpart_of(entry)).collect();
             let mut sample = DirectorySample {
-                unnamed: people.len() - names.len(),
-                people: names,
+                unnamed: users.len() - names.len(),
+                users: names,
                 groups: Vec::new(),
             };
             if !settings.group_base_dn.is_empty() {

@@ -1,6 +1,6 @@
 //! Accounts in LDAP directories, such as OpenLDAP and Active Directory. The only crate that uses ldap3.
 //!
-//! A host can have a directory. Its people log in with the passwords that they have there: the server searches for their
+//! A host can have a directory. Its users log in with the passwords that they have there: the server searches for their
 //! entry, and then binds as that entry with the password. `auth` decides when it asks a directory; `ops` takes over
 //! groups and vCards from it. This crate knows no stanzas, and writes nothing to a directory.
 //!

@@ -22,7 +22,7 @@ use crate::{
 const TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// Number of entries that a server returns together. Active Directory allows 1,000.
 const PAGE_ENTRIES: i32 = 500;
-/// Maximum number of people, and of groups.
+/// Maximum number of users, and of groups.
 const ENTRIES_MAX: usize = 200_000;
 /// Attributes of a group that name its members.
 const MEMBERS: [&str; 3] = ["member", "uniqueMember", "memberUid"];
@@ -31,7 +31,7 @@ const MEMBERS: [&str; 3] = ["member", "uniqueMember", "memberUid"];
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Snapshot {
     /// Localparts of the accounts.
-    pub people: HashSet<String>,
+    pub users: HashSet<String>,
     /// The groups.
     pub groups: Vec<DirectoryGroup>,
 }
@@ -111,7 +111,7 @@ impl Directory {
             let search = (settings.group_base_dn.as_str(), settings.group_filter.as_str());
             read(&mut ldap, search, attributes.collect(), |entry| groups.add(&entry)).await?;
         }
-        let mut people = HashSet::new();
+        let mut users = HashSet::new();
         let name_attribute = settings.name_attribute.as_str();
         let attributes = [name_attribute, "memberOf"]
             .into_iter()
@@ -121,15 +121,15 @@ impl Directory {
         let add = |entry: SearchEntry| {
             if let Some(localpart) = self.localpart_of(&entry).filter(|_| !is_disabled(&entry)) {
                 groups.add_member(&entry, value(&entry, name_attribute), &localpart);
-                people.insert(localpart);
+                users.insert(localpart);
             }
         };
         read(&mut ldap, search, attributes.collect(), add).await?;
-        if people.is_empty() {
+        if users.is_empty() {
             return Err(DirectoryError::Failed(text!("the directory has nobody who may log in")));
         }
         Ok(Snapshot {
-            people,
+            users,
             groups: groups.all,
         })
     }

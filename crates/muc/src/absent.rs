@@ -12,7 +12,7 @@ use protocol::{Jid, Kind, MessageType, Stanza, xep::hints::Hint};
 use router::{Context, must_see};
 
 use crate::{
-    notice::{Notice, Recipients},
+    notification::{Notification, Recipients},
     rights::Right,
     state::RoomState,
 };
@@ -57,11 +57,11 @@ struct Waiting {
 
 impl AbsentMembers {
     /// Sends the absent members what an occupant has said to everybody, if that is among these stanzas.
-    pub(crate) fn send(&self, cx: &Context, budget: &Budget<String>, room: &RoomState, notices: &[Notice]) {
-        let public = notices
+    pub(crate) fn send(&self, cx: &Context, budget: &Budget<String>, room: &RoomState, notifications: &[Notification]) {
+        let public = notifications
             .iter()
-            .filter(|notice| matches!(notice.to, Recipients::Everybody));
-        for Notice { stanza, .. } in public {
+            .filter(|notification| matches!(notification.to, Recipients::Everybody));
+        for Notification { stanza, .. } in public {
             let is_wanted = stanza.kind == Kind::Message(MessageType::Groupchat)
                 && room.affiliations.receivers().next().is_some()
                 && must_see(stanza)
@@ -132,13 +132,13 @@ async fn send_to_member(cx: &Context, batch: &Batch, member: &Jid) {
         if cx.hosts().contains(member.domain()) {
             cx.send_to_absent(stanza, &present).await;
         } else if present.is_empty() {
-            // Another server might pass it on to the devices that have it already.
+            // Another server might pass it on to the sessions that have it already.
             cx.send(stanza).await;
         }
     }
 }
 
-/// Whether a stanza is an error for such a message. Most servers return one for each, even if they wake a device (RFC
+/// Whether a stanza is an error for such a message. Most servers return one for each, even if they wake a phone (RFC
 /// 6121 §8.5.2.1.1). These errors must not use up what the occupants from that server may send.
 pub(crate) fn is_bounce(stanza: &Stanza) -> bool {
     let is_from_account = (stanza.from.as_ref()).is_some_and(|from| from.is_bare() && from.local().is_some());

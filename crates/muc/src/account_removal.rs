@@ -9,7 +9,7 @@ use router::{Account, Context, Feature, Session, SharingChange, Xep, async_trait
 
 use crate::Rooms;
 
-/// Removes deleted accounts and blocked people from rooms, and tells rooms of changed groups and where sessions are.
+/// Removes deleted accounts and blocked occupants from rooms, and tells rooms of changed groups and where sessions are.
 pub struct RoomAccounts(Rooms);
 
 impl RoomAccounts {

@@ -226,12 +226,12 @@ impl Affiliations {
         all.filter(move |(address, _)| self.of(address) == affiliation)
     }
 
-    /// People who have an affiliation as members of groups.
+    /// Users who have an affiliation as members of groups.
     pub(crate) fn group_members(&self) -> impl Iterator<Item = &Jid> {
         self.by_groups.keys()
     }
 
-    /// Replaces the affiliations of people as members of groups.
+    /// Replaces the affiliations of users as members of groups.
     pub(crate) fn set_group_members(&mut self, rows: &[RoomAffiliation]) {
         self.by_groups.clear();
         for row in rows {

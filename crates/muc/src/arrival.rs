@@ -47,8 +47,8 @@ impl Rooms {
 }
 
 /// A stanza for a room that changes nothing but the node of its sender.
-fn arrival(device: &Jid, room: Jid) -> Stanza {
-    Stanza::presence(PresenceType::Probe).from(device.clone()).to(room)
+fn arrival(session: &Jid, room: Jid) -> Stanza {
+    Stanza::presence(PresenceType::Probe).from(session.clone()).to(room)
 }
 
 /// Whether a stanza only says on which node its sender is.
@@ -62,8 +62,8 @@ pub(crate) fn is_recorded(stanza: &Stanza) -> bool {
 }
 
 /// The stanza with which a node that stops asks the owner of a room to serve a remote occupant.
-pub(crate) fn departure(device: &Jid, room: &Jid) -> Stanza {
-    arrival(device, room.clone()).child(&Element::new(DEPARTING, NS))
+pub(crate) fn departure(session: &Jid, room: &Jid) -> Stanza {
+    arrival(session, room.clone()).child(&Element::new(DEPARTING, NS))
 }
 
 /// Whether a stanza is a [`departure`].
@@ -88,17 +88,17 @@ struct Waiting {
 
 impl Arrivals {
     /// Lets further stanzas for a client wait. Returns false if its former node has delivered everything already.
-    pub(crate) fn begin(&mut self, device: &Jid) -> bool {
-        if self.complete.remove(device) {
+    pub(crate) fn begin(&mut self, session: &Jid) -> bool {
+        if self.complete.remove(session) {
             return false;
         }
-        self.waiting.entry(device.clone()).or_default();
+        self.waiting.entry(session.clone()).or_default();
         true
     }
 
     /// Keeps a stanza if it has to wait. Returns false if it can be delivered.
-    pub(crate) fn keep(&mut self, device: &Jid, stanza: &Stanza) -> bool {
-        let Some(waiting) = self.waiting.get_mut(device) else {
+    pub(crate) fn keep(&mut self, session: &Jid, stanza: &Stanza) -> bool {
+        let Some(waiting) = self.waiting.get_mut(session) else {
             return false;
         };
         let bytes = waiting.bytes + stanza.size();
@@ -111,16 +111,16 @@ impl Arrivals {
     }
 
     /// The former node of a client has delivered everything. Returns the stanzas that have waited for that.
-    pub(crate) fn complete(&mut self, device: &Jid) -> Vec<Stanza> {
-        if !self.waiting.contains_key(device) && self.complete.len() < COMPLETE_MAX {
-            self.complete.insert(device.clone());
+    pub(crate) fn complete(&mut self, session: &Jid) -> Vec<Stanza> {
+        if !self.waiting.contains_key(session) && self.complete.len() < COMPLETE_MAX {
+            self.complete.insert(session.clone());
         }
-        self.end(device)
+        self.end(session)
     }
 
     /// Returns the stanzas that wait for a client, which need not wait any more.
-    pub(crate) fn end(&mut self, device: &Jid) -> Vec<Stanza> {
-        let waiting = self.waiting.remove(device);
+    pub(crate) fn end(&mut self, session: &Jid) -> Vec<Stanza> {
+        let waiting = self.waiting.remove(session);
         waiting.map(|waiting| waiting.stanzas).unwrap_or_default()
     }
 }

@@ -14,7 +14,7 @@ use crate::{hats::Hats, settings::RoomDefaults};
 /// Configuration of a room. Its owners change it, and it holds until then.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Config {
-    /// Name for people.
+    /// Name for users.
     pub(crate) title: String,
     pub(crate) description: String,
     /// Language of the discussions, as in `xml:lang`.
@@ -25,13 +25,13 @@ pub(crate) struct Config {
     pub(crate) is_public: bool,
     /// Whether the room stays when its last occupant has left.
     pub(crate) is_persistent: bool,
-    /// Whether people outside of the room may list its occupants.
+    /// Whether users outside of the room may list its occupants.
     pub(crate) lists_occupants: bool,
     pub(crate) is_password_protected: bool,
     pub(crate) password: String,
     /// `None` if only the server limits the number of occupants.
     pub(crate) occupants_max: Option<u32>,
-    /// People who see real addresses: `Anyone` or `Moderators`.
+    /// Occupants who see real addresses: `Anyone` or `Moderators`.
     pub(crate) addresses_for: Audience,
     /// Roles whose occupants the others see.
     pub(crate) visible_roles: BTreeSet<Role>,
@@ -68,7 +68,7 @@ pub(crate) struct Config {
     pub(crate) is_archived: bool,
     /// Minimum time between two messages of one user (XEP-0500); 0 if there is none.
     pub(crate) slow_mode_secs: u32,
-    /// Titles of people. They are changed by commands, not by the form. Only a room that runs knows them.
+    /// Titles of occupants. They are changed by commands, not by the form. Only a room that runs knows them.
     pub(crate) hats: Hats,
 }
 

@@ -78,7 +78,7 @@ pub(crate) async fn create(
 
 async fn take_back(cx: &Context, created: &Created) {
     if let Err(error) = cx.storage().rooms().destroy(created.number, false, None).await {
-        // It is a temporary room without people, and those are deleted from time to time.
+        // It is a temporary room without occupants, and those are deleted from time to time.
         tracing::warn!(
             target: "muc", room = %created.state.address, %error,
             "could not delete a new room; it is deleted later"
@@ -152,7 +152,7 @@ pub(crate) async fn is_administrator(cx: &Context, host: HostId, user: &Jid) -> 
 }
 
 /// The address of a destroyed room is reserved for its owners for some time. Otherwise a stranger could take the place
-/// of a room that people trust.
+/// of a room that users trust.
 async fn check_address(
     cx: &Context,
     host: HostId,

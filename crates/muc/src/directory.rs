@@ -15,7 +15,7 @@ use storage::RoomList;
 
 use crate::{channel_search, lookups::list_bytes_max, service::Shared};
 
-/// Name of the service for people.
+/// Name of the service for users.
 pub(crate) const TITLE: &str = "Chat rooms";
 /// Rooms in one answer.
 const ROOMS_MAX: u32 = 200;

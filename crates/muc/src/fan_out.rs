@@ -1,4 +1,4 @@
-//! Distributes the effects of an act over the nodes: one message for each, with its stanzas and what it has to know.
+//! Distributes the effects of a request over the nodes: one message for each, with its stanzas and what it has to know.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -6,25 +6,25 @@ use protocol::{Jid, PresenceType, Stanza};
 
 use crate::{
     logged::Origin,
-    notice::{Notice, Recipients},
-    occupants::{Change, Device, Occupant},
+    notification::{Notification, Recipients},
+    occupants::{Change, Occupant, OccupantSession},
     record::Record,
     state::RoomState,
-    wire::{Delivery, DeviceRecord, Knowledge, Update},
+    wire::{Delivery, Knowledge, SessionRecord, Update},
 };
 
 /// Size of an update from which the rest goes into another one, in bytes.
 pub(crate) const UPDATE_BYTES: usize = 200_000;
 
-/// An act, as the nodes have to learn of it.
+/// A request, as the nodes have to learn of it.
 pub(crate) struct FanOut<'a> {
     pub(crate) before: &'a RoomState,
     pub(crate) after: &'a RoomState,
-    /// Number of the act.
-    pub(crate) act: i64,
+    /// Number of the request.
+    pub(crate) sequence: i64,
     /// Recent messages to everybody, for nodes that did not know the room before.
     pub(crate) messages: &'a VecDeque<Origin>,
-    /// The message that the act has sent to everybody.
+    /// The message that the request has sent to everybody.
     pub(crate) message: Option<Origin>,
     /// Node for addresses that are not in the room.
     pub(crate) node: u64,
@@ -32,11 +32,11 @@ pub(crate) struct FanOut<'a> {
 
 impl FanOut<'_> {
     /// Updates for each node, in order.
-    pub(crate) fn updates(&self, notices: Vec<Notice>) -> BTreeMap<u64, Vec<Update>> {
+    pub(crate) fn updates(&self, notifications: Vec<Notification>) -> BTreeMap<u64, Vec<Update>> {
         let (before, after) = (self.before.occupants.nodes(), self.after.occupants.nodes());
         let changed = self.after.occupants.changes_since(&self.before.occupants);
         let sees_others = self.before.config.visible_roles != self.after.config.visible_roles;
-        let mut deliveries = self.deliveries(notices, &after);
+        let mut deliveries = self.deliveries(notifications, &after);
         let mut updates = BTreeMap::new();
         for node in &before | &after {
             let stanzas = deliveries.remove(&node).unwrap_or_default();
@@ -53,9 +53,9 @@ impl FanOut<'_> {
         updates
     }
 
-    fn deliveries(&self, notices: Vec<Notice>, nodes: &BTreeSet<u64>) -> BTreeMap<u64, Vec<Delivery>> {
+    fn deliveries(&self, notifications: Vec<Notification>, nodes: &BTreeSet<u64>) -> BTreeMap<u64, Vec<Delivery>> {
         let mut deliveries: BTreeMap<u64, Vec<Delivery>> = BTreeMap::new();
-        for Notice { stanza, to, initiator } in notices {
+        for Notification { stanza, to, initiator } in notifications {
             let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
             match to {
                 Recipients::Everybody => by_node.extend(nodes.iter().map(|node| (*node, Vec::new()))),
@@ -91,11 +91,11 @@ impl FanOut<'_> {
         node.or_else(|| self.before.occupants.node_of(jid)).unwrap_or(self.node)
     }
 
-    /// Changes by the act, for a node that knows the room. `changed` has the occupants that are not as they were.
+    /// Changes by the request, for a node that knows the room. `changed` has the occupants that are not as they were.
     fn changes_for(&self, node: u64, changed: &[Change<'_>]) -> Knowledge {
         let mut changes = Knowledge {
             messages: self.message.into_iter().collect(),
-            last_act: self.act,
+            last_sequence: self.sequence,
             ..Knowledge::default()
         };
         for (before, after) in changed {
@@ -107,53 +107,53 @@ impl FanOut<'_> {
                     false => changes.vanished.push(nick),
                 }
             }
-            let records = after.map(|occupant| self.device_records(occupant, node));
-            changes.devices.extend(records.into_iter().flatten());
-            let devices = before.iter().flat_map(|occupant| &occupant.devices);
-            let left = devices.filter(|device| device.node == node && !self.is_on(device, node));
-            changes.left.extend(left.map(|device| device.jid.clone()));
+            let records = after.map(|occupant| self.session_records(occupant, node));
+            changes.sessions.extend(records.into_iter().flatten());
+            let sessions = before.iter().flat_map(|occupant| &occupant.sessions);
+            let left = sessions.filter(|session| session.node == node && !self.is_on(session, node));
+            changes.left.extend(left.map(|session| session.jid.clone()));
         }
         changes
     }
 
-    /// Whether a device is in the room after the act, and on this node.
-    fn is_on(&self, device: &Device, node: u64) -> bool {
-        self.after.occupants.node_of(&device.jid) == Some(node)
+    /// Whether a session is in the room after the request, and on this node.
+    fn is_on(&self, session: &OccupantSession, node: u64) -> bool {
+        self.after.occupants.node_of(&session.jid) == Some(node)
     }
 
     /// Everything that a node has to know.
     pub(crate) fn record_of(&self, node: u64) -> Record {
         let occupants = &self.after.occupants;
         let visible = occupants.iter().filter(|occupant| self.after.is_visible(occupant.role));
-        let devices = occupants
+        let sessions = occupants
             .iter()
-            .flat_map(|occupant| self.device_records(occupant, node));
+            .flat_map(|occupant| self.session_records(occupant, node));
         Record {
-            devices: devices.map(|device| (device.jid.clone(), device)).collect(),
+            sessions: sessions.map(|session| (session.jid.clone(), session)).collect(),
             visible: visible
                 .map(|occupant| (occupant.nick.as_str().to_owned(), occupant.version))
                 .collect(),
             messages: self.messages.clone(),
-            last_act: self.act,
+            last_sequence: self.sequence,
         }
     }
 
-    /// An occupant's devices on one node, for the record of that node.
-    fn device_records(&self, occupant: &Occupant, node: u64) -> Vec<DeviceRecord> {
-        let devices = occupant.devices.iter().filter(|device| device.node == node);
+    /// An occupant's sessions on one node, for the record of that node.
+    fn session_records(&self, occupant: &Occupant, node: u64) -> Vec<SessionRecord> {
+        let sessions = occupant.sessions.iter().filter(|session| session.node == node);
         let affiliation = self.after.affiliations.of(&occupant.user);
-        let record = |device: &Device| DeviceRecord {
-            jid: device.jid.clone(),
+        let record = |session: &OccupantSession| SessionRecord {
+            jid: session.jid.clone(),
             nick: occupant.nick.as_str().to_owned(),
             role: occupant.role.as_str().to_owned(),
             affiliation: affiliation.as_str().to_owned(),
             version: occupant.version,
             presence: Stanza {
-                children: device.presence.clone(),
+                children: session.presence.clone(),
                 ..Stanza::presence(PresenceType::Available)
             },
         };
-        devices.map(record).collect()
+        sessions.map(record).collect()
     }
 }
 

@@ -1,4 +1,4 @@
-//! XEP-0317: Hats. Titles that a room gives to people, such as "Teacher".
+//! XEP-0317: Hats. Titles that a room gives to users, such as "Teacher".
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub(crate) struct Hat {
     pub(crate) user: Jid,
     /// Identifies the hat. It has no white space.
     pub(crate) uri: String,
-    /// Text for people.
+    /// Text for users.
     pub(crate) title: String,
 }
 

@@ -21,7 +21,7 @@ use crate::{
     occupant_store::OccupantStore,
     occupants::{Occupant, Occupants},
     state::RoomState,
-    wire::DeviceRecord,
+    wire::SessionRecord,
 };
 
 /// Time for which a session that was lost with its node stays in the room. Another node adopts it within seconds.
@@ -33,16 +33,16 @@ const PRESENCE_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 pub(crate) struct Lasting {
     /// Sessions of this server among them.
-    sessions: BTreeSet<Jid>,
+    local: BTreeSet<Jid>,
     /// Those that were added since the last comparison with the rows.
     added: BTreeSet<Jid>,
     /// Those that no node has now, with the time at which they leave.
     awaited: BTreeMap<Jid, Instant>,
     /// The room that the rows belong to.
     number: Option<RoomNumber>,
-    /// Devices that may have a row. `None` if its content is not known.
+    /// Sessions that may have a row. `None` if its content is not known.
     rows: BTreeMap<Jid, Option<Row>>,
-    /// Whether all devices have rows, because the room has remote occupants or has just had some.
+    /// Whether all sessions have rows, because the room has remote occupants or has just had some.
     has_all_rows: bool,
     /// The write under way. There is one at a time.
     writing: Option<Writing>,
@@ -67,18 +67,18 @@ struct Writing {
     rows: Vec<(Jid, Option<Row>)>,
 }
 
-/// A device as the former owner of the room has stored it.
-pub(crate) struct StoredDevice {
-    pub(crate) device: DeviceRecord,
+/// A session as the former owner of the room has stored it.
+pub(crate) struct StoredSession {
+    pub(crate) session: SessionRecord,
     pub(crate) is_lasting: bool,
 }
 
 /// Whether an occupant is at another server or at a component.
-pub(crate) fn is_remote(cx: &Context, device: &Jid) -> bool {
-    !cx.hosts().contains(device.domain())
+pub(crate) fn is_remote(cx: &Context, session: &Jid) -> bool {
+    !cx.hosts().contains(session.domain())
 }
 
-/// Digest of the password that a room asks for. It is the ID of the presence in each row, so that a row admits its device
+/// Digest of the password that a room asks for. It is the ID of the presence in each row, so that a row admits its session
 /// only while the password is the same.
 pub(crate) fn password_digest(state: &RoomState) -> Option<String> {
     let password = state.config.required_password()?;
@@ -88,27 +88,27 @@ pub(crate) fn password_digest(state: &RoomState) -> Option<String> {
 
 impl Lasting {
     /// Continues with the rows of a former owner.
-    pub(crate) fn resume(cx: &Context, number: Option<RoomNumber>, stored: &[StoredDevice]) -> Self {
+    pub(crate) fn resume(cx: &Context, number: Option<RoomNumber>, stored: &[StoredSession]) -> Self {
         let lasting = stored.iter().filter(|stored| stored.is_lasting);
-        let sessions = lasting.map(|stored| stored.device.jid.clone());
+        let sessions = lasting.map(|stored| stored.session.jid.clone());
         Self {
-            sessions: sessions.filter(|jid| !is_remote(cx, jid)).collect(),
+            local: sessions.filter(|jid| !is_remote(cx, jid)).collect(),
             number,
-            rows: stored.iter().map(|stored| (stored.device.jid.clone(), None)).collect(),
+            rows: stored.iter().map(|stored| (stored.session.jid.clone(), None)).collect(),
             ..Self::default()
         }
     }
 
     /// Notes that a session in the room has a record.
     pub(crate) fn add_session(&mut self, session: &Jid) {
-        if self.sessions.insert(session.clone()) {
+        if self.local.insert(session.clone()) {
             self.added.insert(session.clone());
         }
     }
 
     /// Begins to wait for the adoption of a lost session. Returns false if it has no record, and so will not come.
     pub(crate) fn begin_waiting(&mut self, session: &Jid) -> bool {
-        let is_lasting = self.sessions.contains(session);
+        let is_lasting = self.local.contains(session);
         if is_lasting {
             let until = Instant::now() + ADOPTION_TIMEOUT;
             self.awaited.entry(session.clone()).or_insert(until);
@@ -151,12 +151,12 @@ impl Lasting {
         if is_due {
             self.presence_due = Some(Instant::now() + PRESENCE_INTERVAL);
         }
-        let devices = self.take_devices_to_compare(cx, &state.occupants, is_due);
-        for left in devices.iter().filter(|device| state.occupants.of(device).is_none()) {
-            self.sessions.remove(left);
+        let sessions = self.take_sessions_to_compare(cx, &state.occupants, is_due);
+        for left in sessions.iter().filter(|session| state.occupants.of(session).is_none()) {
+            self.local.remove(left);
             self.awaited.remove(left);
         }
-        let rows = self.changed_rows(cx, state, devices, is_due);
+        let rows = self.changed_rows(cx, state, sessions, is_due);
         if rows.is_empty() {
             return;
         }
@@ -196,38 +196,38 @@ impl Lasting {
         is_stored
     }
 
-    /// Devices whose rows may be out of date. In a large room these are few, unless a comparison of all is due.
-    fn take_devices_to_compare(&mut self, cx: &Context, occupants: &Arc<Occupants>, is_due: bool) -> BTreeSet<Jid> {
-        let all = || occupants.devices().map(|(_, device)| device.jid.clone());
-        let mut devices = mem::take(&mut self.added);
+    /// Sessions whose rows may be out of date. In a large room these are few, unless a comparison of all is due.
+    fn take_sessions_to_compare(&mut self, cx: &Context, occupants: &Arc<Occupants>, is_due: bool) -> BTreeSet<Jid> {
+        let all = || occupants.sessions().map(|(_, session)| session.jid.clone());
+        let mut sessions = mem::take(&mut self.added);
         match self.compared.replace(Arc::clone(occupants)).filter(|_| !is_due) {
             Some(before) => {
                 let changes = occupants.changes_since(&before).into_iter();
                 let changed = changes.flat_map(|(old, new)| old.into_iter().chain(new));
-                devices.extend(changed.flat_map(|occupant| occupant.jids()));
+                sessions.extend(changed.flat_map(|occupant| occupant.jids()));
             }
-            None => devices.extend(all().chain(self.rows.keys().chain(&self.sessions).cloned())),
+            None => sessions.extend(all().chain(self.rows.keys().chain(&self.local).cloned())),
         }
-        let has_remote = (devices.iter()).any(|device| is_remote(cx, device) && occupants.of(device).is_some());
+        let has_remote = (sessions.iter()).any(|session| is_remote(cx, session) && occupants.of(session).is_some());
         if has_remote && !self.has_all_rows {
-            devices.extend(all());
+            sessions.extend(all());
         }
         // Otherwise one stranger who comes and goes would have all rows written and deleted each time.
         self.has_all_rows = has_remote || self.has_all_rows && !is_due;
-        devices
+        sessions
     }
 
-    /// Rows of these devices that are not as they should be. `None` for those that have to be deleted.
+    /// Rows of these sessions that are not as they should be. `None` for those that have to be deleted.
     fn changed_rows(
         &self,
         cx: &Context,
         state: &RoomState,
-        devices: BTreeSet<Jid>,
+        sessions: BTreeSet<Jid>,
         with_presence: bool,
     ) -> Vec<(Jid, Option<Row>)> {
         let mut changed = Vec::new();
-        for jid in devices {
-            let is_session = self.sessions.contains(&jid);
+        for jid in sessions {
+            let is_session = self.local.contains(&jid);
             let Some(occupant) = state.occupants.of(&jid).filter(|_| is_session || self.has_all_rows) else {
                 if self.rows.contains_key(&jid) {
                     changed.push((jid, None));
@@ -259,10 +259,10 @@ impl Row {
         one.nick == two.nick && one.role == two.role && self.affiliation == other.affiliation
     }
 
-    /// Payloads of a device's presence; `None` unless it is lasting.
+    /// Payloads of a session's presence; `None` unless it is lasting.
     fn presence(&self, jid: &Jid) -> Option<&Children> {
-        let device = self.occupant.devices.iter().find(|device| device.jid == *jid);
-        device.filter(|_| self.is_lasting).map(|device| &device.presence)
+        let session = self.occupant.sessions.iter().find(|session| session.jid == *jid);
+        session.filter(|_| self.is_lasting).map(|session| &session.presence)
     }
 
     fn encode(&self, jid: &Jid, password_digest: Option<&str>) -> RoomOccupant {
@@ -282,15 +282,15 @@ impl Row {
     }
 }
 
-impl StoredDevice {
-    /// Reads a row; `None` if it is damaged. Only lasting devices have a presence.
+impl StoredSession {
+    /// Reads a row; `None` if it is damaged. Only lasting sessions have a presence.
     pub(crate) fn decode(row: RoomOccupant) -> Option<Self> {
         let is_lasting = !row.presence.is_empty();
         let presence = match is_lasting {
             true => Stanza::parse(&row.presence).ok()?,
             false => Stanza::presence(PresenceType::Available),
         };
-        let device = DeviceRecord {
+        let session = SessionRecord {
             jid: row.jid.parse().ok()?,
             nick: row.nick,
             role: row.role,
@@ -298,6 +298,6 @@ impl StoredDevice {
             version: row.version,
             presence,
         };
-        Some(Self { device, is_lasting })
+        Some(Self { session, is_lasting })
     }
 }

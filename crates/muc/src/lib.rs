@@ -1,6 +1,6 @@
 //! XEP-0045: Multi-User Chat. Rooms that outlive the server that runs them.
 //!
-//! One node *owns* a room and runs it. Every node with people in the room has a *relay*: it forwards their stanzas to
+//! One node *owns* a room and runs it. Every node with occupants of the room has a *relay*: it forwards their stanzas to
 //! the owner, delivers what the owner sends, and remembers what it knows of the room. When the owner dies, another node
 //! collects that from all relays and goes on.
 //!
@@ -12,7 +12,7 @@
 //! | the relay numbers it, keeps it until it is handled, and sends it to the owner | `relay`, `relays` |
 //! | the owner decodes it | `request` |
 //! | looks up what it needs from outside | `lookups`, `creation` |
-//! | checks and applies it: a pure function on the room's state | `act`, `behaviours/…`, `rights`, `state` |
+//! | checks and applies it: a pure function on the room's state | `room_request`, `behaviours/…`, `rights`, `state` |
 //! | writes the changes | `persist` |
 //! | sends each node one message | `fan_out`, `wire` |
 //! | the relays there deliver its stanzas | `relay` |
@@ -20,8 +20,8 @@
 //! | more | file |
 //! |---|---|
 //! | settings of the service; configuration of a room | `settings`; `config` |
-//! | people, their affiliations and titles | `occupants`, `shared_map`, `nickname`; `affiliations`; `hats` |
-//! | stanzas that the room writes | `notice` |
+//! | occupants, their affiliations and titles | `occupants`, `shared_map`, `nickname`; `affiliations`; `hats` |
+//! | stanzas that the room writes | `notification` |
 //! | messages for members who are absent | `absent` |
 //! | messages in the log | `logged` |
 //! | limits of the traffic, by the sender's position | `rates`, `queues`, `standing` |
@@ -31,7 +31,7 @@
 //! | memory for the last messages of all rooms; for their lists | `message_memory`; `list_quota` |
 //! | the task of a room, and taking rooms over | `room` |
 //! | what a node knows, and putting a room together from it | `record`, `merge` |
-//! | which node owns a room; people who change their node | `ownership`; `arrival` |
+//! | which node owns a room; occupants who change their node | `ownership`; `arrival` |
 //! | administrators of the server; how full rooms are; who was there | `administration`; `occupant_counts`; `visits` |
 //! | rooms that no node runs; the list of rooms, and the search in it | `unloaded`; `directory`, `channel_search` |
 //! | rooms that an account is in | `room_limit` |
@@ -40,7 +40,6 @@
 
 mod absent;
 mod account_removal;
-mod act;
 mod administration;
 mod affiliations;
 mod arrival;
@@ -59,7 +58,7 @@ mod lookups;
 mod merge;
 mod message_memory;
 mod nickname;
-mod notice;
+mod notification;
 mod occupant_counts;
 mod occupant_store;
 mod occupants;
@@ -75,6 +74,7 @@ mod request;
 mod rights;
 mod room;
 mod room_limit;
+mod room_request;
 mod service;
 mod settings;
 mod shared_map;

@@ -9,7 +9,7 @@ use protocol::{
     },
 };
 use serde::{Deserialize, Serialize};
-use storage::{LogDirection, LogId, LogOwner, LogRow, RoomNumber};
+use storage::{LogDirection, LogId, LogOwner, RoomNumber, StoredMessage};
 
 /// Namespace of the private element in rows. Nobody outside of the cluster sees it.
 const PRIVATE: &str = "urn:hearth:room";
@@ -57,7 +57,7 @@ pub(crate) fn is_subject_change(message: &Stanza) -> bool {
 
 /// Parses the message in a row of a room's log, as everybody got it. Returns `None` and logs an error if it is damaged.
 #[must_use]
-pub fn archived_message(row: &LogRow) -> Option<Stanza> {
+pub fn archived_message(row: &StoredMessage) -> Option<Stanza> {
     let mut stanza = Stanza::parse(&row.stanza)
         .inspect_err(|error| tracing::error!(target: "muc", id = %row.id, ?error, "a stored message is damaged"))
         .ok()?;
@@ -67,12 +67,12 @@ pub fn archived_message(row: &LogRow) -> Option<Stanza> {
 
 impl Logged {
     /// Row for the room's log.
-    pub(crate) fn to_row(&self, room: RoomNumber, expires_at: Option<i64>) -> LogRow {
+    pub(crate) fn to_row(&self, room: RoomNumber, expires_at: Option<i64>) -> StoredMessage {
         let mut stanza = self.stanza.clone();
         stanza.children.extend(self.origin.map(Origin::to_child));
         let mut xml = Vec::with_capacity(stanza.size());
         stanza.write_standalone(&mut xml);
-        LogRow {
+        StoredMessage {
             owner: LogOwner::Room(room.get()),
             id: self.id,
             peer: self.sender.bare_str().to_owned(),
@@ -87,7 +87,7 @@ impl Logged {
     }
 
     /// Reads a row of the room's log; `None` if it is damaged.
-    pub(crate) fn from_row(row: &LogRow) -> Option<Self> {
+    pub(crate) fn from_row(row: &StoredMessage) -> Option<Self> {
         let with_origin = Stanza::parse(&row.stanza).ok()?;
         Some(Self {
             id: row.id,
@@ -97,7 +97,7 @@ impl Logged {
         })
     }
 
-    /// The message for people who are in the room.
+    /// The message for users.
     pub(crate) fn live(&self, room: &Jid) -> Stanza {
         let id = StanzaId {
             id: self.id.to_string(),

@@ -1,4 +1,4 @@
-//! Data that a request needs from outside of the room, looked up before the act.
+//! Data that a request needs from outside of the room, looked up before the request.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,11 +7,11 @@ use router::{BoxFuture, Context, REMOTE_ANSWER_BYTES, Trust, async_trait};
 use storage::{LogId, LogOwner, RoomNumber};
 
 use crate::{
-    act::{Facts, Invitee},
     behaviours::Strangers,
     logged::Logged,
     request::{Invitation, IqRequest, MessageRequest, PresenceRequest, Request},
     rights::Right,
+    room_request::{Facts, Invitee},
     service::Shared,
     standing::{Standing, counts_by_domain},
     state::RoomState,

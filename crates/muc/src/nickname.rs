@@ -55,7 +55,7 @@ impl Nickname {
         &self.look
     }
 
-    /// Whether people could confuse the two. Two users of a room may not have such nicknames.
+    /// Whether users could confuse the two. Two users of a room may not have such nicknames.
     pub(crate) fn looks_like(&self, other: &Self) -> bool {
         self.look == other.look
     }

@@ -1,4 +1,4 @@
-//! Number of people in each room, for administrators. Every node counts the people in the rooms that it runs, and tells
+//! Number of occupants in each room, for administrators. Every node counts the occupants in the rooms that it runs, and tells
 //! the others when they ask.
 
 use std::{cmp::Reverse, collections::HashMap, sync::Arc, time::Duration};
@@ -17,10 +17,10 @@ const ROOMS_MAX: usize = 5000;
 /// Timeout for the answer of another node.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Number of people in rooms, on all nodes.
+/// Number of occupants in rooms, on all nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OccupantCounts {
-    /// Addresses of rooms with people in them, and their number. The fullest room comes first.
+    /// Addresses of rooms with occupants, and their number. The fullest room comes first.
     pub rooms: Vec<(String, u32)>,
     /// Whether all nodes have answered.
     pub is_complete: bool,
@@ -42,7 +42,7 @@ pub(crate) struct OccupantCount {
 enum CountRequest {
     /// The numbers of these rooms.
     Of(Vec<String>),
-    /// The rooms with the most people.
+    /// The rooms with the most occupants.
     Fullest(usize),
 }
 
@@ -81,7 +81,7 @@ impl CountTable {
 }
 
 impl OccupantCount {
-    /// Sets the number of people in the room.
+    /// Sets the number of occupants of the room.
     pub(crate) fn set(&mut self, count: usize) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         if count == self.count {
@@ -111,12 +111,12 @@ impl Rooms {
         (counts.len(), counts.values().copied().map(u64::from).sum())
     }
 
-    /// Counts the people in these rooms, at most 5,000, on all nodes.
+    /// Counts the occupants of these rooms, at most 5,000, on all nodes.
     pub async fn count_occupants(&self, cx: &Context, rooms: Vec<String>) -> OccupantCounts {
         self.ask_nodes(cx, CountRequest::Of(rooms), ROOMS_MAX).await
     }
 
-    /// The rooms with the most people, on all nodes: at most `max`, and at most 5,000.
+    /// The rooms with the most occupants, on all nodes: at most `max`, and at most 5,000.
     pub async fn fullest(&self, cx: &Context, max: usize) -> OccupantCounts {
         self.ask_nodes(cx, CountRequest::Fullest(max), max).await
     }
@@ -147,7 +147,7 @@ impl Rooms {
     }
 }
 
-/// Sorts rooms by their number of people, the fullest first, and by address. Leaves out those beyond the maximum.
+/// Sorts rooms by their number of occupants, the fullest first, and by address. Leaves out those beyond the maximum.
 fn fullest(mut rooms: Vec<(String, u32)>, max: usize) -> Vec<(String, u32)> {
     rooms.sort_unstable();
     // A room that has just moved may be counted by two nodes.

@@ -1,4 +1,4 @@
-//! People in a room, and the devices with which they are there.
+//! Occupants of a room, and the sessions with which they are there.
 
 use std::{cmp::Ordering, collections::BTreeSet, ptr, sync::Arc};
 
@@ -6,7 +6,7 @@ use protocol::{Children, Jid, xep::muc::Role};
 
 use crate::{nickname::Nickname, shared_map::SharedMap, standing::is_within};
 
-/// A person in the room. Several devices of one user can share a nickname (XEP-0045 §7.2.8).
+/// A person in the room. Several sessions of one user can share a nickname (XEP-0045 §7.2.8).
 #[derive(Debug, Clone)]
 pub(crate) struct Occupant {
     pub(crate) nick: Nickname,
@@ -20,12 +20,12 @@ pub(crate) struct Occupant {
     /// Grows with each change that others see.
     pub(crate) version: i64,
     /// At least one. The last one has sent presence last, and the others see that.
-    pub(crate) devices: Vec<Device>,
+    pub(crate) sessions: Vec<OccupantSession>,
 }
 
 /// A client that is in the room.
 #[derive(Debug, Clone)]
-pub(crate) struct Device {
+pub(crate) struct OccupantSession {
     /// Real address, with a resource.
     pub(crate) jid: Jid,
     /// Node that sends it the room's stanzas.
@@ -34,33 +34,33 @@ pub(crate) struct Device {
     pub(crate) presence: Children,
 }
 
-/// Everybody in the room. There may be thousands, and each act begins with a copy.
+/// Everybody in the room. There may be thousands, and each request begins with a copy.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Occupants {
     by_nick: SharedMap<Nickname, Arc<Occupant>>,
-    /// By the real addresses of their devices.
-    by_device: SharedMap<Jid, Arc<Occupant>>,
+    /// By the real addresses of their sessions.
+    by_session: SharedMap<Jid, Arc<Occupant>>,
     /// Number of occupants whose nicknames have the same [`Nickname::look`].
     looks: SharedMap<Arc<str>, usize>,
-    /// Number of devices on each node.
+    /// Number of sessions on each node.
     nodes: SharedMap<u64, usize>,
 }
 
-/// An occupant before and after an act. `None`: nobody had, or has, the nickname.
+/// An occupant before and after a request. `None`: nobody had, or has, the nickname.
 pub(crate) type Change<'a> = (Option<&'a Arc<Occupant>>, Option<&'a Arc<Occupant>>);
 
 impl Occupant {
-    /// The device whose presence the others see.
+    /// The session whose presence the others see.
     ///
     /// # Panics
-    /// Never: an occupant without devices is not in the room.
-    pub(crate) fn shown(&self) -> &Device {
-        self.devices.last().expect("an occupant has a device")
+    /// Never: an occupant without sessions is not in the room.
+    pub(crate) fn shown(&self) -> &OccupantSession {
+        self.sessions.last().expect("an occupant has a device")
     }
 
-    /// Addresses of all devices.
+    /// Addresses of all sessions.
     pub(crate) fn jids(&self) -> Vec<Jid> {
-        self.devices.iter().map(|device| device.jid.clone()).collect()
+        self.sessions.iter().map(|session| session.jid.clone()).collect()
     }
 }
 
@@ -69,9 +69,9 @@ impl Occupants {
         self.by_nick.get(nick)
     }
 
-    /// The occupant with this device.
-    pub(crate) fn of(&self, device: &Jid) -> Option<&Arc<Occupant>> {
-        self.by_device.get(device)
+    /// The occupant with this session.
+    pub(crate) fn of(&self, session: &Jid) -> Option<&Arc<Occupant>> {
+        self.by_session.get(session)
     }
 
     /// Everybody, sorted by nickname.
@@ -102,14 +102,14 @@ impl Occupants {
         }
     }
 
-    /// Occupants of one user. There are several if the user's devices have different nicknames.
+    /// Occupants of one user. There are several if the user's sessions have different nicknames.
     pub(crate) fn of_user(&self, user: &Jid) -> Vec<Arc<Occupant>> {
         let user = user.bare_str();
-        let devices = self.by_device.iter_from(user);
-        // Between them may be devices of a longer domain, because `.` is sorted before `/`.
-        let devices = devices.take_while(|(device, _)| device.as_str().starts_with(user));
-        let devices = devices.filter(|(device, _)| device.bare_str() == user);
-        let mut occupants: Vec<_> = devices.map(|(_, occupant)| occupant.clone()).collect();
+        let sessions = self.by_session.iter_from(user);
+        // Between them may be sessions of a longer domain, because `.` is sorted before `/`.
+        let sessions = sessions.take_while(|(session, _)| session.as_str().starts_with(user));
+        let sessions = sessions.filter(|(session, _)| session.bare_str() == user);
+        let mut occupants: Vec<_> = sessions.map(|(_, occupant)| occupant.clone()).collect();
         occupants.sort_by(|one, other| one.nick.cmp(&other.nick));
         occupants.dedup_by(|one, other| one.nick == other.nick);
         occupants
@@ -124,32 +124,32 @@ impl Occupants {
         self.iter().filter(is_there).cloned().collect()
     }
 
-    /// All devices, with their occupants.
-    pub(crate) fn devices(&self) -> impl Iterator<Item = (&Occupant, &Device)> {
+    /// All sessions, with their occupants.
+    pub(crate) fn sessions(&self) -> impl Iterator<Item = (&Occupant, &OccupantSession)> {
         self.iter()
-            .flat_map(|occupant| occupant.devices.iter().map(move |device| (&**occupant, device)))
+            .flat_map(|occupant| occupant.sessions.iter().map(move |session| (&**occupant, session)))
     }
 
-    /// Nodes with people in the room.
+    /// Nodes with occupants of the room.
     pub(crate) fn nodes(&self) -> BTreeSet<u64> {
         self.nodes.iter().map(|(node, _)| *node).collect()
     }
 
-    /// Node of a device.
-    pub(crate) fn node_of(&self, device: &Jid) -> Option<u64> {
-        let devices = &self.of(device)?.devices;
-        devices
+    /// Node of a session.
+    pub(crate) fn node_of(&self, session: &Jid) -> Option<u64> {
+        let sessions = &self.of(session)?.sessions;
+        sessions
             .iter()
-            .find(|other| other.jid == *device)
-            .map(|device| device.node)
+            .find(|other| other.jid == *session)
+            .map(|session| session.node)
     }
 
-    /// Changes the node of a device, whose session has moved.
-    pub(crate) fn set_node(&mut self, device: &Jid, node: u64) {
-        let Some(occupant) = self.of(device) else { return };
+    /// Changes the node of a session that has moved.
+    pub(crate) fn set_node(&mut self, session: &Jid, node: u64) {
+        let Some(occupant) = self.of(session) else { return };
         let mut occupant = Occupant::clone(occupant);
-        let moved = occupant.devices.iter_mut().filter(|other| other.jid == *device);
-        moved.for_each(|device| device.node = node);
+        let moved = occupant.sessions.iter_mut().filter(|other| other.jid == *session);
+        moved.for_each(|session| session.node = node);
         self.put(occupant);
     }
 
@@ -168,28 +168,28 @@ impl Occupants {
         self.looks.get(nick.look()).is_some() && self.iter().any(is_others)
     }
 
-    /// Adds an occupant, or replaces the one with the same nickname. Without devices, the occupant is removed.
+    /// Adds an occupant, or replaces the one with the same nickname. Without sessions, the occupant is removed.
     pub(crate) fn put(&mut self, mut occupant: Occupant) {
         self.remove(occupant.nick.as_str());
-        if occupant.devices.is_empty() {
+        if occupant.sessions.is_empty() {
             return;
         }
-        occupant.devices.shrink_to_fit();
+        occupant.sessions.shrink_to_fit();
         let occupant = Arc::new(occupant);
-        for device in &occupant.devices {
-            self.by_device.insert(device.jid.clone(), occupant.clone());
-            increase(&mut self.nodes, &device.node);
+        for session in &occupant.sessions {
+            self.by_session.insert(session.jid.clone(), occupant.clone());
+            increase(&mut self.nodes, &session.node);
         }
         increase(&mut self.looks, occupant.nick.look());
         self.by_nick.insert(occupant.nick.clone(), occupant);
     }
 
-    /// Removes an occupant with all devices.
+    /// Removes an occupant with all sessions.
     pub(crate) fn remove(&mut self, nick: &str) -> Option<Arc<Occupant>> {
         let removed = self.by_nick.remove(nick)?;
-        for device in &removed.devices {
-            self.by_device.remove(&device.jid);
-            decrease(&mut self.nodes, &device.node);
+        for session in &removed.sessions {
+            self.by_session.remove(&session.jid);
+            decrease(&mut self.nodes, &session.node);
         }
         decrease(&mut self.looks, removed.nick.look());
         Some(removed)
@@ -214,23 +214,23 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    /// An occupant whose devices are on the nodes 1, 2 and so on.
-    fn occupant(nick: &str, devices: &[&str]) -> Occupant {
+    /// An occupant whose sessions are on the nodes 1, 2 and so on.
+    fn occupant(nick: &str, sessions: &[&str]) -> Occupant {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
-        let device = |(node, jid): (u64, &&str)| Device {
+        let session = |(node, jid): (u64, &&str)| OccupantSession {
             jid: jid.parse().unwrap(),
             node,
             presence: Children::new(),
         };
-        let devices: Vec<Device> = (1..).zip(devices).map(device).collect();
+        let sessions: Vec<OccupantSession> = (1..).zip(sessions).map(session).collect();
         Occupant {
             nick: Nickname::new(nick),
             address: room.with_resource(nick).unwrap(),
-            user: devices[0].jid.to_bare(),
+            user: sessions[0].jid.to_bare(),
             id: nick.into(),
             role: Role::Participant,
             version: 1,
-            devices,
+            sessions,
         }
     }
 

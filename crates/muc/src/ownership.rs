@@ -30,7 +30,7 @@ pub trait RoomClaim: Send + Sync + 'static {
     fn is_valid(&self) -> bool;
 
     /// Waits until the claim is not valid. If the node was only fenced for a short time, the claim is valid again when
-    /// the node may act again.
+    /// the node is active again.
     async fn lost(&self);
 
     /// Gives the room up, and waits until other nodes can claim it.

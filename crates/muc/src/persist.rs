@@ -1,4 +1,4 @@
-//! Reads a room from the database, and writes what an act has changed. Only the node that owns a room writes.
+//! Reads a room from the database, and writes what a request has changed. Only the node that owns a room writes.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -7,12 +7,12 @@ use router::{Context, Trust};
 use storage::{ArchiveFilter, DestroyedRoom, HostId, PageEnd, RoomConfig, RoomNumber, Storage, StorageError};
 
 use crate::{
-    act::Output,
     affiliations::Affiliations,
     behaviours::avatar,
     config::Config,
     hats::Hats,
     logged::{Logged, Origin},
+    room_request::Output,
     settings::Settings,
     state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
 };
@@ -115,7 +115,7 @@ pub(crate) fn stored_config(state: &RoomState) -> RoomConfig {
     }
 }
 
-/// Whether an act has changed anything that must be stored.
+/// Whether a request has changed anything that must be stored.
 pub(crate) fn is_change(before: &RoomState, after: &RoomState, output: &Output) -> bool {
     output.message.is_some()
         || output.replaced.is_some()
@@ -126,7 +126,7 @@ pub(crate) fn is_change(before: &RoomState, after: &RoomState, output: &Output) 
         || !Arc::ptr_eq(&before.config, &after.config)
 }
 
-/// Writes the differences between two states, and the output of the act between them. Nothing is written for most acts.
+/// Writes the differences between two states, and the output of the request between them. Nothing is written for most requests.
 /// `stranger`: see [`stranger`].
 pub(crate) async fn save(
     storage: &Storage,
@@ -193,7 +193,7 @@ fn concerns_bookmarks(before: &RoomState, after: &RoomState) -> bool {
         && (before.config.title != after.config.title || has_other_bans())
 }
 
-/// Origin of the act's message, if it counts for the strangers' part of the archive: its sender is at another server, and
+/// Origin of the request's message, if it counts for the strangers' part of the archive: its sender is at another server, and
 /// has no affiliation.
 pub(crate) fn stranger<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
     let sender = &output.message.as_ref()?.sender;

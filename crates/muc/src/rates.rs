@@ -38,11 +38,11 @@ const DOMAIN_PART: u32 = 8;
 /// An answer counts as this many bytes at least. That limits their number, too.
 const ANSWER_BYTES_MIN: usize = 1024;
 
-/// Invitations to people at the inviter's own server. An owner may invite a whole company.
+/// Invitations to users at the inviter's own server. An owner may invite a whole company.
 const HOME_INVITATIONS: Rate = Rate::per(60, 60, 2000);
-/// Invitations of a local user to people at other servers.
+/// Invitations of a local user to users at other servers.
 const OUTGOING_INVITATIONS: Rate = Rate::per(6, 60, 100);
-/// Invitations of a remote domain to people elsewhere.
+/// Invitations of a remote domain to users elsewhere.
 const FOREIGN_INVITATIONS: Rate = Rate::per(3, 60, 20);
 const REQUEST_RATE: Rate = Rate::per(30, 60, 100);
 /// Requests of one occupant to another that a client may send by itself. Beyond it, the asker is to blame for the answers.
@@ -303,7 +303,7 @@ impl Rates {
         costs
     }
 
-    /// Invitations reach people who have not chosen to be in the room, and this server gets the blame for them. So they
+    /// Invitations reach users who have not chosen to be in the room, and this server gets the blame for them. So they
     /// count for all rooms together, and also for owners.
     fn add_invitations<'a>(&'a self, costs: &mut Costs<'a>, traffic: &Traffic<'_>, invitees: &[&Jid]) {
         let (cx, origin) = (traffic.cx, traffic.origin());

@@ -1,4 +1,4 @@
-//! Record that a node with people in a room keeps of it. The owner of the room keeps it up to date. When the owner
+//! Record that a node with occupants of a room keeps of it. The owner of the room keeps it up to date. When the owner
 //! dies, the next one builds the room from the records of all nodes.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -7,38 +7,38 @@ use protocol::Jid;
 
 use crate::{
     logged::Origin,
-    wire::{DeviceRecord, Knowledge, Report},
+    wire::{Knowledge, Report, SessionRecord},
 };
 
 /// Messages that a node remembers. More can hardly be on their way to a room at the same time.
 pub(crate) const RECENT_MAX: usize = 1000;
-/// Devices in one part of a report. It fits into a message, because presence in a room is small.
-const DEVICES_PER_PART: usize = 40;
+/// Sessions in one part of a report. It fits into a message, because presence in a room is small.
+const SESSIONS_PER_PART: usize = 40;
 /// Nicknames in one part of a report.
 const NICKS_PER_PART: usize = 500;
 
 /// Knowledge of one node.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Record {
-    /// Devices on the node.
-    pub(crate) devices: BTreeMap<Jid, DeviceRecord>,
-    /// Everybody whom the people on the node see, with the version of the presence.
+    /// Sessions on the node.
+    pub(crate) sessions: BTreeMap<Jid, SessionRecord>,
+    /// Everybody whom the occupants on the node see, with the version of the presence.
     pub(crate) visible: BTreeMap<String, i64>,
     /// Recent messages, oldest first.
     pub(crate) messages: VecDeque<Origin>,
-    /// Last act of the room that the node knows.
-    pub(crate) last_act: i64,
+    /// Last request of the room that the node knows.
+    pub(crate) last_sequence: i64,
 }
 
 impl Record {
-    /// Adds what is new. Without people in the room, a node knows nothing of it.
+    /// Adds what is new. Without occupants of the room, a node knows nothing of it.
     pub(crate) fn apply(&mut self, new: Knowledge) {
-        for device in &new.left {
-            self.devices.remove(device);
+        for session in &new.left {
+            self.sessions.remove(session);
         }
-        self.devices
-            .extend(new.devices.into_iter().map(|device| (device.jid.clone(), device)));
-        if self.devices.is_empty() {
+        self.sessions
+            .extend(new.sessions.into_iter().map(|session| (session.jid.clone(), session)));
+        if self.sessions.is_empty() {
             *self = Self::default();
             return;
         }
@@ -49,19 +49,19 @@ impl Record {
         for message in new.messages {
             note(&mut self.messages, message);
         }
-        self.last_act = self.last_act.max(new.last_act);
+        self.last_sequence = self.last_sequence.max(new.last_sequence);
     }
 
     /// The record in parts that fit into a message each. There is at least one.
     pub(crate) fn report(&self) -> Vec<Report> {
-        let devices: Vec<&DeviceRecord> = self.devices.values().collect();
+        let sessions: Vec<&SessionRecord> = self.sessions.values().collect();
         let visible: Vec<_> = self
             .visible
             .iter()
             .map(|(nick, version)| (nick.clone(), *version))
             .collect();
-        let devices = devices.chunks(DEVICES_PER_PART).map(|devices| Knowledge {
-            devices: devices.iter().copied().cloned().collect(),
+        let sessions = sessions.chunks(SESSIONS_PER_PART).map(|sessions| Knowledge {
+            sessions: sessions.iter().copied().cloned().collect(),
             ..Knowledge::default()
         });
         let visible = visible.chunks(NICKS_PER_PART).map(|visible| Knowledge {
@@ -70,10 +70,10 @@ impl Record {
         });
         let last = Knowledge {
             messages: self.messages.iter().copied().collect(),
-            last_act: self.last_act,
+            last_sequence: self.last_sequence,
             ..Knowledge::default()
         };
-        let parts = devices.chain(visible).map(|knowledge| Report {
+        let parts = sessions.chain(visible).map(|knowledge| Report {
             knowledge,
             is_complete: false,
         });
@@ -99,8 +99,8 @@ mod tests {
     use super::*;
     use protocol::{PresenceType, Stanza};
 
-    fn device(number: usize) -> DeviceRecord {
-        DeviceRecord {
+    fn session(number: usize) -> SessionRecord {
+        SessionRecord {
             jid: format!("user{number}@localhost/a").parse().unwrap(),
             nick: format!("user{number}"),
             role: "participant".into(),
@@ -113,10 +113,10 @@ mod tests {
     fn full() -> Record {
         let mut record = Record::default();
         record.apply(Knowledge {
-            devices: (0..120).map(device).collect(),
+            sessions: (0..120).map(session).collect(),
             visible: (0..1200).map(|number| (format!("user{number}"), 1)).collect(),
             messages: (0..3).map(|number| Origin { process: 7, number }).collect(),
-            last_act: 5,
+            last_sequence: 5,
             ..Knowledge::default()
         });
         record
@@ -129,7 +129,7 @@ mod tests {
         assert!(
             parts
                 .iter()
-                .all(|part| part.knowledge.devices.len() <= DEVICES_PER_PART)
+                .all(|part| part.knowledge.sessions.len() <= SESSIONS_PER_PART)
         );
         assert_eq!(parts.iter().filter(|part| part.is_complete).count(), 1);
         assert!(parts.last().unwrap().is_complete);
@@ -143,14 +143,14 @@ mod tests {
     #[test]
     fn a_node_without_people_in_the_room_forgets_it() {
         let mut record = full();
-        let left: Vec<Jid> = record.devices.keys().cloned().collect();
+        let left: Vec<Jid> = record.sessions.keys().cloned().collect();
         record.apply(Knowledge {
             left,
             visible: vec![("somebody".into(), 2)],
-            last_act: 6,
+            last_sequence: 6,
             ..Knowledge::default()
         });
-        assert!(record.visible.is_empty() && record.messages.is_empty() && record.last_act == 0);
+        assert!(record.visible.is_empty() && record.messages.is_empty() && record.last_sequence == 0);
         assert_eq!(record.report().len(), 1);
     }
 }

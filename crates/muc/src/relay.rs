@@ -29,7 +29,7 @@ use crate::{
     service::Shared,
     slow_readers::{self, SlowReaders},
     standing::counts_by_domain,
-    wire::{Content, Delivery, DeviceRecord, Request, Update},
+    wire::{Content, Delivery, Request, SessionRecord, Update},
 };
 
 /// Time after which a relay without work ends.
@@ -65,7 +65,7 @@ pub(crate) struct Relay {
     arrivals: Arrivals,
     /// Held while this node stops and still serves remote occupants.
     handing_over: Option<watch::Receiver<()>>,
-    /// Local devices that had no session in the room at the last check.
+    /// Sessions in the record whose clients were not in the room at the last check.
     abandoned: BTreeSet<Jid>,
     next_check: Instant,
 }
@@ -130,29 +130,29 @@ impl Relay {
         }
     }
 
-    /// Removes the local devices that have no session here, or one that has not entered the room. That happens if a
+    /// Removes the sessions that this node does not have, or whose clients have not entered the room. That happens if a
     /// session is lost, and its client binds the same resource again. Nobody would tell the room of its end.
     ///
-    /// A device has to fail two checks. So a session has time to be adopted, to move, or to leave by itself.
+    /// A session has to fail two checks. So it has time to be adopted, to move, or to leave by itself.
     async fn remove_abandoned(&mut self) {
         self.next_check = Instant::now() + ADOPTION_TIMEOUT;
-        let is_here = |device: &DeviceRecord| {
-            let sessions = self.cx.sessions(&device.jid);
-            let Some(session) = sessions.iter().find(|session| session.jid == device.jid) else {
+        let is_here = |session: &SessionRecord| {
+            let clients = self.cx.sessions(&session.jid);
+            let Some(client) = clients.iter().find(|client| client.jid == session.jid) else {
                 return false;
             };
             // The room may have assigned another nickname.
-            (self.room.with_resource(&device.nick)).is_ok_and(|occupant| session.has_directed(&occupant))
-                || session.directed().iter().any(|to| to.bare_str() == self.room.as_str())
+            (self.room.with_resource(&session.nick)).is_ok_and(|occupant| client.has_directed(&occupant))
+                || client.directed().iter().any(|to| to.bare_str() == self.room.as_str())
         };
-        let devices = self.record.devices.values();
+        let sessions = self.record.sessions.values();
         let abandoned =
-            devices.filter(|it| !self.shared.is_stopping() && !is_remote(&self.cx, &it.jid) && !is_here(it));
-        let abandoned: BTreeSet<Jid> = abandoned.map(|device| device.jid.clone()).collect();
+            sessions.filter(|it| !self.shared.is_stopping() && !is_remote(&self.cx, &it.jid) && !is_here(it));
+        let abandoned: BTreeSet<Jid> = abandoned.map(|session| session.jid.clone()).collect();
         let overdue = &abandoned & &self.abandoned;
         self.abandoned = &abandoned - &overdue;
-        for device in overdue {
-            self.forward(ClientStanza::of_server(slow_readers::removal(&device, &self.room)))
+        for session in overdue {
+            self.forward(ClientStanza::of_server(slow_readers::removal(&session, &self.room)))
                 .await;
         }
     }
@@ -164,7 +164,7 @@ impl Relay {
 
     fn is_unused(&self) -> bool {
         let is_here = matches!(self.owner, Owner::Here(_));
-        !is_here && self.record.devices.is_empty() && self.waiting.is_empty()
+        !is_here && self.record.sessions.is_empty() && self.waiting.is_empty()
     }
 
     async fn handle(&mut self, event: RelayEvent) {
@@ -174,9 +174,9 @@ impl Relay {
             RelayEvent::NodesChanged => self.on_nodes_changed(),
             RelayEvent::Check if matches!(self.owner, Owner::Unknown) => self.find_owner().await,
             RelayEvent::Check => {}
-            RelayEvent::ArrivalTimeout(device) => {
-                let stanzas = self.arrivals.end(&device);
-                self.send_all(&device, stanzas).await;
+            RelayEvent::ArrivalTimeout(session) => {
+                let stanzas = self.arrivals.end(&session);
+                self.send_all(&session, stanzas).await;
             }
             RelayEvent::Forget(address) => self.tell_room(RoomEvent::Forget(address)),
             RelayEvent::GroupsChanged(groups) => self.tell_room(RoomEvent::GroupsChanged(groups)),
@@ -184,7 +184,7 @@ impl Relay {
             RelayEvent::Undelivered { node, deliveries } => self.tell_room(RoomEvent::Undelivered { node, deliveries }),
             RelayEvent::Stop => self.stop().await,
         }
-        if self.handing_over.is_some() && self.remote_devices().next().is_none() {
+        if self.handing_over.is_some() && self.remote_sessions().next().is_none() {
             self.handing_over = None;
         }
     }
@@ -195,14 +195,17 @@ impl Relay {
             return self.tell_room(RoomEvent::Stop);
         }
         self.handing_over = Some(self.shared.handing_over.subscribe());
-        let departures: Vec<_> = self.remote_devices().map(|it| departure(it, &self.room)).collect();
+        let departures: Vec<_> = self.remote_sessions().map(|it| departure(it, &self.room)).collect();
         for stanza in departures {
             self.forward(ClientStanza::of_server(stanza)).await;
         }
     }
 
-    fn remote_devices(&self) -> impl Iterator<Item = &Jid> {
-        self.record.devices.keys().filter(|device| is_remote(&self.cx, device))
+    fn remote_sessions(&self) -> impl Iterator<Item = &Jid> {
+        self.record
+            .sessions
+            .keys()
+            .filter(|session| is_remote(&self.cx, session))
     }
 
     fn tell_room(&self, event: RoomEvent) {
@@ -261,10 +264,10 @@ impl Relay {
             // The node owns the room no more, or this one runs it anew already.
             (Content::NotOwner, _) => {}
             (Content::Claimed { is_repeated }, Some(node)) => self.follow(node, is_repeated),
-            (Content::Moved { device, from }, _) => self.begin_arrival(device, from),
-            (Content::Delivered(device), _) => {
-                let stanzas = self.arrivals.complete(&device);
-                self.send_all(&device, stanzas).await;
+            (Content::Moved { session, from }, _) => self.begin_arrival(session, from),
+            (Content::Delivered(session), _) => {
+                let stanzas = self.arrivals.complete(&session);
+                self.send_all(&session, stanzas).await;
             }
             (content, Some(node)) => {
                 let event = RoomEvent::Packet { node, content };
@@ -392,7 +395,7 @@ impl Relay {
     /// not asked need not know that nobody is here.
     fn report_to_owner(&mut self, is_asked: bool) {
         self.me = self.cx.node();
-        let reports = match is_asked || !self.record.devices.is_empty() {
+        let reports = match is_asked || !self.record.sessions.is_empty() {
             true => self.record.report(),
             false => Vec::new(),
         };
@@ -431,8 +434,8 @@ impl Relay {
         if update.is_new {
             self.record = Record::default();
         }
-        for device in &update.knowledge.left {
-            self.end_visit(device).await;
+        for session in &update.knowledge.left {
+            self.end_visit(session).await;
         }
         self.slow_readers.update(&update);
         self.record.apply(update.knowledge);
@@ -452,7 +455,7 @@ impl Relay {
         let on_behalf = initiator.as_ref().map(|user| self.cx.on_behalf_of(user));
         let stranger = initiator.filter(|user| counts_by_domain(&self.cx, user) && !should_store(&stanza));
         let to = match to.is_empty() {
-            true => self.record.devices.keys().cloned().collect(),
+            true => self.record.sessions.keys().cloned().collect(),
             false => to,
         };
         let is_checked = self.slow_readers.count(&stanza);
@@ -461,7 +464,9 @@ impl Relay {
                 continue;
             }
             self.reading_time.wait_for(&self.cx, &recipient).await;
-            if is_checked && self.record.devices.contains_key(&recipient) && slow_readers::is_slow(&self.cx, &recipient)
+            if is_checked
+                && self.record.sessions.contains_key(&recipient)
+                && slow_readers::is_slow(&self.cx, &recipient)
             {
                 self.remove_slow_reader(recipient).await;
                 continue;
@@ -497,27 +502,27 @@ impl Relay {
     }
 
     /// Lets stanzas for a client that has moved here wait for those that its former node still delivers.
-    fn begin_arrival(&mut self, device: Jid, from: u64) {
-        if !self.cx.nodes().contains(&from) || !self.arrivals.begin(&device) {
+    fn begin_arrival(&mut self, session: Jid, from: u64) {
+        if !self.cx.nodes().contains(&from) || !self.arrivals.begin(&session) {
             return;
         }
         let (cx, shared, room) = (self.cx.clone(), Arc::clone(&self.shared), self.room.clone());
         tokio::spawn(async move {
             sleep(ARRIVAL_MAX).await;
-            shared.relays.notify(&cx, &room, RelayEvent::ArrivalTimeout(device));
+            shared.relays.notify(&cx, &room, RelayEvent::ArrivalTimeout(session));
         });
     }
 
     /// The room sends a client nothing more by way of this node. If it has moved, its new node waits for that.
-    async fn end_visit(&mut self, device: &Jid) {
-        let stanzas = self.arrivals.end(device);
-        self.send_all(device, stanzas).await;
-        let candidates = match self.shared.is_stopping() && is_remote(&self.cx, device) {
+    async fn end_visit(&mut self, session: &Jid) {
+        let stanzas = self.arrivals.end(session);
+        self.send_all(session, stanzas).await;
+        let candidates = match self.shared.is_stopping() && is_remote(&self.cx, session) {
             true => self.cx.nodes(),
-            false => Vec::from_iter(self.cx.node_of(device).filter(|node| *node != self.cx.node())),
+            false => Vec::from_iter(self.cx.node_of(session).filter(|node| *node != self.cx.node())),
         };
         for next in candidates {
-            let content = Content::Delivered(device.clone());
+            let content = Content::Delivered(session.clone());
             self.shared.send(&self.cx, next, &self.room, content);
         }
     }

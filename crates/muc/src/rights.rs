@@ -1,4 +1,4 @@
-//! Permissions of people in a room (XEP-0045 §5). The rights are one table; changes of roles and affiliations have two
+//! Permissions of occupants of a room (XEP-0045 §5). The rights are one table; changes of roles and affiliations have two
 //! rules of their own.
 
 use protocol::{
@@ -108,7 +108,7 @@ const RULES: &[Rule] = {
         rule(SeeAddresses, Visitor, ANYBODY, |room, _| room.is_non_anonymous()),
         rule(ReadArchive, Visitor, ANYBODY, always),
         rule(ReadArchive, OUTSIDE, Owner, always),
-        // XEP-0313 §6.1.2: only people who may enter. All but owners need the password for that.
+        // XEP-0313 §6.1.2: only users who may enter. All but owners need the password for that.
         rule(ReadArchive, OUTSIDE, Member, |room, _| !room.is_password_protected),
         rule(ReadArchive, OUTSIDE, ANYBODY, |room, _| {
             !room.is_members_only && !room.is_password_protected
@@ -157,7 +157,7 @@ pub(crate) fn check_role_change(actor: Privileges, target: Privileges, new: Role
     }
     let is_protected = match new {
         Role::None => target.affiliation > actor.affiliation,
-        // §8.4: "at or above the moderator's level". People without an affiliation have no level.
+        // §8.4: "at or above the moderator's level". Users without an affiliation have no level.
         Role::Visitor => target.affiliation >= Affiliation::Admin || is_at_or_above(target, actor),
         Role::Participant => target.affiliation >= Affiliation::Admin,
         Role::Moderator => false,

@@ -10,7 +10,7 @@
 //! | storing and distributing the effects | `changes` |
 //! | messages in memory | `memory` |
 //! | groups whose members have an affiliation | `groups` |
-//! | people on the block list of the server | `blocked` |
+//! | users on the block list of the server | `blocked` |
 //! | taking over from another node, and lost nodes | `takeover` |
 //! | remote and sleeping occupants, who stay when nodes end | `staying` |
 
@@ -38,10 +38,9 @@ use tokio::{
 
 use crate::{
     absent::AbsentMembers,
-    act::Output,
     affiliations::Affiliations,
     config::Config,
-    lasting::{Lasting, StoredDevice},
+    lasting::{Lasting, StoredSession},
     logged::Origin,
     message_memory::RoomMemory,
     occupant_counts::OccupantCount,
@@ -49,6 +48,7 @@ use crate::{
     persist,
     record::Record,
     relays::{EventSender, Events, QueuedEvent, RelayEvent},
+    room_request::Output,
     service::Shared,
     state::RoomState,
     visits::Visits,
@@ -101,23 +101,23 @@ pub(crate) struct Room {
     /// Reports that have begun to arrive while the room is in operation.
     late_reports: BTreeMap<u64, Record>,
     /// Nodes that have reported or sent a request, with the number of the last request that this task has handled.
-    done: BTreeMap<u64, i64>,
+    last_requests: BTreeMap<u64, i64>,
     /// Nodes that have reported, and have got everything since. If a later report lacks something, the node will still
     /// receive it.
-    synchronized: BTreeSet<u64>,
+    up_to_date_nodes: BTreeSet<u64>,
     /// Nodes that have missed something, and have to report before they get more.
-    behind: Vec<u64>,
+    lagging_nodes: Vec<u64>,
     /// Recent messages to everybody, so that none is sent twice.
     messages: VecDeque<Origin>,
-    /// Number of people, for administrators.
+    /// Number of occupants, for administrators.
     occupant_count: OccupantCount,
     /// Memory for the messages in the state.
     memory: RoomMemory,
-    /// Record of the people, for administrators.
+    /// Record of the occupants, for administrators.
     visits: Visits,
     lasting: Lasting,
-    /// Devices that the former owner has stored, until the takeover ends.
-    stored_devices: Vec<StoredDevice>,
+    /// Sessions that the former owner has stored, until the takeover ends.
+    stored_sessions: Vec<StoredSession>,
     missed: Missed,
     absent: AbsentMembers,
     /// Whether the affiliations by groups have to be read again.
@@ -155,15 +155,15 @@ impl Room {
             number: None,
             takeover: None,
             late_reports: BTreeMap::new(),
-            done: BTreeMap::new(),
-            synchronized: BTreeSet::new(),
-            behind: Vec::new(),
+            last_requests: BTreeMap::new(),
+            up_to_date_nodes: BTreeSet::new(),
+            lagging_nodes: Vec::new(),
             messages: VecDeque::new(),
             occupant_count: shared.counts.entry(address),
             memory: shared.messages.add_room(),
             visits: Visits::new(&shared.visits),
             lasting: Lasting::default(),
-            stored_devices: Vec::new(),
+            stored_sessions: Vec::new(),
             missed: Missed::default(),
             absent: AbsentMembers::default(),
             must_read_groups: false,
@@ -181,11 +181,11 @@ impl Room {
         Box::pin(self.load()).await;
         self.limit_messages();
         // The database may have been unavailable for long.
-        if self.may_act().await {
+        if self.wait_until_active().await {
             self.begin_takeover();
         }
         drop(starting);
-        while self.may_act().await {
+        while self.wait_until_active().await {
             tokio::select! {
                 biased;
                 () = self.claim.lost() => {}
@@ -221,7 +221,7 @@ impl Room {
     }
 
     /// Whether this node still owns the room. Waits while the node is fenced.
-    async fn may_act(&self) -> bool {
+    async fn wait_until_active(&self) -> bool {
         if !self.claim.is_valid() {
             self.cx.until_active().await;
         }
@@ -244,7 +244,7 @@ impl Room {
         let loaded = persist::load(self.cx.storage(), host, &self.state.address).await?;
         if let Some(room) = loaded.filter(|room| room.destroyed.is_none()) {
             let rows = self.cx.storage().rooms().occupants(room.number).await?;
-            self.stored_devices = rows.into_iter().filter_map(StoredDevice::decode).collect();
+            self.stored_sessions = rows.into_iter().filter_map(StoredSession::decode).collect();
             self.number = Some(room.number);
             self.messages = room.messages;
             self.state = room.state;
@@ -292,11 +292,11 @@ impl Room {
             }
         }
         self.limit_messages();
-        self.note_people();
+        self.note_occupants();
     }
 
     /// Notes who is in the room, for administrators and for the next owner.
-    fn note_people(&mut self) {
+    fn note_occupants(&mut self) {
         if !self.is_stopped {
             self.store_occupants();
         }
@@ -313,7 +313,7 @@ impl Room {
         self.remove_overdue().await;
         self.refresh_groups().await;
         self.limit_messages();
-        self.note_people();
+        self.note_occupants();
         if self.state.is_locked && self.number.is_some() && Instant::now() >= self.open_at {
             self.open().await;
         }
@@ -331,8 +331,8 @@ impl Room {
             is_locked: false,
             ..self.state.clone()
         };
-        let act = self.cx.storage().log().next_id();
-        if let Err(error) = self.commit(after, act, Output::default(), None).await {
+        let sequence = self.cx.storage().log().next_id();
+        if let Err(error) = self.commit(after, sequence, Output::default(), None).await {
             tracing::warn!(target: "muc", room = %self.state.address, ?error, "could not open a new room");
         }
     }

@@ -92,13 +92,13 @@ pub(crate) struct Shared {
     pub(crate) rates: Rates,
     /// Rooms that are being read from the database, by the origin of the sender, or by the room if it is started.
     pub(crate) loading: Budget<String>,
-    /// Number of people in the rooms that this node runs.
+    /// Number of occupants in the rooms that this node runs.
     pub(crate) counts: CountTable,
     /// Memory for the last messages of these rooms.
     pub(crate) messages: MessageMemory,
     /// Locked while the lists of a room are compared with their quota and stored.
     pub(crate) list_growth: tokio::sync::Mutex<()>,
-    /// People who enter and leave them.
+    /// Users who enter and leave them.
     pub(crate) visits: VisitLog,
     /// Those who stay when this node ends.
     pub(crate) occupants: OccupantStore,
@@ -201,7 +201,7 @@ impl Rooms {
         )
     }
 
-    /// Deletes what is left over: the remains of destroyed rooms, old visits, and temporary rooms whose last people
+    /// Deletes what is left over: the remains of destroyed rooms, old visits, and temporary rooms whose last occupants
     /// vanished with their node. Starts the rooms whose lasting occupants have no node. One node has to call it from time
     /// to time.
     ///
@@ -262,7 +262,7 @@ impl Rooms {
         self.0.shared.handing_over.closed().await;
     }
 
-    /// Number of people in the rooms that this node runs.
+    /// Number of occupants in the rooms that this node runs.
     pub(crate) fn count_table(&self) -> &CountTable {
         &self.0.shared.counts
     }
@@ -272,7 +272,7 @@ impl Rooms {
         self.0.domains.lock().contains_key(domain)
     }
 
-    /// Removes the people on the server's block list from the rooms that this node runs. Returns their number.
+    /// Removes the users on the server's block list from the rooms that this node runs. Returns their number.
     pub(crate) async fn remove_blocked(&self, cx: &Context) -> u64 {
         // Each room answers once.
         let (answer, mut answers) = unbounded_channel();
@@ -370,10 +370,10 @@ impl Shared {
     }
 }
 
-/// A remote device enters a room. Any node may have served it before, and may still try to tell it of its removal.
-fn withdraw_removal(cx: &Context, room: Jid, device: Jid) {
-    cx.withdraw_removal(&room, &device);
-    let message = Message::Entering { room, device }.encode();
+/// A remote session enters a room. Any node may have served it before, and may still try to tell it of its removal.
+fn withdraw_removal(cx: &Context, room: Jid, session: Jid) {
+    cx.withdraw_removal(&room, &session);
+    let message = Message::Entering { room, session }.encode();
     for node in cx.nodes() {
         // A node that does not get it is dead, or will be soon.
         let _ = cx.send_to_service(node, NAME, &message);
@@ -423,8 +423,8 @@ impl Service for Rooms {
         let is_from_room = from.local().is_some() && self.has_domain(from.domain());
         let entering = (is_join && is_remote(cx, from)).then(|| from.clone());
         let reserved = queues::reserve(cx, (&shared.queue, queue.as_ref()), &mut flow.stanza, is_from_room).await?;
-        if let Some(device) = entering {
-            withdraw_removal(cx, room.clone(), device);
+        if let Some(session) = entering {
+            withdraw_removal(cx, room.clone(), session);
         }
         shared.relays.send_stanza(cx, shared, &room, flow, reserved);
         Ok(())
@@ -457,7 +457,7 @@ impl Service for Rooms {
                     .relays
                     .notify_all(cx, || RelayEvent::Forget(address.clone()));
             }
-            Some(Message::Entering { room, device }) => cx.withdraw_removal(&room, &device),
+            Some(Message::Entering { room, session }) => cx.withdraw_removal(&room, &session),
             None => {}
         }
     }

@@ -1,4 +1,4 @@
-//! State of a room: all that its owner node knows. Copies are cheap, so that an act that fails leaves no trace.
+//! State of a room: all that its owner node knows. Copies are cheap, so that a request that fails leaves no trace.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -18,7 +18,7 @@ use crate::{
     rights::{Privileges, Right},
 };
 
-/// Messages kept in memory, for people who enter and for nodes that have missed some.
+/// Messages kept in memory, for users who enter and for nodes that have missed some.
 pub(crate) const MESSAGES_MAX: usize = 250;
 /// Their bytes.
 pub(crate) const MESSAGES_MAX_BYTES: usize = 1 << 20;
@@ -128,7 +128,7 @@ impl RoomState {
         Arc::make_mut(&mut self.messages).push(message);
     }
 
-    /// Forgets the affiliations and hats of a deleted account, or of a deleted domain. Their devices leave by themselves.
+    /// Forgets the affiliations and hats of a deleted account, or of a deleted domain. Their sessions leave by themselves.
     pub(crate) fn forget(&mut self, address: &Jid) {
         Arc::make_mut(&mut self.affiliations).forget(address);
         if !self.config.hats.is_empty() {

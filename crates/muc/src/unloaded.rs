@@ -5,14 +5,14 @@ use protocol::{Jid, Kind, PresenceType, Stanza, StanzaError, ns};
 use router::Context;
 
 use crate::{
-    act::{Act, Output},
     affiliations::Affiliations,
     config::Config,
     lookups,
-    notice::Recipients,
+    notification::Recipients,
     persist,
     request::{IqRequest, PresenceRequest, Request},
     room::no_such_room,
+    room_request::{Output, RoomRequest},
     service::Shared,
     state::RoomState,
 };
@@ -44,8 +44,8 @@ async fn try_answer(
     room: &Jid,
     stanza: &Stanza,
 ) -> Result<Option<Vec<Stanza>>, StanzaError> {
-    let request = Request::decode(stanza, room)?;
-    let sender = match (&request, &stanza.from) {
+    let parsed = Request::decode(stanza, room)?;
+    let sender = match (&parsed, &stanza.from) {
         (Request::Presence(PresenceRequest::Join(_)) | Request::Iq(IqRequest::Create { .. }), _) => return Ok(None),
         (Request::Ignore | Request::Undelivered | Request::Refusal(_), _) | (_, None) => return Ok(Some(Vec::new())),
         (_, Some(sender)) => sender,
@@ -60,12 +60,12 @@ async fn try_answer(
     if (is_occupied.await).map_err(|error| cx.unavailable("looking up a room", &error))? {
         return Ok(None);
     }
-    if matches!(request, Request::Presence(PresenceRequest::Leave)) {
+    if matches!(parsed, Request::Presence(PresenceRequest::Leave)) {
         return Ok(Some(Vec::new()));
     }
     let loaded = persist::load_without_messages(cx.storage(), host, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
-    // A temporary room without people is left over from a crash, and so is one that is not open yet.
+    // A temporary room without occupants is left over from a crash, and so is one that is not open yet.
     let is_lasting = |state: &RoomState| state.config.is_persistent && !state.is_locked;
     let loaded = loaded.filter(|room| room.destroyed.is_none() && is_lasting(&room.state));
     let (mut state, number) = match loaded {
@@ -75,7 +75,7 @@ async fn try_answer(
             None,
         ),
     };
-    match (&request, number) {
+    match (&parsed, number) {
         (Request::Iq(IqRequest::QueryArchive), Some(number)) => {
             // The next stanza of the client waits, so that it cannot start any number of queries.
             let answering = lookups::query_archive(cx, shared, &state, number, stanza)?;
@@ -89,9 +89,9 @@ async fn try_answer(
         (Request::Iq(_), None) => return Err(no_such_room()),
         _ => {}
     }
-    let facts = lookups::facts(cx, shared, (&state, number), sender, &request).await?;
+    let facts = lookups::facts(cx, shared, (&state, number), sender, &parsed).await?;
     let before = state.clone();
-    let act = Act {
+    let request = RoomRequest {
         room: &mut state,
         sender,
         stanza,
@@ -99,13 +99,16 @@ async fn try_answer(
         facts: &facts,
         output: Output::default(),
     };
-    let output = act.run(request)?;
+    let output = request.run(parsed)?;
     if persist::is_change(&before, &state, &output) {
         return Ok(None);
     }
-    let answers = output.notices.into_iter().flat_map(|notice| match notice.to {
-        Recipients::Everybody => Vec::new(),
-        Recipients::These(to) => to.into_iter().map(|to| notice.stanza.clone().to(to)).collect(),
-    });
+    let answers = output
+        .notifications
+        .into_iter()
+        .flat_map(|notification| match notification.to {
+            Recipients::Everybody => Vec::new(),
+            Recipients::These(to) => to.into_iter().map(|to| notification.stanza.clone().to(to)).collect(),
+        });
     Ok(Some(answers.collect()))
 }

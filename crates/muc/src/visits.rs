@@ -1,4 +1,4 @@
-//! Record of the people in a room, for administrators of the server. The owner of a room writes it, together with other
+//! Record of the occupants of a room, for administrators of the server. The owner of a room writes it, together with other
 //! rooms. Nobody waits for that.
 
 use std::{sync::Arc, time::Duration};
@@ -33,7 +33,7 @@ pub(crate) const UNWRITTEN: Limit = Limit {
 #[derive(Clone)]
 pub(crate) struct VisitLog(Batcher<VisitorsChange>);
 
-/// People in one room, as they were recorded.
+/// Occupants of one room, as they were recorded.
 pub(crate) struct Visits {
     log: VisitLog,
     /// `None`: nobody was recorded since this node runs the room.
@@ -66,9 +66,9 @@ impl Visits {
         }
         self.recorded = Some(occupants.clone());
         let (at, mut writer) = (cx.storage().now_micros(), None);
-        for people in changes {
-            let bytes = CHANGE_BYTES + size(&people);
-            writer = writer.or(self.log.0.add(VisitorsChange { room, at, people }, bytes));
+        for users in changes {
+            let bytes = CHANGE_BYTES + size(&users);
+            writer = writer.or(self.log.0.add(VisitorsChange { room, at, users }, bytes));
         }
         if let Some(batches) = writer {
             cx.spawn(write(batches, cx.clone()));
@@ -106,16 +106,16 @@ async fn store(cx: &Context, changes: &[VisitorsChange]) -> Result<(), StorageEr
     Ok(())
 }
 
-/// People who have left, and people who have entered.
+/// Occupants who have left, and occupants who have entered.
 fn differences(before: &Occupants, after: &Occupants) -> Vec<RoomVisitors> {
     let changes = after.changes_since(before).into_iter();
-    let people = changes.filter(|(one, other)| one.map(|one| &one.user) != other.map(|other| &other.user));
-    let people = people.flat_map(|(one, other)| {
+    let users = changes.filter(|(one, other)| one.map(|one| &one.user) != other.map(|other| &other.user));
+    let users = users.flat_map(|(one, other)| {
         let left = one.map(|one| RoomVisitors::Left(visitor(one)));
         let entered = other.map(|other| RoomVisitors::Entered(visitor(other)));
         left.into_iter().chain(entered)
     });
-    people.collect()
+    users.collect()
 }
 
 fn visitor(occupant: &Occupant) -> RoomVisitor {
@@ -126,9 +126,9 @@ fn visitor(occupant: &Occupant) -> RoomVisitor {
 }
 
 /// Bytes of the names.
-fn size(people: &RoomVisitors) -> usize {
+fn size(users: &RoomVisitors) -> usize {
     let size = |one: &RoomVisitor| one.jid.len() + one.nick.len();
-    match people {
+    match users {
         RoomVisitors::Entered(one) | RoomVisitors::Left(one) => size(one),
         RoomVisitors::Present(all) => all.iter().map(size).sum(),
     }

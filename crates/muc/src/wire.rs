@@ -1,4 +1,4 @@
-//! Messages between the node that owns a room and the nodes with people in it.
+//! Messages between the node that owns a room and the nodes with occupants.
 //!
 //! | message | from | meaning |
 //! |---|---|---|
@@ -29,12 +29,12 @@ pub(crate) enum Message {
     Room(Packet),
     /// An account or a domain is deleted, so it has no affiliations any more.
     Forget(#[serde(with = "jid")] Jid),
-    /// A device at another server or at a component asks to enter a room. Earlier versions ignore this.
+    /// A session at another server or at a component asks to enter a room. Earlier versions ignore this.
     Entering {
         #[serde(with = "jid")]
         room: Jid,
         #[serde(with = "jid")]
-        device: Jid,
+        session: Jid,
     },
 }
 
@@ -59,7 +59,7 @@ pub(crate) enum Content {
     NotOwner,
     Moved {
         #[serde(with = "jid")]
-        device: Jid,
+        session: Jid,
         /// Former node.
         from: u64,
     },
@@ -94,7 +94,7 @@ pub(crate) struct Update {
     pub(crate) done: Option<i64>,
 }
 
-/// A stanza for people on one node. Everybody there gets the same one, so it travels once.
+/// A stanza for occupants on one node. Everybody there gets the same one, so it travels once.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Delivery {
     #[serde(with = "stanza")]
@@ -110,24 +110,24 @@ pub(crate) struct Delivery {
 /// Knowledge of a node about a room, or the changes of it. A new owner collects it from all nodes.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Knowledge {
-    /// Devices on this node, with everything that a new owner needs.
-    pub(crate) devices: Vec<DeviceRecord>,
-    /// Devices that have left.
+    /// Sessions on this node, with everything that a new owner needs.
+    pub(crate) sessions: Vec<SessionRecord>,
+    /// Sessions that have left.
     #[serde(with = "jids")]
     pub(crate) left: Vec<Jid>,
-    /// Everybody whom the people on this node see: nickname, and version of the presence.
+    /// Everybody whom the occupants on this node see: nickname, and version of the presence.
     pub(crate) visible: Vec<(String, i64)>,
     /// Nicknames that nobody has any more.
     pub(crate) vanished: Vec<String>,
     /// Recent messages to everybody.
     pub(crate) messages: Vec<Origin>,
-    /// Number of the last act that is included; also its time.
-    pub(crate) last_act: i64,
+    /// Number of the last request that is included; also its time.
+    pub(crate) last_sequence: i64,
 }
 
-/// A device in the room, and its occupant.
+/// A session in the room, and its occupant.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct DeviceRecord {
+pub(crate) struct SessionRecord {
     #[serde(with = "jid")]
     pub(crate) jid: Jid,
     pub(crate) nick: String,
@@ -136,7 +136,7 @@ pub(crate) struct DeviceRecord {
     pub(crate) affiliation: String,
     /// Version of the occupant's presence.
     pub(crate) version: i64,
-    /// Last presence of the device.
+    /// Last presence of the session.
     #[serde(with = "stanza")]
     pub(crate) presence: Stanza,
 }
@@ -145,10 +145,10 @@ impl Knowledge {
     /// Approximate size in bytes.
     pub(crate) fn size(&self) -> usize {
         let sizes = self
-            .devices
+            .sessions
             .iter()
-            .map(|device| device.nick.len() + device.presence.size());
-        let addresses = self.devices.iter().map(|device| &device.jid).chain(&self.left);
+            .map(|session| session.nick.len() + session.presence.size());
+        let addresses = self.sessions.iter().map(|session| &session.jid).chain(&self.left);
         let nicks = self.visible.iter().map(|(nick, _)| nick).chain(&self.vanished);
         sizes.sum::<usize>()
             + addresses.map(|jid| jid.as_str().len()).sum::<usize>()
@@ -248,7 +248,7 @@ mod tests {
     fn packets_survive_the_way_to_another_node() {
         let room: Jid = "coven@chat.shakespeare.lit".parse().unwrap();
         let stanza = |xml: &str| Stanza::parse(xml.as_bytes()).unwrap();
-        let device = DeviceRecord {
+        let session = SessionRecord {
             jid: "hag66@shakespeare.lit/pda".parse().unwrap(),
             nick: "thirdwitch".into(),
             role: "participant".into(),
@@ -263,12 +263,12 @@ mod tests {
         let update = Update {
             is_new: true,
             knowledge: Knowledge {
-                devices: vec![device],
+                sessions: vec![session],
                 left: vec![room.clone()],
                 visible: vec![("thirdwitch".into(), 7)],
                 vanished: vec!["hag".into()],
                 messages: vec![origin],
-                last_act: 8,
+                last_sequence: 8,
             },
             deliveries: vec![Delivery {
                 stanza: stanza("<message type='groupchat'><body>&lt;&amp;></body></message>"),
@@ -282,7 +282,7 @@ mod tests {
             Content::Claimed { is_repeated: true },
             Content::NotOwner,
             Content::Moved {
-                device: room.clone(),
+                session: room.clone(),
                 from: 7,
             },
             Content::Delivered(room.clone()),

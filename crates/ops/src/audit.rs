@@ -148,7 +148,7 @@ impl Audit {
             actor: actor.to_string(),
             address: actor.address().map(|address| address.to_string()),
             node: self.node.clone(),
-            act: name.to_owned(),
+            operation: name.to_owned(),
             target: storable(&entry.target),
             before: entry.before.as_deref().map(storable),
             after: entry.after.as_deref().map(storable),
@@ -173,7 +173,7 @@ impl Audit {
             actor: "nobody".to_owned(),
             address: Some(from.to_string()),
             node: self.node.clone(),
-            act: "console.login-failed".to_owned(),
+            operation: "console.login-failed".to_owned(),
             target: storable(target),
             ..NewAuditEntry::default()
         };
@@ -293,7 +293,7 @@ impl Operation for ListAuditLog {
         let filter = AuditFilter {
             before: self.page.number()?,
             actor: self.actor,
-            act: self.operation,
+            operation: self.operation,
             target: self.target,
             text: self.text,
             host: self.host,
@@ -313,13 +313,13 @@ impl AuditEntry {
         Self {
             id: entry.id.to_string(),
             at: time(entry.at),
-            actor: entry.act.actor,
-            address: entry.act.address,
-            node: entry.act.node,
-            operation: entry.act.act,
-            target: entry.act.target,
-            before: entry.act.before,
-            after: entry.act.after,
+            actor: entry.details.actor,
+            address: entry.details.address,
+            node: entry.details.node,
+            operation: entry.details.operation,
+            target: entry.details.target,
+            before: entry.details.before,
+            after: entry.details.after,
             outcome: entry.outcome,
         }
     }

@@ -9,7 +9,7 @@ use protocol::{
     stream::tree,
     xep::{forward, mam, stanza_id},
 };
-use storage::{AccountId, ArchiveFilter, LogDirection, LogId, LogRow, PageEnd, Storage, StorageError};
+use storage::{AccountId, ArchiveFilter, LogDirection, LogId, PageEnd, Storage, StorageError, StoredMessage};
 
 use text::{Text, text};
 
@@ -55,7 +55,7 @@ pub(super) fn export(storage: Storage, owner: AccountId) -> impl Stream<Item = R
 }
 
 /// A message as the result of a query.
-fn result(row: &LogRow) -> Option<String> {
+fn result(row: &StoredMessage) -> Option<String> {
     let message = Stanza::parse(&row.stanza).ok()?;
     let result = mam::result(None, &row.id.to_string(), row.id.timestamp(), &message);
     String::from_utf8(result.bytes().to_vec()).ok()
@@ -117,7 +117,7 @@ impl ArchivedMessage {
     }
 
     /// The message as a row of the archive. `last`: the ID of the message before it. `now`: no message is newer.
-    fn into_row(self, owner: AccountId, last: Option<LogId>, now: i64) -> LogRow {
+    fn into_row(self, owner: AccountId, last: Option<LogId>, now: i64) -> StoredMessage {
         let new_id = || id_at(self.at.min(now), owner);
         let id = self.id.filter(|id| id.timestamp() <= now).unwrap_or_else(new_id);
         // Some servers write times without fractions of a second.
@@ -125,11 +125,11 @@ impl ArchivedMessage {
             Some(last) if last >= id && last.timestamp() == id.timestamp() => next(last),
             _ => id,
         };
-        LogRow {
+        StoredMessage {
             direction: self.direction,
             is_archived: true,
             is_delivered: true,
-            ..LogRow::received(owner, id, self.peer.as_str(), self.stanza)
+            ..StoredMessage::received(owner, id, self.peer.as_str(), self.stanza)
         }
     }
 }
@@ -156,7 +156,7 @@ pub async fn store_archive(
     messages: Vec<ArchivedMessage>,
 ) -> Result<(), StorageError> {
     let now = storage.now_micros();
-    let mut rows: Vec<LogRow> = Vec::with_capacity(messages.len());
+    let mut rows: Vec<StoredMessage> = Vec::with_capacity(messages.len());
     for message in messages {
         let last = rows.last().map(|row| row.id);
         rows.push(message.into_row(owner, last, now));
@@ -173,7 +173,7 @@ pub async fn store_archive(
 /// # Errors
 /// If the database fails.
 #[crate::boxed]
-pub async fn store_rows(storage: &Storage, rows: &[LogRow]) -> Result<(), StorageError> {
+pub async fn store_rows(storage: &Storage, rows: &[StoredMessage]) -> Result<(), StorageError> {
     let log = storage.log();
     for rows in rows.chunks(ROWS_AT_ONCE as usize) {
         let mut waiting = Vec::with_capacity(rows.len());
@@ -191,7 +191,7 @@ pub async fn store_rows(storage: &Storage, rows: &[LogRow]) -> Result<(), Storag
 }
 
 /// Stores a message whose ID is taken with the next free one.
-async fn store_with_free_id(storage: &Storage, mut row: LogRow) -> Result<(), StorageError> {
+async fn store_with_free_id(storage: &Storage, mut row: StoredMessage) -> Result<(), StorageError> {
     let mut tries = 0;
     loop {
         row.id = next(row.id);

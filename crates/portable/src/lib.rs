@@ -36,7 +36,7 @@ pub use nodes::{NodeData, items_element, published_items, store_node};
 pub use read::{ParsedAccounts, document as read};
 
 /// Upper limit for a document in bytes, without the message archive of an exported one. More than the default quotas for
-/// published data and offline messages of one account.
+/// PEP data and offline messages of one account.
 pub const PORTABLE_MAX_BYTES: usize = 32 * 1024 * 1024;
 /// Upper limit for the nesting of a document. Its elements enclose stanzas that are as deep as a stream allows.
 pub const PORTABLE_MAX_DEPTH: usize = Limits::server().depth + 16;

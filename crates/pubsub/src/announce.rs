@@ -1,4 +1,4 @@
-//! Sends notices to everybody who follows a node: subscribers (XEP-0060 §7.1.2), and for the nodes of accounts also the
+//! Sends notifications to everybody who follows a node: subscribers (XEP-0060 §7.1.2), and for the nodes of accounts also the
 //! clients of contacts that are interested in them (XEP-0163 §4.3).
 
 use std::{collections::HashSet, sync::Arc};
@@ -14,48 +14,51 @@ use crate::{
     clients::Capabilities,
     engine::Engine,
     node::Node,
-    notice::{Notice, Subscriber},
+    notification::{Notification, Subscriber},
     owner::{Owner, RosterOwner},
     random_id,
     requests::about,
-    rights::{Act, Entity},
+    rights::{Action, Entity},
 };
 
-/// Name of the feature that gets notices on other nodes of the cluster.
+/// Name of the feature that gets notifications on other nodes of the cluster.
 pub(crate) const FEATURE: &str = "pubsub";
 
-/// Result of sending notices.
+/// Result of sending notifications.
 #[derive(Default)]
 pub(crate) struct Announced {
-    /// Notices for the clients of the account that has the node. They are sent after the answer to its request.
+    /// Notifications for the clients of the account that has the node. They are sent after the answer to its request.
     pub(crate) to_own_clients: Vec<Stanza>,
     /// Number of accounts that were informed.
     pub(crate) recipients: usize,
-    /// Size of the notices for subscribers, in bytes.
+    /// Size of the notifications for subscribers, in bytes.
     pub(crate) bytes: usize,
 }
 
 impl Engine {
-    /// Sends notices. They are sent in the order of the changes if the caller holds the owner's lock.
-    pub(crate) async fn announce(self: &Arc<Self>, call: &Call<'_>, notices: &[Notice]) -> Announced {
+    /// Sends notifications. They are sent in the order of the changes if the caller holds the owner's lock.
+    pub(crate) async fn announce(self: &Arc<Self>, call: &Call<'_>, notifications: &[Notification]) -> Announced {
         let (owner, roster) = (call.owner, &call.roster);
         // Anybody can subscribe to an open node, and must not use up the limits of its publisher that way.
         let cx = &call.cx.without_initiator();
         let mut announced = Announced::default();
-        for notice in notices.iter().filter(|notice| notice.node.config.notifies) {
-            let roster = match roster.of_changed(cx, owner, &notice.node).await {
+        for notification in notifications
+            .iter()
+            .filter(|notification| notification.node.config.notifies)
+        {
+            let roster = match roster.of_changed(cx, owner, &notification.node).await {
                 Ok(roster) => roster,
                 Err(error) => {
                     tracing::warn!(target: "pubsub", %error, "could not read the subscribers of a node");
                     continue;
                 }
             };
-            let message = notice_message(&owner.jid, &notice.node, &notice.event);
-            let informed = self.tell_subscribers(cx, call, &roster, notice, &message).await;
+            let message = notification_message(&owner.jid, &notification.node, &notification.event);
+            let informed = self.tell_subscribers(cx, call, &roster, notification, &message).await;
             announced.recipients += informed;
             announced.bytes += informed * message.size();
             if !owner.is_service() {
-                self.tell_contacts(cx, owner, &roster, notice, &message, &mut announced)
+                self.tell_contacts(cx, owner, &roster, notification, &message, &mut announced)
                     .await;
             }
         }
@@ -68,11 +71,11 @@ impl Engine {
         cx: &Context,
         call: &Call<'_>,
         roster: &RosterOwner,
-        notice: &Notice,
+        notification: &Notification,
         message: &Stanza,
     ) -> usize {
         let (mut count, mut lost, mut blocking) = (0, Vec::new(), Vec::new());
-        let (owner, creator) = (call.owner, call.owner.responsible_for(&notice.node));
+        let (owner, creator) = (call.owner, call.owner.responsible_for(&notification.node));
         let for_creator = cx.on_behalf_of(&creator);
         let tell = async |subscriber: &Subscriber, message: &Stanza| {
             let cx = if subscriber.options.is_unrequested {
@@ -83,8 +86,8 @@ impl Engine {
             let to = &subscriber.jid;
             usize::from(may_reach(cx, message, to) && send(cx, &call.actor.jid, message.clone().to(to.clone())).await)
         };
-        for subscriber in subscribers_of(notice, &notice.audience.subscribers, 0) {
-            if !may_follow(notice, roster, &subscriber.jid, SubscriptionState::Subscribed) {
+        for subscriber in subscribers_of(notification, &notification.audience.subscribers, 0) {
+            if !may_follow(notification, roster, &subscriber.jid, SubscriptionState::Subscribed) {
                 // XEP-0191 §3.3: a blocked contact hears nothing, not even this, and can be unblocked again.
                 if !roster.has_blocked(&subscriber.jid) {
                     lost.push(subscriber.jid.clone());
@@ -101,51 +104,52 @@ impl Engine {
             }
             count += tell(subscriber, message).await;
         }
-        for (depth, (collection, subscribers)) in notice.audience.collections.iter().enumerate() {
+        for (depth, (collection, subscribers)) in notification.audience.collections.iter().enumerate() {
             let message = message.clone().child(&collection_header(collection));
-            for subscriber in subscribers_of(notice, subscribers, depth + 1) {
-                if may_follow(notice, roster, &subscriber.jid, SubscriptionState::None) {
+            for subscriber in subscribers_of(notification, subscribers, depth + 1) {
+                if may_follow(notification, roster, &subscriber.jid, SubscriptionState::None) {
                     count += tell(subscriber, &message).await;
                 }
             }
         }
-        if lost.len() + blocking.len() > 0 && !matches!(notice.event, Event::Deleted(_)) {
-            end_subscriptions(&for_creator, owner, &notice.node, &lost, &blocking).await;
+        if lost.len() + blocking.len() > 0 && !matches!(notification.event, Event::Deleted(_)) {
+            end_subscriptions(&for_creator, owner, &notification.node, &lost, &blocking).await;
         }
         count
     }
 
-    /// Informs interested clients of the account and of its contacts. Subscribers have got the notice already.
+    /// Informs interested clients of the account and of its contacts. Subscribers have got the notification already.
     async fn tell_contacts(
         self: &Arc<Self>,
         cx: &Context,
         owner: &Owner,
         roster: &RosterOwner,
-        notice: &Notice,
+        notification: &Notification,
         message: &Stanza,
         announced: &mut Announced,
     ) {
         let Some(account) = &owner.account else { return };
-        let subscribers = notice.audience.subscribers.iter();
+        let subscribers = notification.audience.subscribers.iter();
         let subscribers: HashSet<&Jid> = subscribers.map(|subscriber| &subscriber.jid).collect();
         let mut recipients = cx.watchers(account);
-        recipients.retain(|jid| !subscribers.contains(jid) && may_follow(notice, roster, jid, SubscriptionState::None));
+        recipients
+            .retain(|jid| !subscribers.contains(jid) && may_follow(notification, roster, jid, SubscriptionState::None));
         for (client, capabilities) in self.remote_clients.of(&account.jid) {
             if recipients.contains(client.bare_str()) {
-                let node = notice.node.name();
+                let node = notification.node.name();
                 if let Some(message) = self.for_client(cx, &account.jid, client, capabilities, node, message) {
                     cx.send(message).await;
                 }
             }
         }
         for recipient in &recipients {
-            for message in self.for_clients(cx, recipient, notice.node.name(), message) {
+            for message in self.for_clients(cx, recipient, notification.node.name(), message) {
                 cx.send(message).await;
             }
         }
         announced.recipients += recipients.len();
         if !subscribers.contains(&account.jid) {
-            let own = self.for_clients(cx, &account.jid, notice.node.name(), message);
+            let own = self.for_clients(cx, &account.jid, notification.node.name(), message);
             announced.to_own_clients.extend(own);
             recipients.insert(account.jid.clone());
         }
@@ -193,7 +197,7 @@ impl Engine {
             return interests.contains(node).then(|| message.clone().to(client));
         }
         let message = message.clone().to(client.clone());
-        let place = self.reserve_notice(&message)?;
+        let place = self.reserve_notification(&message)?;
         let node = node.to_owned();
         self.when_known(
             cx,
@@ -211,8 +215,8 @@ impl Engine {
     }
 }
 
-/// The notice as a message without a recipient.
-pub(crate) fn notice_message(owner: &Jid, node: &Node, event: &Event) -> Stanza {
+/// The notification as a message without a recipient.
+pub(crate) fn notification_message(owner: &Jid, node: &Node, event: &Event) -> Stanza {
     let kind = match node.config.notification_type {
         NotificationType::Headline => MessageType::Headline,
         NotificationType::Normal => MessageType::Normal,
@@ -221,7 +225,7 @@ pub(crate) fn notice_message(owner: &Jid, node: &Node, event: &Event) -> Stanza 
     message.child(&event.to_element(node.name()))
 }
 
-/// XEP-0248 §5: says by which collection the subscriber gets a notice.
+/// XEP-0248 §5: says by which collection the subscriber gets a notification.
 fn collection_header(collection: &str) -> Element {
     let header = Element::new("header", ns::HEADERS)
         .attr("name", "Collection")
@@ -230,23 +234,23 @@ fn collection_header(collection: &str) -> Element {
 }
 
 /// Whether somebody may still read the node.
-fn may_follow(notice: &Notice, roster: &RosterOwner, jid: &Jid, subscription: SubscriptionState) -> bool {
+fn may_follow(notification: &Notification, roster: &RosterOwner, jid: &Jid, subscription: SubscriptionState) -> bool {
     let entity = Entity {
         bare: jid.bare_str(),
-        affiliation: notice.audience.affiliation(jid.bare_str()),
+        affiliation: notification.audience.affiliation(jid.bare_str()),
         subscription,
     };
-    let is_own = notice.node.stored.owner == jid.bare_str();
-    is_own || (!roster.has_blocked(jid) && entity.check(Act::Read, &notice.node.config, roster).is_ok())
+    let is_own = notification.node.stored.owner == jid.bare_str();
+    is_own || (!roster.has_blocked(jid) && entity.check(Action::Read, &notification.node.config, roster).is_ok())
 }
 
-/// The subscribers that want this notice. `depth`: 0 for those of the node itself, 1 for those of its collection.
+/// The subscribers that want this notification. `depth`: 0 for those of the node itself, 1 for those of its collection.
 fn subscribers_of<'a>(
-    notice: &Notice,
+    notification: &Notification,
     subscribers: &'a [Subscriber],
     depth: usize,
 ) -> impl Iterator<Item = &'a Subscriber> {
-    let event = &notice.event;
+    let event = &notification.event;
     subscribers
         .iter()
         .filter(move |subscriber| wants(event, subscriber.options, depth))
@@ -322,7 +326,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_options_of_a_subscription_choose_the_notices() {
+    fn the_options_of_a_subscription_choose_the_notifications() {
         let published = || Event::Published(None);
         let associated = || Event::Associated("n".to_owned());
         let options = |kind, is_deep| SubscriptionOptions {

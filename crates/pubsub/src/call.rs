@@ -11,7 +11,7 @@ use crate::{
     Settings,
     node::Node,
     owner::{Owner, RosterOwner},
-    rights::{Act, Roster as _},
+    rights::{Action, Roster as _},
     strangers::Rates,
 };
 
@@ -57,19 +57,24 @@ impl Call<'_> {
     }
 
     /// Like [`Call::find`], with an error if the sender may not do this, or if there is no such node.
-    pub(crate) async fn node(&self, change: &mut PubsubChange, name: &str, act: Act) -> Result<Node, StanzaError> {
+    pub(crate) async fn node(
+        &self,
+        change: &mut PubsubChange,
+        name: &str,
+        action: Action,
+    ) -> Result<Node, StanzaError> {
         let node = self.find(change, name).await?.ok_or(Condition::ItemNotFound)?;
-        self.check(act, &node)?;
+        self.check(action, &node)?;
         Ok(node)
     }
 
     /// Like [`Call::node`], for a request that changes nothing.
-    pub(crate) async fn read(&self, name: &str, act: Act) -> Result<Node, StanzaError> {
+    pub(crate) async fn read(&self, name: &str, action: Action) -> Result<Node, StanzaError> {
         let pubsub = self.cx.storage().pubsub();
         let found = self.stored(pubsub.node(&self.owner.stored.jid, name, self.bare()).await)?;
         let (stored, relation) = found.ok_or(Condition::ItemNotFound)?;
         let node = Node::read(self.bare(), stored, &relation);
-        self.check(act, &node)?;
+        self.check(action, &node)?;
         Ok(node)
     }
 }
@@ -116,12 +121,12 @@ impl Call<'_> {
     ///
     /// # Errors
     /// The reason, or for strangers that there is no such node.
-    pub(crate) fn check(&self, act: Act, node: &Node) -> Result<(), StanzaError> {
+    pub(crate) fn check(&self, action: Action, node: &Node) -> Result<(), StanzaError> {
         if self.actor.is_owner {
             return Ok(());
         }
         let roster = self.roster.of_node(self.owner, &node.stored.creator);
-        let checked = node.entity(self.bare()).check(act, &node.config, roster);
+        let checked = node.entity(self.bare()).check(action, &node.config, roster);
         checked.map_err(|error| self.refusal(error))
     }
 
@@ -138,7 +143,7 @@ impl Call<'_> {
         if jid.bare_str() == self.bare() {
             return Ok(());
         }
-        self.check(Act::Subscribe, node)?;
+        self.check(Action::Subscribe, node)?;
         Err(otherwise.into())
     }
 }

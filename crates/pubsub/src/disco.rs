@@ -11,7 +11,7 @@ use protocol::{
     },
 };
 
-use crate::{call::Call, node::Node, rights::Act};
+use crate::{call::Call, node::Node, rights::Action};
 
 /// Creates lists of features. Those before the bar are the same for accounts and services.
 macro_rules! features {
@@ -100,7 +100,7 @@ async fn list(
             (after, read) = (stored.name.clone(), read + 1);
             let is_here = stored.collection.as_deref() == collection;
             let node = Node::read(call.bare(), stored, &relation);
-            if is_here && call.check(Act::Read, &node).is_ok() {
+            if is_here && call.check(Action::Read, &node).is_ok() {
                 let item = entry(call, &node);
                 bytes += entry_bytes(&item);
                 items.push(item);
@@ -134,11 +134,11 @@ fn entry_bytes(item: &Item) -> usize {
 pub(crate) async fn node(call: &Call<'_>, name: &str, payload: &Element) -> Result<Element, StanzaError> {
     match payload.is("query", ns::DISCO_INFO) {
         true => {
-            let node = call.read(name, Act::Subscribe).await?;
+            let node = call.read(name, Action::Subscribe).await?;
             info(call, &node).await
         }
         false => {
-            let node = call.read(name, Act::Read).await?;
+            let node = call.read(name, Action::Read).await?;
             items(call, &node).await
         }
     }

@@ -14,8 +14,8 @@ use crate::{
     Settings,
     call::{Actor, Call, storage_error},
     clients::{Capabilities, Clients, Interests, RemoteClients},
-    copies::{Avatars, group_bookmarks::GroupBookmarks},
     interest_changes::InterestChanges,
+    legacy::{Avatars, group_bookmarks::GroupBookmarks},
     owner::{Owner, RosterOwner},
     settings::ReadSettings,
     strangers::Rates,
@@ -24,24 +24,24 @@ use crate::{
 
 /// Number of locks for all owners. Two owners may share one.
 const LOCKS: usize = 256;
-/// Memory for notices that wait until it is known whether their client wants them, in bytes.
-const NOTICE_BYTES_MAX: usize = 32 << 20;
-/// The part of it for the notices of one account.
-const NOTICE_BYTES_SHARE: usize = 2 << 20;
-/// Memory for the task of one waiting notice, in bytes. So a budget also limits their number.
+/// Memory for notifications that wait until it is known whether their client wants them, in bytes.
+const NOTIFICATION_BYTES_MAX: usize = 32 << 20;
+/// The part of it for the notifications of one account.
+const NOTIFICATION_BYTES_SHARE: usize = 2 << 20;
+/// Memory for the task of one waiting notification, in bytes. So a budget also limits their number.
 const TASK_BYTES: usize = 2048;
 /// Maximum number of clients on other servers that wait for last items.
 const WAITING_REMOTE_CLIENTS_MAX: usize = 20_000;
 /// Those of them at one domain.
 const WAITING_REMOTE_CLIENTS_SHARE: usize = 5_000;
 
-pub(crate) const WAITING_NOTICES: Limit = Limit {
+pub(crate) const WAITING_NOTIFICATIONS: Limit = Limit {
     name: "pubsub_waiting_notifications",
     subject: "Notifications that wait until a client has told its capabilities",
     unit: Unit::Bytes,
     bounds: &[
-        ("server", Bound::Fixed(NOTICE_BYTES_MAX)),
-        ("publishing account", Bound::Fixed(NOTICE_BYTES_SHARE)),
+        ("server", Bound::Fixed(NOTIFICATION_BYTES_MAX)),
+        ("publishing account", Bound::Fixed(NOTIFICATION_BYTES_SHARE)),
     ],
     excess: "The notification is left out.",
 };
@@ -58,7 +58,7 @@ pub(crate) const WAITING_CLIENTS: Limit = Limit {
 };
 
 /// Lock of an owner. Whoever changes its nodes holds it until everybody is informed. So all clients on this server get
-/// the notices in the order of the changes.
+/// the notifications in the order of the changes.
 pub(crate) type OwnerLock = OwnedMutexGuard<()>;
 
 /// State of publish-subscribe on this server.
@@ -70,7 +70,7 @@ pub(crate) struct Engine {
     pub(crate) clients: Clients,
     pub(crate) remote_clients: RemoteClients,
     rates: Arc<Rates>,
-    waiting_notices: Budget<String>,
+    waiting_notifications: Budget<String>,
     waiting_remote_clients: Budget<String>,
     pub(crate) interest_changes: InterestChanges,
     pub(crate) avatars: Avatars,
@@ -88,7 +88,11 @@ impl Engine {
             clients: Clients::default(),
             remote_clients: RemoteClients::default(),
             rates: Arc::default(),
-            waiting_notices: Budget::new(&WAITING_NOTICES, NOTICE_BYTES_MAX, NOTICE_BYTES_SHARE),
+            waiting_notifications: Budget::new(
+                &WAITING_NOTIFICATIONS,
+                NOTIFICATION_BYTES_MAX,
+                NOTIFICATION_BYTES_SHARE,
+            ),
             waiting_remote_clients: Budget::new(
                 &WAITING_CLIENTS,
                 WAITING_REMOTE_CLIENTS_MAX,
@@ -136,10 +140,10 @@ impl Engine {
         })
     }
 
-    /// Reserves memory for a notice that waits until it is known whether its client wants it; `None` if there is none.
-    pub(crate) fn reserve_notice(&self, notice: &Stanza) -> Option<Permit<String>> {
-        let sender = notice.from.as_ref().map_or("", Jid::as_str);
-        reserve(&self.waiting_notices, sender, notice.size() + TASK_BYTES)
+    /// Reserves memory for a notification that waits until it is known whether its client wants it; `None` if there is none.
+    pub(crate) fn reserve_notification(&self, notification: &Stanza) -> Option<Permit<String>> {
+        let sender = notification.from.as_ref().map_or("", Jid::as_str);
+        reserve(&self.waiting_notifications, sender, notification.size() + TASK_BYTES)
     }
 
     /// Reserves a place for a client on another server that waits for last items; `None` if there is none.
@@ -185,7 +189,7 @@ impl Engine {
     }
 }
 
-/// Takes an amount without waiting. If it is not free, counts a dropped notice.
+/// Takes an amount without waiting. If it is not free, counts a dropped notification.
 fn reserve(budget: &Budget<String>, key: &str, amount: usize) -> Option<Permit<String>> {
     let reserved = budget.try_take(key.to_owned(), amount).ok();
     if reserved.is_none() {
@@ -208,19 +212,19 @@ mod tests {
 
     /// A client may never say what its interests are.
     #[test]
-    fn waiting_notices_are_limited_in_number_and_size() {
+    fn waiting_notifications_are_limited_in_number_and_size() {
         let engine = Engine::new(Box::new(Settings::default));
         for (bytes, expected) in [(0, 800..1_024), (200_000, 10..11)] {
             let payload = Element::new("p", "urn:p").text("x".repeat(bytes));
-            let notice = Stanza::message(MessageType::Headline).child(&payload);
-            let waiting: Vec<_> = std::iter::from_fn(|| engine.reserve_notice(&notice)).collect();
+            let notification = Stanza::message(MessageType::Headline).child(&payload);
+            let waiting: Vec<_> = std::iter::from_fn(|| engine.reserve_notification(&notification)).collect();
             assert!(expected.contains(&waiting.len()), "{bytes}: {}", waiting.len());
             let of_other = |number| {
-                notice
+                notification
                     .clone()
                     .from(format!("u{number}@localhost").parse().expect("an address"))
             };
-            let is_free = |number| engine.reserve_notice(&of_other(number)).is_some();
+            let is_free = |number| engine.reserve_notification(&of_other(number)).is_some();
             assert!((0..100).all(is_free), "other senders have budgets, too");
         }
     }

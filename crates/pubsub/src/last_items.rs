@@ -15,14 +15,14 @@ use storage::{ItemStart, LastItemOwners, LastItemsFor, PubsubItem, RosterItem, S
 use tokio::time::timeout;
 
 use crate::{
-    announce::{FEATURE, has_blocked, notice_message},
+    announce::{FEATURE, has_blocked, notification_message},
     clients::Capabilities,
-    copies,
     engine::Engine,
     interest_changes::{self, Change},
+    legacy,
     node::Node,
     requests::published,
-    rights::{Act, Roster},
+    rights::{Action, Roster},
     waiting_items::{self, WaitingNode},
 };
 
@@ -35,7 +35,7 @@ pub(crate) fn message(owner: &Jid, node: &Node, item: PubsubItem) -> Stanza {
     let delay = Delay::since(owner.clone(), item.published_at);
     let mut item = published(&node.config, item);
     item.payload = item.payload.filter(|_| node.config.delivers_payloads);
-    notice_message(owner, node, &Event::Published(Some(item))).child(&delay.to_element())
+    notification_message(owner, node, &Event::Published(Some(item))).child(&delay.to_element())
 }
 
 /// A client that gets last items.
@@ -100,12 +100,12 @@ pub(crate) async fn send_to_contact(engine: &Arc<Engine>, cx: &Context, account:
     cx.send_to_nodes(FEATURE, [contact], &shown);
 }
 
-/// Handles a message from another node for an account with sessions here: a notice for interested clients, or presence
+/// Handles a message from another node for an account with sessions here: a notification for interested clients, or presence
 /// of an account whose last items they are due.
 pub(crate) async fn on_node_message(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     match (stanza.kind, &stanza.from, Event::node_of(stanza)) {
         (Kind::Message(_), _, Some(node)) => {
-            copies::on_notice(engine, cx, account, stanza).await;
+            legacy::on_notification(engine, cx, account, stanza).await;
             for message in engine.for_clients(cx, &account.jid, &node, stanza) {
                 cx.send(message).await;
             }
@@ -180,7 +180,7 @@ pub(crate) async fn send_seen(
     };
     send(engine, cx, LastItemOwners::Seen(account.id, &groups), client).await;
     if names.iter().any(|name| name == ns::OLD_BOOKMARKS)
-        && let Some(message) = copies::last_bookmarks(cx, account).await
+        && let Some(message) = legacy::last_bookmarks(cx, account).await
     {
         cx.send(message.to(session.jid.clone())).await;
     }
@@ -296,7 +296,7 @@ fn due(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, client:
     let is_due = node.config.notifies
         && node.config.last_item == LastItem::OnSubscriptionAndPresence
         && (has_subscribed || is_interested)
-        && node.entity(bare).check(Act::Read, &node.config, &roster).is_ok();
+        && node.entity(bare).check(Action::Read, &node.config, &roster).is_ok();
     let from = sender(engine, owner.as_str())?;
     let is_unrequested = !is_interested && options.is_some_and(|options| options.is_unrequested);
     is_due.then_some(DueItem {

@@ -9,27 +9,27 @@
 //! | what each request does, one file for each kind | `requests` |
 //! | who may do what | `rights`, `call`, `owner` |
 //! | the shares of strangers | `strangers` |
-//! | notices, and who gets them | `announce`, `notice` |
+//! | notifications, and who gets them | `announce`, `notification` |
 //! | what clients want to be told | `clients` |
 //! | last items for clients that come online | `last_items`, `interest_changes`, `waiting_items` |
-//! | vCards, pictures and bookmarks in older protocols | `copies` |
-//! | bookmarks for the rooms of groups | `copies/group_bookmarks` |
+//! | vCards, pictures and bookmarks in older protocols | `legacy` |
+//! | bookmarks for the rooms of groups | `legacy/group_bookmarks` |
 //! | service discovery | `disco` |
 //! | locks and caches | `engine` |
 //!
-//! A request is parsed, checked and carried out in one transaction. Its result names the notices to send.
+//! A request is parsed, checked and carried out in one transaction. Its result names the notifications to send.
 
 mod announce;
 mod approval;
 mod call;
 mod clients;
-mod copies;
 mod disco;
 mod engine;
 mod interest_changes;
 mod last_items;
+mod legacy;
 mod node;
-mod notice;
+mod notification;
 mod owner;
 mod pending;
 mod pep;
@@ -53,7 +53,7 @@ pub const LIMITS: &[&limits::Limit] = &[
     &strangers::REQUESTS,
     &strangers::ITEM_BYTES,
     &strangers::NOTIFICATIONS,
-    &engine::WAITING_NOTICES,
+    &engine::WAITING_NOTIFICATIONS,
     &engine::WAITING_CLIENTS,
     &clients::REMOTE_CLIENTS,
 ];

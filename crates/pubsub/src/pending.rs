@@ -10,7 +10,7 @@ use protocol::{
     },
 };
 
-use crate::{approval, call::Call, random_id, rights::Act};
+use crate::{approval, call::Call, random_id, rights};
 
 /// Node of the command.
 pub(crate) const NODE: &str = "http://jabber.org/protocol/pubsub#get-pending";
@@ -64,7 +64,7 @@ async fn node_form(call: &Call<'_>) -> Result<Form, StanzaError> {
 }
 
 async fn approval_requests(call: &Call<'_>, name: &str) -> Result<Vec<Stanza>, StanzaError> {
-    let node = call.read(name, Act::Manage).await?;
+    let node = call.read(name, rights::Action::Manage).await?;
     let _lock = call.list_lock.lock().await;
     let rows = call.stored(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
     let pending = rows

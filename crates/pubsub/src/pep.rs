@@ -23,11 +23,11 @@ use crate::{
     approval,
     call::{Actor, Call, storage_error},
     clients::Capabilities,
-    copies::{self, group_bookmarks},
     disco,
     engine::{Engine, no_node},
     last_items,
-    notice::Done,
+    legacy::{self, group_bookmarks},
+    notification::Done,
     owner::Owner,
     random_id,
     service::{self, ServiceRequest, Services},
@@ -80,7 +80,7 @@ impl Pubsub {
         }
         let owner = Owner::account(account);
         let call = self.engine.call(&request.cx, &owner, actor, None).await?;
-        let done = copies::handle(&self.engine, &call, parsed, request.is_set()).await?;
+        let done = legacy::handle(&self.engine, &call, parsed, request.is_set()).await?;
         Ok(self.finish(request, &call, done).await)
     }
 
@@ -106,9 +106,9 @@ impl Pubsub {
         Ok(false)
     }
 
-    /// Sends the notices of a request, and returns its answer.
+    /// Sends the notifications of a request, and returns its answer.
     async fn finish(&self, request: &Request, call: &Call<'_>, done: Done) -> Option<Element> {
-        let announced = self.engine.announce(call, &done.notices).await;
+        let announced = self.engine.announce(call, &done.notifications).await;
         if let Some(sender) = &request.sender {
             sender.add_cost(announced.recipients * RECIPIENT_COST);
         }
@@ -134,11 +134,11 @@ impl Pubsub {
     /// If the database does not answer, or the nodes would be too large.
     pub async fn set_card(&self, request: &Request, account: &Arc<Account>, card: &Element) -> Result<(), StanzaError> {
         let owner = Owner::account(account);
-        let actor = copies::itself(account);
+        let actor = legacy::itself(account);
         let mut call = self.engine.call(&request.cx, &owner, actor, None).await?;
         // VCards have a limit of their own.
         call.settings.item_bytes = usize::MAX;
-        let done = copies::set_card(&self.engine, &call, card, true).await?;
+        let done = legacy::set_card(&self.engine, &call, card, true).await?;
         self.finish(request, &call, done).await;
         Ok(())
     }
@@ -167,7 +167,7 @@ impl Pubsub {
         let Some(session) = &request.sender else {
             return Ok(list.clone());
         };
-        let (owner, actor) = (Owner::account(account), copies::itself(account));
+        let (owner, actor) = (Owner::account(account), legacy::itself(account));
         let call = self.engine.call(&request.cx, &owner, actor, None).await?;
         group_bookmarks::complete(&self.engine, &call, session, list).await
     }
@@ -183,9 +183,9 @@ impl Pubsub {
         storage: &Element,
     ) -> Result<(), StanzaError> {
         let owner = Owner::account(account);
-        let actor = copies::itself(account);
+        let actor = legacy::itself(account);
         let call = self.engine.call(&request.cx, &owner, actor, None).await?;
-        let done = copies::set_bookmarks(&call, storage).await?;
+        let done = legacy::set_bookmarks(&call, storage).await?;
         self.finish(request, &call, done).await;
         Ok(())
     }
@@ -203,7 +203,7 @@ impl Pubsub {
     ) -> Result<Option<Element>, StanzaError> {
         let owner = Owner::account(account);
         let call = self.engine.call(&request.cx, &owner, actor(request), None).await?;
-        copies::visible_card(&call, card).await
+        legacy::visible_card(&call, card).await
     }
 
     /// Whether somebody who is no guest may see the names and addresses in the account's vCard.
@@ -219,7 +219,7 @@ impl Pubsub {
             is_owner: false,
         };
         let call = self.engine.call(cx, &owner, actor, None).await?;
-        copies::shows_names(&call).await
+        legacy::shows_names(&call).await
     }
 }
 
@@ -263,12 +263,12 @@ pub(crate) async fn change_for_client(
     let _lock = engine.lock_before(&owner, Some(deadline)).await?;
     let actor = Actor {
         jid: from.clone(),
-        ..copies::itself(&account)
+        ..legacy::itself(&account)
     };
     let call = engine.call(cx, &owner, actor, None).await?;
-    let done = copies::handle(engine, &call, NodeRequest::parse(&payload, true)?, true).await?;
+    let done = legacy::handle(engine, &call, NodeRequest::parse(&payload, true)?, true).await?;
     cx.send(stanza.result(done.answer.as_ref())).await;
-    let announced = engine.announce(&call, &done.notices).await;
+    let announced = engine.announce(&call, &done.notifications).await;
     if let Some(to_owners) = done.to_owners {
         to_owners.send(&call).await;
     }
@@ -395,7 +395,7 @@ impl Feature for Pubsub {
             return;
         }
         let prepared = timeout(PREPARE_TIMEOUT, async {
-            let prepared = copies::prepare(&self.engine, cx, &session.account).await;
+            let prepared = legacy::prepare(&self.engine, cx, &session.account).await;
             group_bookmarks::update(&self.engine, cx, &session.account).await;
             prepared
         });

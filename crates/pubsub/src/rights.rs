@@ -14,9 +14,9 @@ pub(crate) trait Roster {
     fn has_in_groups(&self, bare: &str, groups: &[String]) -> bool;
 }
 
-/// Act with a node.
+/// Action on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Act {
+pub(crate) enum Action {
     /// Subscribe.
     Subscribe,
     /// Read items.
@@ -27,7 +27,7 @@ pub(crate) enum Act {
     Manage,
 }
 
-/// Whether an affiliation allows an act.
+/// Whether an affiliation allows an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Right {
     Yes,
@@ -63,13 +63,15 @@ impl Entity<'_> {
     ///
     /// # Errors
     /// The error that the XEP names for the reason.
-    pub(crate) fn check(self, act: Act, config: &NodeConfig, roster: &impl Roster) -> Result<(), StanzaError> {
+    pub(crate) fn check(self, action: Action, config: &NodeConfig, roster: &impl Roster) -> Result<(), StanzaError> {
         let row = TABLE.iter().find(|(affiliation, _)| *affiliation == self.affiliation);
-        match row.map_or(Right::No, |(_, rights)| rights[act as usize]) {
+        match row.map_or(Right::No, |(_, rights)| rights[action as usize]) {
             Right::Yes => Ok(()),
             Right::No => Err(Condition::Forbidden.into()),
-            Right::ByModel if act == Act::Publish => self.check_publish_model(config),
-            Right::ByModel => self.check_access_model(act, config, roster).map_err(StanzaError::from),
+            Right::ByModel if action == Action::Publish => self.check_publish_model(config),
+            Right::ByModel => self
+                .check_access_model(action, config, roster)
+                .map_err(StanzaError::from),
         }
     }
 
@@ -86,7 +88,7 @@ impl Entity<'_> {
         }
     }
 
-    fn check_access_model(self, act: Act, config: &NodeConfig, roster: &impl Roster) -> Result<(), Problem> {
+    fn check_access_model(self, action: Action, config: &NodeConfig, roster: &impl Roster) -> Result<(), Problem> {
         let (is_allowed, problem) = match config.access {
             AccessModel::Open => return Ok(()),
             AccessModel::Presence => (roster.is_seen_by(self.bare), Problem::PresenceSubscriptionRequired),
@@ -96,7 +98,7 @@ impl Entity<'_> {
             ),
             // Everybody may ask for a subscription.
             AccessModel::Authorize => (
-                act == Act::Subscribe || self.subscription == SubscriptionState::Subscribed,
+                action == Action::Subscribe || self.subscription == SubscriptionState::Subscribed,
                 Problem::NotSubscribed,
             ),
             AccessModel::Whitelist => (false, Problem::ClosedNode),
@@ -110,9 +112,9 @@ mod tests {
     use super::*;
     use crate::owner::NOBODY;
 
-    /// The outcome of an act: `yes`, or the name of the most specific error.
-    fn outcome(entity: Entity<'_>, act: Act, config: &NodeConfig) -> String {
-        match entity.check(act, config, &NOBODY) {
+    /// The outcome of an action: `yes`, or the name of the most specific error.
+    fn outcome(entity: Entity<'_>, action: Action, config: &NodeConfig) -> String {
+        match entity.check(action, config, &NOBODY) {
             Ok(()) => "yes".to_owned(),
             Err(error) => {
                 let (condition, detail) = (error.condition, error.application);
@@ -162,9 +164,9 @@ mod tests {
                 subscription: SubscriptionState::None,
             };
             for (config, expected) in [(&closed, in_closed), (&open, in_open)] {
-                let acts = [Act::Subscribe, Act::Read, Act::Publish, Act::Manage];
+                let actions = [Action::Subscribe, Action::Read, Action::Publish, Action::Manage];
                 assert_eq!(
-                    acts.map(|act| outcome(entity, act, config)),
+                    actions.map(|action| outcome(entity, action, config)),
                     expected,
                     "{affiliation:?}"
                 );
@@ -213,9 +215,9 @@ mod tests {
             };
             let publish = if subscription == subscribed { "yes" } else { "forbidden" };
             let expected = [subscribe, read, publish, "forbidden"];
-            let acts = [Act::Subscribe, Act::Read, Act::Publish, Act::Manage];
+            let actions = [Action::Subscribe, Action::Read, Action::Publish, Action::Manage];
             assert_eq!(
-                acts.map(|act| outcome(entity, act, &config)),
+                actions.map(|action| outcome(entity, action, &config)),
                 expected,
                 "{access:?} {subscription:?}"
             );

@@ -17,14 +17,14 @@ use crate::{
     disco,
     engine::Engine,
     node::Node,
-    notice::Done,
+    notification::Done,
     owner::{self, Owner},
     pending, requests, writer,
 };
 
 /// Cost of informing one subscriber against the sender's rate limit, in bytes.
 const RECIPIENT_COST: usize = 64;
-/// A large notice costs this part of its bytes instead. Otherwise a few requests could send gigabytes to others.
+/// A large notification costs this part of its bytes instead. Otherwise a few requests could send gigabytes to others.
 const BYTES_COST_DIVISOR: usize = 16;
 
 /// The service of one host.
@@ -187,7 +187,7 @@ impl HostService {
         is_from_host && matches!(request, NodeRequest::Publish { .. })
     }
 
-    /// Handles a request about nodes. The answer is sent before the notices.
+    /// Handles a request about nodes. The answer is sent before the notifications.
     async fn handle_nodes(
         &self,
         cx: &Context,
@@ -203,12 +203,12 @@ impl HostService {
         };
         let Done {
             answer,
-            notices,
+            notifications,
             messages,
             to_owners,
         } = requests::handle(&call, parsed).await?;
         respond(cx, request.stanza, answer.as_ref()).await;
-        let announced = self.engine.announce(&call, &notices).await;
+        let announced = self.engine.announce(&call, &notifications).await;
         if let Some(to_owners) = to_owners {
             to_owners.send(&call).await;
         }

@@ -1,4 +1,4 @@
-//! One server of a cluster makes all changes at a service, and sends their notices. So everybody gets the notices in the
+//! One server of a cluster makes all changes at a service, and sends their notifications. So everybody gets the notifications in the
 //! same order, whatever server the changes come from. The same holds for changes that the clients of an account make to
 //! its nodes.
 

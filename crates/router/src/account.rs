@@ -418,7 +418,7 @@ impl Account {
     /// Whether there may be stored messages besides those of [`Self::in_flight_usage`].
     #[must_use]
     pub fn may_have_waiting(&self) -> bool {
-        self.has_waiting.load(Ordering::Acquire) || self.in_flight.has_copies()
+        self.has_waiting.load(Ordering::Acquire) || self.in_flight.has_duplicates()
     }
 
     pub(crate) fn set_has_waiting(&self, has_waiting: bool) {

@@ -60,13 +60,13 @@ fn fingerprint(other: &Jid, id: Option<&str>) -> u64 {
 
 /// Clients that get a copy.
 #[derive(Default)]
-pub(crate) struct CopyRecipients {
+pub(crate) struct CarbonRecipients {
     pub(crate) local: Sessions,
     /// Those on other nodes, sorted by node.
     pub(crate) remote: Entries,
 }
 
-impl CopyRecipients {
+impl CarbonRecipients {
     /// Those of an account's sessions that want copies and for which `is_left_out` is false. It gets the full JID and
     /// the priority.
     pub(crate) fn among(
@@ -154,11 +154,11 @@ impl Router {
         // A client that has become available meanwhile has got the message itself.
         let _lock = account.delivery_lock().await;
         let sender = flow.sender.map(|sender| &sender.jid);
-        let copies = self.copy_to_devices(account, Carbon::Received, &flow.stanza, row, |jid, priority| {
+        let carbons = self.copy_to_devices(account, Carbon::Received, &flow.stanza, row, |jid, priority| {
             sender == Some(jid) || priority.is_some_and(|priority| priority >= 0)
         });
-        copies.local.iter().for_each(|session| flow.note_reached(&session.jid));
-        copies.remote.iter().for_each(|entry| flow.note_reached(&entry.jid));
+        carbons.local.iter().for_each(|session| flow.note_reached(&session.jid));
+        carbons.remote.iter().for_each(|entry| flow.note_reached(&entry.jid));
     }
 
     /// Sends copies to the account's other clients. Returns whether there are any.
@@ -169,8 +169,8 @@ impl Router {
         message: &Stanza,
         row: Option<LogId>,
     ) -> bool {
-        let copies = self.copy_to_devices(&session.account, direction, message, row, |jid, _| *jid == session.jid);
-        !copies.is_empty()
+        let carbons = self.copy_to_devices(&session.account, direction, message, row, |jid, _| *jid == session.jid);
+        !carbons.is_empty()
     }
 
     /// Sends copies to the account's clients for which `is_left_out` is false; each other node gets one. Returns these
@@ -182,12 +182,12 @@ impl Router {
         message: &Stanza,
         row: Option<LogId>,
         is_left_out: impl Fn(&Jid, Option<i8>) -> bool,
-    ) -> CopyRecipients {
+    ) -> CarbonRecipients {
         let cluster_state = self.cluster_state();
         let _guard = cluster_state.routing_guard(account.jid.as_str());
         let sessions = self.directory().sessions(account.jid.as_str());
         let entries = cluster_state.remote_sessions.of(account.jid.as_str());
-        let recipients = CopyRecipients::among(&sessions, &entries, is_left_out);
+        let recipients = CarbonRecipients::among(&sessions, &entries, is_left_out);
         if recipients.is_empty() {
             return recipients;
         }
@@ -209,7 +209,7 @@ impl Router {
         let stanza = frame::bytes(&copy);
         for entries in recipients.remote.chunk_by(|one, other| one.node == other.node) {
             let to = targets(entries);
-            cluster_state.send(entries[0].node, &Frame::Copies { to, stanza: &stanza });
+            cluster_state.send(entries[0].node, &Frame::Carbons { to, stanza: &stanza });
         }
         recipients
     }

@@ -8,10 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use protocol::{Jid, Stanza, StanzaError, StreamError, sasl::anonymous::is_guest_name};
-use storage::{LogDirection, LogId, LogRow, Storage, StorageError};
+use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 
 use crate::{
-    Account, AckGuard, AnswerPermit, AskError, ClaimError, DomainTaken, Features, Hosts, LogCursor, Registration,
+    Account, AckGuard, AnswerPermit, AskError, DomainTaken, Features, Hosts, LockError, LogCursor, Registration,
     RequestError, Router, Service, Session, SessionEntry, SharingIndex, WorkGuard, deliver, directory::Sessions,
     message_store,
 };
@@ -169,19 +169,19 @@ impl Context {
         Ok(id)
     }
 
-    /// Reads the next rows of the log of a session's account, in order, and claims those that are not in flight. The
-    /// caller must pass each claimed row to the session, or return it with [`Context::return_rows`]. Other rows are
+    /// Reads the next rows of the log of a session's account, in order, and locks those that are not in flight. The
+    /// caller must pass each locked row to the session, or return it with [`Context::unlock_messages`]. Other rows are
     /// returned as `None`.
     ///
     /// # Errors
     /// If the database does not answer, or if it is not known yet which rows are free. The router then repeats the
     /// replay.
-    pub async fn claim_rows(
+    pub async fn lock_messages(
         &self,
         session: &Session,
         cursor: &mut LogCursor,
-    ) -> Result<Vec<(LogId, Option<LogRow>)>, ClaimError> {
-        self.router.claim_rows(session, cursor).await
+    ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
+        self.router.lock_messages(session, cursor).await
     }
 
     /// Waits until all messages that anybody has received or sent so far are in the log: [`Router::complete_log`].
@@ -192,9 +192,9 @@ impl Context {
         self.router.complete_log().await
     }
 
-    /// Returns rows that were claimed for a session and not passed to it.
-    pub fn return_rows(&self, session: &Session, rows: &[LogId]) {
-        self.router.return_rows(session, rows);
+    /// Returns rows that were locked for a session and not passed to it.
+    pub fn unlock_messages(&self, session: &Session, rows: &[LogId]) {
+        self.router.unlock_messages(session, rows);
     }
 
     /// Sends the stored messages to the account's sessions on all nodes, because there are new ones that no session has.
@@ -300,13 +300,13 @@ impl Context {
         find().or_else(|| (!cluster_state.is_standalone()).then(find).flatten())
     }
 
-    /// Whether this node may act; false while it is cut off from its cluster.
+    /// Whether this node is active; false while it is cut off from its cluster.
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.router.is_active()
     }
 
-    /// Waits until this node may act.
+    /// Waits until this node is active.
     pub async fn until_active(&self) {
         self.router.until_active().await;
     }

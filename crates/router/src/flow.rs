@@ -97,7 +97,7 @@ impl<'a> Flow<'a> {
         &self.effects
     }
 
-    /// Whether the stanza is one of [`Feature::copies`](crate::Feature::copies).
+    /// Whether the stanza is one of [`Feature::multicast`](crate::Feature::multicast).
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.is_copy

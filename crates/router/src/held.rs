@@ -160,16 +160,16 @@ impl Router {
         peer: Option<&str>,
     ) -> Result<Released, StorageError> {
         let (held, log) = (self.storage().held(), self.storage().log());
-        let claim = log.next_id();
+        let release = log.next_id();
         let (mut delivered, mut kept) = (0, Vec::new());
-        for message in held.claim(account.id, peer, claim).await? {
+        for message in held.lock(account.id, peer, release).await? {
             match self.deliver_held(&message).await {
                 true => delivered += 1,
                 false => kept.push(message.id),
             }
         }
         log.flush().await?;
-        held.end_claim(account.id, claim, &kept).await?;
+        held.end_lock(account.id, release, &kept).await?;
         let kept = kept.len() as u64;
         Ok(Released { delivered, kept })
     }

@@ -1,7 +1,7 @@
 //! Rows of one account's message log that are *in flight*: sent to a session, and not acknowledged yet.
 //!
 //! A row is *released* when no session has it any more. Either a client acknowledged it, or its session gave it back.
-//! The nodes that sent the row here are then notified. `peers::claim` describes how nodes agree on who may send a row.
+//! The nodes that sent the row here are then notified. `peers::lock_message` describes how nodes agree on who may send a row.
 //!
 //! A session whose client has lost its connection keeps a *copy* of each message, and its rows are not in flight. So
 //! another client that logs in gets them from the log at once. If the first client resumes its stream (XEP-0198 §5), it
@@ -9,7 +9,7 @@
 //! acknowledged it. So a client that logs in anew, instead of resuming, gets only what no other client has
 //! acknowledged.
 
-mod claims;
+mod locks;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -29,26 +29,26 @@ pub(crate) type Origins = SmallVec<[(u64, u64); 1]>;
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     state: Mutex<State>,
-    /// Rows that a client has acknowledged, but that their sending node may still write. Nobody may claim them
+    /// Rows that a client has acknowledged, but that their sending node may still write. Nobody may lock them
     /// (`peers::late_acks`).
     acknowledged: Mutex<HashSet<LogId>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    rows: HashMap<LogId, InFlightRow>,
+    rows: HashMap<LogId, InFlightMessage>,
     /// Size of the messages in `rows`.
     bytes: u64,
     /// Rows of which sessions without a connection have copies, by generation. Each list is bounded like the session's
     /// inbox and its unacknowledged stanzas.
-    copies: HashMap<u64, Vec<(LogId, Origins)>>,
+    duplicates: HashMap<u64, Vec<(LogId, Origins)>>,
     /// Rows from other nodes that were given back since the last complete replay. Those nodes may not know it yet.
     returned: HashSet<LogId>,
 }
 
 /// Sessions and nodes that have one row.
 #[derive(Debug, Default)]
-struct InFlightRow {
+struct InFlightMessage {
     /// Generations of the sessions on this node that have the row.
     local: SmallVec<[u64; 2]>,
     /// Other nodes that the row was sent to.
@@ -57,14 +57,14 @@ struct InFlightRow {
     transferred: Vec<(Jid, u64, u64)>,
     /// Nodes that sent the row here and wait for its release.
     origins: Origins,
-    /// Claimed while other nodes are being asked. No session has the row through this claim yet, and another node may
+    /// Locked while other nodes are being asked. No session has the row through this lock yet, and another node may
     /// still deliver it.
-    is_claimed: bool,
+    is_locked: bool,
     /// Size of the message, if known.
     bytes: u64,
 }
 
-impl InFlightRow {
+impl InFlightMessage {
     fn is_free(&self) -> bool {
         self.local.is_empty() && self.remote_holders() == 0
     }
@@ -87,7 +87,7 @@ impl InFlightRow {
 
     /// Other nodes that the row was sent to, if no session here has it.
     fn only_sent_to(&self) -> Vec<u64> {
-        if !self.local.is_empty() || self.is_claimed {
+        if !self.local.is_empty() || self.is_locked {
             return Vec::new();
         }
         let moved = self.transferred.iter().map(|(_, node, _)| *node);
@@ -96,7 +96,7 @@ impl InFlightRow {
 }
 
 impl State {
-    fn remove(&mut self, row: LogId) -> Option<InFlightRow> {
+    fn remove(&mut self, row: LogId) -> Option<InFlightMessage> {
         let entry = self.rows.remove(&row)?;
         self.bytes = self.bytes.saturating_sub(entry.bytes);
         Some(entry)
@@ -110,9 +110,9 @@ impl State {
 
     /// Notes a copy for a session without a connection. Returns false for any other session.
     fn add_copy(&mut self, session: u64, row: LogId, origins: Origins) -> bool {
-        match self.copies.get_mut(&session) {
-            Some(copies) => {
-                copies.push((row, origins));
+        match self.duplicates.get_mut(&session) {
+            Some(duplicates) => {
+                duplicates.push((row, origins));
                 true
             }
             None => false,
@@ -133,12 +133,12 @@ impl InFlight {
     /// Whether nothing is known about any row. Otherwise other nodes may still report releases of rows.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.rows.is_empty() && state.copies.is_empty() && self.acknowledged.lock().is_empty()
+        state.rows.is_empty() && state.duplicates.is_empty() && self.acknowledged.lock().is_empty()
     }
 
     /// Whether a session without a connection may have copies of rows.
-    pub(crate) fn has_copies(&self) -> bool {
-        !self.state.lock().copies.is_empty()
+    pub(crate) fn has_duplicates(&self) -> bool {
+        !self.state.lock().duplicates.is_empty()
     }
 
     /// Records that these local sessions, and sessions on these nodes, have the row.
@@ -152,11 +152,11 @@ impl InFlight {
         if local.is_empty() && sent_to.is_empty() {
             return;
         }
-        let entry = InFlightRow {
+        let entry = InFlightMessage {
             local,
             sent_to,
             bytes: bytes as u64,
-            ..InFlightRow::default()
+            ..InFlightMessage::default()
         };
         state.bytes += entry.bytes;
         state.rows.insert(row, entry);
@@ -191,8 +191,8 @@ impl InFlight {
         store().inspect_err(|_| {
             let mut state = self.state.lock();
             state.remove(row);
-            for copies in state.copies.values_mut() {
-                copies.retain(|(copy, _)| *copy != row);
+            for duplicates in state.duplicates.values_mut() {
+                duplicates.retain(|(copy, _)| *copy != row);
             }
         })
     }
@@ -236,14 +236,14 @@ impl InFlight {
     /// Returns the rows that no session keeps now, with the nodes to notify.
     pub(crate) fn disconnect(&self, session: u64) -> Vec<(LogId, Origins)> {
         let mut state = self.state.lock();
-        let (mut copies, mut freed) = (Vec::new(), Vec::new());
+        let (mut duplicates, mut freed) = (Vec::new(), Vec::new());
         for (row, entry) in &mut state.rows {
             if !entry.local.contains(&session) {
                 continue;
             }
             entry.local.retain(|local| *local != session);
-            copies.push((*row, entry.origins.clone()));
-            if entry.is_free() && !entry.is_claimed {
+            duplicates.push((*row, entry.origins.clone()));
+            if entry.is_free() && !entry.is_locked {
                 freed.push((*row, mem::take(&mut entry.origins)));
             }
         }
@@ -251,22 +251,22 @@ impl InFlight {
             state.remove(*row);
             state.note_returned(*row, origins);
         }
-        state.copies.entry(session).or_default().append(&mut copies);
+        state.duplicates.entry(session).or_default().append(&mut duplicates);
         freed
     }
 
     /// Records that a session without a connection has dropped its copies, and all rows that came with it from another
     /// node. Returns the rows that no session has now, with the nodes to notify.
-    pub(crate) fn drop_copies(&self, session: u64) -> Vec<(LogId, Origins)> {
+    pub(crate) fn drop_duplicates(&self, session: u64) -> Vec<(LogId, Origins)> {
         let freed = self.disconnect(session);
-        self.state.lock().copies.insert(session, Vec::new());
+        self.state.lock().duplicates.insert(session, Vec::new());
         freed
     }
 
     /// Records that a session has a connection again. Its copies are in flight again.
     pub(crate) fn reconnect(&self, session: u64) {
         let mut state = self.state.lock();
-        for (row, origins) in state.copies.remove(&session).unwrap_or_default() {
+        for (row, origins) in state.duplicates.remove(&session).unwrap_or_default() {
             let entry = state.rows.entry(row).or_default();
             entry.add_local(session);
             origins.into_iter().for_each(|origin| entry.add_origin(origin));
@@ -277,7 +277,7 @@ impl InFlight {
     pub(crate) fn end(&self, session: u64) -> Vec<(LogId, Origins)> {
         self.reconnect(session);
         let freed = self.disconnect(session);
-        self.state.lock().copies.remove(&session);
+        self.state.lock().duplicates.remove(&session);
         freed
     }
 
@@ -389,7 +389,11 @@ impl InFlight {
     /// Other nodes that the row was sent to, if no session here has it. Empty for any other row.
     pub(crate) fn only_sent_to(&self, row: LogId) -> Vec<u64> {
         let state = self.state.lock();
-        state.rows.get(&row).map(InFlightRow::only_sent_to).unwrap_or_default()
+        state
+            .rows
+            .get(&row)
+            .map(InFlightMessage::only_sent_to)
+            .unwrap_or_default()
     }
 }
 

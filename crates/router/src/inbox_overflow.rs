@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use storage::{LogId, LogRow, StorageError};
+use storage::{LogId, StorageError, StoredMessage};
 
 use crate::{Account, Router, Session, carbons, message_store, peers::FlushStatus};
 
@@ -46,7 +46,7 @@ impl Router {
             let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_no_gap);
             let has_gap = !lost.is_empty() || read.len() < rows.len();
             session.inbox.refill_without(read, &removed);
-            removed.into_iter().for_each(|row| session.release_row(row));
+            removed.into_iter().for_each(|row| session.release_message(row));
             if has_gap {
                 session.inbox.close_after_gap();
             }
@@ -60,7 +60,7 @@ impl Router {
         &self,
         account: &Account,
         wanted: &[LogId],
-    ) -> Result<Option<(Vec<LogRow>, Vec<LogId>)>, StorageError> {
+    ) -> Result<Option<(Vec<StoredMessage>, Vec<LogId>)>, StorageError> {
         let read = async || {
             let (rows, rest) = self.storage().log().get_page(account.id.into(), wanted).await?;
             let mut missing = wanted[..wanted.len() - rest.len()].to_vec();

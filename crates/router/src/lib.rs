@@ -137,7 +137,7 @@ pub use message_store::read_stored;
 pub use missing_accounts::MissingAccounts;
 pub use panics::catch_panic;
 pub use peers::{
-    ActivityGate, AskError, ClaimError, DetachResult, DetachedStream, FlushStatus, LogCursor, Peers, PublishError,
+    ActivityGate, AskError, DetachResult, DetachedStream, FlushStatus, LockError, LogCursor, Peers, PublishError,
     Replay, SERVICE_MESSAGE_MAX, SessionEntry, Standalone, Streams, TransferError, WorkGuard,
 };
 pub use pending_acks::{AckGuard, PendingAcks};

@@ -7,7 +7,7 @@ use protocol::{
     xep::stanza_id::{self, StanzaId},
 };
 use smallvec::SmallVec;
-use storage::{LogDirection, LogId, LogRow, StorageError};
+use storage::{LogDirection, LogId, StorageError, StoredMessage};
 
 use crate::{
     Account, AckGuard, Delivery, FilterResult, Flow, Router, Session, delay::add_delay, message_rules::should_store,
@@ -30,10 +30,10 @@ pub(crate) fn append(
     let peer = stanza.from.as_ref().map_or("", AsRef::as_ref);
     let sender = is_archived.then(|| router.sender_of(account, stanza));
     let stranger = sender.filter(|sender| sender.trust.is_stranger());
-    let row = LogRow {
+    let row = StoredMessage {
         is_archived,
         stranger: stranger.as_ref().map(|sender| router.origin(&sender.jid).to_owned()),
-        ..LogRow::received(account.id, id, peer, stored_bytes(stanza))
+        ..StoredMessage::received(account.id, id, peer, stored_bytes(stanza))
     };
     queue(router, row, ack_guard)?;
     if is_archived {
@@ -55,11 +55,11 @@ pub(crate) fn append_sent(
     ack_guard: Option<AckGuard>,
 ) -> Result<LogId, StanzaError> {
     let id = router.storage().log().next_id();
-    let row = LogRow {
+    let row = StoredMessage {
         direction: LogDirection::Sent,
         is_archived: true,
         is_delivered: true,
-        ..LogRow::received(account.id, id, to.as_str(), stored_bytes(stanza))
+        ..StoredMessage::received(account.id, id, to.as_str(), stored_bytes(stanza))
     };
     queue(router, row, ack_guard)?;
     router.announce_archived(account, stanza, id, false);
@@ -79,7 +79,7 @@ fn stored_bytes(stanza: &Stanza) -> Vec<u8> {
     bytes
 }
 
-fn queue(router: &Router, row: LogRow, ack_guard: Option<AckGuard>) -> Result<(), StanzaError> {
+fn queue(router: &Router, row: StoredMessage, ack_guard: Option<AckGuard>) -> Result<(), StanzaError> {
     let log = router.storage().log();
     let queued = log.append_then(row, move |result| match (result, ack_guard) {
         (Ok(()), Some(ack_guard)) => ack_guard.settle(),
@@ -161,7 +161,7 @@ pub(crate) fn add_stanza_id(account: &Account, stanza: &mut Stanza, id: LogId) {
 /// Parses the message of a row, and adds its stanza ID and the time at which it was sent (XEP-0160 §2). Returns `None`
 /// and logs an error if the stanza is damaged.
 #[must_use]
-pub fn read_stored(account: &Account, row: &LogRow) -> Option<Stanza> {
+pub fn read_stored(account: &Account, row: &StoredMessage) -> Option<Stanza> {
     let mut stanza = Stanza::parse(&row.stanza)
         .inspect_err(|error| tracing::error!(target: "router", id = %row.id, ?error, "a stored message is damaged"))
         .ok()?;

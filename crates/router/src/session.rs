@@ -314,7 +314,7 @@ impl Session {
 
     /// Records that the client has acknowledged the message of this row. If the message came from another node, that
     /// node gets a notice once the acknowledgement is in the database.
-    pub fn release_row(&self, id: LogId) {
+    pub fn release_message(&self, id: LogId) {
         for origin in self.account.in_flight().acknowledge(id, self.generation) {
             self.cluster_state.send_acknowledged(origin, &self.account, id);
         }

@@ -10,7 +10,7 @@ use crate::{
     available::HeldMessages,
     inbox::{self, Remaining},
     message_rules::should_store,
-    peers::frame::RowOutcome,
+    peers::frame::MessageOutcome,
 };
 
 /// Undelivered stanzas that are routed again before other tasks get a turn.
@@ -25,7 +25,7 @@ impl Router {
         self.wake_unconfirmed(session);
         let account = &session.account;
         for (row, origins) in account.in_flight().disconnect(session.generation) {
-            self.notify_released(account, &origins, row, RowOutcome::Disconnected);
+            self.notify_released(account, &origins, row, MessageOutcome::Disconnected);
         }
         if matches!(session.inbox.remaining(), Remaining::Rows(_)) {
             self.spawn_replay(account.clone());
@@ -75,7 +75,7 @@ impl Router {
         }
         for (row, origins) in account.in_flight().end(session.generation) {
             account.mark_waiting(row);
-            self.notify_released(account, &origins, row, RowOutcome::GivenBack);
+            self.notify_released(account, &origins, row, MessageOutcome::GivenBack);
         }
         // From now on the client can bind the resource again, and gets the messages from the log.
         session.set_ended();
@@ -97,16 +97,16 @@ impl Router {
     /// them; without one they stay stored.
     pub(crate) async fn give_back(self: &Arc<Self>, session: &Session, rows: &[LogId]) {
         rows.iter().for_each(|row| session.account.mark_waiting(*row));
-        self.return_rows(session, rows);
+        self.unlock_messages(session, rows);
         self.replay_again(&session.account).await;
     }
 
     /// Releases rows that a session does not keep.
-    pub(crate) fn return_rows(&self, session: &Session, rows: &[LogId]) {
+    pub(crate) fn unlock_messages(&self, session: &Session, rows: &[LogId]) {
         let account = &session.account;
         for row in rows {
             let origins = account.in_flight().give_back(*row, session.generation);
-            self.notify_released(account, &origins, *row, RowOutcome::GivenBack);
+            self.notify_released(account, &origins, *row, MessageOutcome::GivenBack);
         }
     }
 

@@ -81,7 +81,7 @@ pub(crate) const CLAIMS: Limit = Limit {
 };
 
 /// A domain that a server claims, with the key that should prove it.
-pub(crate) struct Claim {
+pub(crate) struct Assertion {
     /// The claimed domain, and the one of this server that it was sent to.
     pub(crate) domains: Domains,
     /// Id of the stream with the claim.
@@ -93,7 +93,7 @@ pub(crate) struct Claim {
 
 /// Limits of the checks of this node.
 pub(crate) struct CheckLimits {
-    claims: KeyedRate<IpAddr>,
+    assertions: KeyedRate<IpAddr>,
     sources: SourceBudget,
     domains: Budget<String>,
 }
@@ -102,7 +102,7 @@ impl Default for CheckLimits {
     fn default() -> Self {
         let limits = [&ADDRESS_CHECKS, &CHECKS];
         Self {
-            claims: KeyedRate::new(&CLAIMS),
+            assertions: KeyedRate::new(&CLAIMS),
             sources: SourceBudget::new(limits, ADDRESS_CHECKS_MAX, NETWORK_CHECKS_MAX, CHECKS_MAX),
             domains: Budget::new(&DOMAIN_CHECKS, UNLIMITED, DOMAIN_CHECKS_MAX),
         }
@@ -115,11 +115,11 @@ pub(crate) fn stream_budget() -> Budget<()> {
 }
 
 /// Checks a claim at the server of the claimed domain. `of_stream`: see [`stream_budget`].
-pub(crate) async fn check(server: &Arc<Server>, claim: &Claim, of_stream: &Budget<()>) -> Outcome {
-    let (source, now) = (client_network(claim.source), Instant::now().into_std());
+pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, of_stream: &Budget<()>) -> Outcome {
+    let (source, now) = (client_network(assertion.source), Instant::now().into_std());
     let settings = server.settings.load_full();
-    let is_counted = !settings.is_trusted(claim.source);
-    if is_counted && server.checks.claims.try_spend(&source, CLAIM_RATE, now, 1).is_err() {
+    let is_counted = !settings.is_trusted(assertion.source);
+    if is_counted && server.checks.assertions.try_spend(&source, CLAIM_RATE, now, 1).is_err() {
         return too_many();
     }
     let limit = Duration::from_secs(settings.timeout_secs);
@@ -127,15 +127,15 @@ pub(crate) async fn check(server: &Arc<Server>, claim: &Claim, of_stream: &Budge
     let checking = async {
         let _of_stream = of_stream.take((), 1).await;
         let _of_source = match is_counted {
-            true => Some(server.checks.sources.take(claim.source).await),
+            true => Some(server.checks.sources.take(assertion.source).await),
             false => None,
         };
-        let found = server.resolver.find(&claim.domains.from, &settings).await;
+        let found = server.resolver.find(&assertion.domains.from, &settings).await;
         let addresses = found.map_err(|error| failure = error).ok()?;
-        let Ok(_of_domain) = take_for_domain(server, claim, &addresses) else {
+        let Ok(_of_domain) = take_for_domain(server, assertion, &addresses) else {
             return Some(too_many());
         };
-        match ask(server, claim, addresses).await {
+        match ask(server, assertion, addresses).await {
             Ok(outcome) => Some(outcome),
             Err(error) => {
                 failure = error;
@@ -147,7 +147,7 @@ pub(crate) async fn check(server: &Arc<Server>, claim: &Claim, of_stream: &Budge
     let outcome = timeout(limit, checking).await.ok().flatten();
     outcome.unwrap_or_else(|| {
         tracing::info!(
-            target: "s2s", local = claim.domains.to, remote = claim.domains.from, address = %claim.source, %failure,
+            target: "s2s", local = assertion.domains.to, remote = assertion.domains.from, address = %assertion.source, %failure,
             "could not check the domain of another server by dialback"
         );
         let text = "the server of your domain did not confirm the key";
@@ -159,15 +159,15 @@ pub(crate) async fn check(server: &Arc<Server>, claim: &Claim, of_stream: &Budge
 /// number of forgers keeps it out.
 fn take_for_domain(
     server: &Server,
-    claim: &Claim,
+    assertion: &Assertion,
     addresses: &[Address],
 ) -> Result<Option<Permit<String>>, limits::Full> {
-    let is_source = |address: &Address| client_network(address.socket.ip()) == client_network(claim.source);
+    let is_source = |address: &Address| client_network(address.socket.ip()) == client_network(assertion.source);
     let is_trusted = |domain: Jid| server.router.trust_of_server(&domain) == Trust::Trusted;
-    if addresses.iter().any(is_source) || claim.domains.from.parse().is_ok_and(is_trusted) {
+    if addresses.iter().any(is_source) || assertion.domains.from.parse().is_ok_and(is_trusted) {
         return Ok(None);
     }
-    let domain = registrable_domain(&claim.domains.from).to_owned();
+    let domain = registrable_domain(&assertion.domains.from).to_owned();
     server.checks.domains.try_take(domain, 1).map(Some)
 }
 
@@ -176,15 +176,15 @@ fn too_many() -> Outcome {
     Outcome::Error(StanzaError::with_text(Condition::ResourceConstraint, text))
 }
 
-async fn ask(server: &Arc<Server>, claim: &Claim, addresses: Vec<Address>) -> Result<Outcome, Failure> {
+async fn ask(server: &Arc<Server>, assertion: &Assertion, addresses: Vec<Address>) -> Result<Outcome, Failure> {
     let pair = Pair {
-        local: claim.domains.to.clone(),
-        remote: claim.domains.from.clone(),
+        local: assertion.domains.to.clone(),
+        remote: assertion.domains.from.clone(),
     };
     let request = Dialback::Verify {
-        domains: claim.domains.clone().reversed(),
-        id: claim.stream.clone(),
-        key: claim.key.clone(),
+        domains: assertion.domains.clone().reversed(),
+        id: assertion.stream.clone(),
+        key: assertion.key.clone(),
     };
     let mut dialer = Dialer::new(addresses);
     let mut last = None;
@@ -207,8 +207,8 @@ async fn ask(server: &Arc<Server>, claim: &Claim, addresses: Vec<Address>) -> Re
                 ));
             };
             if let Some(Dialback::VerifyAnswer { domains, id, outcome }) = Dialback::parse(&element)
-                && domains == claim.domains
-                && id == claim.stream
+                && domains == assertion.domains
+                && id == assertion.stream
             {
                 server.tasks.spawn(stream.connection.close());
                 return Ok(outcome);

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use storage::{AccountId, Credentials, LogId, LogRow, Options, Storage, StorageError};
+use storage::{AccountId, Credentials, LogId, Options, Storage, StorageError, StoredMessage};
 use tokio::sync::{Semaphore, mpsc};
 
 const ACCOUNTS: i64 = 400;
@@ -89,7 +89,7 @@ async fn run(
             .await
             .map_err(|_| StorageError::Closed)?;
         let id = storage.log().next_id();
-        let row = LogRow::received(*account, id, "romeo@montague.example/orchard", vec![b'x'; STANZA_BYTES]);
+        let row = StoredMessage::received(*account, id, "romeo@montague.example/orchard", vec![b'x'; STANZA_BYTES]);
         let (key, sender) = ((*account, id), sender.clone());
         let acknowledge_when_written = matches!(when, Acknowledged::Afterwards);
         storage.log().append_then(row, move |result| {

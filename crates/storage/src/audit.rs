@@ -19,7 +19,7 @@ pub struct NewAuditEntry {
     /// Name of the node that runs the action.
     pub node: String,
     /// Name of the action, for example `account.lock`.
-    pub act: String,
+    pub operation: String,
     /// Object of the action, for example an address.
     pub target: String,
     /// The old value.
@@ -36,7 +36,7 @@ pub struct AuditEntry {
     /// Start of the action, in microseconds since 1970.
     pub at: i64,
     /// The action.
-    pub act: NewAuditEntry,
+    pub details: NewAuditEntry,
     /// Result of the action. `None` means that it is still running or that its node has stopped, and that it has not
     /// changed the database. [`AuditLog::CHANGED`] means the same, but the database was changed.
     pub outcome: Option<String>,
@@ -48,7 +48,7 @@ pub struct AuditFilter {
     /// Substring of the actor.
     pub actor: String,
     /// Substring of the action's name.
-    pub act: String,
+    pub operation: String,
     /// Substring of the target.
     pub target: String,
     /// Substring of the old value, the new value or the outcome.
@@ -82,7 +82,7 @@ impl AuditLog {
     /// Maximum number of entries that one call deletes.
     pub const DELETE_BATCH_SIZE: u64 = 500;
     /// Maximum length of an action's name, in bytes.
-    const MAX_ACT_BYTES: usize = 64;
+    const MAX_OPERATION_BYTES: usize = 64;
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, ids: Arc<LogClock>) -> Self {
         Self { db, clock, ids }
@@ -100,7 +100,7 @@ impl AuditLog {
             cut(&entry.actor, Self::MAX_TEXT_BYTES),
             entry.address.as_deref(),
             entry.node.as_str(),
-            cut(&entry.act, Self::MAX_ACT_BYTES),
+            cut(&entry.operation, Self::MAX_OPERATION_BYTES),
             cut(&entry.target, Self::MAX_TEXT_BYTES),
             entry.before.as_deref().map(|text| cut(text, Self::MAX_TEXT_BYTES)),
             entry.after.as_deref().map(|text| cut(text, Self::MAX_TEXT_BYTES)),
@@ -162,7 +162,7 @@ impl AuditLog {
             page!("strpos(", "target || '/'"),
             page!("INSTR(", "CONCAT(target, '/')"),
         );
-        let (actor, act, target) = (filter.actor.as_str(), filter.act.as_str(), filter.target.as_str());
+        let (actor, operation, target) = (filter.actor.as_str(), filter.operation.as_str(), filter.target.as_str());
         let (text, host) = (filter.text.as_str(), filter.host.as_str());
         let address_suffix = format!("@{host}/");
         let values = args![
@@ -171,8 +171,8 @@ impl AuditLog {
             filter.until.unwrap_or(i64::MAX),
             actor,
             actor,
-            act,
-            act,
+            operation,
+            operation,
             target,
             target,
             text,
@@ -226,11 +226,11 @@ impl AuditEntry {
         Ok(Self {
             id: row.int(0)?,
             at: row.int(1)?,
-            act: NewAuditEntry {
+            details: NewAuditEntry {
                 actor: row.text(2)?,
                 address: row.maybe_text(3)?,
                 node: row.text(4)?,
-                act: row.text(5)?,
+                operation: row.text(5)?,
                 target: row.text(6)?,
                 before: row.maybe_text(7)?,
                 after: row.maybe_text(8)?,

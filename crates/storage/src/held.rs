@@ -10,8 +10,8 @@ use crate::{AccountId, Clock, LogId, StorageError};
 
 /// Days after which a held message is deleted.
 pub const HELD_DAYS: u32 = 30;
-/// Time after which the claim of a release ends, in microseconds. Its node has probably failed.
-const CLAIM_MICROS: i64 = 300_000_000;
+/// Time after which the lock of a release ends, in microseconds. Its node has probably failed.
+const LOCK_MICROS: i64 = 300_000_000;
 const DAY_MICROS: i64 = 86_400_000_000;
 
 /// The held messages of all accounts. Callers limit their number for each account.
@@ -141,35 +141,35 @@ impl HeldMessages {
         rows.iter().map(HeldMessage::read).collect()
     }
 
-    /// Claims the messages of one sender, or of all, for the release with the new id `claim`. Returns them, the oldest
-    /// first. No other release gets them before [`HeldMessages::end_claim`].
+    /// Locks the messages of one sender, or of all, for the release with the new id `release`. Returns them, the oldest
+    /// first. No other release gets them before [`HeldMessages::end_lock`].
     #[crate::boxed]
-    pub async fn claim(
+    pub async fn lock(
         &self,
         account: AccountId,
         peer: Option<&str>,
-        claim: LogId,
+        release: LogId,
     ) -> Result<Vec<HeldMessage>, StorageError> {
-        const CLAIM: &str =
+        const LOCK: &str =
             "UPDATE held_messages SET claim = ? WHERE account_id = ? AND (? = 1 OR peer = ?) AND claim < ?";
         const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND claim = ? ORDER BY id";
-        let ended = LogId::first_at(claim.timestamp() - CLAIM_MICROS);
-        let values = args![claim, account, peer.is_none(), peer.unwrap_or_default(), ended];
-        self.db.execute(CLAIM, values).await?;
-        let rows = self.db.rows(READ, args![account, claim]).await?;
+        let ended = LogId::first_at(release.timestamp() - LOCK_MICROS);
+        let values = args![release, account, peer.is_none(), peer.unwrap_or_default(), ended];
+        self.db.execute(LOCK, values).await?;
+        let rows = self.db.rows(READ, args![account, release]).await?;
         rows.iter().map(HeldMessage::read).collect()
     }
 
     /// Deletes the messages of a release. Those in `kept` are held as before.
     #[crate::boxed]
-    pub async fn end_claim(&self, account: AccountId, claim: LogId, kept: &[LogId]) -> Result<(), StorageError> {
+    pub async fn end_lock(&self, account: AccountId, release: LogId, kept: &[LogId]) -> Result<(), StorageError> {
         const KEEP: &str = "UPDATE held_messages SET claim = 0 WHERE id = ? AND claim = ?";
         const DELETE: &str = "DELETE FROM held_messages WHERE account_id = ? AND claim = ?";
         let mut tx = self.db.begin().await?;
         for id in kept {
-            tx.execute(KEEP, args![*id, claim]).await?;
+            tx.execute(KEEP, args![*id, release]).await?;
         }
-        tx.execute(DELETE, args![account, claim]).await?;
+        tx.execute(DELETE, args![account, release]).await?;
         tx.commit().await
     }
 

@@ -113,8 +113,8 @@ pub use blocklist::{Blocklist, BlocklistEntry};
 pub use certificates::{CertificateOrigin, StoredCertificate, StoredCertificates};
 pub use clock::{Clock, SystemClock};
 pub use cluster::{
-    Changes, Claim, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, SlowCause,
-    Slowness, TakeoverReason, Versions,
+    Changes, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness,
+    Takeover, TakeoverReason, Versions,
 };
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, SessionLimits};
 pub use correspondents::{Correspondent, Correspondents};
@@ -136,8 +136,8 @@ pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitation
 pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{
-    Appended, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogRow, LogUsage,
-    PageEnd, QueueUsage, SearchedWords, TextOf,
+    Appended, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogUsage, PageEnd,
+    QueueUsage, SearchedWords, StoredMessage, TextOf,
 };
 pub use log_id::{BadLogId, LogClock, LogId};
 pub use login_cache::Login;

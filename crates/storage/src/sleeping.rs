@@ -124,11 +124,11 @@ impl Sleeping {
 
     /// Gives the record of a session to another server. Returns false if the server `from` does not have it any more.
     #[crate::boxed]
-    pub async fn claim(&self, session: &SleepingSession, from: &str, to: &str) -> Result<bool, StorageError> {
-        const CLAIM: &str = "UPDATE sleeping_sessions SET server_key = ? \
+    pub async fn take_over(&self, session: &SleepingSession, from: &str, to: &str) -> Result<bool, StorageError> {
+        const TAKE_OVER: &str = "UPDATE sleeping_sessions SET server_key = ? \
                              WHERE account_id = ? AND stream_id = ? AND server_key = ?";
         let values = args![to, session.account, session.stream.as_str(), from];
-        Ok(self.db.execute(CLAIM, values).await? > 0)
+        Ok(self.db.execute(TAKE_OVER, values).await? > 0)
     }
 
     /// Deletes the record of a session, if this server still has it.

@@ -125,7 +125,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_table_is_listed() {
-        // SQLite has several tables for the index of words.
+        // SQLite has several tables for the full-text index.
         const ALL: &str = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' \
                            AND name NOT LIKE 'message_words_%' ORDER BY name";
         let db = migrate::empty(migrate::newest_version()).await.unwrap();

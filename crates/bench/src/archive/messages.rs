@@ -5,7 +5,7 @@ use crate::hearth::DOMAIN;
 use anyhow::Context as _;
 use futures_util::future::try_join_all;
 use protocol::xep::full_text::searchable_text;
-use storage::{AccountId, Clock as _, Log, LogId, LogRow, Options, Storage, SystemClock};
+use storage::{AccountId, Clock as _, Log, LogId, Options, Storage, StoredMessage, SystemClock};
 
 /// Time between the first and the last message, in microseconds: half a year.
 const PERIOD_MICROS: i64 = 183 * 24 * 60 * 60 * 1_000_000;
@@ -75,7 +75,7 @@ impl Messages {
         Ok(())
     }
 
-    fn row(&self, account: AccountId, number: u32) -> LogRow {
+    fn row(&self, account: AccountId, number: u32) -> StoredMessage {
         let peer = peer(number);
         let stanza = format!(
             "<message xmlns='jabber:client' type='chat' from='{peer}/phone' to='{}@{DOMAIN}' id='{number}'>\
@@ -83,10 +83,10 @@ impl Messages {
             Accounts::default().user(0),
             words(number)
         );
-        LogRow {
+        StoredMessage {
             is_archived: true,
             is_delivered: true,
-            ..LogRow::received(account, self.id(number), &peer, stanza)
+            ..StoredMessage::received(account, self.id(number), &peer, stanza)
         }
     }
 }

@@ -199,29 +199,29 @@ fn ensure_done(written: &WriteResult<Bytes>) -> anyhow::Result<()> {
 struct NoClients;
 
 impl ClusterHandler for NoClients {
-    fn entered(&self, _: &Arc<Membership>, _: &Machine) {}
+    fn on_joined(&self, _: &Arc<Membership>, _: &Machine) {}
 
     fn publish(&self, _: Arc<Membership>, _: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))
     }
 
-    fn changed(&self, _: &Arc<Membership>, _: &Machine, _: &[Change]) {}
+    fn on_state_changed(&self, _: &Arc<Membership>, _: &Machine, _: &[Change]) {}
 
-    fn gone(&self, _: NodeId, _: Vec<Bytes>) {}
+    fn on_node_lost(&self, _: NodeId, _: Vec<Bytes>) {}
 
-    fn undelivered(&self, _: NodeId, _: Vec<Bytes>) {}
+    fn on_undelivered(&self, _: NodeId, _: Vec<Bytes>) {}
 
-    fn fenced(&self) {}
+    fn on_fenced(&self) {}
 
-    fn left(&self, _: Arc<Fence>) -> BoxFuture<'static, ()> {
+    fn on_left(&self, _: Arc<Fence>) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))
     }
 
-    fn data(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, ()> {
+    fn on_message(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))
     }
 
-    fn asked(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Option<Bytes>> {
+    fn on_request(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         Box::pin(ready(None))
     }
 }

@@ -125,7 +125,7 @@ impl Negotiation {
             // Without its push registration the sleeping session ends.
             let (router, session) = (self.server.router.clone(), bound.session.clone());
             tokio::spawn(async move {
-                if let Err(error) = router.claim_push(&session, Some(&former)).await {
+                if let Err(error) = router.assign_push(&session, Some(&former)).await {
                     tracing::warn!(target: "c2s", %error, "could not move a push registration to a new session");
                 }
             });

@@ -37,14 +37,14 @@ impl ConnectedStream {
         }
     }
 
-    /// Writes the stanzas from the inbox. Without any, it was a notification: of a commit, a claim or the shutdown.
+    /// Writes the stanzas from the inbox. Without any, it was a notification: of a commit, a request to resume or the shutdown.
     pub(super) fn deliver(&mut self) -> Result<Option<Disconnect>, StreamError> {
         self.answers
             .record_taken(self.bound.due.iter().map(|delivery| delivery.stanza.size()));
         let management = self.bound.management.as_ref();
-        if let Some(claim) = management.and_then(StreamManagement::take_claim) {
+        if let Some(resume_request) = management.and_then(StreamManagement::take_resume_request) {
             self.bound.keep_due(self.settings.held_presences);
-            return Ok(Some(Disconnect::Claimed(claim)));
+            return Ok(Some(Disconnect::ResumeRequested(resume_request)));
         }
         self.send_late_ack();
         let (server, session) = (&self.server, &self.bound.session);

@@ -76,7 +76,7 @@ impl CacheBackend {
     }
 
     /// Returns `true` if this node may rely on the entries that it sees.
-    pub(super) fn may_act(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         match &*self.state.read() {
             BackendState::Alone(_) => true,
             BackendState::CutOff(..) => false,

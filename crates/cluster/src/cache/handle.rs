@@ -40,7 +40,7 @@ where
     }
 
     /// Returns the value of a key, as known to this node. Must not be called from
-    /// [`ClusterHandler::changed`](crate::ClusterHandler::changed), which runs while the state is locked.
+    /// [`ClusterHandler::on_state_changed`](crate::ClusterHandler::on_state_changed), which runs while the state is locked.
     #[must_use]
     pub fn get(&self, key: &K) -> Option<V> {
         self.get_entry(key).map(|cached| cached.value)

@@ -11,7 +11,7 @@ use super::definition::{Definition, micros};
 use super::handle::Cache;
 use super::registry::{Caches, random_id};
 use super::value::bytes;
-use crate::state::{CacheId, Claim, Command, Outcome, Remove};
+use crate::state::{CacheId, Command, LockRequest, Outcome, Remove};
 use crate::{NodeId, ProposeError, clock};
 
 /// A lock that is held. Dropping it releases it, as soon as the cluster has processed that.
@@ -80,7 +80,7 @@ impl Lock {
             let entry = backend.read(|machine, _| machine.get(self.cache, &self.key).map(|entry| entry.stamp));
             entry == Some(self.token)
         };
-        Instant::now() < self.until && backend.may_act() && has_token()
+        Instant::now() < self.until && backend.is_active() && has_token()
     }
 
     /// Extends the lease to this duration from now on; `false` if the lock is lost.
@@ -108,7 +108,7 @@ impl Lock {
         // Counted from before the request, so that the lease ends here before it ends elsewhere.
         let (until, now) = (Instant::now() + lease, clock::since_1970());
         let claim = |me: NodeId| {
-            Command::Claim(Claim {
+            Command::Lock(LockRequest {
                 cache: self.cache,
                 key: self.key.clone(),
                 owner: me,

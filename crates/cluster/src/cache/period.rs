@@ -22,10 +22,10 @@ impl Period {
 
     /// Returns `true` if claims from the period with this number count now.
     pub(super) fn is_current(&self, number: u64) -> bool {
-        self.number() == number && self.may_act()
+        self.number() == number && self.is_active()
     }
 
-    pub(super) fn may_act(&self) -> bool {
+    pub(super) fn is_active(&self) -> bool {
         self.fence.load().as_ref().is_none_or(|fence| fence.is_open())
     }
 
@@ -34,7 +34,7 @@ impl Period {
         self.number.subscribe()
     }
 
-    /// Waits until this node may act.
+    /// Waits until this node is active.
     pub(super) async fn opened(&self) {
         if let Some(fence) = self.fence.load_full() {
             fence.opened().await;

@@ -193,7 +193,7 @@ impl Caches {
 
     /// Switches to the cluster's entries. Called while the cluster's state is locked.
     pub(crate) fn enter(&self, membership: &Arc<Membership>) {
-        if !self.inner.period.may_act() {
+        if !self.inner.period.is_active() {
             // While this node was fenced, others may have had the keys that it had claimed.
             self.inner.period.end();
         }

@@ -352,7 +352,7 @@ impl Driver {
     /// Hands over the undelivered messages when no other incarnation follows.
     fn hand_over_undelivered(&mut self) {
         for (node, messages) in std::mem::take(&mut self.undelivered) {
-            self.services.handler.undelivered(node, messages);
+            self.services.handler.on_undelivered(node, messages);
         }
     }
 

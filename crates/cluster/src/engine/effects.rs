@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use storage::{Claim, ClusterRow, GroupId, Listed};
+use storage::{ClusterRow, GroupId, Listed, Takeover};
 use tokio::time::timeout;
 
 use super::driver::{Driver, lease_settings};
@@ -178,7 +178,7 @@ impl Driver {
                     .await
                     .map_err(|_| "timeout while getting a node id".to_owned())?
                     .map_err(|error| error.to_string())?;
-                let claim = Claim {
+                let takeover = Takeover {
                     me: listed_as((NodeId(number), server)),
                     new_group: new_group(),
                     lease_millis,
@@ -188,7 +188,7 @@ impl Driver {
                         TakeoverReason::Released => storage::TakeoverReason::Released,
                     },
                 };
-                let taken = registry.take_over(&seen, &claim).await;
+                let taken = registry.take_over(&seen, &takeover).await;
                 Ok::<_, String>((number, taken.map_err(|error| error.to_string())?))
             };
             let input = match taking.await {

@@ -35,7 +35,7 @@ impl Fence {
         until == ALWAYS || clock::now() < until
     }
 
-    /// Waits until this node may act.
+    /// Waits until this node is active.
     #[crate::boxed]
     pub async fn opened(&self) {
         let mut moved = self.moved.subscribe();

@@ -309,7 +309,7 @@ impl Driver {
         Arc::new(move |machine, changes| {
             let membership = active_membership.get();
             if let Some(membership) = &membership {
-                handler.changed(membership, machine, changes);
+                handler.on_state_changed(membership, machine, changes);
                 if changes.iter().any(Change::is_about_members) {
                     events.members(machine.members().keys().copied());
                 }
@@ -320,7 +320,7 @@ impl Driver {
                 {
                     let messages = links.forget(*node);
                     if membership.is_some() {
-                        handler.gone(*node, messages);
+                        handler.on_node_lost(*node, messages);
                     }
                 }
             }
@@ -329,7 +329,7 @@ impl Driver {
 
     /// Starts the membership when this node is a member and may act.
     pub(super) fn start_membership_if_ready(&mut self, now: Micros) {
-        let may_act = self.lease.may_act(now);
+        let is_active = self.lease.is_active(now);
         let Some(incarnation) = &mut self.incarnation else {
             return;
         };
@@ -338,7 +338,7 @@ impl Driver {
         else {
             return;
         };
-        if !may_act || self.attempts.is_leaving {
+        if !is_active || self.attempts.is_leaving {
             return;
         }
         let machine = consensus.machine();
@@ -353,7 +353,7 @@ impl Driver {
         ));
         // The state is locked, so no change gets lost between `entered` and the first `changed`.
         self.services.caches.enter(&membership);
-        self.services.handler.entered(&membership, &machine);
+        self.services.handler.on_joined(&membership, &machine);
         incarnation.active_membership.set(&membership);
         drop(machine);
         self.is_entered = true;

@@ -47,7 +47,7 @@ impl Driver {
         };
         tokio::spawn(async move {
             if was_entered {
-                services.handler.left(fence).await;
+                services.handler.on_left(fence).await;
                 events.left();
             }
             if let Some((consensus, links)) = group_member {

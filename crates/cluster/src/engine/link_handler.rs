@@ -59,7 +59,7 @@ impl LinkHandler {
         }
         match kind {
             message_kind::PROPOSE => propose_for(&consensus, &body).await,
-            message_kind::ASK => services.handler.asked(from.node, body).await,
+            message_kind::ASK => services.handler.on_request(from.node, body).await,
             message_kind::TASK => services.tasks.answer(from.node, body).await,
             message_kind::LEAVE => (consensus.leader() == Some(consensus.me())).then(|| {
                 tokio::spawn(remove_member(consensus, from.node));
@@ -141,7 +141,7 @@ impl Receiver for LinkHandler {
     }
 
     fn on_data(&self, from: NodeId, body: Bytes) -> BoxFuture<'static, ()> {
-        self.services.handler.data(from, body)
+        self.services.handler.on_message(from, body)
     }
 
     fn runtime(&self) -> Option<Handle> {

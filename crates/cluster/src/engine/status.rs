@@ -26,18 +26,18 @@ impl Driver {
             .filter(|incarnation| incarnation.membership.is_some());
         match incarnation {
             Some(incarnation) if incarnation.is_published || self.is_still_standalone(now) => {
-                let until = self.lease.may_act_until(now);
+                let until = self.lease.active_until(now);
                 self.fence.open_until(until);
-                let may_act = now < until;
-                if self.was_active && !may_act {
+                let is_active = now < until;
+                if self.was_active && !is_active {
                     tracing::warn!(
                         target: "cluster",
                         node = %incarnation.me,
                         "this node is fenced: it has lost contact with its cluster",
                     );
-                    self.services.handler.fenced();
+                    self.services.handler.on_fenced();
                 }
-                self.was_active = may_act;
+                self.was_active = is_active;
             }
             _ if self.is_still_standalone(now) => {
                 self.fence.open_until(self.standalone_until);
@@ -47,7 +47,7 @@ impl Driver {
                 self.fence.close();
                 if std::mem::take(&mut self.was_active) {
                     tracing::warn!(target: "cluster", "this node is fenced: it belongs to no group and looks for one");
-                    self.services.handler.fenced();
+                    self.services.handler.on_fenced();
                 }
             }
         }
@@ -61,7 +61,7 @@ impl Driver {
         match (self.should_be_member(), is_member) {
             _ if self.attempts.is_leaving => MemberStatus::Leaving,
             (false, _) => MemberStatus::Alone,
-            (true, true) if self.lease.may_act(now) => MemberStatus::Member,
+            (true, true) if self.lease.is_active(now) => MemberStatus::Member,
             (true, true) => MemberStatus::Fenced,
             (true, false) => MemberStatus::Joining,
         }

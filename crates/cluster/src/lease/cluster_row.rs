@@ -106,7 +106,7 @@ impl Lease {
 
     /// Handles a sign of another group. A fenced member of an older group leaves for it.
     pub fn on_group_seen(&mut self, group: Group, now: Micros) {
-        if self.group().is_some_and(|mine| mine.epoch < group.epoch) && !self.may_act(now) && !self.has_left() {
+        if self.group().is_some_and(|mine| mine.epoch < group.epoch) && !self.is_active(now) && !self.has_left() {
             self.leave();
         }
     }
@@ -171,7 +171,7 @@ impl Lease {
             .as_ref()
             .is_some_and(|leadership| now < leadership.database_until);
         let is_new = !self.members().contains_key(&node) && !self.is_departed(node);
-        has_row && is_new && self.may_act(now) && self.members().len() < super::MAX_SERVERS
+        has_row && is_new && self.is_active(now) && self.members().len() < super::MAX_SERVERS
     }
 
     /// Checked again when the listing is done: the node may have joined and died in the meantime.
@@ -183,7 +183,7 @@ impl Lease {
     fn takeover_reason(&self, row: &Row, now: Micros) -> Option<TakeoverReason> {
         if self.leadership.is_none() && self.may_take_over_at_once(row, now) {
             Some(TakeoverReason::AllDead)
-        } else if self.may_act(now) {
+        } else if self.is_active(now) {
             None
         } else if row.is_released && self.may_take_released(now) {
             Some(TakeoverReason::Released)
@@ -197,7 +197,7 @@ impl Lease {
     /// they are idle, or the reads have had no gap for so long that a forgotten group is fenced by now. A failover
     /// always causes such a gap.
     fn may_take_released(&self, now: Micros) -> bool {
-        let is_quiet = now - self.membership.may_act_seen_at > self.settings.quiet_time;
+        let is_quiet = now - self.membership.active_seen_at > self.settings.quiet_time;
         let (watch_time, gap) = (self.settings.watch_time, self.settings.read_gap);
         self.all_others_idle(now) || is_quiet && self.watch.has_read_without_gap_for(now, watch_time, gap)
     }
@@ -241,7 +241,7 @@ impl Lease {
             .is_some_and(|(_, since)| now - since >= settings.watch_time)
             || self.has_bug(Bug::Still);
         let waited = now - self.membership.last_grant_received >= settings.grant_wait || self.has_bug(Bug::Grantwait);
-        let is_quiet = now - self.membership.may_act_seen_at > settings.quiet_time;
+        let is_quiet = now - self.membership.active_seen_at > settings.quiet_time;
         // Before the first group exists, no group can have missed this server's registration.
         let is_known = row.group.is_none() || self.others().is_empty() || now >= self.unknown_until || self.is_in(row);
         self.all_others_idle(now) || is_unchanged && waited && is_quiet && is_known

@@ -189,7 +189,7 @@ impl Lease {
     }
 
     fn grant(&mut self, to: NodeId, number: u64, now: Micros) {
-        let left = self.may_act_until(now) - now;
+        let left = self.active_until(now) - now;
         let cut = if self.has_bug(Bug::Cut) {
             self.settings.member_lease
         } else {

@@ -77,12 +77,12 @@ impl Lease {
 
     /// Creates the lease for node id `me` after a committed takeover that was requested at `sent`.
     ///
-    /// Returns `None` if this node may act again, or if the answer took so long that this node may have reported itself
+    /// Returns `None` if this node is active again, or if the answer took so long that this node may have reported itself
     /// idle. Then the new group stays empty and its lease expires. The last member of a group, which continues alone,
     /// may act all the time.
     #[must_use]
     pub fn after_takeover(&self, me: NodeId, group: Group, sent: Micros, now: Micros) -> Option<Self> {
-        if self.may_act(now) && !self.is_last() || now - sent > TAKEOVER_TIMEOUT {
+        if self.is_active(now) && !self.is_last() || now - sent > TAKEOVER_TIMEOUT {
             return None;
         }
         let mut next = self.next_incarnation(me, now);
@@ -112,7 +112,7 @@ impl Lease {
     /// Time until which this node may act, by its own clock; [`NEVER`] if it may not act. This is the fence: at or
     /// after this time nothing may be done for a client.
     #[must_use]
-    pub fn may_act_until(&self, now: Micros) -> Micros {
+    pub fn active_until(&self, now: Micros) -> Micros {
         if self.has_left || self.view.is_none() {
             return NEVER;
         }
@@ -124,8 +124,8 @@ impl Lease {
 
     /// Returns `true` if this node may act at `now`.
     #[must_use]
-    pub fn may_act(&self, now: Micros) -> bool {
-        now < self.may_act_until(now)
+    pub fn is_active(&self, now: Micros) -> bool {
+        now < self.active_until(now)
     }
 
     /// Returns `true` if this node id is finished. It then sends and does nothing more.
@@ -219,7 +219,7 @@ impl Lease {
         {
             self.emit(Effect::ReadRow);
         }
-        if !self.may_act(now) && self.membership.ping.restart_if_due(now, self.settings.ping_interval) {
+        if !self.is_active(now) && self.membership.ping.restart_if_due(now, self.settings.ping_interval) {
             for server in self.others() {
                 self.emit(Effect::Send(Peer::Server(server), Message::Ping { at: now }));
             }
@@ -323,7 +323,7 @@ impl Lease {
         let limit = self.settings.leave_after;
         match &self.leadership {
             Some(leadership) => now - self.quorum_until().max(leadership.began) > limit,
-            None => self.view.is_some() && !self.may_act(now) && now - self.membership.group_seen > limit,
+            None => self.view.is_some() && !self.is_active(now) && now - self.membership.group_seen > limit,
         }
     }
 

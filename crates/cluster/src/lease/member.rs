@@ -29,7 +29,7 @@ pub(super) struct Membership {
     pub(super) newest_grant: u64,
     pub(super) last_grant_received: Micros,
     /// Time at which another node last reported that it may act.
-    pub(super) may_act_seen_at: Micros,
+    pub(super) active_seen_at: Micros,
     pub(super) group_seen: Micros,
     pub(super) ping: Periodic,
     /// Idle periods of other servers.
@@ -52,7 +52,7 @@ impl Membership {
             lease: NEVER,
             newest_grant: 0,
             last_grant_received: now,
-            may_act_seen_at: NEVER,
+            active_seen_at: NEVER,
             group_seen: now,
             idle: BTreeMap::new(),
             takeover_tried_at: NEVER,
@@ -69,7 +69,7 @@ impl Membership {
 
     pub(super) fn next_incarnation(&self) -> Self {
         let mut next = Self::started(self.last_grant_received);
-        next.may_act_seen_at = self.may_act_seen_at;
+        next.active_seen_at = self.active_seen_at;
         next.takeover_tried_at = self.takeover_tried_at;
         next
     }
@@ -162,7 +162,7 @@ impl Lease {
     pub(super) fn on_ping(&mut self, from: NodeId, asked_at: Micros, now: Micros) {
         let leader = self.leader();
         match self.group() {
-            Some(group) if self.may_act(now) => self.send(from, Message::Pong { group, leader }),
+            Some(group) if self.is_active(now) => self.send(from, Message::Pong { group, leader }),
             // It may get its lease back at any moment.
             Some(_) => {}
             // Not within 4 s of a takeover attempt: it may have succeeded, and the answer is still on its way.
@@ -196,7 +196,7 @@ impl Lease {
     }
 
     pub(super) fn on_pong(&mut self, leader: Option<NodeId>, now: Micros) {
-        self.membership.may_act_seen_at = now;
+        self.membership.active_seen_at = now;
         let Some(leader) = leader else { return };
         if self.group().is_none() && self.membership.join.restart_if_due(now, self.settings.request_interval) {
             self.send(leader, Message::Join { server: self.server });
@@ -225,7 +225,7 @@ impl Lease {
     /// is not helped: its lease must expire.
     fn renew_for_leader(&mut self, now: Micros) {
         let pause = self.settings.renew_interval;
-        let Some(group) = self.group().filter(|_| self.may_act(now)) else {
+        let Some(group) = self.group().filter(|_| self.is_active(now)) else {
             return;
         };
         let is_granting = now - self.membership.last_grant_received <= 2 * self.settings.request_interval;

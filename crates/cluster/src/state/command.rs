@@ -53,7 +53,7 @@ pub enum Command {
     /// Set the size limits of a cache.
     Bound(CacheId, Bound),
     /// Take a lock, or extend its lease.
-    Claim(Claim),
+    Lock(LockRequest),
 }
 
 /// Size limits of a cache. When they are exceeded, the oldest shared entries are evicted. A write is refused if the
@@ -69,7 +69,7 @@ pub struct Bound {
 /// Request to take a lock or to extend its lease. The token of a lock is the stamp of its entry. It is higher than the
 /// tokens of all earlier locks in this cache.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Claim {
+pub struct LockRequest {
     /// Cache.
     pub cache: CacheId,
     /// Key.
@@ -177,7 +177,7 @@ impl Command {
         let pieces = match self {
             Self::Put(put) => 2 * PIECE + put.key.len() + put.entry.value.len(),
             Self::Remove(remove) => PIECE + remove.key.len(),
-            Self::Claim(claim) => PIECE + claim.key.len(),
+            Self::Lock(request) => PIECE + request.key.len(),
             Self::Up(_) | Self::Down(_) | Self::Expire(_) | Self::Bound(..) => 0,
         };
         size_of::<Self>() + pieces
@@ -190,7 +190,7 @@ impl Command {
             + match self {
                 Self::Put(put) => put.key.len() + put.entry.value.len(),
                 Self::Remove(remove) => remove.key.len(),
-                Self::Claim(claim) => claim.key.len(),
+                Self::Lock(request) => request.key.len(),
                 Self::Up(_) | Self::Down(_) | Self::Expire(_) | Self::Bound(..) => 0,
             }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::contents::{Contents, Size};
-use super::{Bound, CacheId, Change, Claim, Command, Entry, EntryRef, Expect, Member, Outcome, Put, Remove};
+use super::{Bound, CacheId, Change, Command, Entry, EntryRef, Expect, LockRequest, Member, Outcome, Put, Remove};
 use crate::NodeId;
 use crate::lease::Departed;
 
@@ -106,7 +106,7 @@ impl Machine {
                 self.make_room(cache, None, changes);
                 Outcome::Done
             }
-            Command::Claim(claim) => self.claim(claim, changes),
+            Command::Lock(request) => self.lock(request, changes),
         }
     }
 
@@ -178,30 +178,30 @@ impl Machine {
         }
     }
 
-    fn claim(&mut self, claim: Claim, changes: &mut Vec<Change>) -> Outcome {
-        if !self.members.contains_key(&claim.owner) {
+    fn lock(&mut self, request: LockRequest, changes: &mut Vec<Change>) -> Outcome {
+        if !self.members.contains_key(&request.owner) {
             return Outcome::Refused;
         }
-        let contents = self.caches.entry(claim.cache).or_default();
-        let value = Bytes::copy_from_slice(&claim.request.to_be_bytes());
-        let (stamp, seq) = match contents.get(&claim.key) {
-            None => (claim.token.max(contents.newest.saturating_add(1)), 0),
-            Some(existing) if (existing.owner, existing.value) != (Some(claim.owner), &value[..]) => {
+        let contents = self.caches.entry(request.cache).or_default();
+        let value = Bytes::copy_from_slice(&request.request.to_be_bytes());
+        let (stamp, seq) = match contents.get(&request.key) {
+            None => (request.token.max(contents.newest.saturating_add(1)), 0),
+            Some(existing) if (existing.owner, existing.value) != (Some(request.owner), &value[..]) => {
                 return Outcome::Taken(existing.to_entry());
             }
-            Some(existing) if existing.expires_at_micros >= Some(claim.until_micros) => {
+            Some(existing) if existing.expires_at_micros >= Some(request.until_micros) => {
                 return Outcome::Locked(existing.stamp);
             }
             Some(existing) => (existing.stamp, existing.seq + 1),
         };
         let entry = Entry {
-            owner: Some(claim.owner),
+            owner: Some(request.owner),
             stamp,
             seq,
-            expires_at_micros: Some(claim.until_micros),
+            expires_at_micros: Some(request.until_micros),
             value,
         };
-        if self.write_entry(claim.cache, claim.key, entry, changes) {
+        if self.write_entry(request.cache, request.key, entry, changes) {
             Outcome::Locked(stamp)
         } else {
             Outcome::Full

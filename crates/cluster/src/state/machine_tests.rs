@@ -272,7 +272,7 @@ fn the_limit_in_bytes_is_kept_and_the_size_is_known() {
 #[test]
 fn lock_tokens_only_grow_and_a_repeated_claim_keeps_its_token() {
     let claim = |owner, request, token, until_micros| {
-        Command::Claim(Claim {
+        Command::Lock(LockRequest {
             cache: CACHE,
             key: Bytes::from("a"),
             owner: NodeId(owner),

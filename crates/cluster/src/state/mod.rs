@@ -23,7 +23,7 @@ mod shards;
 #[cfg(test)]
 mod random_tests;
 
-pub use command::{Batch, Bound, CacheId, Change, Claim, Command, Entry, Expect, Member, Outcome, Put, Remove};
+pub use command::{Batch, Bound, CacheId, Change, Command, Entry, Expect, LockRequest, Member, Outcome, Put, Remove};
 pub(crate) use command::{MAX_BATCH_BYTES, MAX_BATCH_COMMANDS};
 pub use contents::Size;
 pub(crate) use image::{Image, ImageReader};

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use proptest::prelude::*;
 
 use super::{
-    Bound, CacheId, Change, Claim, Command, Entry, Expect, Image, ImageReader, Machine, Member, Outcome, Put, Remove,
-    Size,
+    Bound, CacheId, Change, Command, Entry, Expect, Image, ImageReader, LockRequest, Machine, Member, Outcome, Put,
+    Remove, Size,
 };
 use crate::NodeId;
 use crate::lease::ServerId;
@@ -60,7 +60,7 @@ fn command() -> impl Strategy<Value = Command> {
             Command::Remove(Remove { cache, key, owner: owner.map(NodeId), stamp })
         }),
         4 => (cache(), key(), 1..5_u64, 0..3_u64, 0..9_u64, 0..50_i64).prop_map(
-            |(cache, key, owner, request, token, until_micros)| Command::Claim(Claim {
+            |(cache, key, owner, request, token, until_micros)| Command::Lock(LockRequest {
                 cache,
                 key,
                 owner: NodeId(owner),

@@ -38,7 +38,7 @@ pub(crate) struct Node {
     pub(crate) own: Cache<String, u32>,
     /// Cache with shared entries, ten at most.
     pub(crate) shared: Cache<String, u32>,
-    /// Number of calls of `ClusterHandler::fenced`.
+    /// Number of calls of `ClusterHandler::on_fenced`.
     pub(crate) fenced: Arc<AtomicUsize>,
     cluster: Option<Cluster>,
 }
@@ -277,28 +277,28 @@ pub(crate) fn comes_to<T: PartialEq + Debug>(see: impl Fn() -> T, expected: T) -
 struct IdleHandler(Arc<AtomicUsize>);
 
 impl ClusterHandler for IdleHandler {
-    fn entered(&self, _: &Arc<Membership>, _: &Machine) {}
+    fn on_joined(&self, _: &Arc<Membership>, _: &Machine) {}
 
     fn publish(&self, _: Arc<Membership>, _: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<'static, ()> {
         std::future::ready(()).boxed()
     }
 
-    fn changed(&self, _: &Arc<Membership>, _: &Machine, _: &[Change]) {}
+    fn on_state_changed(&self, _: &Arc<Membership>, _: &Machine, _: &[Change]) {}
 
-    fn gone(&self, _: NodeId, _: Vec<Bytes>) {}
+    fn on_node_lost(&self, _: NodeId, _: Vec<Bytes>) {}
 
-    fn undelivered(&self, _: NodeId, _: Vec<Bytes>) {}
+    fn on_undelivered(&self, _: NodeId, _: Vec<Bytes>) {}
 
-    fn fenced(&self) {
+    fn on_fenced(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn left(&self, _fence: Arc<Fence>) -> BoxFuture<'static, ()> {
+    fn on_left(&self, _fence: Arc<Fence>) -> BoxFuture<'static, ()> {
         std::future::ready(()).boxed()
     }
 
     /// Blocks a thread of the cluster for this many milliseconds.
-    fn data(&self, _: NodeId, body: Bytes) -> BoxFuture<'static, ()> {
+    fn on_message(&self, _: NodeId, body: Bytes) -> BoxFuture<'static, ()> {
         async move {
             let millis = std::str::from_utf8(&body).unwrap().parse().unwrap();
             std::thread::sleep(Duration::from_millis(millis));
@@ -306,7 +306,7 @@ impl ClusterHandler for IdleHandler {
         .boxed()
     }
 
-    fn asked(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Option<Bytes>> {
+    fn on_request(&self, _: NodeId, _: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         std::future::ready(None).boxed()
     }
 }

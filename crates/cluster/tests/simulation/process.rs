@@ -71,8 +71,8 @@ impl Process {
         local(at, self.rate, self.offset)
     }
 
-    pub(crate) fn may_act(&self, at: Micros) -> bool {
-        self.is_alive && !self.is_paused && self.lease.may_act(self.now(at))
+    pub(crate) fn is_active(&self, at: Micros) -> bool {
+        self.is_alive && !self.is_paused && self.lease.is_active(self.now(at))
     }
 
     pub(crate) fn next_incarnation(&mut self, me: NodeId, at: Micros) {

@@ -166,7 +166,7 @@ impl World {
     fn acting(&self) -> usize {
         self.processes
             .iter()
-            .filter(|process| process.may_act(self.now))
+            .filter(|process| process.is_active(self.now))
             .count()
     }
 
@@ -187,7 +187,7 @@ impl World {
     }
 
     fn violation(&self) -> Option<Violation> {
-        let acting = self.processes.iter().filter(|process| process.may_act(self.now));
+        let acting = self.processes.iter().filter(|process| process.is_active(self.now));
         let acting: Vec<(NodeId, Group)> = acting
             .filter_map(|process| Some((process.me(), process.lease.group()?)))
             .collect();

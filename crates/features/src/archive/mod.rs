@@ -30,7 +30,7 @@ use router::{
     Account, Answer, Context, Disco, Feature, IqPayload, Ports, Profile, Request, Session, To, Xep, async_trait,
     should_archive,
 };
-use storage::{ArchiveRule, LogDirection, LogId, LogOwner, LogRow, TextOf};
+use storage::{ArchiveRule, LogDirection, LogId, LogOwner, StoredMessage, TextOf};
 
 use query::Archive;
 use quota::Quotas;
@@ -184,7 +184,7 @@ fn is_contact(account: &Account, other: &Jid) -> bool {
 fn archive_of<'a>(
     settings: &ArchiveSettings,
     owner: LogOwner,
-    message_of: &'a (dyn Fn(&LogRow) -> Option<Stanza> + Send + Sync),
+    message_of: &'a (dyn Fn(&StoredMessage) -> Option<Stanza> + Send + Sync),
 ) -> Archive<'a> {
     Archive {
         owner,
@@ -207,8 +207,9 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     };
     let permit = session.inbox.reserve_answer(request.stanza.size()).await;
     let _permit = permit.ok_or_else(too_slow)?;
-    let message_of =
-        |row: &LogRow| read_message(account, row).inspect(|message| request.cx.trace_fetched(session, message, row.id));
+    let message_of = |row: &StoredMessage| {
+        read_message(account, row).inspect(|message| request.cx.trace_fetched(session, message, row.id))
+    };
     let mut archive = archive_of(settings, account.id.into(), &message_of);
     archive.page_max = page_max(settings, session);
     let page = archive.query(&request.cx, &account.jid, &request.payload).await?;
@@ -232,7 +233,7 @@ fn too_slow() -> StanzaError {
 }
 
 /// The message of a row. Its ID in the archive is beside it.
-fn read_message(account: &Account, row: &LogRow) -> Option<Stanza> {
+fn read_message(account: &Account, row: &StoredMessage) -> Option<Stanza> {
     let mut message = Stanza::parse(&row.stanza)
         .inspect_err(|error| tracing::error!(target: "archive", id = %row.id, ?error, "a stored message is damaged"))
         .ok()?;

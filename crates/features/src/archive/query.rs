@@ -14,7 +14,7 @@ use protocol::{
     },
 };
 use router::{Context, INBOX_BYTES_OWN};
-use storage::{ArchiveFilter, Log, LogId, LogOwner, LogPage, LogRow, PageEnd, StorageError, TextOf};
+use storage::{ArchiveFilter, Log, LogId, LogOwner, LogPage, PageEnd, StorageError, StoredMessage, TextOf};
 
 use super::{Archives, search::Search};
 
@@ -60,7 +60,7 @@ pub(super) struct Archive<'a> {
     /// Returns the text of a message, for searches by words (XEP-0431); `None` if they are switched off.
     pub(super) text_of: Option<TextOf>,
     /// Returns the message of a row as clients get it; `None` leaves it out.
-    pub(super) message_of: &'a (dyn Fn(&LogRow) -> Option<Stanza> + Send + Sync),
+    pub(super) message_of: &'a (dyn Fn(&StoredMessage) -> Option<Stanza> + Send + Sync),
 }
 
 /// Answer to a query.
@@ -85,7 +85,7 @@ struct Selection {
 
 /// The next messages, in the order in which they are read.
 pub(super) struct Chunk {
-    pub(super) rows: Vec<LogRow>,
+    pub(super) rows: Vec<StoredMessage>,
     /// The message after which others may follow.
     pub(super) last: Option<LogId>,
 }
@@ -104,13 +104,13 @@ impl Chunk {
 /// Messages of a page, in the order in which they are read.
 #[derive(Default)]
 struct Rows {
-    rows: Vec<LogRow>,
+    rows: Vec<StoredMessage>,
     bytes: usize,
 }
 
 impl Rows {
     /// Adds a message. Returns false if there is no room for it.
-    fn add(&mut self, row: LogRow, max: usize) -> bool {
+    fn add(&mut self, row: StoredMessage, max: usize) -> bool {
         let has_space = self.rows.len() < max && self.bytes < PAGE_BYTES_MAX;
         if has_space {
             self.bytes += row.stanza.len();
@@ -224,7 +224,7 @@ impl Archive<'_> {
     }
 
     /// The message with this ID.
-    async fn find(&self, cx: &Context, id: &str) -> Result<LogRow, StanzaError> {
+    async fn find(&self, cx: &Context, id: &str) -> Result<StoredMessage, StanzaError> {
         let id = id.parse::<LogId>().map_err(|_| not_found())?;
         let row = cx.storage().log().get(self.owner, id).await;
         let row = row.map_err(|error| cx.unavailable("reading an archive", &error))?;
@@ -237,7 +237,7 @@ impl Archive<'_> {
         cx: &Context,
         selection: &Selection,
         mut search: Option<Search>,
-    ) -> Result<(Vec<LogRow>, bool), StorageError> {
+    ) -> Result<(Vec<StoredMessage>, bool), StorageError> {
         let (log, blocklist) = (cx.storage().log(), cx.blocklist());
         let (mut filter, mut page) = (selection.filter.clone(), Rows::default());
         loop {
@@ -279,7 +279,7 @@ impl Archive<'_> {
         cx: &Context,
         query: &Query,
         selection: &Selection,
-    ) -> Result<(Vec<LogRow>, bool), StanzaError> {
+    ) -> Result<(Vec<StoredMessage>, bool), StanzaError> {
         if query.ids.len() > IDS_MAX {
             return Err(StanzaError::with_text(
                 Condition::PolicyViolation,
@@ -322,12 +322,12 @@ impl Archive<'_> {
     fn page(
         &self,
         query: &Query,
-        rows: &[LogRow],
+        rows: &[StoredMessage],
         is_complete: bool,
         is_first: bool,
         count: Option<u32>,
     ) -> ArchivePage {
-        let result = |row: &LogRow| {
+        let result = |row: &StoredMessage| {
             let message = (self.message_of)(row)?;
             let mut stanza = Stanza::message(MessageType::Normal);
             let (id, at) = (row.id.to_string(), row.id.timestamp());
@@ -362,7 +362,7 @@ fn not_found() -> StanzaError {
 }
 
 /// Whether a message meets the conditions.
-fn matches(filter: &ArchiveFilter, row: &LogRow) -> bool {
+fn matches(filter: &ArchiveFilter, row: &StoredMessage) -> bool {
     filter.after.is_none_or(|after| row.id > after)
         && filter.before.is_none_or(|before| row.id < before)
         && filter.peer.as_ref().is_none_or(|peer| row.peer == *peer)

@@ -10,7 +10,7 @@ use limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::Jid;
 use router::Context;
-use storage::{LogOwner, LogRow, StorageError};
+use storage::{LogOwner, StorageError, StoredMessage};
 
 use crate::LiveSettings;
 
@@ -105,7 +105,7 @@ impl Quotas {
     ) {
         let part = Part { owner, is_strangers };
         let Some(max_bytes) = self.max_bytes(part) else { return };
-        if !self.count(part, LogRow::archived_bytes(bytes), max_bytes) {
+        if !self.count(part, StoredMessage::archived_bytes(bytes), max_bytes) {
             return;
         }
         let (quotas, context, account) = (Arc::clone(self), cx.clone(), account.cloned());

@@ -12,7 +12,7 @@ use limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::{Stanza, ns, xep::retraction};
 use router::{Account, Context};
-use storage::{ArchiveFilter, Conversation, Log, LogDirection, LogId, LogOwner, LogRow, PageEnd, StorageError};
+use storage::{ArchiveFilter, Conversation, Log, LogDirection, LogId, LogOwner, PageEnd, StorageError, StoredMessage};
 
 /// Rows of one database query.
 const PAGE_ROWS: u32 = 100;
@@ -119,7 +119,7 @@ impl Retractions {
 }
 
 /// Replaces the message that this row retracts, if it is a retraction. All rows before `end` are written.
-async fn apply(log: &Log, row: &LogRow, end: LogId) -> Result<(), StorageError> {
+async fn apply(log: &Log, row: &StoredMessage, end: LogId) -> Result<(), StorageError> {
     let Ok(message) = Stanza::parse(&row.stanza) else {
         return Ok(());
     };
@@ -153,14 +153,14 @@ fn is_tombstone(message: &Stanza) -> bool {
 }
 
 /// Name of an archived message; empty if it has no ID.
-fn name_of(row: &LogRow) -> String {
+fn name_of(row: &StoredMessage) -> String {
     let message = Stanza::parse(&row.stanza).ok();
     let named = message.and_then(|message| Some(name(row, &message, message.id.as_deref()?)));
     named.unwrap_or_default()
 }
 
 /// Name of the message with this ID that has the same author as the message in this row.
-fn name(row: &LogRow, message: &Stanza, id: &str) -> String {
+fn name(row: &StoredMessage, message: &Stanza, id: &str) -> String {
     match row.direction {
         LogDirection::Sent => format!("sent\0{id}"),
         // The occupants of a room have one bare JID.

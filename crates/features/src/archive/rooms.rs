@@ -13,7 +13,7 @@ use protocol::{
     },
 };
 use router::{Context, InboxPermit, Session, async_trait};
-use storage::{LogRow, RoomNumber};
+use storage::{RoomNumber, StoredMessage};
 use tokio::time::timeout;
 
 use super::{Quotas, archive_of, page_max, too_slow};
@@ -111,7 +111,7 @@ async fn answer(
     let all_settings = archives.settings.load_full();
     let settings = &all_settings.archive;
     let payload = query.children.first().ok_or(Condition::BadRequest)?;
-    let message_of = |row: &LogRow| message(room, row);
+    let message_of = |row: &StoredMessage| message(room, row);
     let mut archive = archive_of(settings, room.number.into(), &message_of);
     let client = query.from.as_ref().ok_or(Condition::BadRequest)?;
     let sessions = cx.sessions(client);
@@ -194,7 +194,7 @@ async fn wait_for_client<'a>(session: &'a Session, query: &Stanza) -> Result<Inb
 }
 
 /// The message of a row, with the real address of its sender if the client may know it (§6.1.2).
-fn message(room: &ArchivedRoom, row: &LogRow) -> Option<Stanza> {
+fn message(room: &ArchivedRoom, row: &StoredMessage) -> Option<Stanza> {
     let mut message = archived_message(row)?;
     message.to = None;
     if !room.shows_addresses || row.peer == room.address.as_str() {

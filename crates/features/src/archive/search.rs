@@ -1,14 +1,14 @@
-//! Searches for words in an archive (XEP-0431). The next messages are read one by one, then the index of words is used.
+//! Searches for words in an archive (XEP-0431). The next messages are read one by one, then the full-text index is used.
 
 use protocol::{Condition, ErrorType, StanzaError};
 use router::Context;
-use storage::{ArchiveFilter, Log, LogRow, PageEnd, SearchedWords, StorageError, TextOf};
+use storage::{ArchiveFilter, Log, PageEnd, SearchedWords, StorageError, StoredMessage, TextOf};
 
 use super::query::{Archive, CHUNK_ROWS, Chunk};
 
-/// Messages that are added to the index of words before a search.
+/// Messages that are added to the full-text index before a search.
 const INDEXED_MAX: u64 = 5000;
-/// Bytes of the messages that a search reads before it uses the index of words. Frequent words are found there at once.
+/// Bytes of the messages that a search reads before it uses the full-text index. Frequent words are found there at once.
 /// The index returns all messages with a word before it returns the first ones.
 const SCANNED_BYTES_MAX: usize = 1024 * 1024;
 /// Bytes that a shorter message counts for. So the number of these messages is limited, too.
@@ -39,13 +39,13 @@ impl Search {
         self.retain_found(&mut chunk.rows);
     }
 
-    fn retain_found(&self, rows: &mut Vec<LogRow>) {
+    fn retain_found(&self, rows: &mut Vec<StoredMessage>) {
         rows.retain(|row| (self.text_of)(&row.stanza).is_some_and(|text| self.words.are_in(&text)));
     }
 }
 
 impl Archive<'_> {
-    /// Adds new messages to the index of words, and begins a search.
+    /// Adds new messages to the full-text index, and begins a search.
     pub(super) async fn begin_search(&self, cx: &Context, text: &str) -> Result<Search, StanzaError> {
         let Some(text_of) = self.text_of else {
             return Err(StanzaError::with_text(
@@ -101,7 +101,7 @@ mod tests {
     fn a_search_scans_a_limited_number_of_messages_and_of_bytes() {
         for (bytes, expected) in [(10, 1024), (300 * 1024, 4)] {
             let row = |id| {
-                LogRow::received(
+                StoredMessage::received(
                     AccountId::new(1),
                     LogId::from_raw(id),
                     "juliet@localhost",

@@ -7,10 +7,10 @@ use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Kind, MessageType, Stanza, StanzaError, ns};
 use router::{
-    Account, AckGuard, ClaimError, Context, Delivery, Disco, Feature, FilterResult, LogCursor, MessageStore, Ports,
+    Account, AckGuard, Context, Delivery, Disco, Feature, FilterResult, LockError, LogCursor, MessageStore, Ports,
     ReplayEnd, Session, Step, UndeliveredMessage, Xep, async_trait, read_stored, should_store,
 };
-use storage::{LogId, LogRow};
+use storage::{LogId, StoredMessage};
 
 use crate::{LiveSettings, OfflinePolicy, OfflineSettings};
 pub(crate) use parts::STORED;
@@ -231,9 +231,9 @@ impl Offline {
         let (mut sent, mut bytes) = (0, 0);
         let mut cursor = LogCursor::starting_after(after);
         while !cursor.is_at_end() {
-            let rows = match cx.claim_rows(session, &mut cursor).await {
+            let rows = match cx.lock_messages(session, &mut cursor).await {
                 Ok(rows) => rows,
-                Err(error) => return claim_failed(session, &error),
+                Err(error) => return lock_failed(session, &error),
             };
             let mut rows = rows.into_iter();
             while let Some((id, row)) = rows.next() {
@@ -244,12 +244,12 @@ impl Offline {
                     SendResult::Sent => (sent, bytes) = (sent + 1, bytes + size),
                     SendResult::Skipped => {}
                     SendResult::SessionEnded => {
-                        return_rows(cx, session, rows);
+                        unlock_messages(cx, session, rows);
                         return ReplayEnd::Complete;
                     }
                 }
                 if sent >= page_rows || bytes >= PAGE_BYTES {
-                    return_rows(cx, session, rows);
+                    unlock_messages(cx, session, rows);
                     session.replay_done_up_to(&replay, Some(id));
                     return ReplayEnd::Partial(id);
                 }
@@ -261,20 +261,20 @@ impl Offline {
     }
 }
 
-/// Returns rows that were claimed and are not sent now.
-fn return_rows(cx: &Context, session: &Session, rows: impl Iterator<Item = (LogId, Option<LogRow>)>) {
-    let claimed: Vec<LogId> = rows.filter_map(|(id, row)| row.map(|_| id)).collect();
-    cx.return_rows(session, &claimed);
+/// Returns rows that were locked and are not sent now.
+fn unlock_messages(cx: &Context, session: &Session, rows: impl Iterator<Item = (LogId, Option<StoredMessage>)>) {
+    let locked: Vec<LogId> = rows.filter_map(|(id, row)| row.map(|_| id)).collect();
+    cx.unlock_messages(session, &locked);
 }
 
-/// Notes why rows could not be claimed. They stay in the log until the next replay.
-fn claim_failed(session: &Session, error: &ClaimError) -> ReplayEnd {
+/// Notes why rows could not be locked. They stay in the log until the next replay.
+fn lock_failed(session: &Session, error: &LockError) -> ReplayEnd {
     match error {
-        ClaimError::Later(flush_status) => {
+        LockError::Later(flush_status) => {
             session.note_flush_status(*flush_status);
             ReplayEnd::Later
         }
-        ClaimError::Storage(error) => {
+        LockError::Storage(error) => {
             tracing::warn!(target: "offline", %error, "could not read offline messages; retrying in 2 s");
             monitoring::DATABASE_ERRORS.increment();
             ReplayEnd::Failed
@@ -290,15 +290,15 @@ enum SendResult {
     SessionEnded,
 }
 
-fn send_row(cx: &Context, session: &Session, row: &LogRow) -> SendResult {
+fn send_row(cx: &Context, session: &Session, row: &StoredMessage) -> SendResult {
     let account = &session.account;
-    // A damaged message stays claimed, so that it is not tried again and again.
+    // A damaged message stays locked, so that it is not tried again and again.
     let Some(stanza) = read_stored(account, row) else {
         return SendResult::Skipped;
     };
     if cx.blocklist().refuses(&stanza) {
         cx.trace(&stanza, Step::BlockedByServer);
-        cx.discard_row(session, row.id);
+        cx.discard_message(session, row.id);
         return SendResult::Skipped;
     }
     let is_read = row.is_archived && session.reads_from_archive(row.id);
@@ -307,7 +307,7 @@ fn send_row(cx: &Context, session: &Session, row: &LogRow) -> SendResult {
             cx.trace(&stanza, Step::BlockedByRecipient);
         }
         cx.storage().log().acknowledge(account.id, [row.id]);
-        session.release_row(row.id);
+        session.release_message(row.id);
         return SendResult::Skipped;
     }
     session.note_replayed(&stanza);
@@ -317,7 +317,7 @@ fn send_row(cx: &Context, session: &Session, row: &LogRow) -> SendResult {
             SendResult::Sent
         }
         Err(_) => {
-            cx.return_rows(session, &[row.id]);
+            cx.unlock_messages(session, &[row.id]);
             SendResult::SessionEnded
         }
     }

@@ -69,7 +69,7 @@ pub(super) enum Part {
 }
 
 /// Room that one message needs.
-pub(super) struct Claim {
+pub(super) struct Demand {
     /// Address that answers for the message.
     pub(super) sender: Jid,
     pub(super) trust: Trust,
@@ -81,7 +81,7 @@ pub(super) struct Claim {
     pub(super) parts: Vec<(Part, LogUsage)>,
 }
 
-impl Claim {
+impl Demand {
     pub(super) fn of(cx: &Context, account: &Account, message: &Stanza, settings: &OfflineSettings) -> Self {
         let sender = cx.sender_of(account, message);
         let from = message.from.as_ref().unwrap_or(&account.jid);

@@ -15,7 +15,7 @@ use protocol::{Jid, Stanza, StanzaError};
 use router::{Account, Context, MissingAccounts, Trust};
 use storage::{AccountId, LogUsage, StorageError};
 
-use super::parts::{Claim, Part, STORED, holds_much, parts_of_stored};
+use super::parts::{Demand, Part, STORED, holds_much, parts_of_stored};
 use crate::OfflineSettings;
 
 /// Time for which a count is cached.
@@ -78,10 +78,10 @@ impl Quota {
         message: &Stanza,
         settings: &OfflineSettings,
     ) -> Result<bool, StanzaError> {
-        let claim = Claim::of(cx, account, message, settings);
+        let demand = Demand::of(cx, account, message, settings);
         let cached = self.of(account.id);
-        match cached.take(cx, account, &claim, settings).await {
-            Ok(has_room) => Ok(cached.count.lock().report(cx, &claim, has_room)),
+        match cached.take(cx, account, &demand, settings).await {
+            Ok(has_room) => Ok(cached.count.lock().report(cx, &demand, has_room)),
             Err(StorageError::Unavailable(_)) => Ok(true),
             Err(error) => Err(cx.unavailable("counting stored messages", &error)),
         }
@@ -101,20 +101,20 @@ impl Quota {
         if is_little && !account.may_have_waiting() {
             return true;
         }
-        let (claim, cached) = (Claim::of(cx, account, message, settings), self.of(account.id));
+        let (demand, cached) = (Demand::of(cx, account, message, settings), self.of(account.id));
         let (has_room, is_old) = {
             let mut count = cached.count.lock();
             if count.counted_at.is_none() {
                 count.estimate = in_flight;
             }
-            let has_room = !count.is_outrun(cx, &claim, settings) && count.take(&claim);
+            let has_room = !count.is_outrun(cx, &demand, settings) && count.take(&demand);
             (has_room, !count.is_newer_than(CACHE_TIME))
         };
         if !has_room {
-            let taken = cached.take_after_acks(cx, account, &claim, settings).await;
+            let taken = cached.take_after_acks(cx, account, &demand, settings).await;
             let mut count = cached.count.lock();
-            let has_room = taken.unwrap_or_else(|_| count.take(&claim));
-            return count.report(cx, &claim, has_room);
+            let has_room = taken.unwrap_or_else(|_| count.take(&demand));
+            return count.report(cx, &demand, has_room);
         }
         if is_old && let Ok(counting) = cached.counting.clone().try_lock_owned() {
             let (cx, account, settings) = (cx.clone(), account.clone(), settings.clone());
@@ -130,10 +130,10 @@ impl Quota {
     /// Like [`Self::take`], for an account that does not exist.
     pub(super) fn take_missing(&self, cx: &Context, to: &Jid, message: &Stanza, settings: &OfflineSettings) -> bool {
         let nobody = Account::anonymous(to.to_bare());
-        let claim = Claim::of(cx, &nobody, message, settings);
-        self.missing.take(&nobody.jid, &claim.sender, |count| {
-            let has_room = count.take(&claim);
-            count.report(cx, &claim, has_room)
+        let demand = Demand::of(cx, &nobody, message, settings);
+        self.missing.take(&nobody.jid, &demand.sender, |count| {
+            let has_room = count.take(&demand);
+            count.report(cx, &demand, has_room)
         })
     }
 
@@ -162,22 +162,22 @@ impl Cached {
         &self,
         cx: &Context,
         account: &Account,
-        claim: &Claim,
+        demand: &Demand,
         settings: &OfflineSettings,
     ) -> Result<bool, StorageError> {
-        let is_remote = claim.trust == Trust::RemoteStranger;
-        let Some((share, _)) = claim.parts.last().filter(|_| is_remote) else {
-            return self.take(cx, account, claim, settings).await;
+        let is_remote = demand.trust == Trust::RemoteStranger;
+        let Some((share, _)) = demand.parts.last().filter(|_| is_remote) else {
+            return self.take(cx, account, demand, settings).await;
         };
         for _ in 0..WAITS_MAX {
-            let has_room = self.take(cx, account, claim, settings).await?;
+            let has_room = self.take(cx, account, demand, settings).await?;
             {
                 let mut count = self.count.lock();
                 if has_room {
                     count.stalled.remove(share);
                 }
                 // A share that is empty gets no room by waiting: the message is too large.
-                let is_full = claim.exceeds_share(|part| count.used(part)) && count.used(*share).rows > 0;
+                let is_full = demand.exceeds_share(|part| count.used(part)) && count.used(*share).rows > 0;
                 if has_room || !is_full || count.stalled.contains(share) {
                     return Ok(has_room);
                 }
@@ -193,10 +193,10 @@ impl Cached {
         &self,
         cx: &Context,
         account: &Account,
-        claim: &Claim,
+        demand: &Demand,
         settings: &OfflineSettings,
     ) -> Result<bool, StorageError> {
-        let try_take = || self.count.lock().try_take(cx, claim, settings);
+        let try_take = || self.count.lock().try_take(cx, demand, settings);
         if let Some(has_room) = try_take() {
             return Ok(has_room);
         }
@@ -205,7 +205,7 @@ impl Cached {
             return Ok(has_room);
         }
         self.recount(cx, account, settings).await?;
-        Ok(self.count.lock().take(claim))
+        Ok(self.count.lock().take(demand))
     }
 
     /// Counts the stored messages. If the database does not answer, the messages in flight are taken for all of them for
@@ -256,14 +256,14 @@ async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSetting
 impl Count {
     /// Tells the operator of a refusal, and returns `has_room`. If the sender's own share has room, those are to blame
     /// who fill the part that has none.
-    fn report(&self, cx: &Context, claim: &Claim, has_room: bool) -> bool {
+    fn report(&self, cx: &Context, demand: &Demand, has_room: bool) -> bool {
         if has_room {
             return true;
         }
         STORED.count_refusal();
-        if claim.exceeds_share(|part| self.used(part)) {
-            cx.note_excess(&claim.sender, &STORED);
-        } else if let Some(full) = claim.full_parts(|part| self.used(part)).last() {
+        if demand.exceeds_share(|part| self.used(part)) {
+            cx.note_excess(&demand.sender, &STORED);
+        } else if let Some(full) = demand.full_parts(|part| self.used(part)).last() {
             // Contacts can fill the whole quota.
             let fills = |parts: &[Part]| full != Part::Quota && parts.contains(&full);
             for (holder, _) in self.holders.iter().filter(|(_, parts)| fills(parts)) {
@@ -274,20 +274,20 @@ impl Count {
     }
 
     /// Like [`Self::take`]; `None` if the database has to count first.
-    fn try_take(&mut self, cx: &Context, claim: &Claim, settings: &OfflineSettings) -> Option<bool> {
-        if self.is_newer_than(CACHE_TIME) && !self.is_outrun(cx, claim, settings) && self.take(claim) {
+    fn try_take(&mut self, cx: &Context, demand: &Demand, settings: &OfflineSettings) -> Option<bool> {
+        if self.is_newer_than(CACHE_TIME) && !self.is_outrun(cx, demand, settings) && self.take(demand) {
             return Some(true);
         }
-        let is_full = self.is_newer_than(RECOUNT_INTERVAL) && !claim.fits(|part| self.counted(part));
+        let is_full = self.is_newer_than(RECOUNT_INTERVAL) && !demand.fits(|part| self.counted(part));
         is_full.then_some(false)
     }
 
     /// Adds a message if there is room for it, even if nothing was delivered since the count.
-    fn take(&mut self, claim: &Claim) -> bool {
-        let has_room = claim.fits(|part| self.used(part));
+    fn take(&mut self, demand: &Demand) -> bool {
+        let has_room = demand.fits(|part| self.used(part));
         if has_room {
-            let (rows, bytes) = (1, claim.size);
-            for (part, _) in &claim.parts {
+            let (rows, bytes) = (1, demand.size);
+            for (part, _) in &demand.parts {
                 add(self.added.entry(*part).or_default(), LogUsage { rows, bytes });
             }
         }
@@ -295,8 +295,8 @@ impl Count {
     }
 
     /// Whether a flood by way of several nodes may have made the count useless for this sender.
-    fn is_outrun(&self, cx: &Context, claim: &Claim, settings: &OfflineSettings) -> bool {
-        if claim.trust != Trust::RemoteStranger || cx.is_standalone() {
+    fn is_outrun(&self, cx: &Context, demand: &Demand, settings: &OfflineSettings) -> bool {
+        if demand.trust != Trust::RemoteStranger || cx.is_standalone() {
             return false;
         }
         let added = self.added(Part::RemoteStrangers);

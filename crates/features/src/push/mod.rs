@@ -165,7 +165,7 @@ async fn change(request: &Request, account: &Account, parsed: &PushRequest) -> R
 
 /// Gives a new session the registrations of its device. If that fails, they wake the device as one without a session.
 async fn find_registrations(cx: &Context, session: &Session) {
-    if let Err(error) = cx.claim_push(session).await {
+    if let Err(error) = cx.assign_push(session).await {
         tracing::warn!(target: "push", %error, "could not give a new session the push registrations of its device");
     }
 }

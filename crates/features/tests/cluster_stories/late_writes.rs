@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use storage::LogRow;
+use storage::StoredMessage;
 use testkit::{test_cluster::ClusterHarness, test_router::Client};
 
 use crate::offline::{ids, numbered, romeo_and_juliet, without_archive};
@@ -98,7 +98,7 @@ async fn acknowledged_and_written_late() -> (ClusterHarness, Client) {
 }
 
 /// Node 1 writes the message to the log.
-async fn write(cluster: &ClusterHarness, late: Vec<LogRow>) {
+async fn write(cluster: &ClusterHarness, late: Vec<StoredMessage>) {
     for row in late {
         cluster
             .harness(1)
@@ -113,14 +113,14 @@ async fn write(cluster: &ClusterHarness, late: Vec<LogRow>) {
 }
 
 /// Like [`acknowledged_and_written_late`], before node 1 has written the message.
-async fn acknowledged_but_not_written() -> (ClusterHarness, Client, Vec<LogRow>) {
+async fn acknowledged_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
     let (cluster, mut juliet, late) = received_but_not_written().await;
     acknowledge_unnoticed(&cluster, &mut juliet).await;
     (cluster, juliet, late)
 }
 
 /// Like [`acknowledged_but_not_written`], before Juliet has acknowledged the message.
-async fn received_but_not_written() -> (ClusterHarness, Client, Vec<LogRow>) {
+async fn received_but_not_written() -> (ClusterHarness, Client, Vec<StoredMessage>) {
     let (cluster, mut romeo, mut juliet) = romeo_and_juliet(2).await;
     // An archived message would stay in the log.
     without_archive(&cluster);
@@ -141,7 +141,7 @@ async fn acknowledge_unnoticed(cluster: &ClusterHarness, juliet: &mut Client) {
 }
 
 /// Messages in the log that Juliet has not acknowledged.
-async fn unacknowledged(cluster: &ClusterHarness) -> Vec<LogRow> {
+async fn unacknowledged(cluster: &ClusterHarness) -> Vec<StoredMessage> {
     let harness = cluster.harness(2);
     let account = harness.account("juliet@localhost").await;
     harness

@@ -6,7 +6,7 @@ use protocol::{
     Element, Kind, ns,
     xep::{delay::Delay, forward},
 };
-use storage::{ArchiveLimits, ArchiveRule, LogId, LogRow};
+use storage::{ArchiveLimits, ArchiveRule, LogId, StoredMessage};
 use testkit::test_router::{Client, Harness};
 
 use crate::offline::{JULIET, ROMEO, messages, says};
@@ -507,10 +507,10 @@ async fn a_search_reaches_the_beginning_of_a_long_archive() {
             1 | 551 => "seldom",
             _ => "often",
         };
-        let row = LogRow {
+        let row = StoredMessage {
             is_archived: true,
             is_delivered: true,
-            ..LogRow::received(
+            ..StoredMessage::received(
                 romeo.session.account.id,
                 log.next_id(),
                 "juliet@localhost",
@@ -625,10 +625,10 @@ async fn a_message_is_retracted_however_many_have_followed_it() {
     let log = harness.router.storage().log();
     for number in 0..5_100 {
         let stanza = format!("<message id='{number}'><body>text {number}.</body></message>");
-        let row = LogRow {
+        let row = StoredMessage {
             is_archived: true,
             is_delivered: true,
-            ..LogRow::received(juliet.session.account.id, log.next_id(), ROMEO, stanza)
+            ..StoredMessage::received(juliet.session.account.id, log.next_id(), ROMEO, stanza)
         };
         log.append(row).expect("the queue has room");
     }

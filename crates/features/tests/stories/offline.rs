@@ -2,7 +2,7 @@
 
 use features::{OfflinePolicy, OfflineSettings, Settings};
 use protocol::xep::carbons;
-use storage::LogRow;
+use storage::StoredMessage;
 use testkit::test_router::{Client, Harness};
 
 pub(crate) const ROMEO: &str = "romeo@localhost/orchard";
@@ -77,7 +77,7 @@ async fn an_imported_message_keeps_the_time_of_the_earlier_server() {
     let harness = Harness::open().await;
     let account = harness.account("juliet@localhost").await;
     let log = harness.router.storage().log();
-    let row = LogRow::received(account.id, log.next_id(), "romeo@localhost", STANZA);
+    let row = StoredMessage::received(account.id, log.next_id(), "romeo@localhost", STANZA);
     let appended = log.append(row).expect("the queue has room");
     appended.await.expect("the database answers");
     let mut juliet = harness.client(JULIET).await;

@@ -189,7 +189,7 @@ fn stale_entries(router: &Router, membership: &Membership) -> Vec<(Jid, u64)> {
 }
 
 impl ClusterHandler for ClusterHost {
-    fn entered(&self, membership: &Arc<Membership>, machine: &Machine) {
+    fn on_joined(&self, membership: &Arc<Membership>, machine: &Machine) {
         self.current.store(Some(Arc::clone(membership)));
         self.replace_remote_sessions(machine);
     }
@@ -206,21 +206,21 @@ impl ClusterHandler for ClusterHost {
         })
     }
 
-    fn changed(&self, _membership: &Arc<Membership>, machine: &Machine, changes: &[Change]) {
+    fn on_state_changed(&self, _membership: &Arc<Membership>, machine: &Machine, changes: &[Change]) {
         for change in changes {
             self.apply_change(machine, change);
         }
     }
 
-    fn gone(&self, node: NodeId, undelivered: Vec<Bytes>) {
+    fn on_node_lost(&self, node: NodeId, undelivered: Vec<Bytes>) {
         self.queue_loss(NodeLossEvent::Node(node, undelivered));
     }
 
-    fn undelivered(&self, node: NodeId, messages: Vec<Bytes>) {
+    fn on_undelivered(&self, node: NodeId, messages: Vec<Bytes>) {
         self.queue_loss(NodeLossEvent::Undelivered(node, messages));
     }
 
-    fn fenced(&self) {
+    fn on_fenced(&self) {
         monitoring::CLUSTER_FENCED.increment();
         let grace = Duration::from_secs(u64::from(self.settings.borrow().fence_grace_secs));
         let (router, current) = (Arc::clone(&self.router), self.membership());
@@ -235,7 +235,7 @@ impl ClusterHandler for ClusterHost {
         });
     }
 
-    fn left(&self, fence: Arc<Fence>) -> Boxed<()> {
+    fn on_left(&self, fence: Arc<Fence>) -> Boxed<()> {
         self.current.store(None);
         let router = Arc::clone(&self.router);
         let leaving = self.runtime.spawn(async move { set_standalone(&router, &fence).await });
@@ -245,7 +245,7 @@ impl ClusterHandler for ClusterHost {
         })
     }
 
-    fn data(&self, from: NodeId, body: Bytes) -> Boxed<()> {
+    fn on_message(&self, from: NodeId, body: Bytes) -> Boxed<()> {
         let router = Arc::clone(&self.router);
         Box::pin(async move {
             let handled = AssertUnwindSafe(router.on_message(from.0, body)).catch_unwind().await;
@@ -260,7 +260,7 @@ impl ClusterHandler for ClusterHost {
         Some(self.runtime.clone())
     }
 
-    fn asked(&self, from: NodeId, body: Bytes) -> Boxed<Option<Bytes>> {
+    fn on_request(&self, from: NodeId, body: Bytes) -> Boxed<Option<Bytes>> {
         let router = Arc::clone(&self.router);
         let answering = self.runtime.spawn(async move { router.on_ask(from.0, body).await });
         Box::pin(async move { answering.await.ok().flatten() })

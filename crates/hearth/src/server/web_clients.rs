@@ -36,7 +36,7 @@ impl Startup<'_> {
         for (listeners, tls, channel) in [(plain, None, Channel::Plain), (encrypted, Some(tls), Channel::Tls)] {
             let tasks = &self.background.tasks;
             let (invitations, chat_page) = (services.invitations.clone(), services.chat_page.clone());
-            let pages_for_people = ::console::invite_pages(invitations, chat_page.clone(), channel, tasks)
+            let user_pages = ::console::invite_pages(invitations, chat_page.clone(), channel, tasks)
                 .merge(::console::chat_pages(chat_page.clone(), channel));
             let pages = ClientPages {
                 clients: Arc::clone(&xmpp.clients),
@@ -47,7 +47,7 @@ impl Startup<'_> {
                     servers: self.addresses.s2s_tls.first().map(SocketAddr::port),
                 },
                 others: web::file_routes(self.links.files.clone(), tasks)
-                    .merge(pages_for_people)
+                    .merge(user_pages)
                     .merge(provider_file.clone()),
                 for_browsers: ::console::start_pages(chat_page, channel),
             };

@@ -2,11 +2,11 @@
 
 use protocol::{Condition, StanzaError, xep::muc::Affiliation};
 
-use crate::{act::Act, rights::Right};
+use crate::{rights::Right, room_request::RoomRequest};
 
 /// Checks whether the sender may enter.
-pub(super) fn check(act: &Act<'_>) -> Result<(), StanzaError> {
-    let affiliation = act.privileges().affiliation;
+pub(super) fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
+    let affiliation = request.privileges().affiliation;
     // §7.2.7.
     if affiliation == Affiliation::Outcast {
         return Err(StanzaError::with_text(
@@ -14,9 +14,9 @@ pub(super) fn check(act: &Act<'_>) -> Result<(), StanzaError> {
             "you are banned from this room",
         ));
     }
-    check_open(act)?;
+    check_open(request)?;
     // §7.2.6.
-    if act.room.config.is_members_only && affiliation < Affiliation::Member {
+    if request.room.config.is_members_only && affiliation < Affiliation::Member {
         return Err(StanzaError::with_text(
             Condition::RegistrationRequired,
             "only members may enter this room",
@@ -27,13 +27,13 @@ pub(super) fn check(act: &Act<'_>) -> Result<(), StanzaError> {
 
 /// Opens a new room to others. Some clients never configure a room: they accept the default configuration with the first
 /// message or invitation.
-pub(super) fn open(act: &mut Act<'_>) {
-    act.room.is_locked = false;
+pub(super) fn open(request: &mut RoomRequest<'_>) {
+    request.room.is_locked = false;
 }
 
 /// §7.2.10: for others than its creator, a new room does not exist yet.
-pub(super) fn check_open(act: &Act<'_>) -> Result<(), StanzaError> {
-    if !act.room.is_locked || act.may(Right::Configure) {
+pub(super) fn check_open(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
+    if !request.room.is_locked || request.may(Right::Configure) {
         return Ok(());
     }
     Err(StanzaError::with_text(

@@ -1,38 +1,41 @@
-//! Presence of people who are in the room (XEP-0045 §7.7).
+//! Presence of occupants (XEP-0045 §7.7).
 
 use std::sync::Arc;
 
 use protocol::{Children, PresenceType, StanzaError};
 
 use super::{enter, leave, nicknames, places};
-use crate::{act::Act, nickname::Nickname, notice::Cause, occupants::Occupant};
+use crate::{nickname::Nickname, notification::Cause, occupants::Occupant, room_request::RoomRequest};
 
 /// Changes the availability of the sender, or the nickname, or both.
-pub(super) fn update(act: &mut Act<'_>, nick: &Nickname) -> Result<(), StanzaError> {
-    let Some(occupant) = act.room.occupants.of(act.sender).cloned() else {
-        leave::remove_stranger(act);
+pub(super) fn update(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<(), StanzaError> {
+    let Some(occupant) = request.room.occupants.of(request.sender).cloned() else {
+        leave::remove_stranger(request);
         return Ok(());
     };
-    let presence = enter::presence(act, act.privileges());
-    places::check_share(act, &presence)?;
+    let presence = enter::presence(request, request.privileges());
+    places::check_share(request, &presence)?;
     if occupant.nick != *nick {
-        return nicknames::change(act, &occupant, nick, presence);
+        return nicknames::change(request, &occupant, nick, presence);
     }
-    let updated = show(act, &occupant, presence);
-    act.tell_self(&updated, PresenceType::Available, &Cause::default(), &[]);
+    let updated = show(request, &occupant, presence);
+    request.tell_self(&updated, PresenceType::Available, &Cause::default(), &[]);
     Ok(())
 }
 
-/// Gives the sender's device another presence, and shows it to the others.
-pub(super) fn show(act: &mut Act<'_>, occupant: &Occupant, presence: Children) -> Arc<Occupant> {
+/// Gives the sender's session another presence, and shows it to the others.
+pub(super) fn show(request: &mut RoomRequest<'_>, occupant: &Occupant, presence: Children) -> Arc<Occupant> {
     let mut updated = occupant.clone();
-    let position = updated.devices.iter().position(|device| device.jid == *act.sender);
-    let mut device = updated
-        .devices
+    let position = updated
+        .sessions
+        .iter()
+        .position(|session| session.jid == *request.sender);
+    let mut session = updated
+        .sessions
         .remove(position.expect("the occupant was found by this device"));
-    device.presence = presence;
-    updated.devices.push(device);
-    let updated = act.put(updated);
-    act.tell_others(&updated, PresenceType::Available, &Cause::default());
+    session.presence = presence;
+    updated.sessions.push(session);
+    let updated = request.put(updated);
+    request.tell_others(&updated, PresenceType::Available, &Cause::default());
     updated
 }

@@ -3,9 +3,9 @@
 use protocol::{Condition, Element, PresenceType, Stanza, StanzaError, ns, sasl::scram::Hash, xep::avatar};
 
 use crate::{
-    act::{Act, Answer},
-    notice::{Notice, configuration_message, status},
+    notification::{Notification, configuration_message, status},
     rights::Right,
+    room_request::{Answer, RoomRequest},
     state::RoomState,
 };
 
@@ -13,14 +13,14 @@ use crate::{
 const MAX_BYTES: usize = 128 * 1024;
 
 /// Answers with the vCard.
-pub(super) fn read(act: &Act<'_>) -> Result<Answer, StanzaError> {
-    let vcard = act.facts.vcard.clone().map(Answer::Result);
+pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
+    let vcard = request.facts.vcard.clone().map(Answer::Result);
     vcard.ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "this room has no vCard"))
 }
 
 /// Stores the vCard; an empty one removes it.
-pub(super) fn set(act: &mut Act<'_>, vcard: Element) -> Result<(), StanzaError> {
-    if !act.may(Right::Configure) {
+pub(super) fn set(request: &mut RoomRequest<'_>, vcard: Element) -> Result<(), StanzaError> {
+    if !request.may(Right::Configure) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only owners may change the picture of a room",
@@ -32,18 +32,21 @@ pub(super) fn set(act: &mut Act<'_>, vcard: Element) -> Result<(), StanzaError> 
             "the picture is too large",
         ));
     }
-    act.room.avatar_hash = hash(&vcard).map(Into::into);
-    act.output.vcard = Some(vcard);
-    let notice = configuration_message(act.room, &[status::CONFIGURATION_CHANGED]);
-    act.output.notices.push(notice);
-    act.output.notices.push(Notice::to_everybody(presence(act.room)));
+    request.room.avatar_hash = hash(&vcard).map(Into::into);
+    request.output.vcard = Some(vcard);
+    let notification = configuration_message(request.room, &[status::CONFIGURATION_CHANGED]);
+    request.output.notifications.push(notification);
+    request
+        .output
+        .notifications
+        .push(Notification::to_everybody(presence(request.room)));
     Ok(())
 }
 
 /// Sends the hash of the picture to the sender, who has just entered.
-pub(super) fn send(act: &mut Act<'_>) {
-    if act.room.avatar_hash.is_some() {
-        act.tell(act.sender, presence(act.room));
+pub(super) fn send(request: &mut RoomRequest<'_>) {
+    if request.room.avatar_hash.is_some() {
+        request.tell(request.sender, presence(request.room));
     }
 }
 

@@ -13,16 +13,16 @@ use text::StaticText;
 
 use super::{destruction, leave, membership};
 use crate::{
-    act::{Act, Answer},
     administration::is_service,
     config::{Config, add_validation},
-    notice::{Cause, configuration_message, status},
+    notification::{Cause, configuration_message, status},
     occupants::Occupant,
     request::Destruction,
     rights::Right,
+    room_request::{Answer, RoomRequest},
 };
 
-/// Fields with whole lists of people, and their affiliations. Owners come first, so that nobody is on both lists.
+/// Fields with whole lists of users, and their affiliations. Owners come first, so that nobody is on both lists.
 const LISTS: [(&str, StaticText, Affiliation); 2] = [
     ("muc#roomconfig_roomowners", StaticText("Owners"), Affiliation::Owner),
     (
@@ -33,14 +33,14 @@ const LISTS: [(&str, StaticText, Affiliation); 2] = [
 ];
 
 /// Answers with the form.
-pub(super) fn read(act: &Act<'_>) -> Result<Answer, StanzaError> {
-    act.require(Right::Configure)?;
+pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
+    request.require(Right::Configure)?;
     let lists = LISTS.iter().map(|(var, label, affiliation)| {
-        let people = act.room.affiliations.list(*affiliation);
-        let people = people.map(|(address, _)| address.as_str());
-        Field::new(var, FieldKind::JidMulti).label(label.0).values_from(people)
+        let users = request.room.affiliations.list(*affiliation);
+        let users = users.map(|(address, _)| address.as_str());
+        Field::new(var, FieldKind::JidMulti).label(label.0).values_from(users)
     });
-    let mut form = act.room.config.form();
+    let mut form = request.room.config.form();
     form.fields.extend(lists);
     let mut form = form.to_element();
     add_validation(&mut form);
@@ -48,27 +48,30 @@ pub(super) fn read(act: &Act<'_>) -> Result<Answer, StanzaError> {
 }
 
 /// Changes the configuration. The first change opens a new room to others (§10.1.2).
-pub(super) fn configure(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
-    act.require(Right::Configure)?;
-    if is_service(act.sender, &act.room.address) {
+pub(super) fn configure(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
+    request.require(Right::Configure)?;
+    if is_service(request.sender, &request.room.address) {
         check_names(form)?;
     }
-    let before = Arc::clone(&act.room.config);
+    let before = Arc::clone(&request.room.config);
     let changed = before.changed_by(form)?;
-    act.room.is_locked = false;
+    request.room.is_locked = false;
     let codes = codes(&before, &changed);
     if changed != *before {
-        act.room.config = Arc::new(changed);
+        request.room.config = Arc::new(changed);
     }
-    change_lists(act, form)?;
-    if act.room.config.is_members_only && !before.is_members_only {
-        remove_strangers(act);
+    change_lists(request, form)?;
+    if request.room.config.is_members_only && !before.is_members_only {
+        remove_strangers(request);
     }
-    if act.room.config.visible_roles != before.visible_roles {
-        show_and_hide(act, &before);
+    if request.room.config.visible_roles != before.visible_roles {
+        show_and_hide(request, &before);
     }
     if !codes.is_empty() {
-        act.output.notices.push(configuration_message(act.room, &codes));
+        request
+            .output
+            .notifications
+            .push(configuration_message(request.room, &codes));
     }
     Ok(())
 }
@@ -90,13 +93,13 @@ fn check_names(form: &Form) -> Result<(), StanzaError> {
 
 /// An administrator of the server has created the room for its owner. It is open at once, and stays although nobody is
 /// in it.
-pub(super) fn create(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
-    act.room.config = Arc::new(Config {
+pub(super) fn create(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
+    request.room.config = Arc::new(Config {
         is_persistent: true,
-        ..Config::clone(&act.room.config)
+        ..Config::clone(&request.room.config)
     });
-    configure(act, form)?;
-    if act.room.config.is_persistent {
+    configure(request, form)?;
+    if request.room.config.is_persistent {
         return Ok(());
     }
     Err(StanzaError::with_text(
@@ -106,10 +109,10 @@ pub(super) fn create(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> 
 }
 
 /// The creator does not want to configure the room, so it is destroyed. An open room stays as it is.
-pub(super) fn cancel(act: &mut Act<'_>) -> Result<(), StanzaError> {
-    act.require(Right::Configure)?;
-    if act.room.is_locked {
-        destruction::destroy(act, &Destruction::default());
+pub(super) fn cancel(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
+    request.require(Right::Configure)?;
+    if request.room.is_locked {
+        destruction::destroy(request, &Destruction::default());
     }
     Ok(())
 }
@@ -134,8 +137,8 @@ fn codes(before: &Config, after: &Config) -> Vec<u16> {
     codes
 }
 
-fn change_lists(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
-    let before = Arc::clone(&act.room.affiliations);
+fn change_lists(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
+    let before = Arc::clone(&request.room.affiliations);
     for (var, _, affiliation) in LISTS {
         let Some(field) = form.find(var) else { continue };
         let addresses = field.values.iter().filter(|address| !address.trim().is_empty());
@@ -149,30 +152,30 @@ fn change_lists(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
                 "a whole domain cannot have this affiliation",
             ));
         }
-        membership::replace_list(act, affiliation, &addresses)?;
+        membership::replace_list(request, affiliation, &addresses)?;
     }
-    membership::check_owners(act, &before)
+    membership::check_owners(request, &before)
 }
 
 /// §10.2: a room that is now for members removes everybody else.
-fn remove_strangers(act: &mut Act<'_>) {
-    let is_stranger = |occupant: &&Arc<Occupant>| act.room.affiliations.of(&occupant.user) < Affiliation::Member;
-    let strangers: Vec<_> = act.room.occupants.iter().filter(is_stranger).cloned().collect();
+fn remove_strangers(request: &mut RoomRequest<'_>) {
+    let is_stranger = |occupant: &&Arc<Occupant>| request.room.affiliations.of(&occupant.user) < Affiliation::Member;
+    let strangers: Vec<_> = request.room.occupants.iter().filter(is_stranger).cloned().collect();
     for stranger in strangers {
-        leave::remove(act, &stranger, &Cause::code(status::NOW_MEMBERS_ONLY));
+        leave::remove(request, &stranger, &Cause::code(status::NOW_MEMBERS_ONLY));
     }
 }
 
-/// People whose role is no longer visible vanish for the others, and others appear.
-fn show_and_hide(act: &mut Act<'_>, before: &Config) {
-    let occupants: Vec<_> = act.room.occupants.iter().cloned().collect();
+/// Occupants whose role is no longer visible vanish for the others, and others appear.
+fn show_and_hide(request: &mut RoomRequest<'_>, before: &Config) {
+    let occupants: Vec<_> = request.room.occupants.iter().cloned().collect();
     for occupant in occupants {
         match (
             before.visible_roles.contains(&occupant.role),
-            act.room.is_visible(occupant.role),
+            request.room.is_visible(occupant.role),
         ) {
-            (false, true) => act.tell_others(&occupant, PresenceType::Available, &Cause::default()),
-            (true, false) => act.hide(&occupant, &Cause::default()),
+            (false, true) => request.tell_others(&occupant, PresenceType::Available, &Cause::default()),
+            (true, false) => request.hide(&occupant, &Cause::default()),
             _ => {}
         }
     }

@@ -5,42 +5,42 @@ use protocol::{
     xep::muc::{Affiliation, Item, Role, user_element},
 };
 
-use crate::{act::Act, notice::status, request::Destruction, rights::Right};
+use crate::{notification::status, request::Destruction, rights::Right, room_request::RoomRequest};
 
 /// An owner destroys the room.
-pub(super) fn request(act: &mut Act<'_>, destruction: &Destruction) -> Result<(), StanzaError> {
-    act.require(Right::Configure)?;
-    destroy(act, destruction);
+pub(super) fn request(request: &mut RoomRequest<'_>, destruction: &Destruction) -> Result<(), StanzaError> {
+    request.require(Right::Configure)?;
+    destroy(request, destruction);
     Ok(())
 }
 
-/// Removes everybody and destroys the room. Each device gets one stanza.
-pub(super) fn destroy(act: &mut Act<'_>, destruction: &Destruction) {
-    remove_everybody(act, Some(element(destruction)));
-    act.output.destroyed = Some(destruction.clone());
+/// Removes everybody and destroys the room. Each session gets one stanza.
+pub(super) fn destroy(request: &mut RoomRequest<'_>, destruction: &Destruction) {
+    remove_everybody(request, Some(element(destruction)));
+    request.output.destroyed = Some(destruction.clone());
 }
 
 /// Destroys a room whose creator leaves it before it is open.
 // COMPAT(Smack, 4.5): with the `<destroy/>` of §10.1.3 in the answer, its `leave()` blocks until it times out.
-pub(super) fn abandon(act: &mut Act<'_>) {
-    remove_everybody(act, None);
-    act.output.destroyed = Some(Destruction::default());
+pub(super) fn abandon(request: &mut RoomRequest<'_>) {
+    remove_everybody(request, None);
+    request.output.destroyed = Some(Destruction::default());
 }
 
-fn remove_everybody(act: &mut Act<'_>, notice: Option<Element>) {
+fn remove_everybody(request: &mut RoomRequest<'_>, notification: Option<Element>) {
     let item = Item {
         affiliation: Some(Affiliation::None),
         role: Some(Role::None),
         ..Item::default()
     };
-    let x = user_element(Some(&item), &[status::SELF]).children_from(notice);
-    let occupants = std::mem::take(&mut act.room.occupants);
+    let x = user_element(Some(&item), &[status::SELF]).children_from(notification);
+    let occupants = std::mem::take(&mut request.room.occupants);
     for occupant in occupants.iter() {
         let mut presence = Stanza::presence(PresenceType::Unavailable)
             .from(occupant.address.clone())
             .child(&x);
-        act.repeat_id(occupant, &mut presence);
-        act.tell_occupant(occupant, presence);
+        request.repeat_id(occupant, &mut presence);
+        request.tell_occupant(occupant, presence);
     }
 }
 

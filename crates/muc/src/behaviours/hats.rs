@@ -1,4 +1,4 @@
-//! XEP-0317: administrators of the room give hats to people, and take them away, with commands (XEP-0050).
+//! XEP-0317: administrators of the room give hats to users, and take them away, with commands (XEP-0050).
 
 use std::sync::Arc;
 
@@ -13,10 +13,10 @@ use protocol::{
 };
 
 use crate::{
-    act::{Act, Answer},
     hats::Hat,
-    notice::Cause,
+    notification::Cause,
     occupants::Occupant,
+    room_request::{Answer, RoomRequest},
 };
 
 /// Command that gives a hat.
@@ -31,26 +31,26 @@ const TITLE: &str = "hat_title";
 const TEXT_MAX_BYTES: usize = 300;
 
 /// The commands for the sender.
-pub(super) fn commands(act: &Act<'_>) -> Answer {
+pub(super) fn commands(request: &RoomRequest<'_>) -> Answer {
     let command = |(node, name): (&str, &str)| Item {
-        jid: act.room.address.clone(),
+        jid: request.room.address.clone(),
         node: Some(node.to_owned()),
         name: Some(name.to_owned()),
     };
     let all = [(GIVE, "Give a hat"), (TAKE, "Take a hat away")];
     let items = Items {
         node: Some(ns::COMMANDS.to_owned()),
-        items: all.into_iter().filter(|_| may_manage(act)).map(command).collect(),
+        items: all.into_iter().filter(|_| may_manage(request)).map(command).collect(),
     };
     Answer::Result(items.to_element())
 }
 
 /// Runs a command: without a form, it answers with one.
-pub(super) fn run(act: &mut Act<'_>, command: &Command) -> Result<Answer, StanzaError> {
+pub(super) fn run(request: &mut RoomRequest<'_>, command: &Command) -> Result<Answer, StanzaError> {
     if ![GIVE, TAKE].contains(&command.node.as_str()) {
         return Err(Condition::ItemNotFound.into());
     }
-    if !may_manage(act) {
+    if !may_manage(request) {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
             "only administrators of the room manage hats",
@@ -66,13 +66,13 @@ pub(super) fn run(act: &mut Act<'_>, command: &Command) -> Result<Answer, Stanza
             (status, Some(form(&command.node)))
         }
         Some(form) => {
-            submit(act, &command.node, form)?;
+            submit(request, &command.node, form)?;
             (Status::Completed, None)
         }
     };
     let response = Response {
         node: command.node.clone(),
-        session: command.session.clone().unwrap_or_else(|| act.now.to_string()),
+        session: command.session.clone().unwrap_or_else(|| request.now.to_string()),
         status,
         notes: Vec::new(),
         form,
@@ -80,8 +80,8 @@ pub(super) fn run(act: &mut Act<'_>, command: &Command) -> Result<Answer, Stanza
     Ok(Answer::Result(response.to_element()))
 }
 
-fn may_manage(act: &Act<'_>) -> bool {
-    act.privileges().affiliation >= Affiliation::Admin
+fn may_manage(request: &RoomRequest<'_>) -> bool {
+    request.privileges().affiliation >= Affiliation::Admin
 }
 
 fn form(node: &str) -> Form {
@@ -100,7 +100,7 @@ fn form(node: &str) -> Form {
         .field(text(TITLE, "Title; not needed if somebody has this hat already"))
 }
 
-fn submit(act: &mut Act<'_>, node: &str, form: &Form) -> Result<(), StanzaError> {
+fn submit(request: &mut RoomRequest<'_>, node: &str, form: &Form) -> Result<(), StanzaError> {
     let user = form.get(USER).and_then(|user| user.trim().parse::<Jid>().ok());
     let user = user.filter(|user| user.local().is_some()).map(|user| user.to_bare());
     let user = user.ok_or_else(|| refused("the address of the user is missing or invalid"))?;
@@ -108,7 +108,7 @@ fn submit(act: &mut Act<'_>, node: &str, form: &Form) -> Result<(), StanzaError>
     if uri.is_empty() || uri.len() > TEXT_MAX_BYTES || uri.contains(char::is_whitespace) {
         return Err(refused("the URI of the hat is missing or invalid"));
     }
-    let hats = &mut Arc::make_mut(&mut act.room.config).hats;
+    let hats = &mut Arc::make_mut(&mut request.room.config).hats;
     if node == TAKE {
         if !hats.take(&user, &uri) {
             return Err(StanzaError::with_text(
@@ -126,7 +126,7 @@ fn submit(act: &mut Act<'_>, node: &str, form: &Form) -> Result<(), StanzaError>
             return Err(refused("there are too many hats"));
         }
     }
-    show(act, &user);
+    show(request, &user);
     Ok(())
 }
 
@@ -135,11 +135,11 @@ fn refused(text: &'static str) -> StanzaError {
 }
 
 /// Sends everybody the presence of a user with the present hats.
-fn show(act: &mut Act<'_>, user: &Jid) {
-    let occupants = act.room.occupants.iter().filter(|occupant| occupant.user == *user);
+fn show(request: &mut RoomRequest<'_>, user: &Jid) {
+    let occupants = request.room.occupants.iter().filter(|occupant| occupant.user == *user);
     for occupant in occupants.cloned().collect::<Vec<_>>() {
-        let occupant = act.put(Occupant::clone(&occupant));
-        act.tell_others(&occupant, PresenceType::Available, &Cause::default());
-        act.tell_self(&occupant, PresenceType::Available, &Cause::default(), &[]);
+        let occupant = request.put(Occupant::clone(&occupant));
+        request.tell_others(&occupant, PresenceType::Available, &Cause::default());
+        request.tell_self(&occupant, PresenceType::Available, &Cause::default(), &[]);
     }
 }

@@ -1,4 +1,4 @@
-//! Old messages for people who enter (XEP-0045 §7.2.13).
+//! Old messages for users who enter (XEP-0045 §7.2.13).
 
 use std::sync::Arc;
 
@@ -6,20 +6,20 @@ use protocol::Stanza;
 use storage::LogId;
 
 use crate::{
-    act::Act,
     logged::{Logged, is_subject_change},
     request::HistoryLimits,
+    room_request::RoomRequest,
     state::RoomState,
 };
 
 /// Sends the sender the last messages, within the limits of the room and of the request.
-pub(super) fn send(act: &mut Act<'_>, limits: HistoryLimits) {
-    let (count, earliest) = range(act.room, limits, act.now);
+pub(super) fn send(request: &mut RoomRequest<'_>, limits: HistoryLimits) {
+    let (count, earliest) = range(request.room, limits, request.now);
     let mut bytes_left = limits.bytes.unwrap_or(usize::MAX);
-    let messages: Vec<Stanza> = newest_first(act.room)
+    let messages: Vec<Stanza> = newest_first(request.room)
         .take(count)
         .take_while(|message| message.id.timestamp() >= earliest)
-        .map(|message| message.old(&act.room.address))
+        .map(|message| message.old(&request.room.address))
         .take_while(|message| {
             let rest = bytes_left.checked_sub(message.to_xml().len());
             bytes_left = rest.unwrap_or_default();
@@ -27,7 +27,7 @@ pub(super) fn send(act: &mut Act<'_>, limits: HistoryLimits) {
         })
         .collect();
     for message in messages.into_iter().rev() {
-        act.tell(act.sender, message);
+        request.tell(request.sender, message);
     }
 }
 
@@ -52,6 +52,6 @@ fn newest_first(room: &RoomState) -> impl Iterator<Item = &Arc<Logged>> {
 }
 
 /// Forgets messages that an administrator of the server has deleted. The subject stays.
-pub(super) fn forget(act: &mut Act<'_>, before: LogId) {
-    Arc::make_mut(&mut act.room.messages).forget(before);
+pub(super) fn forget(request: &mut RoomRequest<'_>, before: LogId) {
+    Arc::make_mut(&mut request.room.messages).forget(before);
 }

@@ -11,9 +11,9 @@ use protocol::{
 
 use super::hats;
 use crate::{
-    act::{Act, Answer},
     directory,
     rights::Right,
+    room_request::{Answer, RoomRequest},
     state::RoomState,
 };
 
@@ -44,25 +44,25 @@ const FEATURES: [&str; 17] = [
 ];
 
 /// Answers a request for information.
-pub(super) fn info(act: &Act<'_>, node: Option<&str>) -> Result<Answer, StanzaError> {
+pub(super) fn info(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Answer, StanzaError> {
     let info = match node {
-        None => room_info(act),
-        Some(OWN_NICKNAME) => own_nickname(act),
+        None => room_info(request),
+        Some(OWN_NICKNAME) => own_nickname(request),
         Some(_) => return Err(Condition::ItemNotFound.into()),
     };
     Ok(Answer::Result(info.to_element()))
 }
 
 /// Answers with the occupants, if the sender may know them.
-pub(super) fn items(act: &Act<'_>, node: Option<&str>) -> Result<Answer, StanzaError> {
+pub(super) fn items(request: &RoomRequest<'_>, node: Option<&str>) -> Result<Answer, StanzaError> {
     match node {
         None => {}
-        Some(ns::COMMANDS) => return Ok(hats::commands(act)),
+        Some(ns::COMMANDS) => return Ok(hats::commands(request)),
         Some(_) => return Err(Condition::ItemNotFound.into()),
     }
-    let may_list = act.may(Right::ListOccupants);
-    let occupants = act.room.occupants.iter();
-    let visible = occupants.filter(|occupant| may_list && act.room.is_visible(occupant.role));
+    let may_list = request.may(Right::ListOccupants);
+    let occupants = request.room.occupants.iter();
+    let visible = occupants.filter(|occupant| may_list && request.room.is_visible(occupant.role));
     let mut items = Items {
         node: None,
         items: visible
@@ -73,12 +73,12 @@ pub(super) fn items(act: &Act<'_>, node: Option<&str>) -> Result<Answer, StanzaE
             })
             .collect(),
     };
-    directory::shorten(&mut items.items, act.facts.list_bytes_max);
+    directory::shorten(&mut items.items, request.facts.list_bytes_max);
     Ok(Answer::Result(items.to_element()))
 }
 
-fn own_nickname(act: &Act<'_>) -> Info {
-    let nick = act.room.affiliations.nick_of(act.sender);
+fn own_nickname(request: &RoomRequest<'_>) -> Info {
+    let nick = request.room.affiliations.nick_of(request.sender);
     Info {
         node: Some(OWN_NICKNAME.to_owned()),
         identities: nick.map(|nick| identity(nick.as_str())).into_iter().collect(),
@@ -90,8 +90,8 @@ fn identity(name: &str) -> Identity {
     Identity::new("conference", "text", name)
 }
 
-fn room_info(act: &Act<'_>) -> Info {
-    let room = &act.room.config;
+fn room_info(request: &RoomRequest<'_>) -> Info {
+    let room = &request.room.config;
     let kinds = [
         (room.is_public, "muc_public", "muc_hidden"),
         (room.is_persistent, "muc_persistent", "muc_temporary"),
@@ -102,9 +102,9 @@ fn room_info(act: &Act<'_>) -> Info {
     ];
     let kinds = kinds.map(|(is_so, yes, no)| if is_so { yes } else { no });
     let registration = room.allows_registration.then_some(ns::REGISTER);
-    let archive = act.facts.archive_features.iter().filter(|_| room.is_archived);
+    let archive = request.facts.archive_features.iter().filter(|_| room.is_archived);
     let name = match room.title.as_str() {
-        "" => act.room.address.local().unwrap_or_default(),
+        "" => request.room.address.local().unwrap_or_default(),
         title => title,
     };
     Info {
@@ -117,20 +117,20 @@ fn room_info(act: &Act<'_>) -> Info {
             .chain(archive.copied())
             .map(str::to_owned)
             .collect(),
-        forms: vec![form(act)],
+        forms: vec![form(request)],
     }
 }
 
-/// Extended information. The subject is only for people who may read the messages.
-fn form(act: &Act<'_>) -> Form {
-    let room = &act.room.config;
-    let subject = act.may(Right::ReadArchive).then(|| subject(act.room)).flatten();
+/// Extended information. The subject is only for users who may read the messages.
+fn form(request: &RoomRequest<'_>) -> Form {
+    let room = &request.room.config;
+    let subject = request.may(Right::ReadArchive).then(|| subject(request.room)).flatten();
     let flag = |value: bool| Some(if value { "1" } else { "0" }.to_owned());
-    let picture = act.room.avatar_hash.as_deref().map(str::to_owned);
+    let picture = request.room.avatar_hash.as_deref().map(str::to_owned);
     let fields = [
         ("muc#roominfo_subject", subject),
         ("muc#roominfo_subjectmod", flag(room.participants_may_change_subject)),
-        ("muc#roominfo_occupants", Some(act.room.occupants.len().to_string())),
+        ("muc#roominfo_occupants", Some(request.room.occupants.len().to_string())),
         ("muc#roominfo_lang", Some(room.language.clone())),
         ("muc#roominfo_avatarhash", picture.clone()),
         // Name before XEP-0486, which Gajim still expects.

@@ -7,82 +7,89 @@ use protocol::{
 
 use super::{destruction, enter};
 use crate::{
-    act::Act,
-    notice::{Cause, status},
+    notification::{Cause, status},
     occupants::Occupant,
+    room_request::RoomRequest,
 };
 
 /// Longest presence of somebody who leaves whose content the others get, in bytes. No rate limits leaving.
 const LAST_WORDS_BYTES_MAX: usize = 1024;
 
-/// The sender's device leaves. If the creator's last device leaves a room that is not open yet, the room is destroyed
+/// The sender's session leaves. If the creator's last session leaves a room that is not open yet, the room is destroyed
 /// (§10.1.3).
-pub(super) fn leave(act: &mut Act<'_>) {
-    let has_others = act
+pub(super) fn leave(request: &mut RoomRequest<'_>) {
+    let has_others = request
         .room
         .occupants
-        .devices()
-        .any(|(_, device)| device.jid != *act.sender);
-    if act.room.is_locked && !has_others && !act.room.occupants.is_empty() {
-        return destruction::abandon(act);
+        .sessions()
+        .any(|(_, session)| session.jid != *request.sender);
+    if request.room.is_locked && !has_others && !request.room.occupants.is_empty() {
+        return destruction::abandon(request);
     }
-    let (sender, mut presence) = (act.sender, enter::presence(act, act.privileges()));
+    let (sender, mut presence) = (request.sender, enter::presence(request, request.privileges()));
     if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > LAST_WORDS_BYTES_MAX {
         presence.clear();
     }
-    remove_device(act, sender, &presence, &Cause::default());
+    remove_session(request, sender, &presence, &Cause::default());
 }
 
-/// Removes a device from the room. The occupant stays as long as there is another one.
-pub(crate) fn remove_device(act: &mut Act<'_>, jid: &Jid, presence: &Children, cause: &Cause) {
-    let Some(occupant) = act.room.occupants.of(jid).cloned() else {
+/// Removes a session from the room. The occupant stays as long as there is another one.
+pub(crate) fn remove_session(request: &mut RoomRequest<'_>, jid: &Jid, presence: &Children, cause: &Cause) {
+    let Some(occupant) = request.room.occupants.of(jid).cloned() else {
         return;
     };
-    let (mut leaving, staying): (Vec<_>, Vec<_>) =
-        occupant.devices.iter().cloned().partition(|device| device.jid == *jid);
+    let (mut leaving, staying): (Vec<_>, Vec<_>) = occupant
+        .sessions
+        .iter()
+        .cloned()
+        .partition(|session| session.jid == *jid);
     leaving
         .iter_mut()
-        .for_each(|device| device.presence.clone_from(presence));
+        .for_each(|session| session.presence.clone_from(presence));
     let left = Occupant {
-        devices: leaving,
+        sessions: leaving,
         ..Occupant::clone(&occupant)
     };
     if staying.is_empty() {
-        act.remove(&occupant);
-        act.tell_self(&left, PresenceType::Unavailable, cause, &[]);
-        return act.tell_others(&left, PresenceType::Unavailable, cause);
+        request.remove(&occupant);
+        request.tell_self(&left, PresenceType::Unavailable, cause, &[]);
+        return request.tell_others(&left, PresenceType::Unavailable, cause);
     }
-    act.tell_self(&left, PresenceType::Unavailable, cause, &[]);
-    let rest = act.put(Occupant {
-        devices: staying,
+    request.tell_self(&left, PresenceType::Unavailable, cause, &[]);
+    let rest = request.put(Occupant {
+        sessions: staying,
         ..Occupant::clone(&occupant)
     });
-    act.tell_others(&rest, PresenceType::Available, &Cause::default());
+    request.tell_others(&rest, PresenceType::Available, &Cause::default());
 }
 
-/// Removes an occupant with all devices.
-pub(super) fn remove(act: &mut Act<'_>, occupant: &Occupant, cause: &Cause) {
+/// Removes an occupant with all sessions.
+pub(super) fn remove(request: &mut RoomRequest<'_>, occupant: &Occupant, cause: &Cause) {
     let mut left = occupant.clone();
-    left.devices
+    left.sessions
         .iter_mut()
-        .for_each(|device| device.presence = Children::new());
-    act.remove(occupant);
-    act.tell_self(&left, PresenceType::Unavailable, cause, &[]);
-    act.tell_others(&left, PresenceType::Unavailable, cause);
+        .for_each(|session| session.presence = Children::new());
+    request.remove(occupant);
+    request.tell_self(&left, PresenceType::Unavailable, cause, &[]);
+    request.tell_others(&left, PresenceType::Unavailable, cause);
 }
 
 /// §7.2.18: tells a client that it is no longer in the room, which it does not know yet.
-pub(super) fn remove_stranger(act: &mut Act<'_>) {
+pub(super) fn remove_stranger(request: &mut RoomRequest<'_>) {
     let item = Item {
         affiliation: Some(Affiliation::None),
         role: Some(Role::None),
         ..Item::default()
     };
     let codes = [status::SELF, status::KICKED, status::TECHNICAL_PROBLEM];
-    let address = act.stanza.to.clone().unwrap_or_else(|| act.room.address.clone());
+    let address = request
+        .stanza
+        .to
+        .clone()
+        .unwrap_or_else(|| request.room.address.clone());
     let mut presence = Stanza::presence(PresenceType::Unavailable)
         .from(address)
         .child(&user_element(Some(&item), &codes));
-    presence.id.clone_from(&act.stanza.id);
-    act.tell(act.sender, presence);
+    presence.id.clone_from(&request.stanza.id);
+    request.tell(request.sender, presence);
 }

@@ -1,4 +1,4 @@
-//! Lists of people by affiliation or role (XEP-0045 §8.5, §9.2, §9.5, §9.8, §10.5, §10.8).
+//! Lists of users by affiliation or role (XEP-0045 §8.5, §9.2, §9.5, §9.8, §10.5, §10.8).
 
 use std::collections::BTreeMap;
 
@@ -8,15 +8,15 @@ use protocol::{
 };
 
 use crate::{
-    act::{Act, Answer},
     rights::Right,
+    room_request::{Answer, RoomRequest},
 };
 
 /// Answers with the list that the item names.
-pub(super) fn read(act: &Act<'_>, wanted: &Item) -> Result<Answer, StanzaError> {
+pub(super) fn read(request: &RoomRequest<'_>, wanted: &Item) -> Result<Answer, StanzaError> {
     let items = match (wanted.affiliation, wanted.role) {
-        (Some(affiliation), _) => affiliated(act, affiliation)?,
-        (None, Some(role)) => with_role(act, role)?,
+        (Some(affiliation), _) => affiliated(request, affiliation)?,
+        (None, Some(role)) => with_role(request, role)?,
         (None, None) => return Err(Condition::BadRequest.into()),
     };
     let items = items.iter().map(|item| item.to_element(ns::MUC_ADMIN));
@@ -25,16 +25,16 @@ pub(super) fn read(act: &Act<'_>, wanted: &Item) -> Result<Answer, StanzaError> 
     ))
 }
 
-fn affiliated(act: &Act<'_>, affiliation: Affiliation) -> Result<Vec<Item>, StanzaError> {
+fn affiliated(request: &RoomRequest<'_>, affiliation: Affiliation) -> Result<Vec<Item>, StanzaError> {
     match affiliation {
         // Clients that read all lists ask for this one, too.
-        Affiliation::None => return act.require(Right::ReadBans).map(|()| Vec::new()),
-        Affiliation::Outcast => act.require(Right::ReadBans)?,
-        _ => act.require(Right::ReadMembers)?,
+        Affiliation::None => return request.require(Right::ReadBans).map(|()| Vec::new()),
+        Affiliation::Outcast => request.require(Right::ReadBans)?,
+        _ => request.require(Right::ReadMembers)?,
     }
-    let occupants = act.room.occupants.iter();
+    let occupants = request.room.occupants.iter();
     let occupants: BTreeMap<&Jid, _> = occupants.map(|occupant| (&occupant.user, occupant)).collect();
-    let list = act.room.affiliations.list_with_groups(affiliation);
+    let list = request.room.affiliations.list_with_groups(affiliation);
     let items = list.map(|(address, entry)| {
         let present = occupants.get(address);
         let nick = entry.nick.as_ref().or(present.map(|occupant| &occupant.nick));
@@ -51,11 +51,11 @@ fn affiliated(act: &Act<'_>, affiliation: Affiliation) -> Result<Vec<Item>, Stan
     Ok(items.collect())
 }
 
-fn with_role(act: &Act<'_>, role: Role) -> Result<Vec<Item>, StanzaError> {
-    act.require(Right::ReadRoles)?;
-    let occupants = act.room.occupants.iter().filter(|occupant| occupant.role == role);
+fn with_role(request: &RoomRequest<'_>, role: Role) -> Result<Vec<Item>, StanzaError> {
+    request.require(Right::ReadRoles)?;
+    let occupants = request.room.occupants.iter().filter(|occupant| occupant.role == role);
     let items = occupants.map(|occupant| Item {
-        affiliation: Some(act.room.affiliations.of(&occupant.user)),
+        affiliation: Some(request.room.affiliations.of(&occupant.user)),
         role: Some(role),
         jid: Some(occupant.shown().jid.clone()),
         nick: Some(occupant.nick.as_str().to_owned()),

@@ -13,41 +13,41 @@ use storage::RoomAffiliation;
 
 use super::{leave, nicknames, roles};
 use crate::{
-    act::Act,
     affiliations::{Affiliated, Affiliations, LISTS},
     nickname::Nickname,
-    notice::{Cause, Notice, status},
+    notification::{Cause, Notification, status},
     occupants::Occupant,
     request::CHANGES_MAX,
     rights::check_affiliation_change,
+    room_request::RoomRequest,
 };
 
 /// Changes affiliations and roles. If one change is refused, none is made.
-pub(super) fn change_lists(act: &mut Act<'_>, items: &[Item]) -> Result<(), StanzaError> {
+pub(super) fn change_lists(request: &mut RoomRequest<'_>, items: &[Item]) -> Result<(), StanzaError> {
     // Before anything else: other errors would tell who is in the room.
-    let privileges = act.privileges();
+    let privileges = request.privileges();
     if privileges.affiliation < Affiliation::Admin && privileges.role < Role::Moderator {
         return Err(Condition::Forbidden.into());
     }
-    let before = Arc::clone(&act.room.affiliations);
+    let before = Arc::clone(&request.room.affiliations);
     for item in items {
         match (item.affiliation, item.role) {
-            (Some(affiliation), None) => change(act, item, affiliation)?,
-            (Some(affiliation), Some(role)) => change_both(act, item, affiliation, role)?,
+            (Some(affiliation), None) => change(request, item, affiliation)?,
+            (Some(affiliation), Some(role)) => change_both(request, item, affiliation, role)?,
             (None, Some(role)) => {
                 let nick = item.nick.as_deref().ok_or(Condition::BadRequest)?;
-                roles::change(act, nick, role, item.reason.as_deref())?;
+                roles::change(request, nick, role, item.reason.as_deref())?;
             }
             (None, None) => return Err(Condition::BadRequest.into()),
         }
     }
-    check_owners(act, &before)
+    check_owners(request, &before)
 }
 
 /// §10.4: a room keeps at least one owner. It can only lose the last one with that user's account.
-pub(super) fn check_owners(act: &Act<'_>, before: &Affiliations) -> Result<(), StanzaError> {
+pub(super) fn check_owners(request: &RoomRequest<'_>, before: &Affiliations) -> Result<(), StanzaError> {
     let has_owner = |affiliations: &Affiliations| affiliations.list(Affiliation::Owner).next().is_some();
-    if has_owner(&act.room.affiliations) || !has_owner(before) {
+    if has_owner(&request.room.affiliations) || !has_owner(before) {
         return Ok(());
     }
     Err(StanzaError::with_text(Condition::Conflict, "the room needs an owner"))
@@ -55,31 +55,39 @@ pub(super) fn check_owners(act: &Act<'_>, before: &Affiliations) -> Result<(), S
 
 /// Clients that send a list back repeat the roles in it. But a lower role is a kick or a loss of voice, and is not
 /// ignored.
-fn change_both(act: &mut Act<'_>, item: &Item, affiliation: Affiliation, role: Role) -> Result<(), StanzaError> {
+fn change_both(
+    request: &mut RoomRequest<'_>,
+    item: &Item,
+    affiliation: Affiliation,
+    role: Role,
+) -> Result<(), StanzaError> {
     let nick = item.nick.as_deref().unwrap_or_default();
-    let is_lowered = |act: &Act<'_>| {
-        act.room
+    let is_lowered = |request: &RoomRequest<'_>| {
+        request
+            .room
             .occupants
             .named(nick)
             .is_some_and(|occupant| role < occupant.role)
     };
-    let was_lowered = is_lowered(act);
-    change(act, item, affiliation)?;
-    match was_lowered && is_lowered(act) {
-        true => roles::change(act, nick, role, item.reason.as_deref()),
+    let was_lowered = is_lowered(request);
+    change(request, item, affiliation)?;
+    match was_lowered && is_lowered(request) {
+        true => roles::change(request, nick, role, item.reason.as_deref()),
         false => Ok(()),
     }
 }
 
-fn change(act: &mut Act<'_>, item: &Item, affiliation: Affiliation) -> Result<(), StanzaError> {
-    let address = address(act, item)?;
-    let before = act.room.affiliations.of(&address);
+fn change(request: &mut RoomRequest<'_>, item: &Item, affiliation: Affiliation) -> Result<(), StanzaError> {
+    let address = address(request, item)?;
+    let before = request.room.affiliations.of(&address);
     // §9.1.
-    if affiliation == Affiliation::Outcast && before >= Affiliation::Admin && address.as_str() == act.sender.bare_str()
+    if affiliation == Affiliation::Outcast
+        && before >= Affiliation::Admin
+        && address.as_str() == request.sender.bare_str()
     {
         return Err(StanzaError::with_text(Condition::Conflict, "you cannot ban yourself"));
     }
-    check_affiliation_change(act.privileges().affiliation, before, affiliation)?;
+    check_affiliation_change(request.privileges().affiliation, before, affiliation)?;
     if address.local().is_none() && affiliation > Affiliation::None {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
@@ -87,13 +95,16 @@ fn change(act: &mut Act<'_>, item: &Item, affiliation: Affiliation) -> Result<()
         ));
     }
     // Removing an entry that does not exist would seem to work, and change nothing.
-    if affiliation == Affiliation::None && before > affiliation && act.room.affiliations.own(&address) == affiliation {
+    if affiliation == Affiliation::None
+        && before > affiliation
+        && request.room.affiliations.own(&address) == affiliation
+    {
         return Err(StanzaError::with_text(
             Condition::Conflict,
             "this person has the affiliation as a member of a group",
         ));
     }
-    if affiliation == Affiliation::Outcast && act.room.affiliations.is_owner_by_group(&address) {
+    if affiliation == Affiliation::Outcast && request.room.affiliations.is_owner_by_group(&address) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
             "this person owns the room as a member of a group",
@@ -101,27 +112,27 @@ fn change(act: &mut Act<'_>, item: &Item, affiliation: Affiliation) -> Result<()
     }
     let entry = Affiliated {
         affiliation,
-        nick: reserved_nick(act, &address, item, affiliation)?,
+        nick: reserved_nick(request, &address, item, affiliation)?,
         reason: item.reason.clone().filter(|_| affiliation != Affiliation::None),
         is_granted: true,
-        gets_messages: affiliation >= Affiliation::Member && act.room.affiliations.gets_messages(&address),
+        gets_messages: affiliation >= Affiliation::Member && request.room.affiliations.gets_messages(&address),
     };
     let cause = Cause {
         reason: item.reason.clone(),
-        actor: act.actor(),
+        actor: request.actor(),
         ..Cause::default()
     };
     // §9.3 recommends an invitation for a new member. Clients such as Gajim and Dino send it: the room would repeat it.
-    set(act, &address, entry, &cause)
+    set(request, &address, entry, &cause)
 }
 
 /// The address that a change is for. Bans and other affiliations belong to addresses, so a nickname is only good for
 /// somebody who is in the room (§9.1).
-fn address(act: &Act<'_>, item: &Item) -> Result<Jid, StanzaError> {
+fn address(request: &RoomRequest<'_>, item: &Item) -> Result<Jid, StanzaError> {
     if let Some(jid) = &item.jid {
         return Ok(jid.to_bare());
     }
-    let occupant = item.nick.as_deref().and_then(|nick| act.room.occupants.named(nick));
+    let occupant = item.nick.as_deref().and_then(|nick| request.room.occupants.named(nick));
     let user = occupant.map(|occupant| occupant.user.clone());
     user.ok_or_else(|| {
         let text = "nobody in this room has this nickname; name the address instead";
@@ -131,7 +142,7 @@ fn address(act: &Act<'_>, item: &Item) -> Result<Jid, StanzaError> {
 
 /// The nickname that is reserved after the change. Only members and above have one.
 fn reserved_nick(
-    act: &Act<'_>,
+    request: &RoomRequest<'_>,
     address: &Jid,
     item: &Item,
     affiliation: Affiliation,
@@ -140,20 +151,25 @@ fn reserved_nick(
         return Ok(None);
     }
     match item.nick.as_deref().filter(|_| item.jid.is_some()) {
-        None => Ok(act.room.affiliations.nick_of(address).cloned()),
+        None => Ok(request.room.affiliations.nick_of(address).cloned()),
         // §9.5.
         Some("") => Ok(None),
         Some(nick) => {
-            let nick = Nickname::parse(nick, &act.room.address)?;
-            nicknames::check_free(act.room, &nick, address)?;
+            let nick = Nickname::parse(nick, &request.room.address)?;
+            nicknames::check_free(request.room, &nick, address)?;
             Ok(Some(nick))
         }
     }
 }
 
-/// Changes the affiliation of an address without checking rights, with all consequences for people in the room.
-pub(super) fn set(act: &mut Act<'_>, address: &Jid, entry: Affiliated, cause: &Cause) -> Result<(), StanzaError> {
-    let affiliations = &act.room.affiliations;
+/// Changes the affiliation of an address without checking rights, with all consequences for occupants.
+pub(super) fn set(
+    request: &mut RoomRequest<'_>,
+    address: &Jid,
+    entry: Affiliated,
+    cause: &Cause,
+) -> Result<(), StanzaError> {
+    let affiliations = &request.room.affiliations;
     if !affiliations.has_space(address, &entry) {
         LISTS.count_refusal();
         return Err(StanzaError::with_text(
@@ -161,31 +177,31 @@ pub(super) fn set(act: &mut Act<'_>, address: &Jid, entry: Affiliated, cause: &C
             "the lists of this room are full",
         ));
     }
-    let concerned = act.room.occupants.of_address(address).into_iter();
+    let concerned = request.room.occupants.of_address(address).into_iter();
     let concerned: Vec<_> = concerned
         .map(|occupant| (affiliations.of(&occupant.user), occupant))
         .collect();
     let before = affiliations.of(address);
-    Arc::make_mut(&mut act.room.affiliations).set(address, entry);
-    if act.room.affiliations.of(address) != before {
-        announce_absent(act, address);
+    Arc::make_mut(&mut request.room.affiliations).set(address, entry);
+    if request.room.affiliations.of(address) != before {
+        announce_absent(request, address);
     }
     // Hundreds may be banned at once. They need not see each other leave.
     for (_, occupant) in &concerned {
-        if act.room.affiliations.of(&occupant.user) == Affiliation::Outcast {
-            act.remove(occupant);
+        if request.room.affiliations.of(&occupant.user) == Affiliation::Outcast {
+            request.remove(occupant);
         }
     }
     for (before, occupant) in concerned {
-        apply(act, &occupant, before, cause);
+        apply(request, &occupant, before, cause);
     }
     Ok(())
 }
 
 /// §10.3, §10.6, §10.7: announces the new affiliation of somebody whose presence does not show it. Clients need the
 /// members of a private room to encrypt for them. Only occupants who see real addresses are told.
-fn announce_absent(act: &mut Act<'_>, address: &Jid) {
-    let room = &*act.room;
+fn announce_absent(request: &mut RoomRequest<'_>, address: &Jid) {
+    let room = &*request.room;
     if room.is_locked || !room.occupants.of_user(address).is_empty() {
         return;
     }
@@ -205,55 +221,59 @@ fn announce_absent(act: &mut Act<'_>, address: &Jid) {
         .from(room.address.clone())
         .child(&user_element(Some(&item), &[]))
         .child(&Hint::NoStore.to_element());
-    act.output.notices.push(Notice::to_these(message, to));
+    request.output.notifications.push(Notification::to_these(message, to));
 }
 
 /// Kicks the occupants that the server has blocked, and removes their entries that no administrator has made.
-pub(crate) fn remove_blocked(act: &mut Act<'_>, is_blocked: impl Fn(&Jid) -> bool) {
-    let entries = act
+pub(crate) fn remove_blocked(request: &mut RoomRequest<'_>, is_blocked: impl Fn(&Jid) -> bool) {
+    let entries = request
         .room
         .affiliations
         .not_granted()
         .filter(|address| is_blocked(address));
     for address in entries.cloned().collect::<Vec<_>>() {
-        Arc::make_mut(&mut act.room.affiliations).set(&address, Affiliated::default());
+        Arc::make_mut(&mut request.room.affiliations).set(&address, Affiliated::default());
     }
-    let occupants = act.room.occupants.iter().filter(|occupant| is_blocked(&occupant.user));
+    let occupants = request
+        .room
+        .occupants
+        .iter()
+        .filter(|occupant| is_blocked(&occupant.user));
     let occupants: Vec<_> = occupants.cloned().collect();
     for occupant in &occupants {
-        act.remove(occupant);
+        request.remove(occupant);
     }
     let cause = Cause {
         reason: Some("The server has blocked this address.".to_owned()),
         ..Cause::code(status::KICKED)
     };
     for occupant in &occupants {
-        leave::remove(act, occupant, &cause);
+        leave::remove(request, occupant, &cause);
     }
 }
 
-/// Replaces the affiliations that people have as members of groups.
-pub(crate) fn change_groups(act: &mut Act<'_>, members: &[RoomAffiliation]) {
-    let occupants = act.room.occupants.iter().cloned();
+/// Replaces the affiliations that users have as members of groups.
+pub(crate) fn change_groups(request: &mut RoomRequest<'_>, members: &[RoomAffiliation]) {
+    let occupants = request.room.occupants.iter().cloned();
     let occupants: Vec<_> = occupants
-        .map(|occupant| (act.room.affiliations.of(&occupant.user), occupant))
+        .map(|occupant| (request.room.affiliations.of(&occupant.user), occupant))
         .collect();
-    let before = Arc::clone(&act.room.affiliations);
-    Arc::make_mut(&mut act.room.affiliations).set_group_members(members);
-    let after = Arc::clone(&act.room.affiliations);
+    let before = Arc::clone(&request.room.affiliations);
+    Arc::make_mut(&mut request.room.affiliations).set_group_members(members);
+    let after = Arc::clone(&request.room.affiliations);
     let members: BTreeSet<&Jid> = before.group_members().chain(after.group_members()).collect();
     let changed = members.into_iter().filter(|user| before.of(user) != after.of(user));
     for user in changed.take(CHANGES_MAX) {
-        announce_absent(act, user);
+        announce_absent(request, user);
     }
     for (before, occupant) in occupants {
-        apply(act, &occupant, before, &Cause::default());
+        apply(request, &occupant, before, &Cause::default());
     }
 }
 
 /// Applies a changed affiliation to an occupant: a new role, or the end of the visit.
-fn apply(act: &mut Act<'_>, occupant: &Occupant, old: Affiliation, cause: &Cause) {
-    let new = act.room.affiliations.of(&occupant.user);
+fn apply(request: &mut RoomRequest<'_>, occupant: &Occupant, old: Affiliation, cause: &Cause) {
+    let new = request.room.affiliations.of(&occupant.user);
     if old == new {
         return;
     }
@@ -262,23 +282,23 @@ fn apply(act: &mut Act<'_>, occupant: &Occupant, old: Affiliation, cause: &Cause
         ..cause.clone()
     };
     if new == Affiliation::Outcast {
-        leave::remove(act, occupant, &removed(status::BANNED));
-    } else if new < Affiliation::Member && act.room.config.is_members_only {
-        leave::remove(act, occupant, &removed(status::NO_LONGER_AFFILIATED));
+        leave::remove(request, occupant, &removed(status::BANNED));
+    } else if new < Affiliation::Member && request.room.config.is_members_only {
+        leave::remove(request, occupant, &removed(status::NO_LONGER_AFFILIATED));
     } else {
-        let role = act.room.role_after(occupant.role, old, new);
-        act.set_role(occupant, role, cause);
+        let role = request.room.role_after(occupant.role, old, new);
+        request.set_role(occupant, role, cause);
     }
 }
 
-/// §10.5: replaces the whole list of one affiliation by that of a form. People who are no longer on it become
+/// §10.5: replaces the whole list of one affiliation by that of a form. Users who are no longer on it become
 /// members.
 pub(super) fn replace_list(
-    act: &mut Act<'_>,
+    request: &mut RoomRequest<'_>,
     affiliation: Affiliation,
     addresses: &BTreeSet<Jid>,
 ) -> Result<(), StanzaError> {
-    let present: Vec<Jid> = act
+    let present: Vec<Jid> = request
         .room
         .affiliations
         .list(affiliation)
@@ -287,17 +307,17 @@ pub(super) fn replace_list(
     // An owner is no administrator besides.
     let added = addresses
         .iter()
-        .filter(|address| act.room.affiliations.own(address) < affiliation);
+        .filter(|address| request.room.affiliations.own(address) < affiliation);
     let added = added.map(|address| (address, affiliation));
     let removed = present.iter().filter(|address| !addresses.contains(*address));
     let removed = removed.map(|address| (address, Affiliation::Member));
     for (address, affiliation) in added.chain(removed).collect::<Vec<_>>() {
         let entry = Affiliated {
-            nick: act.room.affiliations.nick_of(address).cloned(),
-            gets_messages: act.room.affiliations.gets_messages(address),
+            nick: request.room.affiliations.nick_of(address).cloned(),
+            gets_messages: request.room.affiliations.gets_messages(address),
             ..Affiliated::new(affiliation)
         };
-        set(act, address, entry, &Cause::default())?;
+        set(request, address, entry, &Cause::default())?;
     }
     Ok(())
 }

@@ -32,84 +32,84 @@ use protocol::{
 };
 
 pub(crate) use history::needs_older;
-pub(crate) use leave::remove_device;
+pub(crate) use leave::remove_session;
 pub(crate) use membership::{change_groups, remove_blocked};
 pub(crate) use places::{PLACES, Strangers};
 pub(crate) use retraction::moderate;
 pub(crate) use slow_mode::Pauses;
 
 use crate::{
-    act::{Act, Answer},
     request::{IqRequest, MessageRequest, PresenceRequest, Request},
+    room_request::{Answer, RoomRequest},
 };
 
 /// Handles a request.
 ///
 /// # Errors
 /// The error for the sender.
-pub(crate) fn handle(act: &mut Act<'_>, request: Request) -> Result<Answer, StanzaError> {
-    match request {
+pub(crate) fn handle(request: &mut RoomRequest<'_>, parsed: Request) -> Result<Answer, StanzaError> {
+    match parsed {
         Request::Ignore | Request::Undelivered => {}
-        Request::Refusal(nick) => private_messages::return_refusal(act, &nick),
-        Request::Presence(request) => presence(act, request)?,
-        Request::Message(request) => message(act, request)?,
-        Request::Iq(request) => return iq(act, request),
+        Request::Refusal(nick) => private_messages::return_refusal(request, &nick),
+        Request::Presence(parsed) => presence(request, parsed)?,
+        Request::Message(parsed) => message(request, parsed)?,
+        Request::Iq(parsed) => return iq(request, parsed),
     }
     Ok(Answer::Done)
 }
 
-fn presence(act: &mut Act<'_>, request: PresenceRequest) -> Result<(), StanzaError> {
-    match request {
-        PresenceRequest::Join(join) => enter::enter(act, &join),
-        PresenceRequest::Update(nick) => availability::update(act, &nick),
+fn presence(request: &mut RoomRequest<'_>, parsed: PresenceRequest) -> Result<(), StanzaError> {
+    match parsed {
+        PresenceRequest::Join(join) => enter::enter(request, &join),
+        PresenceRequest::Update(nick) => availability::update(request, &nick),
         PresenceRequest::Leave => {
-            leave::leave(act);
+            leave::leave(request);
             Ok(())
         }
     }
 }
 
-fn message(act: &mut Act<'_>, request: MessageRequest) -> Result<(), StanzaError> {
-    match request {
-        MessageRequest::Speak => messages::speak(act, &[]),
-        MessageRequest::Retract(id) => retraction::retract(act, &id),
-        MessageRequest::ChangeSubject => subject::change(act),
-        MessageRequest::WritePrivately(nick) => private_messages::send(act, &nick),
-        MessageRequest::Invite(invitations) => invitations::invite(act, &invitations),
-        MessageRequest::Decline(answer) => invitations::decline(act, &answer),
+fn message(request: &mut RoomRequest<'_>, parsed: MessageRequest) -> Result<(), StanzaError> {
+    match parsed {
+        MessageRequest::Speak => messages::speak(request, &[]),
+        MessageRequest::Retract(id) => retraction::retract(request, &id),
+        MessageRequest::ChangeSubject => subject::change(request),
+        MessageRequest::WritePrivately(nick) => private_messages::send(request, &nick),
+        MessageRequest::Invite(invitations) => invitations::invite(request, &invitations),
+        MessageRequest::Decline(answer) => invitations::decline(request, &answer),
         MessageRequest::SubmitForm(form) => match form.form_type() {
-            Some(REQUEST_FORM) => moderated::submit(act, &form),
-            Some(REGISTER_FORM) => registration::decide(act, &form),
+            Some(REQUEST_FORM) => moderated::submit(request, &form),
+            Some(REGISTER_FORM) => registration::decide(request, &form),
             _ => Err(Condition::BadRequest.into()),
         },
     }
 }
 
-fn iq(act: &mut Act<'_>, request: IqRequest) -> Result<Answer, StanzaError> {
-    match request {
-        IqRequest::ToOccupant(nick) => return queries::ask(act, &nick),
+fn iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Answer, StanzaError> {
+    match parsed {
+        IqRequest::ToOccupant(nick) => return queries::ask(request, &nick),
         IqRequest::AnswerToOccupant(nick) => {
-            queries::answer(act, &nick);
+            queries::answer(request, &nick);
             return Ok(Answer::Forwarded);
         }
         IqRequest::Ping => {}
-        IqRequest::Info(node) => return information::info(act, node.as_deref()),
-        IqRequest::Items(node) => return information::items(act, node.as_deref()),
-        IqRequest::RunCommand(command) => return hats::run(act, &command),
-        IqRequest::ReadList(item) => return lists::read(act, &item),
-        IqRequest::ChangeLists(items) => membership::change_lists(act, &items)?,
-        IqRequest::ReadConfiguration => return configuration::read(act),
-        IqRequest::Configure(form) => configuration::configure(act, &form)?,
-        IqRequest::CancelConfiguration => configuration::cancel(act)?,
-        IqRequest::Destroy(destruction) => destruction::request(act, &destruction)?,
-        IqRequest::ReadRegistration => return registration::read(act),
-        IqRequest::Register(form) => registration::register(act, &form)?,
-        IqRequest::Unregister => registration::unregister(act)?,
-        IqRequest::ReadAvatar => return avatar::read(act),
-        IqRequest::SetAvatar(vcard) => avatar::set(act, vcard)?,
-        IqRequest::Moderate { message, reason } => moderate(act, message, reason.as_deref())?,
-        IqRequest::Create { form, .. } => configuration::create(act, &form)?,
-        IqRequest::ForgetMessages(before) => history::forget(act, before),
+        IqRequest::Info(node) => return information::info(request, node.as_deref()),
+        IqRequest::Items(node) => return information::items(request, node.as_deref()),
+        IqRequest::RunCommand(command) => return hats::run(request, &command),
+        IqRequest::ReadList(item) => return lists::read(request, &item),
+        IqRequest::ChangeLists(items) => membership::change_lists(request, &items)?,
+        IqRequest::ReadConfiguration => return configuration::read(request),
+        IqRequest::Configure(form) => configuration::configure(request, &form)?,
+        IqRequest::CancelConfiguration => configuration::cancel(request)?,
+        IqRequest::Destroy(destruction) => destruction::request(request, &destruction)?,
+        IqRequest::ReadRegistration => return registration::read(request),
+        IqRequest::Register(form) => registration::register(request, &form)?,
+        IqRequest::Unregister => registration::unregister(request)?,
+        IqRequest::ReadAvatar => return avatar::read(request),
+        IqRequest::SetAvatar(vcard) => avatar::set(request, vcard)?,
+        IqRequest::Moderate { message, reason } => moderate(request, message, reason.as_deref())?,
+        IqRequest::Create { form, .. } => configuration::create(request, &form)?,
+        IqRequest::ForgetMessages(before) => history::forget(request, before),
         // The task of the room passes these on.
         IqRequest::QueryArchive => return Err(Condition::ServiceUnavailable.into()),
     }

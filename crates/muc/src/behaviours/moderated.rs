@@ -12,35 +12,35 @@ use protocol::{
 use text::counted;
 
 use super::roles;
-use crate::{act::Act, notice::Notice, occupants::Occupant, rights::Right};
+use crate::{notification::Notification, occupants::Occupant, rights::Right, room_request::RoomRequest};
 
 /// Field with a moderator's decision.
 const ALLOW: &str = "muc#request_allow";
 
 /// Handles a form of a visitor who requests voice, or of a moderator who decides on a request.
-pub(super) fn submit(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
-    let occupant = act.occupant()?;
+pub(super) fn submit(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
+    let occupant = request.occupant()?;
     match form.find(ALLOW) {
-        Some(_) => decide(act, form),
-        None => request(act, &occupant, form),
+        Some(_) => decide(request, form),
+        None => request_voice(request, &occupant, form),
     }
 }
 
-fn decide(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
+fn decide(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     if form.get_bool(ALLOW) != Some(true) {
         return Ok(());
     }
     // Before anything else: other errors would tell who is in the room.
-    act.require(Right::ReadRoles)?;
+    request.require(Right::ReadRoles)?;
     let by_address = || {
         let visitor: Jid = form.get("muc#jid")?.parse().ok()?;
-        Some(act.room.occupants.of(&visitor)?.nick.as_str().to_owned())
+        Some(request.room.occupants.of(&visitor)?.nick.as_str().to_owned())
     };
     let nick = form.get("muc#roomnick").map(str::to_owned).or_else(by_address);
-    roles::change(act, &nick.unwrap_or_default(), Role::Participant, None)
+    roles::change(request, &nick.unwrap_or_default(), Role::Participant, None)
 }
 
-fn request(act: &mut Act<'_>, visitor: &Occupant, form: &Form) -> Result<(), StanzaError> {
+fn request_voice(request: &mut RoomRequest<'_>, visitor: &Occupant, form: &Form) -> Result<(), StanzaError> {
     if form.get("muc#role") != Some(Role::Participant.as_str()) {
         return Err(StanzaError::with_text(
             Condition::BadRequest,
@@ -50,20 +50,24 @@ fn request(act: &mut Act<'_>, visitor: &Occupant, form: &Form) -> Result<(), Sta
     if visitor.role >= Role::Participant {
         return Ok(());
     }
-    act.require(Right::RequestVoice)?;
-    let pause_secs = act.room.config.voice_request_interval_secs;
-    let pauses = Arc::make_mut(&mut act.room.voice_request_pauses);
-    if !pauses.begin(act.sender, act.now.timestamp(), pause_secs) {
+    request.require(Right::RequestVoice)?;
+    let pause_secs = request.room.config.voice_request_interval_secs;
+    let pauses = Arc::make_mut(&mut request.room.voice_request_pauses);
+    if !pauses.begin(request.sender, request.now.timestamp(), pause_secs) {
         let pause = counted(pause_secs, "second", "seconds");
         let text = format!("voice can be requested every {pause}");
         return Err(StanzaError::with_text(Condition::PolicyViolation, text).of_type(ErrorType::Wait));
     }
-    let moderators = act.room.occupants.iter().filter(|other| other.role == Role::Moderator);
+    let moderators = request
+        .room
+        .occupants
+        .iter()
+        .filter(|other| other.role == Role::Moderator);
     let to: Vec<Jid> = moderators.flat_map(|moderator| moderator.jids()).collect();
     let stanza = Stanza::message(MessageType::Normal)
-        .from(act.room.address.clone())
-        .child(&voice_request_form(act.sender, visitor).to_element());
-    act.output.notices.push(Notice::to_these(stanza, to));
+        .from(request.room.address.clone())
+        .child(&voice_request_form(request.sender, visitor).to_element());
+    request.output.notifications.push(Notification::to_these(stanza, to));
     Ok(())
 }
 

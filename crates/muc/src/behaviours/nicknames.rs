@@ -3,23 +3,23 @@
 use protocol::{Children, Condition, Jid, PresenceType, StanzaError};
 
 use crate::{
-    act::Act,
     nickname::Nickname,
-    notice::{Announcement, Cause, status},
-    occupants::{Device, Occupant},
+    notification::{Announcement, Cause, status},
+    occupants::{Occupant, OccupantSession},
     rights::Right,
+    room_request::RoomRequest,
     state::RoomState,
 };
 
 /// The nickname for somebody who enters: the wanted one, unless the room demands the reserved one. Then the second
 /// value is true.
-pub(super) fn choose(act: &Act<'_>, wanted: &Nickname) -> Result<(Nickname, bool), StanzaError> {
-    if let Some(reserved) = demanded(act.room, act.sender)
+pub(super) fn choose(request: &RoomRequest<'_>, wanted: &Nickname) -> Result<(Nickname, bool), StanzaError> {
+    if let Some(reserved) = demanded(request.room, request.sender)
         && reserved != wanted
     {
         return Ok((reserved.clone(), true));
     }
-    check_free(act.room, wanted, act.sender)?;
+    check_free(request.room, wanted, request.sender)?;
     Ok((wanted.clone(), false))
 }
 
@@ -40,74 +40,79 @@ pub(super) fn check_free(room: &RoomState, nick: &Nickname, user: &Jid) -> Resul
     Ok(())
 }
 
-/// Moves the sender's device to another nickname. Other devices of the user keep theirs, so the old nickname stays as
+/// Moves the sender's session to another nickname. Other sessions of the user keep theirs, so the old nickname stays as
 /// long as one of them has it.
-pub(super) fn change(act: &mut Act<'_>, old: &Occupant, new: &Nickname, presence: Children) -> Result<(), StanzaError> {
-    check_change(act, new)?;
-    let device = Device {
-        jid: act.sender.clone(),
-        node: act.facts.node,
+pub(super) fn change(
+    request: &mut RoomRequest<'_>,
+    old: &Occupant,
+    new: &Nickname,
+    presence: Children,
+) -> Result<(), StanzaError> {
+    check_change(request, new)?;
+    let session = OccupantSession {
+        jid: request.sender.clone(),
+        node: request.facts.node,
         presence,
     };
     let left = Occupant {
-        devices: old
-            .devices
+        sessions: old
+            .sessions
             .iter()
-            .filter(|other| other.jid != device.jid)
+            .filter(|other| other.jid != session.jid)
             .cloned()
             .collect(),
         ..old.clone()
     };
     let moved = Occupant {
-        devices: vec![device.clone()],
+        sessions: vec![session.clone()],
         ..old.clone()
     };
-    let is_gone = left.devices.is_empty();
+    let is_gone = left.sessions.is_empty();
     match is_gone {
-        true => act.remove(old),
-        false => _ = act.put(left),
+        true => request.remove(old),
+        false => _ = request.put(left),
     }
-    announce_new_nickname(act, &moved, new, is_gone);
+    announce_new_nickname(request, &moved, new, is_gone);
 
-    let mut renamed = match act.room.occupants.named(new.as_str()) {
+    let mut renamed = match request.room.occupants.named(new.as_str()) {
         Some(present) => Occupant::clone(present),
         None => Occupant {
             nick: new.clone(),
-            address: address(act.room, new)?,
-            devices: Vec::new(),
+            address: address(request.room, new)?,
+            sessions: Vec::new(),
             ..old.clone()
         },
     };
-    renamed.devices.push(device);
-    let renamed = act.put(renamed);
-    act.tell_others(&renamed, PresenceType::Available, &Cause::default());
-    act.tell_self(&renamed, PresenceType::Available, &Cause::default(), &[]);
+    renamed.sessions.push(session);
+    let renamed = request.put(renamed);
+    request.tell_others(&renamed, PresenceType::Available, &Cause::default());
+    request.tell_self(&renamed, PresenceType::Available, &Cause::default(), &[]);
     Ok(())
 }
 
-fn check_change(act: &Act<'_>, new: &Nickname) -> Result<(), StanzaError> {
-    let is_locked_down = demanded(act.room, act.sender).is_some_and(|reserved| reserved != new);
-    if is_locked_down || !act.may(Right::ChangeNickname) {
+fn check_change(request: &RoomRequest<'_>, new: &Nickname) -> Result<(), StanzaError> {
+    let is_locked_down = demanded(request.room, request.sender).is_some_and(|reserved| reserved != new);
+    if is_locked_down || !request.may(Right::ChangeNickname) {
         return Err(StanzaError::with_text(
             Condition::NotAcceptable,
             "you may not change your nickname in this room",
         ));
     }
-    check_free(act.room, new, act.sender)
+    check_free(request.room, new, request.sender)
 }
 
-/// Tells the device, and the others if the nickname is gone, that it has another one now.
-fn announce_new_nickname(act: &mut Act<'_>, moved: &Occupant, new: &Nickname, is_gone: bool) {
+/// Tells the session, and the others if the nickname is gone, that it has another one now.
+fn announce_new_nickname(request: &mut RoomRequest<'_>, moved: &Occupant, new: &Nickname, is_gone: bool) {
     let cause = Cause {
         new_nick: Some(new.clone()),
         ..Cause::code(status::NICKNAME_CHANGED)
     };
-    act.tell_self(moved, PresenceType::Unavailable, &cause, &[]);
+    request.tell_self(moved, PresenceType::Unavailable, &cause, &[]);
     if is_gone {
-        return act.tell_others(moved, PresenceType::Unavailable, &cause);
+        return request.tell_others(moved, PresenceType::Unavailable, &cause);
     }
-    // The nickname stays for the user's other devices, which this one sees like anybody else.
-    let Some(rest) = act.room.occupants.named(moved.nick.as_str()).cloned() else {
+    // The nickname stays for the user's other sessions, which this one sees like anybody else.
+    let Some(rest) = request.room.occupants.named(moved.nick.as_str()).cloned() else {
         return;
     };
     let announcement = Announcement {
@@ -115,9 +120,9 @@ fn announce_new_nickname(act: &mut Act<'_>, moved: &Occupant, new: &Nickname, is
         kind: PresenceType::Available,
         cause: &Cause::default(),
     };
-    let notice = announcement.to_one(act.room, moved, act.sender);
-    act.output.notices.extend(notice);
-    act.tell_others(&rest, PresenceType::Available, &Cause::default());
+    let notification = announcement.to_one(request.room, moved, request.sender);
+    request.output.notifications.extend(notification);
+    request.tell_others(&rest, PresenceType::Available, &Cause::default());
 }
 
 /// Address of an occupant with this nickname.

@@ -1,7 +1,7 @@
 //! Places in a room (XEP-0045 §7.2.9), and the part of them that strangers may take.
 //!
 //! Strangers together have three quarters of the places. One domain may have as many as it leaves free, so a few
-//! hostile domains cannot keep the others out. Each device of a stranger takes a place, and a long presence takes
+//! hostile domains cannot keep the others out. Each session of a stranger takes a place, and a long presence takes
 //! several: everybody who enters gets it.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -12,18 +12,18 @@ use router::Context;
 
 use super::leave;
 use crate::{
-    act::Act,
-    notice::{Cause, status},
+    notification::{Cause, status},
     occupants::Occupant,
     rights::Right,
+    room_request::RoomRequest,
     settings::Settings,
     standing::Standing,
     state::RoomState,
 };
 
-/// Maximum number of devices with which one user is in a room. Other servers may let their users have any number.
-const DEVICES_MAX: usize = 100;
-/// Size of the address and the presence of a device for which it needs another place, in bytes.
+/// Maximum number of sessions with which one user is in a room. Other servers may let their users have any number.
+const SESSIONS_MAX: usize = 100;
+/// Size of the address and the presence of a session for which it needs another place, in bytes.
 const PLACE_BYTES: usize = 1024;
 
 pub(crate) const PLACES: Limit = Limit {
@@ -32,7 +32,7 @@ pub(crate) const PLACES: Limit = Limit {
     unit: Unit::Count,
     bounds: &[
         ("room", Bound::Property("muc.max_occupants")),
-        ("devices of a user", Bound::Fixed(DEVICES_MAX)),
+        ("devices of a user", Bound::Fixed(SESSIONS_MAX)),
     ],
     excess: "Entering is refused. Strangers have three quarters of the places, and one remote domain as many as it \
              leaves free. In a full room, members and local users take the places of strangers.",
@@ -64,8 +64,10 @@ impl Strangers {
             }
         }
         let places = |occupants: &Vec<&Arc<Occupant>>| -> usize {
-            let devices = occupants.iter().flat_map(|occupant| &occupant.devices);
-            devices.map(|device| places_for(&device.jid, &device.presence)).sum()
+            let sessions = occupants.iter().flat_map(|occupant| &occupant.sessions);
+            sessions
+                .map(|session| places_for(&session.jid, &session.presence))
+                .sum()
         };
         let largest = domains.values().max_by_key(|occupants| occupants.len());
         let candidates = largest.filter(|occupants| occupants.len() > 1).into_iter().flatten();
@@ -77,48 +79,51 @@ impl Strangers {
     }
 }
 
-/// Finds a place for a further device of the sender. Administrators may enter a full room.
-pub(super) fn take(act: &mut Act<'_>) -> Result<(), StanzaError> {
-    let own = act.room.occupants.of_user(act.sender);
-    if own.iter().map(|occupant| occupant.devices.len()).sum::<usize>() >= DEVICES_MAX {
+/// Finds a place for a further session of the sender. Administrators may enter a full room.
+pub(super) fn take(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
+    let own = request.room.occupants.of_user(request.sender);
+    if own.iter().map(|occupant| occupant.sessions.len()).sum::<usize>() >= SESSIONS_MAX {
         return Err(StanzaError::with_text(
             Condition::ResourceConstraint,
             "you are in this room with too many devices",
         ));
     }
-    let is_full = act.room.occupants.len() >= capacity(act.room, &act.facts.settings);
-    if !is_full || act.may(Right::EnterFullRoom) || !own.is_empty() {
+    let is_full = request.room.occupants.len() >= capacity(request.room, &request.facts.settings);
+    if !is_full || request.may(Right::EnterFullRoom) || !own.is_empty() {
         return Ok(());
     }
-    let displaceable = act.facts.strangers.displaceable.as_ref();
-    let Some(stranger) = displaceable.filter(|_| act.facts.standing != Standing::Stranger) else {
+    let displaceable = request.facts.strangers.displaceable.as_ref();
+    let Some(stranger) = displaceable.filter(|_| request.facts.standing != Standing::Stranger) else {
         return Err(full("the room is full"));
     };
     let cause = Cause {
         reason: Some("The room is full, and its members come first.".to_owned()),
         ..Cause::code(status::KICKED)
     };
-    leave::remove(act, stranger, &cause);
+    leave::remove(request, stranger, &cause);
     Ok(())
 }
 
-/// Checks that the sender's device may have this presence within the part of the strangers.
-pub(super) fn check_share(act: &Act<'_>, presence: &Children) -> Result<(), StanzaError> {
-    let devices = act.room.occupants.of(act.sender).into_iter();
-    let mut devices = devices.flat_map(|occupant| &occupant.devices);
-    let present = devices.find(|device| device.jid == *act.sender);
-    let taken = present.map_or(0, |device| places_for(&device.jid, &device.presence));
-    let more = places_for(act.sender, presence).saturating_sub(taken);
-    let (capacity, strangers) = (capacity(act.room, &act.facts.settings), &act.facts.strangers);
+/// Checks that the sender's session may have this presence within the part of the strangers.
+pub(super) fn check_share(request: &RoomRequest<'_>, presence: &Children) -> Result<(), StanzaError> {
+    let sessions = request.room.occupants.of(request.sender).into_iter();
+    let mut sessions = sessions.flat_map(|occupant| &occupant.sessions);
+    let present = sessions.find(|session| session.jid == *request.sender);
+    let taken = present.map_or(0, |session| places_for(&session.jid, &session.presence));
+    let more = places_for(request.sender, presence).saturating_sub(taken);
+    let (capacity, strangers) = (
+        capacity(request.room, &request.facts.settings),
+        &request.facts.strangers,
+    );
     let part = capacity - capacity / 4;
     let free = part.saturating_sub(strangers.places);
-    if act.facts.standing != Standing::Stranger || more == 0 || strangers.places_of_domain + more <= free {
+    if request.facts.standing != Standing::Stranger || more == 0 || strangers.places_of_domain + more <= free {
         return Ok(());
     }
     PLACES.count_refusal();
     // The domain is to blame only if it would be refused without any other strangers, too.
     if 2 * strangers.places_of_domain + more > part {
-        let _ = act.facts.exceeded.set(&PLACES);
+        let _ = request.facts.exceeded.set(&PLACES);
     }
     Err(full(
         "the room has no more places for your server; ask an owner of the room to make you a member",
@@ -130,9 +135,9 @@ fn capacity(room: &RoomState, settings: &Settings) -> usize {
     usize::try_from(max).unwrap_or(usize::MAX)
 }
 
-fn places_for(device: &Jid, presence: &Children) -> usize {
+fn places_for(session: &Jid, presence: &Children) -> usize {
     let bytes: usize = presence.iter().map(|child| child.bytes().len()).sum();
-    1 + (device.as_str().len() + bytes) / PLACE_BYTES
+    1 + (session.as_str().len() + bytes) / PLACE_BYTES
 }
 
 fn full(text: &'static str) -> StanzaError {

@@ -1,6 +1,6 @@
 //! Requests (IQ) from one occupant to the client of another (XEP-0045 §6.6, §17.4), and XEP-0410: MUC Self-Ping.
 //!
-//! The room changes the id of a forwarded request, so that the answer names the device that asked. Nothing has to be
+//! The room changes the id of a forwarded request, so that the answer names the session that asked. Nothing has to be
 //! remembered, and neither side learns an address.
 
 use std::sync::Arc;
@@ -11,54 +11,54 @@ use protocol::{
 };
 
 use crate::{
-    act::{Act, Answer},
     occupants::Occupant,
     rights::Right,
+    room_request::{Answer, RoomRequest},
 };
 
 /// Bytes of the tag before the original id. It is written in hexadecimal.
 const TAG_BYTES: usize = 8;
 
 /// Forwards a request to a client of the occupant with this nickname.
-pub(super) fn ask(act: &mut Act<'_>, nick: &str) -> Result<Answer, StanzaError> {
-    let is_disco = act
+pub(super) fn ask(request: &mut RoomRequest<'_>, nick: &str) -> Result<Answer, StanzaError> {
+    let is_disco = request
         .stanza
         .children
         .iter()
         .any(|child| matches!(child.ns(), ns::DISCO_INFO | ns::DISCO_ITEMS));
-    if is_disco && act.room.occupants.of(act.sender).is_none() {
+    if is_disco && request.room.occupants.of(request.sender).is_none() {
         return Err(Condition::BadRequest.into());
     }
-    let asker = act.occupant()?;
-    if asker.nick.as_str() == nick && act.stanza.has("ping", ns::PING) {
+    let asker = request.occupant()?;
+    if asker.nick.as_str() == nick && request.stanza.has("ping", ns::PING) {
         return Ok(Answer::Done);
     }
-    let target = act.room.occupants.named(nick).cloned();
+    let target = request.room.occupants.named(nick).cloned();
     let target = target
         .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "nobody in this room has this nickname"))?;
-    if target.nick != asker.nick && !act.may(Right::QueryOccupants) {
+    if target.nick != asker.nick && !request.may(Right::QueryOccupants) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
             "requests to other occupants are not allowed in this room",
         ));
     }
-    let id = act.stanza.id.as_deref().unwrap_or_default();
+    let id = request.stanza.id.as_deref().unwrap_or_default();
     // With its tag, no parser would take a longer one: neither that of another node, nor that of another server.
     if id.len() > ID_BYTES - 2 * TAG_BYTES {
         return Err(StanzaError::with_text(Condition::PolicyViolation, "the id is too long"));
     }
-    let tag = tag(act, act.sender, &target, id);
-    let to = match is_for_account(act.stanza) {
+    let tag = tag(request, request.sender, &target, id);
+    let to = match is_for_account(request.stanza) {
         true => target.user.clone(),
         false => target.shown().jid.clone(),
     };
-    let request = Stanza {
+    let query = Stanza {
         to: None,
         from: Some(asker.address.clone()),
-        ..act.stanza.clone()
+        ..request.stanza.clone()
     };
-    let request = request.id(&format!("{tag}{id}"));
-    act.pass_on(vec![to], request);
+    let query = query.id(&format!("{tag}{id}"));
+    request.pass_on(vec![to], query);
     Ok(Answer::Forwarded)
 }
 
@@ -68,13 +68,13 @@ fn is_for_account(request: &Stanza) -> bool {
     is_node || request.has("vCard", ns::VCARD)
 }
 
-/// Sends the answer of a client to the device that asked. The device belongs to the occupant with this nickname. An
+/// Sends the answer of a client to the session that asked. The session belongs to the occupant with this nickname. An
 /// answer without a request is dropped.
-pub(super) fn answer(act: &mut Act<'_>, nick: &str) {
-    let Some(asker) = act.room.occupants.named(nick).cloned() else {
+pub(super) fn answer(request: &mut RoomRequest<'_>, nick: &str) {
+    let Some(asker) = request.room.occupants.named(nick).cloned() else {
         return;
     };
-    let Some((claimed, id)) = act
+    let Some((claimed, id)) = request
         .stanza
         .id
         .as_deref()
@@ -82,24 +82,24 @@ pub(super) fn answer(act: &mut Act<'_>, nick: &str) {
     else {
         return;
     };
-    let targets = match act.room.occupants.of(act.sender) {
+    let targets = match request.room.occupants.of(request.sender) {
         Some(target) => vec![Arc::clone(target)],
-        None => act.room.occupants.of_user(act.sender),
+        None => request.room.occupants.of_user(request.sender),
     };
     let mut pairs = targets
         .iter()
-        .flat_map(|target| asker.devices.iter().map(move |device| (target, &device.jid)));
-    let found = pairs.find(|(target, device)| tag(act, device, target, id) == claimed);
-    if let Some((target, device)) = found {
+        .flat_map(|target| asker.sessions.iter().map(move |session| (target, &session.jid)));
+    let found = pairs.find(|(target, session)| tag(request, session, target, id) == claimed);
+    if let Some((target, session)) = found {
         let mut answer = Stanza {
             to: None,
             from: Some(target.address.clone()),
-            ..act.stanza.clone()
+            ..request.stanza.clone()
         };
-        if !act.room.sees_addresses(&asker) {
-            hide_address(&mut answer, target, act.sender.is_bare());
+        if !request.room.sees_addresses(&asker) {
+            hide_address(&mut answer, target, request.sender.is_bare());
         }
-        act.tell(device, answer.id(id));
+        request.tell(session, answer.id(id));
     }
 }
 
@@ -161,8 +161,8 @@ fn hide_in(element: &mut Element, target: &Occupant) {
     }
 }
 
-/// Proves that a device has sent a request with this id to an occupant. Only the server can create this proof.
-fn tag(act: &Act<'_>, asker: &Jid, target: &Occupant, id: &str) -> String {
+/// Proves that a session has sent a request with this id to an occupant. Only the server can create this proof.
+fn tag(request: &RoomRequest<'_>, asker: &Jid, target: &Occupant, id: &str) -> String {
     let parts = [
         asker.as_str().as_bytes(),
         b"\0",
@@ -170,6 +170,6 @@ fn tag(act: &Act<'_>, asker: &Jid, target: &Occupant, id: &str) -> String {
         b"\0",
         id.as_bytes(),
     ];
-    let hash = Hash::Sha256.hmac(&act.facts.key, &parts);
+    let hash = Hash::Sha256.hmac(&request.facts.key, &parts);
     data_encoding::HEXLOWER.encode(&hash[..TAG_BYTES])
 }

@@ -11,11 +11,11 @@ use protocol::{
 
 use super::{admission, membership, nicknames};
 use crate::{
-    act::{Act, Answer},
     affiliations::Affiliated,
     nickname::Nickname,
-    notice::{Cause, Notice},
+    notification::{Cause, Notification},
     rights::{Right, check_affiliation_change},
+    room_request::{Answer, RoomRequest},
 };
 
 /// Field with an administrator's decision.
@@ -24,11 +24,11 @@ const ALLOW: &str = "muc#register_allow";
 const ADDRESS: &str = "muc#jid";
 
 /// Answers with the form, and with the nickname that the sender has already.
-pub(super) fn read(act: &Act<'_>) -> Result<Answer, StanzaError> {
-    check(act)?;
-    let (query, affiliations) = (Element::new("query", ns::REGISTER), &act.room.affiliations);
+pub(super) fn read(request: &RoomRequest<'_>) -> Result<Answer, StanzaError> {
+    check(request)?;
+    let (query, affiliations) = (Element::new("query", ns::REGISTER), &request.room.affiliations);
     let named = |name| Element::new(name, ns::REGISTER);
-    let nick = affiliations.nick_of(act.sender).map(Nickname::as_str);
+    let nick = affiliations.nick_of(request.sender).map(Nickname::as_str);
     let nickname = Field::new(NICKNAME, FieldKind::TextSingle).label("Nickname").required();
     let mut form = Form::of_type(FormKind::Form, REGISTER_FORM)
         .title("Registration with the room")
@@ -36,9 +36,9 @@ pub(super) fn read(act: &Act<'_>) -> Result<Answer, StanzaError> {
         .field(nickname.values_from(nick));
     // COMPAT(Siskin, 7): it submits any form with this field when it enters. For others than members, that would be a
     // request to the administrators.
-    if act.may(Right::ReadWhileAbsent) {
+    if request.may(Right::ReadWhileAbsent) {
         let offline = Field::new(REGISTER_OFFLINE, FieldKind::Boolean).label("Get messages while not in the room");
-        form = form.field(offline.value(if affiliations.gets_messages(act.sender) {
+        form = form.field(offline.value(if affiliations.gets_messages(request.sender) {
             "1"
         } else {
             "0"
@@ -51,9 +51,9 @@ pub(super) fn read(act: &Act<'_>) -> Result<Answer, StanzaError> {
     Ok(Answer::Result(query.child(form.to_element())))
 }
 
-fn check(act: &Act<'_>) -> Result<(), StanzaError> {
-    admission::check_open(act)?;
-    if act.may(Right::Register) {
+fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
+    admission::check_open(request)?;
+    if request.may(Right::Register) {
         return Ok(());
     }
     Err(StanzaError::with_text(
@@ -64,40 +64,45 @@ fn check(act: &Act<'_>) -> Result<(), StanzaError> {
 
 /// Reserves a nickname for a member. About anybody else an administrator decides: membership outlasts the defences that
 /// an owner may need later, such as a room only for members.
-pub(super) fn register(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
-    check(act)?;
+pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
+    check(request)?;
     let nick = form.get(NICKNAME).unwrap_or_default();
-    let nick = Nickname::parse(nick, &act.room.address)
+    let nick = Nickname::parse(nick, &request.room.address)
         .map_err(|_| StanzaError::with_text(Condition::BadRequest, "a valid nickname is needed"))?;
-    let is_member = act.privileges().affiliation >= Affiliation::Member;
+    let is_member = request.privileges().affiliation >= Affiliation::Member;
     // A conflict would tell others who is in the room.
-    if is_member || act.may(Right::ListOccupants) {
-        nicknames::check_free(act.room, &nick, act.sender)?;
+    if is_member || request.may(Right::ListOccupants) {
+        nicknames::check_free(request.room, &nick, request.sender)?;
     }
     let gets_messages = form.get_bool(REGISTER_OFFLINE);
-    if gets_messages == Some(true) && !act.may(Right::ReadWhileAbsent) {
+    if gets_messages == Some(true) && !request.may(Right::ReadWhileAbsent) {
         let text = "only members get messages while they are absent, and in a room with a password only owners";
         return Err(StanzaError::with_text(Condition::NotAllowed, text));
     }
     if !is_member {
-        return ask_administrators(act, &nick);
+        return ask_administrators(request, &nick);
     }
     // The affiliation stays, so that one by a group still ends with the group.
     let entry = Affiliated {
         nick: Some(nick),
-        gets_messages: gets_messages.unwrap_or(act.room.affiliations.gets_messages(act.sender)),
-        ..act.room.affiliations.get(act.sender).cloned().unwrap_or_default()
+        gets_messages: gets_messages.unwrap_or(request.room.affiliations.gets_messages(request.sender)),
+        ..request
+            .room
+            .affiliations
+            .get(request.sender)
+            .cloned()
+            .unwrap_or_default()
     };
-    membership::set(act, act.sender, entry, &Cause::default())
+    membership::set(request, request.sender, entry, &Cause::default())
 }
 
 /// Takes the sender's nickname and membership back. Owners and administrators stay what they are. So does
 /// a member who gets messages while absent: for that one, the first request ends only them.
-pub(super) fn unregister(act: &mut Act<'_>) -> Result<(), StanzaError> {
-    if act.privileges().affiliation == Affiliation::Outcast {
+pub(super) fn unregister(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
+    if request.privileges().affiliation == Affiliation::Outcast {
         return Err(Condition::Forbidden.into());
     }
-    let Some(own) = act.room.affiliations.get(act.sender) else {
+    let Some(own) = request.room.affiliations.get(request.sender) else {
         return Ok(());
     };
     let affiliation = match own.affiliation {
@@ -110,18 +115,18 @@ pub(super) fn unregister(act: &mut Act<'_>) -> Result<(), StanzaError> {
         is_granted: own.is_granted,
         ..Affiliated::new(affiliation)
     };
-    membership::set(act, act.sender, entry, &Cause::default())
+    membership::set(request, request.sender, entry, &Cause::default())
 }
 
 /// §9.9: asks the administrators in the room.
-fn ask_administrators(act: &mut Act<'_>, nick: &Nickname) -> Result<(), StanzaError> {
+fn ask_administrators(request: &mut RoomRequest<'_>, nick: &Nickname) -> Result<(), StanzaError> {
     let form = Form::of_type(FormKind::Form, REGISTER_FORM)
         .title("Request to register")
         .instruction("Somebody would like to become a member of this room.")
         .field(
             Field::new(ADDRESS, FieldKind::JidSingle)
                 .label("Address")
-                .value(act.sender.bare_str()),
+                .value(request.sender.bare_str()),
         )
         .field(
             Field::new(NICKNAME, FieldKind::TextSingle)
@@ -134,8 +139,8 @@ fn ask_administrators(act: &mut Act<'_>, nick: &Nickname) -> Result<(), StanzaEr
                 .value("0"),
         );
     let is_admin = |role: Role, affiliation: Affiliation| role == Role::Moderator && affiliation >= Affiliation::Admin;
-    let admins = act.room.occupants.iter();
-    let admins = admins.filter(|other| is_admin(other.role, act.room.affiliations.of(&other.user)));
+    let admins = request.room.occupants.iter();
+    let admins = admins.filter(|other| is_admin(other.role, request.room.affiliations.of(&other.user)));
     let to: Vec<Jid> = admins.flat_map(|admin| admin.jids()).collect();
     if to.is_empty() {
         return Err(StanzaError::with_text(
@@ -144,14 +149,14 @@ fn ask_administrators(act: &mut Act<'_>, nick: &Nickname) -> Result<(), StanzaEr
         ));
     }
     let stanza = Stanza::message(MessageType::Normal)
-        .from(act.room.address.clone())
+        .from(request.room.address.clone())
         .child(&form.to_element());
-    act.output.notices.push(Notice::to_these(stanza, to));
+    request.output.notifications.push(Notification::to_these(stanza, to));
     Ok(())
 }
 
 /// An administrator answers such a request.
-pub(super) fn decide(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> {
+pub(super) fn decide(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     let user: Jid = match form.get(ADDRESS).map(str::parse::<Jid>) {
         Some(Ok(user)) => user.to_bare(),
         _ => {
@@ -161,16 +166,16 @@ pub(super) fn decide(act: &mut Act<'_>, form: &Form) -> Result<(), StanzaError> 
             ));
         }
     };
-    let before = act.room.affiliations.of(&user);
-    check_affiliation_change(act.privileges().affiliation, before, Affiliation::Member)?;
+    let before = request.room.affiliations.of(&user);
+    check_affiliation_change(request.privileges().affiliation, before, Affiliation::Member)?;
     if form.get_bool(ALLOW) != Some(true) || before != Affiliation::None {
         return Ok(());
     }
-    let nick = Nickname::parse(form.get(NICKNAME).unwrap_or_default(), &act.room.address)?;
-    nicknames::check_free(act.room, &nick, &user)?;
+    let nick = Nickname::parse(form.get(NICKNAME).unwrap_or_default(), &request.room.address)?;
+    nicknames::check_free(request.room, &nick, &user)?;
     let entry = Affiliated {
         nick: Some(nick),
         ..Affiliated::new(Affiliation::Member)
     };
-    membership::set(act, &user, entry, &Cause::default())
+    membership::set(request, &user, entry, &Cause::default())
 }

@@ -4,18 +4,23 @@ use protocol::{Condition, StanzaError, xep::muc::Role};
 
 use super::leave;
 use crate::{
-    act::Act,
-    notice::{Cause, status},
+    notification::{Cause, status},
     rights::check_role_change,
+    room_request::RoomRequest,
 };
 
 /// Gives an occupant another role; `None` is a kick.
-pub(super) fn change(act: &mut Act<'_>, nick: &str, role: Role, reason: Option<&str>) -> Result<(), StanzaError> {
-    let target = act.room.occupants.named(nick).cloned();
+pub(super) fn change(
+    request: &mut RoomRequest<'_>,
+    nick: &str,
+    role: Role,
+    reason: Option<&str>,
+) -> Result<(), StanzaError> {
+    let target = request.room.occupants.named(nick).cloned();
     let target = target
         .ok_or_else(|| StanzaError::with_text(Condition::ItemNotFound, "nobody in this room has this nickname"))?;
-    check_role_change(act.privileges(), act.room.privileges_of(&target), role)?;
-    if role == Role::None && target.devices.iter().any(|device| device.jid == *act.sender) {
+    check_role_change(request.privileges(), request.room.privileges_of(&target), role)?;
+    if role == Role::None && target.sessions.iter().any(|session| session.jid == *request.sender) {
         return Err(StanzaError::with_text(
             Condition::NotAllowed,
             "you cannot kick yourself",
@@ -23,14 +28,14 @@ pub(super) fn change(act: &mut Act<'_>, nick: &str, role: Role, reason: Option<&
     }
     let cause = Cause {
         reason: reason.map(str::to_owned),
-        actor: act.actor(),
+        actor: request.actor(),
         ..Cause::default()
     };
     if role == Role::None {
         let codes = vec![status::KICKED];
-        leave::remove(act, &target, &Cause { codes, ..cause });
+        leave::remove(request, &target, &Cause { codes, ..cause });
     } else if role != target.role {
-        act.set_role(&target, role, &cause);
+        request.set_role(&target, role, &cause);
     }
     Ok(())
 }

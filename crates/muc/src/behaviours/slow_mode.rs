@@ -5,14 +5,14 @@ use std::{collections::BTreeMap, sync::Arc};
 use protocol::{Condition, ErrorType, Jid, StanzaError, ns};
 use text::counted;
 
-use crate::{act::Act, rights::Right};
+use crate::{rights::Right, room_request::RoomRequest};
 
-/// Times of the last acts of users, in microseconds since 1970, as long as these users must wait.
+/// Times of the last requests of users, in microseconds since 1970, as long as these users must wait.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Pauses(BTreeMap<Jid, i64>);
 
 impl Pauses {
-    /// Notes an act of a user, unless the last one was less than `pause_secs` ago. Returns false in that case.
+    /// Notes a request of a user, unless the last one was less than `pause_secs` ago. Returns false in that case.
     pub(crate) fn begin(&mut self, user: &Jid, now: i64, pause_secs: u32) -> bool {
         let over = now - i64::from(pause_secs) * 1_000_000;
         self.0.retain(|_, last| *last > over);
@@ -25,13 +25,13 @@ impl Pauses {
 }
 
 /// Checks that the sender may send another message now. Only messages with a body count.
-pub(super) fn check(act: &mut Act<'_>) -> Result<(), StanzaError> {
-    let pause_secs = act.room.config.slow_mode_secs;
-    if pause_secs == 0 || act.may(Right::SpeakWithoutPause) || !act.stanza.has("body", ns::CLIENT) {
+pub(super) fn check(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
+    let pause_secs = request.room.config.slow_mode_secs;
+    if pause_secs == 0 || request.may(Right::SpeakWithoutPause) || !request.stanza.has("body", ns::CLIENT) {
         return Ok(());
     }
-    let pauses = Arc::make_mut(&mut act.room.message_pauses);
-    if pauses.begin(act.sender, act.now.timestamp(), pause_secs) {
+    let pauses = Arc::make_mut(&mut request.room.message_pauses);
+    if pauses.begin(request.sender, request.now.timestamp(), pause_secs) {
         return Ok(());
     }
     let pause = counted(pause_secs, "second", "seconds");

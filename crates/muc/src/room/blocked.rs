@@ -1,4 +1,4 @@
-//! People on the block list of the server. The router stops their stanzas; the room removes them, and what they have
+//! Users on the block list of the server. The router stops their stanzas; the room removes them, and what they have
 //! left.
 
 use protocol::{Jid, PresenceType, Stanza, StanzaError, ns};
@@ -6,12 +6,12 @@ use storage::LogId;
 
 use super::Room;
 use crate::{
-    act::{Act, Facts},
     behaviours::{moderate, remove_blocked},
     logged::Logged,
+    room_request::{Facts, RoomRequest},
 };
 
-/// Age of the oldest message that is retracted, in microseconds. A block may also hit people who wrote in good faith.
+/// Age of the oldest message that is retracted, in microseconds. A block may also hit users who wrote in good faith.
 const RETRACTED_MICROS: i64 = 3_600_000_000;
 
 impl Room {
@@ -34,8 +34,8 @@ impl Room {
         let is_blocked = |address: &Jid| cx.blocklist().blocks(address);
         let has_occupants = self.state.occupants.iter().any(|occupant| is_blocked(&occupant.user));
         if has_occupants || self.state.affiliations.not_granted().any(is_blocked) {
-            self.act_as_service(|act| {
-                remove_blocked(act, is_blocked);
+            self.request_as_service(|request| {
+                remove_blocked(request, is_blocked);
                 Ok(())
             })
             .await?;
@@ -50,21 +50,22 @@ impl Room {
         let messages: Vec<LogId> = messages.map(|message| message.id).collect();
         // The oldest come first: each announcement pushes one message out of the memory.
         for message in messages {
-            self.act_as_service(|act| moderate(act, message, None)).await?;
+            self.request_as_service(|request| moderate(request, message, None))
+                .await?;
         }
         Ok(())
     }
 
-    async fn act_as_service(
+    async fn request_as_service(
         &mut self,
-        change: impl FnOnce(&mut Act<'_>) -> Result<(), StanzaError>,
+        change: impl FnOnce(&mut RoomRequest<'_>) -> Result<(), StanzaError>,
     ) -> Result<(), StanzaError> {
         let facts = Facts::of_room(&self.shared, self.cx.node());
         let stanza = Stanza::presence(PresenceType::Available).from(self.state.address.to_domain());
         let (mut after, now) = (self.state.clone(), self.cx.storage().log().next_id());
-        let mut act = Act::of_room(&mut after, &stanza, now, &facts);
-        change(&mut act)?;
-        let output = act.output;
+        let mut request = RoomRequest::of_room(&mut after, &stanza, now, &facts);
+        change(&mut request)?;
+        let output = request.output;
         self.commit(after, now, output, None).await
     }
 }

@@ -1,31 +1,31 @@
-//! Effects of acts: stored first, then sent to the nodes.
+//! Effects of requests: stored first, then sent to the nodes.
 
 use protocol::{Children, Condition, Jid, PresenceType, Stanza, StanzaError};
 use storage::{LogId, RoomNumber, StorageError};
 
 use super::{Room, requests::no_such_room};
 use crate::{
-    act::{Act, Facts, Output},
-    behaviours::remove_device,
+    behaviours::remove_session,
     fan_out::FanOut,
     ghosts::{self, Verdict},
     logged::Origin,
-    notice::{Cause, Notice, status},
+    notification::{Cause, Notification, status},
     persist,
     record::note,
     relays::RelayEvent,
+    room_request::{Facts, Output, RoomRequest},
     slow_readers,
     state::RoomState,
     wire::{Content, Update},
 };
 
 impl Room {
-    /// Stores what an act has changed, makes its state the current one, and tells everybody. `request` is the request
+    /// Stores what a request has changed, makes its state the current one, and tells everybody. `request` is the request
     /// that caused it, with its node.
     pub(super) async fn commit(
         &mut self,
         after: RoomState,
-        act: LogId,
+        sequence: LogId,
         output: Output,
         request: Option<(u64, i64)>,
     ) -> Result<(), StanzaError> {
@@ -48,8 +48,8 @@ impl Room {
             self.number = None;
             self.clear(number);
         }
-        (self.absent).send(&self.cx, &self.shared.absent, &self.state, &output.notices);
-        self.publish(&before, act, output.notices, output.public, request);
+        (self.absent).send(&self.cx, &self.shared.absent, &self.state, &output.notifications);
+        self.publish(&before, sequence, output.notifications, output.public, request);
         Ok(())
     }
 
@@ -67,18 +67,18 @@ impl Room {
     }
 
     /// Answers a request that has changed nothing.
-    pub(super) fn answer(&mut self, notices: Vec<Notice>, request: (u64, i64)) {
-        let (before, act) = (self.state.clone(), self.cx.storage().log().next_id());
-        self.publish(&before, act, notices, None, Some(request));
+    pub(super) fn answer(&mut self, notifications: Vec<Notification>, request: (u64, i64)) {
+        let (before, room_request) = (self.state.clone(), self.cx.storage().log().next_id());
+        self.publish(&before, room_request, notifications, None, Some(request));
     }
 
-    /// Sends the effects of an act to the nodes. `message` is the message that everybody gets, `done` the request that
-    /// caused the act, with its node.
+    /// Sends the effects of a request to the nodes. `message` is the message that everybody gets, `done` the request that
+    /// caused the request, with its node.
     pub(super) fn publish(
         &mut self,
         before: &RoomState,
-        act: LogId,
-        notices: Vec<Notice>,
+        sequence: LogId,
+        notifications: Vec<Notification>,
         message: Option<Origin>,
         done: Option<(u64, i64)>,
     ) {
@@ -88,18 +88,18 @@ impl Room {
         let fan_out = FanOut {
             before,
             after: &self.state,
-            act: act.raw(),
+            sequence: sequence.raw(),
             messages: &self.messages,
             message,
             node: done.map_or_else(|| self.cx.node(), |(node, _)| node),
         };
-        let mut updates = fan_out.updates(notices);
+        let mut updates = fan_out.updates(notifications);
         if let Some((node, number)) = done {
             let updates = updates.entry(node).or_insert_with(|| vec![Update::default()]);
             if let Some(last) = updates.last_mut() {
                 last.done = Some(number);
             }
-            self.done.insert(node, number);
+            self.last_requests.insert(node, number);
         }
         for (node, updates) in updates {
             self.send_updates(node, updates);
@@ -112,17 +112,17 @@ impl Room {
             let deliveries = updates.iter().flat_map(|update| &update.deliveries);
             self.missed.add_unsent(node, deliveries.cloned());
         }
-        let was_behind = self.behind.contains(&node);
+        let was_behind = self.lagging_nodes.contains(&node);
         let mut updates = updates.into_iter();
         if was_behind || !updates.all(|update| self.send(node, Content::Update(update))) {
             // The node sends everything again that it has got no answer to.
-            self.done.remove(&node);
-            self.synchronized.remove(&node);
+            self.last_requests.remove(&node);
+            self.up_to_date_nodes.remove(&node);
             if !was_behind {
-                self.behind.push(node);
+                self.lagging_nodes.push(node);
             }
         } else {
-            self.done.entry(node).or_insert(i64::MIN);
+            self.last_requests.entry(node).or_insert(i64::MIN);
         }
     }
 
@@ -138,12 +138,12 @@ impl Room {
 
     /// Tells a node that a request is done which had no effect.
     pub(super) fn send_done(&mut self, node: u64, number: i64) {
-        let done = self.done.get(&node).map_or(number, |last| number.max(*last));
+        let done = self.last_requests.get(&node).map_or(number, |last| number.max(*last));
         let update = Update {
             done: Some(done),
             ..Update::default()
         };
-        self.done.insert(node, done);
+        self.last_requests.insert(node, done);
         self.send_updates(node, vec![update]);
     }
 
@@ -159,27 +159,27 @@ impl Room {
         };
         match verdict {
             Verdict::Stays => {}
-            Verdict::Gone => self.remove_devices(std::slice::from_ref(client)).await,
+            Verdict::Gone => self.remove_sessions(std::slice::from_ref(client)).await,
             Verdict::Unknown => {
                 let probe = ghosts::probe(&self.shared.key, &self.state.address, client);
-                return self.answer(vec![Notice::to_these(probe, vec![client.clone()])], request);
+                return self.answer(vec![Notification::to_these(probe, vec![client.clone()])], request);
             }
         }
         self.send_done(request.0, request.1);
     }
 
-    /// Removes devices whose sessions have ended without a word.
-    pub(super) async fn remove_devices(&mut self, devices: &[Jid]) {
+    /// Removes sessions that have ended without a word.
+    pub(super) async fn remove_sessions(&mut self, sessions: &[Jid]) {
         let facts = Facts::of_room(&self.shared, self.cx.node());
-        for device in devices {
-            let act = self.cx.storage().log().next_id();
-            let stanza = Stanza::presence(PresenceType::Unavailable).from(device.clone());
+        for session in sessions {
+            let sequence = self.cx.storage().log().next_id();
+            let stanza = Stanza::presence(PresenceType::Unavailable).from(session.clone());
             let mut after = self.state.clone();
-            let mut removal = Act::of_room(&mut after, &stanza, act, &facts);
+            let mut removal = RoomRequest::of_room(&mut after, &stanza, sequence, &facts);
             let cause = Cause::code(status::TECHNICAL_PROBLEM);
-            remove_device(&mut removal, device, &Children::new(), &cause);
+            remove_session(&mut removal, session, &Children::new(), &cause);
             let output = removal.output;
-            if let Err(error) = self.commit(after, act, output, None).await {
+            if let Err(error) = self.commit(after, sequence, output, None).await {
                 tracing::warn!(target: "muc", room = %self.state.address, ?error, "could not remove an occupant");
             }
         }

@@ -1,12 +1,12 @@
-//! People who have an affiliation as members of a group. When the group changes, their affiliation changes at once.
+//! Users who have an affiliation as members of a group. When the group changes, their affiliation changes at once.
 
 use protocol::{PresenceType, Stanza, StanzaError};
 use storage::{GroupAffiliations, RoomAffiliation};
 
 use super::Room;
 use crate::{
-    act::{Act, Facts},
     behaviours::change_groups,
+    room_request::{Facts, RoomRequest},
 };
 
 impl Room {
@@ -54,15 +54,15 @@ impl Room {
 
     async fn apply_groups(&mut self, members: &[RoomAffiliation]) -> Result<(), StanzaError> {
         let facts = Facts::of_room(&self.shared, self.cx.node());
-        let act = self.cx.storage().log().next_id();
+        let sequence = self.cx.storage().log().next_id();
         let stanza = Stanza::presence(PresenceType::Available).from(self.state.address.clone());
         let mut after = self.state.clone();
-        let mut change = Act::of_room(&mut after, &stanza, act, &facts);
+        let mut change = RoomRequest::of_room(&mut after, &stanza, sequence, &facts);
         change_groups(&mut change, members);
         let output = change.output;
         if after.affiliations == self.state.affiliations {
             return Ok(());
         }
-        self.commit(after, act, output, None).await
+        self.commit(after, sequence, output, None).await
     }
 }

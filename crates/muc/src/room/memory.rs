@@ -16,7 +16,7 @@ impl Room {
         }
     }
 
-    /// Reads the messages that were removed from memory, for people who need them now.
+    /// Reads the messages that were removed from memory, for users who need them now.
     pub(super) async fn restore_messages(&mut self) {
         let Some(number) = self.number.filter(|_| self.state.messages.is_shortened()) else {
             return;

@@ -8,7 +8,6 @@ use tokio::time::Instant;
 
 use super::{LOCKED_MAX, Room};
 use crate::{
-    act::{Act, Output},
     administration::is_service,
     arrival::{is_arrival, is_departure, is_recorded},
     behaviours::needs_older,
@@ -17,9 +16,10 @@ use crate::{
     list_quota,
     logged::Origin,
     lookups,
-    notice::{Notice, Recipients},
+    notification::{Notification, Recipients},
     rates::{Traffic, Way},
     request::{IqRequest, PresenceRequest, Request},
+    room_request::{Output, RoomRequest},
     standing::Standing,
     unloaded::is_join,
     wire,
@@ -29,13 +29,13 @@ impl Room {
     /// Handles a stanza, unless it was handled before. In both cases, informs the sender's node.
     pub(super) async fn handle_request(&mut self, node: u64, request: wire::Request) {
         let wire::Request { origin, stanza } = request;
-        let is_repeated = self.done.get(&node).is_some_and(|last| origin.number <= *last);
+        let is_repeated = self.last_requests.get(&node).is_some_and(|last| origin.number <= *last);
         let sender = stanza.from.clone();
         let Some(sender) = sender.filter(|_| !is_repeated && !self.messages.contains(&origin)) else {
             return self.send_done(node, origin.number);
         };
         if is_departure(&stanza) {
-            self.take_device(&sender, node);
+            self.take_session(&sender, node);
             return self.send_done(node, origin.number);
         }
         if is_arrival(&stanza) || is_join(&stanza) {
@@ -45,7 +45,7 @@ impl Room {
         let is_on_node = is_arrival(&stanza) || self.cx.node_of(&sender) == Some(node);
         let known = self.state.occupants.node_of(&sender);
         if is_on_node && known.is_some_and(|known| known != node) {
-            self.move_device(&sender, node);
+            self.move_session(&sender, node);
         }
         if is_arrival(&stanza) {
             if known.is_some() && is_recorded(&stanza) && !is_remote(&self.cx, &sender) {
@@ -59,8 +59,8 @@ impl Room {
             self.delete_if_abandoned().await;
             self.cx.trace_refusal(&stanza, &error);
             let answer = stanza.bounce(&error);
-            let notices = answer.map(|answer| Notice::to_these(answer, vec![sender]));
-            self.answer(notices.into_iter().collect(), (node, origin.number));
+            let notifications = answer.map(|answer| Notification::to_these(answer, vec![sender]));
+            self.answer(notifications.into_iter().collect(), (node, origin.number));
         }
         self.refresh_groups().await;
         self.delete_if_abandoned().await;
@@ -98,9 +98,9 @@ impl Room {
         if matches!(request, Request::Presence(PresenceRequest::Join(_))) && cx.blocklist().blocks(sender) {
             return Err(Condition::Forbidden.into());
         }
-        let act = self.cx.storage().log().next_id();
+        let sequence = self.cx.storage().log().next_id();
         if let Request::Presence(PresenceRequest::Join(join)) = &request
-            && needs_older(&self.state, join.history, act)
+            && needs_older(&self.state, join.history, sequence)
         {
             self.restore_messages().await;
         }
@@ -139,15 +139,15 @@ impl Room {
             _ => {}
         }
         let mut after = self.state.clone();
-        let act_of_sender = Act {
+        let request_of_sender = RoomRequest {
             room: &mut after,
             sender,
             stanza,
-            now: act,
+            now: sequence,
             facts: &facts,
             output: Output::default(),
         };
-        let output = act_of_sender.run(request);
+        let output = request_of_sender.run(request);
         if let Some(limit) = facts.exceeded.get().copied() {
             cx.note_excess(sender, limit);
         }
@@ -155,8 +155,8 @@ impl Room {
         // A stranger's answer takes the stranger's part of an inbox. On the way to another server, it counts for the asker.
         let is_for_local = recipient(&output).is_some_and(|to| cx.hosts().contains(to.domain()));
         if traffic.way == Way::Answer && traffic.standing == Standing::Stranger && is_for_local {
-            for notice in &mut output.notices {
-                notice.initiator = Some(sender.clone());
+            for notification in &mut output.notifications {
+                notification.initiator = Some(sender.clone());
             }
         }
         costs.pay(&cx, sender)?;
@@ -167,7 +167,7 @@ impl Room {
         }
         let Some(number) = self.number else {
             // The room does not exist any more, but the sender does not know that yet.
-            self.answer(output.notices, (node, origin.number));
+            self.answer(output.notifications, (node, origin.number));
             return Ok(());
         };
         let _quota = match is_from_service {
@@ -175,8 +175,12 @@ impl Room {
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
         };
         let (is_public, is_stored) = (output.public.is_some(), output.message.is_some());
-        let is_passed_on = output.notices.iter().any(|notice| notice.initiator.is_some());
-        self.commit(after, act, output, Some((node, origin.number))).await?;
+        let is_passed_on = output
+            .notifications
+            .iter()
+            .any(|notification| notification.initiator.is_some());
+        self.commit(after, sequence, output, Some((node, origin.number)))
+            .await?;
         if is_public {
             cx.trace_distribution(stanza, self.state.occupants.len(), is_stored);
         } else if facts.is_blocked {
@@ -196,7 +200,7 @@ impl Room {
 
 /// The address that gets a request or an answer.
 fn recipient(output: &Output) -> Option<&Jid> {
-    match &output.notices.first()?.to {
+    match &output.notifications.first()?.to {
         Recipients::These(to) => to.first(),
         Recipients::Everybody => None,
     }

@@ -9,11 +9,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::Room;
 use crate::{
     lasting::{Lasting, is_remote, password_digest},
-    merge::add_device,
-    notice::{Announcement, Cause, Notice, status},
+    merge::add_session,
+    notification::{Announcement, Cause, Notification, status},
     occupants::Occupant,
     record::Record,
-    wire::{Delivery, DeviceRecord},
+    wire::{Delivery, SessionRecord},
 };
 
 /// Timeout for the last presence to leave for other servers, when the service stops.
@@ -47,41 +47,42 @@ impl Room {
     /// Adds the lasting occupants that no node has reported. This node serves them from now on, so they are added to its
     /// record. By that record, those who cannot stay are told so, and the others learn who has gone.
     pub(super) fn restore_occupants(&mut self, records: &mut BTreeMap<u64, Record>) {
-        let (me, stored) = (self.cx.node(), mem::take(&mut self.stored_devices));
+        let (me, stored) = (self.cx.node(), mem::take(&mut self.stored_sessions));
         self.lasting = Lasting::resume(&self.cx, self.number, &stored);
-        let is_visible = |device: &DeviceRecord| Role::parse(&device.role).is_some_and(|it| self.state.is_visible(it));
-        let visible = stored.iter().map(|stored| &stored.device).filter(|it| is_visible(it));
-        let visible: BTreeMap<_, _> = visible.map(|device| (device.nick.clone(), device.version)).collect();
-        // The rows are written a moment after the nodes are told. So a node with people in the room knows more.
-        let known = records.values().filter(|record| !record.devices.is_empty());
-        let (seen, last_act) = match known.max_by_key(|record| record.last_act) {
-            Some(record) => (record.visible.clone(), record.last_act),
+        let is_visible =
+            |session: &SessionRecord| Role::parse(&session.role).is_some_and(|it| self.state.is_visible(it));
+        let visible = stored.iter().map(|stored| &stored.session).filter(|it| is_visible(it));
+        let visible: BTreeMap<_, _> = visible.map(|session| (session.nick.clone(), session.version)).collect();
+        // The rows are written a moment after the nodes are told. So a node with occupants of the room knows more.
+        let known = records.values().filter(|record| !record.sessions.is_empty());
+        let (seen, last_sequence) = match known.max_by_key(|record| record.last_sequence) {
+            Some(record) => (record.visible.clone(), record.last_sequence),
             None => (visible.clone(), 0),
         };
         let (mut unreported, password) = (Vec::new(), password_digest(&self.state));
-        for mut device in stored.into_iter().filter(|it| it.is_lasting).map(|it| it.device) {
-            let is_reported = self.state.occupants.of(&device.jid).is_some();
-            if !is_reported || self.shared.is_gone(&self.cx, &device.jid) {
-                self.lasting.begin_waiting(&device.jid);
+        for mut session in stored.into_iter().filter(|it| it.is_lasting).map(|it| it.session) {
+            let is_reported = self.state.occupants.of(&session.jid).is_some();
+            if !is_reported || self.shared.is_gone(&self.cx, &session.jid) {
+                self.lasting.begin_waiting(&session.jid);
             }
             if is_reported {
                 continue;
             }
-            let version = seen.get(&device.nick).copied();
-            let has_left = version.is_none() && last_act > device.version && visible.contains_key(&device.nick);
-            device.version = device.version.max(version.unwrap_or_default());
+            let version = seen.get(&session.nick).copied();
+            let has_left = version.is_none() && last_sequence > session.version && visible.contains_key(&session.nick);
+            session.version = session.version.max(version.unwrap_or_default());
             // An owner of an earlier version leaves the rows as they are, whoever leaves and whatever password is set.
-            let is_locked_out = password.is_some() && device.presence.id.as_deref() != password.as_deref();
-            if !has_left && !is_locked_out && device.role != Role::None.as_str() {
-                add_device(&mut self.state, me, &device, &self.shared.key);
+            let is_locked_out = password.is_some() && session.presence.id.as_deref() != password.as_deref();
+            if !has_left && !is_locked_out && session.role != Role::None.as_str() {
+                add_session(&mut self.state, me, &session, &self.shared.key);
             }
-            unreported.push((device.jid.clone(), device));
+            unreported.push((session.jid.clone(), session));
         }
         let own = records.entry(me).or_default();
-        if own.devices.is_empty() {
-            (own.visible, own.last_act) = (seen, last_act);
+        if own.sessions.is_empty() {
+            (own.visible, own.last_sequence) = (seen, last_sequence);
         }
-        own.devices.extend(unreported);
+        own.sessions.extend(unreported);
     }
 
     /// Begins to write the changes of the lasting occupants.
@@ -108,28 +109,32 @@ impl Room {
     pub(super) async fn remove_overdue(&mut self) {
         let overdue = self.lasting.take_overdue();
         if !overdue.is_empty() {
-            self.remove_devices(&overdue).await;
+            self.remove_sessions(&overdue).await;
             self.delete_if_abandoned().await;
         }
     }
 
     /// Takes the stanzas that lost nodes have not passed on to other servers and components. Their remote occupants must
     /// not have been moved yet.
-    pub(super) fn take_missed(&mut self) -> Vec<Notice> {
+    pub(super) fn take_missed(&mut self) -> Vec<Notification> {
         let Missed { undelivered, unsent } = mem::take(&mut self.missed);
-        let notices = undelivered.into_iter().chain(unsent).filter_map(|(node, delivery)| {
+        let notifications = undelivered.into_iter().chain(unsent).filter_map(|(node, delivery)| {
             let mut to = delivery.to;
             if to.is_empty() {
-                let devices = self.state.occupants.devices().filter(|(_, device)| device.node == node);
-                to.extend(devices.map(|(_, device)| device.jid.clone()));
+                let sessions = self
+                    .state
+                    .occupants
+                    .sessions()
+                    .filter(|(_, session)| session.node == node);
+                to.extend(sessions.map(|(_, session)| session.jid.clone()));
             }
             to.retain(|jid| is_remote(&self.cx, jid));
-            (!to.is_empty()).then(|| Notice {
+            (!to.is_empty()).then(|| Notification {
                 initiator: delivery.initiator,
-                ..Notice::to_these(delivery.stanza, to)
+                ..Notification::to_these(delivery.stanza, to)
             })
         });
-        notices.collect()
+        notifications.collect()
     }
 
     /// The last node stops, so the remote occupants leave (XEP-0045 §11.2). Those who cannot be told so lose what waits for
@@ -145,8 +150,8 @@ impl Room {
                 cause: &cause,
             };
             let presence = announcement.for_self(&self.state, &[]);
-            for device in occupant.jids() {
-                self.cx.send(presence.clone().to(device)).await;
+            for session in occupant.jids() {
+                self.cx.send(presence.clone().to(session)).await;
             }
         }
         let deadline = Instant::now() + FAREWELL_TIMEOUT;
@@ -167,9 +172,9 @@ impl Room {
     }
 
     /// The node of a remote occupant stops. This one sends the occupant's stanzas from now on.
-    pub(super) fn take_device(&mut self, device: &Jid, from: u64) {
-        if from != self.cx.node() && self.state.occupants.node_of(device) == Some(from) {
-            self.move_device(device, self.cx.node());
+    pub(super) fn take_session(&mut self, session: &Jid, from: u64) {
+        if from != self.cx.node() && self.state.occupants.node_of(session) == Some(from) {
+            self.move_session(session, self.cx.node());
         }
     }
 }

@@ -1,11 +1,15 @@
-//! Taking a room over, and losing nodes.
+//! Taking a room over from another node, and losing nodes.
 //!
-//! A new owner asks all nodes what they know of the room, and puts it together. Stanzas wait meanwhile. Then each node
-//! gets the difference between that and what its people have seen. So nobody on a living node is thrown out, and people
-//! of the dead node leave once, unless they are [lasting](crate::lasting).
+//! One node owns a room. Every node with occupants keeps a [`Record`] of what they have seen. When the owner is gone:
 //!
-//! The same differences go to a node that was too far behind to get everything, and to one that was cut off, was
-//! declared dead, and has come back.
+//! 1. The new owner asks all nodes for a *report* of their record: `begin_takeover`. Requests to the room wait.
+//! 2. When every living node has reported, it puts the room together from the records: `finish_takeover`.
+//! 3. It sends each node what its occupants have not seen: `synchronize`.
+//! 4. It looks for the sessions of dead nodes: `find_sessions`. They leave the room once, unless they have moved to
+//!    another node or are [lasting](crate::lasting).
+//!
+//! So no occupant on a living node is removed. A node that was too slow to get everything reports again later, and so does
+//! one that was declared dead and has come back: `on_late_report`. Step 3 is then repeated for it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,8 +23,8 @@ use super::Room;
 use crate::{
     fan_out::{FanOut, full_updates},
     lasting::is_remote,
-    merge::{add_people, differences, new_occupants},
-    notice::{Notice, Recipients},
+    merge::{add_occupants, differences, new_occupants},
+    notification::{Notification, Recipients},
     record::{Record, note},
     wire::{self, Content, Delivery, Report},
 };
@@ -51,9 +55,9 @@ impl Room {
     /// Asks the nodes again whose reports are missing, and those that have missed something.
     pub(super) async fn ask_again(&mut self) {
         let nodes = self.cx.nodes();
-        self.behind.retain(|node| nodes.contains(node));
+        self.lagging_nodes.retain(|node| nodes.contains(node));
         let pending = self.takeover.as_ref().map(|takeover| takeover.pending.clone());
-        let silent = pending.into_iter().flatten().chain(self.behind.iter().copied());
+        let silent = pending.into_iter().flatten().chain(self.lagging_nodes.iter().copied());
         for node in silent.filter(|node| nodes.contains(node)).collect::<Vec<_>>() {
             self.send(node, Content::Claimed { is_repeated: true });
         }
@@ -77,7 +81,7 @@ impl Room {
         }
     }
 
-    /// Begins the operation when no report is missing any more. Dead nodes report nothing.
+    /// Starts the room when no report is missing any more. Dead nodes report nothing.
     async fn finish_takeover(&mut self) {
         let (me, nodes) = (self.cx.node(), self.cx.nodes());
         let is_alive = |node: &u64| *node == me || nodes.contains(node);
@@ -86,12 +90,12 @@ impl Room {
             return;
         };
         self.restore_messages().await;
-        // People in a room that is no longer in the database learn that they are out of it.
+        // Occupants of a room that is no longer in the database learn that they are out of it.
         let exists = self.number.is_some();
         for (node, record) in takeover.records.iter().filter(|(node, _)| exists && is_alive(node)) {
-            add_people(&mut self.state, *node, record, &self.shared.key);
-            // New acts come after everything that somebody knows.
-            self.cx.storage().log().observe(LogId::from_raw(record.last_act));
+            add_occupants(&mut self.state, *node, record, &self.shared.key);
+            // Sequence numbers must grow, although the clock of the last owner may have been ahead of this one.
+            self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
             for message in &record.messages {
                 if !self.messages.contains(message) {
                     note(&mut self.messages, *message);
@@ -102,12 +106,12 @@ impl Room {
         for (node, record) in &takeover.records {
             self.synchronize(*node, record);
         }
-        self.find_devices().await;
+        self.find_sessions().await;
         self.remove_blocked().await;
         self.delete_if_abandoned().await;
         for (node, request) in takeover.requests {
             // There may be thousands. The next owner gets the others again.
-            if !self.may_act().await {
+            if !self.wait_until_active().await {
                 return;
             }
             self.handle_request(node, request).await;
@@ -119,46 +123,48 @@ impl Room {
         let Some(record) = self.late_reports.remove(&node) else {
             return;
         };
-        // A node reports twice if it finds the new owner itself and is asked, too. Its people must get nothing twice.
-        if self.synchronized.contains(&node) {
+        // A node reports twice if it finds the new owner itself and is asked, too. Its occupants must get nothing twice.
+        if self.up_to_date_nodes.contains(&node) {
             return;
         }
         self.restore_messages().await;
-        // A node that has not reported before was declared dead and has come back, so its people were removed.
-        if !self.done.contains_key(&node) && !self.behind.contains(&node) {
+        // A node that has not reported before was declared dead and has come back, so its occupants were removed.
+        if !self.last_requests.contains_key(&node) && !self.lagging_nodes.contains(&node) {
             let before = self.state.clone();
-            add_people(&mut self.state, node, &record, &self.shared.key);
-            for session in record.devices.keys().filter(|jid| self.lasting.end_waiting(jid)) {
+            add_occupants(&mut self.state, node, &record, &self.shared.key);
+            for session in record.sessions.keys().filter(|jid| self.lasting.end_waiting(jid)) {
                 Arc::make_mut(&mut self.state.occupants).set_node(session, node);
             }
-            let notices = new_occupants(&before, &self.state);
-            self.publish(&before, self.cx.storage().log().next_id(), notices, None, None);
+            let notifications = new_occupants(&before, &self.state);
+            self.publish(&before, self.cx.storage().log().next_id(), notifications, None, None);
         }
         self.synchronize(node, &record);
     }
 
-    /// Sends a node everything that its people have not seen, and what it has to know.
+    /// Sends a node everything that its occupants have not seen, and what it has to know.
     fn synchronize(&mut self, node: u64, record: &Record) {
-        self.behind.retain(|behind| *behind != node);
-        self.synchronized.insert(node);
-        self.done.entry(node).or_insert(i64::MIN);
-        let has_devices = self.state.occupants.devices().any(|(_, device)| device.node == node);
-        if record.devices.is_empty() && !has_devices {
+        self.lagging_nodes.retain(|lagging| *lagging != node);
+        self.up_to_date_nodes.insert(node);
+        self.last_requests.entry(node).or_insert(i64::MIN);
+        let has_sessions = self.state.occupants.sessions().any(|(_, session)| session.node == node);
+        if record.sessions.is_empty() && !has_sessions {
             return;
         }
-        let notices = differences(&self.state, node, record);
-        let deliveries = notices.into_iter().map(|Notice { stanza, to, initiator }| Delivery {
-            stanza,
-            initiator,
-            to: match to {
-                Recipients::Everybody => Vec::new(),
-                Recipients::These(to) => to,
-            },
-        });
+        let notifications = differences(&self.state, node, record);
+        let deliveries = notifications
+            .into_iter()
+            .map(|Notification { stanza, to, initiator }| Delivery {
+                stanza,
+                initiator,
+                to: match to {
+                    Recipients::Everybody => Vec::new(),
+                    Recipients::These(to) => to,
+                },
+            });
         let fan_out = FanOut {
             before: &self.state,
             after: &self.state,
-            act: self.cx.storage().log().next_id().raw(),
+            sequence: self.cx.storage().log().next_id().raw(),
             messages: &self.messages,
             message: None,
             node,
@@ -167,33 +173,33 @@ impl Room {
         self.send_updates(node, updates);
     }
 
-    /// Finds out where the devices of lost nodes are now. Sessions may have moved before their node ended.
+    /// Finds out where the sessions of lost nodes are now. Sessions may have moved before their node ended.
     pub(super) async fn on_nodes_changed(&mut self) {
         let nodes = self.cx.nodes();
         let me = self.cx.node();
-        self.done.retain(|node, _| *node == me || nodes.contains(node));
+        self.last_requests.retain(|node, _| *node == me || nodes.contains(node));
         self.late_reports.retain(|node, _| *node == me || nodes.contains(node));
-        self.synchronized.retain(|node| *node == me || nodes.contains(node));
-        self.behind.retain(|node| nodes.contains(node));
-        self.find_devices().await;
+        self.up_to_date_nodes.retain(|node| *node == me || nodes.contains(node));
+        self.lagging_nodes.retain(|node| nodes.contains(node));
+        self.find_sessions().await;
         self.finish_takeover().await;
     }
 
-    async fn find_devices(&mut self) {
+    async fn find_sessions(&mut self) {
         if self.takeover.is_some() {
             return;
         }
         let (me, nodes) = (self.cx.node(), self.cx.nodes());
-        let devices = self.state.occupants.devices();
-        let homeless = devices.filter(|(_, device)| device.node != me && !nodes.contains(&device.node));
-        let homeless: Vec<Jid> = homeless.map(|(_, device)| device.jid.clone()).collect();
+        let sessions = self.state.occupants.sessions();
+        let of_lost_nodes = sessions.filter(|(_, session)| session.node != me && !nodes.contains(&session.node));
+        let of_lost_nodes: Vec<Jid> = of_lost_nodes.map(|(_, session)| session.jid.clone()).collect();
         let missed = self.take_missed();
         let mut lost = Vec::new();
-        for device in homeless {
-            if self.shared.is_gone(&self.cx, &device) && !self.lasting.begin_waiting(&device) {
-                lost.push(device);
+        for session in of_lost_nodes {
+            if self.shared.is_gone(&self.cx, &session) && !self.lasting.begin_waiting(&session) {
+                lost.push(session);
             } else {
-                self.move_device(&device, self.cx.node_of(&device).unwrap_or(me));
+                self.move_session(&session, self.cx.node_of(&session).unwrap_or(me));
             }
         }
         if !missed.is_empty() {
@@ -205,33 +211,37 @@ impl Room {
                 None,
             );
         }
-        self.remove_devices(&lost).await;
+        self.remove_sessions(&lost).await;
     }
 
     /// This node stops: sessions that have moved to other nodes get their stanzas there. Another node serves the remote
     /// occupants.
     pub(super) fn hand_over(&mut self) {
         let me = self.cx.node();
-        let devices = self.state.occupants.devices().filter(|(_, device)| device.node == me);
+        let sessions = self
+            .state
+            .occupants
+            .sessions()
+            .filter(|(_, session)| session.node == me);
         let other = self.cx.nodes().first().copied().filter(|_| self.shared.is_stopping());
-        let new_node = |device: &Jid| match is_remote(&self.cx, device) {
+        let new_node = |session: &Jid| match is_remote(&self.cx, session) {
             true => other,
-            false => self.cx.node_of(device).filter(|node| *node != me),
+            false => self.cx.node_of(session).filter(|node| *node != me),
         };
-        let moved = devices.filter_map(|(_, device)| Some((device.jid.clone(), new_node(&device.jid)?)));
-        for (device, node) in moved.collect::<Vec<_>>() {
-            self.move_device(&device, node);
+        let moved = sessions.filter_map(|(_, session)| Some((session.jid.clone(), new_node(&session.jid)?)));
+        for (session, node) in moved.collect::<Vec<_>>() {
+            self.move_session(&session, node);
         }
     }
 
-    /// The session of a device is on another node now, which gets its stanzas from now on.
-    pub(super) fn move_device(&mut self, device: &Jid, node: u64) {
-        if let Some(from) = self.state.occupants.node_of(device) {
-            let device = device.clone();
-            self.send(node, Content::Moved { device, from });
+    /// A session is on another node now, which gets its stanzas from now on.
+    pub(super) fn move_session(&mut self, session: &Jid, node: u64) {
+        if let Some(from) = self.state.occupants.node_of(session) {
+            let session = session.clone();
+            self.send(node, Content::Moved { session, from });
         }
         let before = self.state.clone();
-        Arc::make_mut(&mut self.state.occupants).set_node(device, node);
+        Arc::make_mut(&mut self.state.occupants).set_node(session, node);
         self.publish(&before, self.cx.storage().log().next_id(), Vec::new(), None, None);
     }
 }

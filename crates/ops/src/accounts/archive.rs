@@ -1,7 +1,7 @@
 //! Archive of an account (MAM): the messages that its user has received and sent. Rooms have the same search.
 
 use protocol::{Jid, xep::full_text::searchable_text};
-use storage::{ArchiveFilter, LogDirection, LogId, LogOwner, LogRow, OwnArchiveLimits, PageEnd, Storage};
+use storage::{ArchiveFilter, LogDirection, LogId, LogOwner, OwnArchiveLimits, PageEnd, Storage, StoredMessage};
 
 use super::account_change;
 use crate::{lookup::logged_address, operation::prelude::*};
@@ -282,7 +282,7 @@ pub(crate) fn searched_address(with: &str) -> Result<Option<Jid>, OpsError> {
 }
 
 impl ArchivedMessage {
-    fn of(row: &LogRow) -> Self {
+    fn of(row: &StoredMessage) -> Self {
         Self {
             id: row.id.raw().to_string(),
             at: time(row.id.timestamp()),

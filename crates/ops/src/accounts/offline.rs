@@ -165,7 +165,7 @@ impl Operation for DeleteOfflineMessages {
 }
 
 impl WaitingMessage {
-    fn of(row: &storage::LogRow) -> Self {
+    fn of(row: &storage::StoredMessage) -> Self {
         Self {
             id: row.id.raw().to_string(),
             from: row.peer.clone(),

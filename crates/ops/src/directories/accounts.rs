@@ -16,7 +16,7 @@ impl Directories {
         &self,
         host: HostId,
         directory: &Directory,
-        people: &HashSet<String>,
+        users: &HashSet<String>,
     ) -> Result<(), OpsError> {
         let mut filter = AccountFilter::default();
         loop {
@@ -24,7 +24,7 @@ impl Directories {
             let Some(last) = page.last() else { return Ok(()) };
             filter.after = Some(filter.cursor(last));
             for account in &page {
-                let is_known = people.contains(&account.localpart);
+                let is_known = users.contains(&account.localpart);
                 if is_known != account.is_in_directory {
                     self.apply_difference(account, directory, is_known).await?;
                 }

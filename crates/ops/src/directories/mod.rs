@@ -98,7 +98,7 @@ impl Directories {
             return Ok(());
         };
         let snapshot = directory.snapshot().await?;
-        self.compare_accounts(host, directory, &snapshot.people).await?;
+        self.compare_accounts(host, directory, &snapshot.users).await?;
         self.update_groups(host, directory.host(), &snapshot.groups).await
     }
 }

@@ -210,7 +210,7 @@ impl Operation for TestDirectory {
             .sample()
             .await?;
         Ok(FoundInDirectory {
-            people: sample.people,
+            people: sample.users,
             unnamed: sample.unnamed,
             groups: sample.groups,
         })

@@ -13,7 +13,7 @@ use ops::{
 };
 use setting::{Kind, Value};
 use storage::{
-    AccountId, LogDirection, LogRow, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubSubscription, RosterItem,
+    AccountId, LogDirection, NewPubsubItem, NodeOwner, NodeOwnerId, PubsubSubscription, RosterItem, StoredMessage,
     Subscription,
 };
 
@@ -116,11 +116,11 @@ async fn archive(fixture: &Fixture, account: AccountId) {
             "<message xmlns='jabber:client' from='juliet@one.example/x' to='romeo@montague.example'><body>{number}</body>\
              </message>"
         );
-        let row = LogRow {
+        let row = StoredMessage {
             direction: LogDirection::Sent,
             is_archived: true,
             is_delivered: true,
-            ..LogRow::received(account, log.next_id(), "romeo@montague.example", stanza)
+            ..StoredMessage::received(account, log.next_id(), "romeo@montague.example", stanza)
         };
         // The last one is in the database when the log is read.
         drop(log.append(row).unwrap());
@@ -132,7 +132,7 @@ async fn message(fixture: &Fixture, account: AccountId, body: &str) {
     let stanza = format!(
         "<message xmlns='jabber:client' from='romeo@montague.example/x' to='juliet@one.example' type='chat'><body>{body}</body></message>"
     );
-    let row = LogRow::received(account, log.next_id(), "romeo@montague.example", stanza);
+    let row = StoredMessage::received(account, log.next_id(), "romeo@montague.example", stanza);
     log.append(row).unwrap().await.unwrap();
 }
 
@@ -752,10 +752,10 @@ async fn deleting_an_account_removes_all_data_except_the_audit_entry() {
     let filter = storage::AuditFilter::default();
     let record = storage.audit().list(&filter, 1).await.unwrap();
     assert_eq!(
-        (record[0].act.act.as_str(), record[0].act.target.as_str()),
+        (record[0].details.operation.as_str(), record[0].details.target.as_str()),
         ("account.delete", "juliet@one.example")
     );
-    assert_eq!((&record[0].act.before, &record[0].act.after), (&None, &None));
+    assert_eq!((&record[0].details.before, &record[0].details.after), (&None, &None));
 }
 
 #[tokio::test]
@@ -842,19 +842,25 @@ async fn deleting_an_account_removes_its_address_from_other_audit_entries() {
         page: Page::first(100),
         ..ListAuditLog::default()
     };
-    let acts = fixture.call(&actor, page).await.unwrap().entries;
-    let details = acts.iter().flat_map(|act| [&act.before, &act.after]).flatten();
+    let operations = fixture.call(&actor, page).await.unwrap().entries;
+    let details = operations
+        .iter()
+        .flat_map(|operation| [&operation.before, &operation.after])
+        .flatten();
     let found: Vec<&String> = details.filter(|text| text.to_lowercase().contains("juliet")).collect();
     assert_eq!(found, [&""; 0]);
-    let placeholders = acts.iter().flat_map(|act| [&act.before, &act.after]).flatten();
+    let placeholders = operations
+        .iter()
+        .flat_map(|operation| [&operation.before, &operation.after])
+        .flatten();
     assert_eq!(
         placeholders.filter(|text| text.contains("(a deleted account)")).count(),
         6
     );
-    let of_juliet: Vec<&str> = acts
+    let of_juliet: Vec<&str> = operations
         .iter()
-        .filter(|act| act.target.contains("juliet"))
-        .map(|act| act.operation.as_str())
+        .filter(|operation| operation.target.contains("juliet"))
+        .map(|operation| operation.operation.as_str())
         .collect();
     assert_eq!(
         of_juliet,

@@ -19,11 +19,11 @@ use crate::{
 };
 
 /// Action, object, new value and outcome of all audit entries.
-async fn acts(fixture: &ClusterFixture) -> Vec<[String; 4]> {
+async fn operations(fixture: &ClusterFixture) -> Vec<[String; 4]> {
     let rows = fixture.storage.audit().list(&AuditFilter::default(), 50).await.unwrap();
     let listed = rows.into_iter().rev().map(|row| {
-        let (after, outcome) = (row.act.after.unwrap_or_default(), row.outcome.unwrap_or_default());
-        [row.act.act, row.act.target, after, outcome]
+        let (after, outcome) = (row.details.after.unwrap_or_default(), row.outcome.unwrap_or_default());
+        [row.details.operation, row.details.target, after, outcome]
     });
     listed.collect()
 }
@@ -96,7 +96,7 @@ async fn audit_log_has_the_number_of_sessions_an_announcement_reached() {
         "headline: Maintenance: back at ten",
         "done: 5 sessions reached",
     ];
-    assert_eq!(acts(&fixture).await, [expected.map(str::to_owned)]);
+    assert_eq!(operations(&fixture).await, [expected.map(str::to_owned)]);
 }
 
 #[tokio::test]
@@ -204,16 +204,16 @@ async fn only_owners_inspect_sessions_with_a_time_limit_and_an_audit_entry() {
             InspectionCommand::Close
         ]
     );
-    let acts = acts(&fixture).await;
-    let [.., begin, end] = &acts[..] else {
-        panic!("{acts:?}")
+    let operations = operations(&fixture).await;
+    let [.., begin, end] = &operations[..] else {
+        panic!("{operations:?}")
     };
     assert_eq!(
         begin,
         &["session.inspect", there, "for 30 minutes, text hidden", "done"]
     );
     assert_eq!(end, &["session.inspect.end", there, "", "done"]);
-    assert_eq!(acts.len(), 5 + 2 + 3, "{acts:?}");
+    assert_eq!(operations.len(), 5 + 2 + 3, "{operations:?}");
 }
 
 #[tokio::test]
@@ -298,12 +298,12 @@ async fn log_is_read_with_server_access_and_its_level_changed_by_owners() {
         .unwrap();
     let asked = fixture.live.switched.lock().unwrap().pop().unwrap();
     assert_eq!((asked.0, asked.1.target.as_str(), asked.1.secs), (2, "c2s", 300));
-    let acts = acts(&fixture).await;
+    let operations = operations(&fixture).await;
     assert_eq!(
-        acts.last().unwrap(),
+        operations.last().unwrap(),
         &["log.level", "c2s of server n2", "debug for 5 minutes", "done"]
     );
-    assert_eq!(acts.len(), 6, "{acts:?}");
+    assert_eq!(operations.len(), 6, "{operations:?}");
 }
 
 #[test]

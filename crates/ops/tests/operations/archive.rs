@@ -3,7 +3,7 @@ use ops::{
     accounts::{ArchiveLimits, DeleteArchive, MessageSearch, SearchArchive, SetArchiveLimits, ShowArchive},
     hosts::{SetHostArchiveLimits, ShowHostArchiveLimits},
 };
-use storage::{AccountId, LogDirection, LogRow};
+use storage::{AccountId, LogDirection, StoredMessage};
 
 use crate::{Fixture, fixture, local, permissions::of_one};
 
@@ -17,11 +17,11 @@ async fn archive(fixture: &Fixture, messages: &[(&str, LogDirection, &str)]) -> 
     let log = fixture.storage.log();
     for (other, direction, body) in messages {
         let stanza = format!("<message xmlns='jabber:client' type='chat'><body>{body}</body></message>");
-        let row = LogRow {
+        let row = StoredMessage {
             direction: *direction,
             is_archived: true,
             is_delivered: true,
-            ..LogRow::received(account.id, log.next_id(), other, stanza)
+            ..StoredMessage::received(account.id, log.next_id(), other, stanza)
         };
         log.append(row).unwrap().await.unwrap();
     }
@@ -92,12 +92,16 @@ async fn an_archive_is_searched_by_the_other_party_and_by_text() {
         .unwrap();
     let searches: Vec<_> = entries
         .iter()
-        .filter(|entry| entry.act.act == "account.archive.search")
+        .filter(|entry| entry.details.operation == "account.archive.search")
         .collect();
     assert_eq!(searches.len(), 6, "each search is recorded");
-    let records_text = searches
-        .iter()
-        .any(|entry| entry.act.after.as_deref().is_some_and(|after| after.contains("GOOD")));
+    let records_text = searches.iter().any(|entry| {
+        entry
+            .details
+            .after
+            .as_deref()
+            .is_some_and(|after| after.contains("GOOD"))
+    });
     assert!(!records_text, "the text may be private");
 }
 

@@ -131,13 +131,13 @@ async fn uploaded_files_come_along_to_every_kind_of_database() {
             operation: "backup.restore".into(),
             ..ListAuditLog::default()
         };
-        let acts = Fixture::on(storage.clone(), Arc::new(storage::SystemClock))
+        let operations = Fixture::on(storage.clone(), Arc::new(storage::SystemClock))
             .await
             .call(&local(), page)
             .await
             .unwrap()
             .entries;
-        assert_eq!((acts.len(), acts[0].outcome.as_deref()), (1, Some("done")));
+        assert_eq!((operations.len(), operations[0].outcome.as_deref()), (1, Some("done")));
         storage.close().await.unwrap();
     }
 }
@@ -188,7 +188,10 @@ async fn only_owners_make_backups_and_each_is_recorded() {
         ..ListAuditLog::default()
     };
     let outcomes = world.fixture.call(&local(), page).await.unwrap().entries;
-    let outcomes: Vec<_> = outcomes.into_iter().map(|act| act.outcome.unwrap()).collect();
+    let outcomes: Vec<_> = outcomes
+        .into_iter()
+        .map(|operation| operation.outcome.unwrap())
+        .collect();
     assert_eq!(outcomes.len(), 4);
     assert_eq!(outcomes[0], "done");
     assert!(outcomes[1..].iter().all(|outcome| outcome.starts_with("refused: ")));

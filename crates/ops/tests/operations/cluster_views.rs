@@ -19,12 +19,18 @@ use crate::{
     reader,
 };
 
-async fn acts(fixture: &ClusterFixture) -> Vec<(String, String, String)> {
+async fn operations(fixture: &ClusterFixture) -> Vec<(String, String, String)> {
     let record = fixture.storage.audit();
     let rows = record.list(&storage::AuditFilter::default(), 50).await.unwrap();
     let listed = rows.into_iter().rev();
     listed
-        .map(|row| (row.act.act, row.act.target, row.outcome.unwrap_or_default()))
+        .map(|row| {
+            (
+                row.details.operation,
+                row.details.target,
+                row.outcome.unwrap_or_default(),
+            )
+        })
         .collect()
 }
 
@@ -144,10 +150,10 @@ async fn only_a_failed_server_can_be_removed() {
         without_waiting.call(&local(), ListNodes {}).await.unwrap().nodes.len(),
         2
     );
-    let acts = acts(&fixture).await;
-    assert_eq!(acts.len(), 6, "{acts:?}");
+    let operations = operations(&fixture).await;
+    assert_eq!(operations.len(), 6, "{operations:?}");
     let last = ("cluster.remove".to_owned(), "chat3".to_owned(), "done".to_owned());
-    assert_eq!(acts[5], last);
+    assert_eq!(operations[5], last);
 }
 
 #[tokio::test]
@@ -184,9 +190,12 @@ async fn owners_can_clear_caches_that_allow_it() {
         3
     );
     assert_eq!(*fixture.live.cleared.lock().unwrap(), ["rooms"]);
-    let acts = acts(&fixture).await;
-    assert_eq!(acts.len(), 4, "{acts:?}");
-    assert!(acts[1].2.starts_with("refused: ") && acts[3].2 == "done", "{acts:?}");
+    let operations = operations(&fixture).await;
+    assert_eq!(operations.len(), 4, "{operations:?}");
+    assert!(
+        operations[1].2.starts_with("refused: ") && operations[3].2 == "done",
+        "{operations:?}"
+    );
 }
 
 #[tokio::test]

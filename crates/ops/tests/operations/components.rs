@@ -98,7 +98,7 @@ async fn each_component_has_a_secret_of_its_own_that_can_be_replaced() {
 
     // The log of these operations has no secret.
     let filter = AuditFilter {
-        act: "component.".to_owned(),
+        operation: "component.".to_owned(),
         ..AuditFilter::default()
     };
     let entries = fixture.storage.audit().list(&filter, 10).await.unwrap();

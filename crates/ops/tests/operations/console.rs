@@ -416,7 +416,7 @@ async fn audit_entries_are_deleted_after_their_retention_time() {
     let forget = async || fixture.audit.forget_old(&keep).await.unwrap();
     assert_eq!(forget().await, (0, 0));
     fixture.wait(DAY + 1);
-    let (acts, _) = forget().await;
+    let (operations, _) = forget().await;
     let page = ListAuditLog {
         page: Page::first(10),
         ..ListAuditLog::default()
@@ -424,7 +424,7 @@ async fn audit_entries_are_deleted_after_their_retention_time() {
     let left = fixture.call(&local(), page).await.unwrap().entries;
     let targets: Vec<_> = left.iter().map(|row| row.target.as_str()).collect();
     assert_eq!(
-        (acts, targets),
+        (operations, targets),
         (4, vec!["b@one.example"]),
         "the fixture creates three accounts"
     );

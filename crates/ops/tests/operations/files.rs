@@ -123,6 +123,6 @@ async fn no_list_and_no_record_has_the_address_of_a_file() {
         .list(&storage::AuditFilter::default(), 2)
         .await
         .unwrap();
-    let targets: Vec<_> = records.iter().map(|record| &record.act.target).collect();
+    let targets: Vec<_> = records.iter().map(|record| &record.details.target).collect();
     assert_eq!(targets, [handle, handle]);
 }

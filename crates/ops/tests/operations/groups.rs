@@ -440,11 +440,14 @@ async fn audit_entry_shows_a_change_before_the_operation_ends() {
         page: Page::first(10),
         ..ListAuditLog::default()
     };
-    let acts = fixture.call(&local(), page).await.unwrap().entries;
-    let ends: Vec<&str> = acts.iter().filter_map(|act| act.outcome.as_deref()).collect();
+    let operations = fixture.call(&local(), page).await.unwrap().entries;
+    let ends: Vec<&str> = operations
+        .iter()
+        .filter_map(|operation| operation.outcome.as_deref())
+        .collect();
     assert_eq!(
         ends,
         ["done", "refused: there is a group staff at one.example already", "done"]
     );
-    assert!(acts.iter().all(|act| !act.is_open()));
+    assert!(operations.iter().all(|operation| !operation.is_open()));
 }

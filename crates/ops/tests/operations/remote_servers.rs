@@ -87,15 +87,15 @@ async fn only_owners_test_and_close_and_only_domains() {
     );
     let entries = fixture.storage.audit().list(&AuditFilter::default(), 50).await.unwrap();
     let reader = reader().to_string();
-    for act in ["s2s.test", "s2s.close"] {
-        let is_refusal = |entry: &&AuditEntry| entry.act.act == act && entry.act.actor == reader;
+    for operation in ["s2s.test", "s2s.close"] {
+        let is_refusal = |entry: &&AuditEntry| entry.details.operation == operation && entry.details.actor == reader;
         let outcome = entries
             .iter()
             .find(is_refusal)
             .and_then(|entry| entry.outcome.as_deref());
         assert!(
             outcome.is_some_and(|text| text.starts_with("refused")),
-            "{act}: {outcome:?}"
+            "{operation}: {outcome:?}"
         );
     }
 }

@@ -615,7 +615,11 @@ async fn messages_are_read_by_owners_of_the_server_and_deleted_for_everybody() {
         .list(&AuditFilter::default(), 50)
         .await
         .unwrap();
-    assert!(entries.iter().any(|entry| entry.act.act == "room.archive.search"));
+    assert!(
+        entries
+            .iter()
+            .any(|entry| entry.details.operation == "room.archive.search")
+    );
 
     bob.skips();
     fixture
@@ -904,7 +908,7 @@ async fn owners_of_the_server_see_who_was_in_a_room() {
         .await;
     assert!(matches!(denied, Err(OpsError::Denied { .. })), "{denied:?}");
     let filter = AuditFilter {
-        act: "room.visits.search".to_owned(),
+        operation: "room.visits.search".to_owned(),
         ..AuditFilter::default()
     };
     let entries = fixture.storage().audit().list(&filter, 10).await.unwrap();

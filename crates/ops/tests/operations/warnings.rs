@@ -144,9 +144,13 @@ async fn a_warning_is_dismissed_for_one_administrator_until_it_changes() {
     let nobody = services.call(&local(), DismissWarning { warning: id.clone() }).await;
     assert!(matches!(nobody, Err(OpsError::Refused(_))), "{nobody:?}");
     let record = fixture.storage.audit().list(&storage::AuditFilter::default(), 50).await;
-    let acts: Vec<_> = record.unwrap().into_iter().rev().map(|row| row.act).collect();
+    let operations: Vec<_> = record.unwrap().into_iter().rev().map(|row| row.details).collect();
     assert_eq!(
-        (acts[0].act.as_str(), acts[0].target.as_str(), acts[0].actor.as_str()),
+        (
+            operations[0].operation.as_str(),
+            operations[0].target.as_str(),
+            operations[0].actor.as_str()
+        ),
         ("warning.dismiss", "bad: DNS: c", "olga@one.example")
     );
 }

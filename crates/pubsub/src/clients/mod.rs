@@ -35,7 +35,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum number of clients whose interests are theirs alone, because their hash is wrong.
 const ODD_CLIENTS_MAX: usize = 10_000;
 
-/// Names of nodes whose notices a client wants, sorted.
+/// Names of nodes whose notifications a client wants, sorted.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Interests(Vec<String>);
 

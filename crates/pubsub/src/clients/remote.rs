@@ -8,7 +8,7 @@ use protocol::Jid;
 
 use super::Capabilities;
 
-/// Maximum number of such clients of one account's contacts. More get no notices.
+/// Maximum number of such clients of one account's contacts. More get no notifications.
 const CLIENTS_MAX: usize = 5_000;
 /// Maximum number of clients of one contact, whose server can invent them.
 const CLIENTS_SHARE: usize = 100;

@@ -9,7 +9,7 @@ use protocol::{
 use storage::{PubsubAffiliation, PubsubChange, PubsubSubscription};
 
 use super::{check_address, check_entries, subscribe::about};
-use crate::{call::Call, node::Node, notice::Done, rights::Act};
+use crate::{call::Call, node::Node, notification::Done, rights::Action};
 
 /// Maximum number of affiliations of one node.
 const AFFILIATIONS_MAX: usize = 10_000;
@@ -62,7 +62,7 @@ fn owner(node: &str, jid: &str) -> PubsubAffiliation {
 
 /// §8.9.1: all affiliations with a node. The account that has the node is an owner without an entry in the database.
 pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
-    let node = call.read(name, Act::Manage).await?;
+    let node = call.read(name, Action::Manage).await?;
     let _lock = call.list_lock.lock().await;
     let mut rows = call.stored(call.cx.storage().pubsub().affiliations(&node.stored).await)?;
     if !call.owner.is_service() {
@@ -84,7 +84,7 @@ pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError
 pub(super) async fn set(call: &Call<'_>, name: &str, changes: Vec<(Jid, Affiliation)>) -> Result<Done, StanzaError> {
     check_entries(changes.len())?;
     let mut change = call.change().await?;
-    let node = call.node(&mut change, name, Act::Manage).await?;
+    let node = call.node(&mut change, name, Action::Manage).await?;
     let mut subscriptions: HashMap<String, Vec<Subscription>> = HashMap::new();
     for row in call.stored(change.subscriptions(&node.stored).await)? {
         if let Ok(address) = row.jid.parse::<Jid>() {

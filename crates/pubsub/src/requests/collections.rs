@@ -15,8 +15,8 @@ use super::check_changes;
 use crate::{
     call::Call,
     node::Node,
-    notice::{Audience, Notice},
-    rights::Act,
+    notification::{Audience, Notification},
+    rights::Action,
 };
 
 /// Maximum number of nodes in one collection.
@@ -34,7 +34,7 @@ pub(super) async fn find(call: &Call<'_>, change: &mut PubsubChange, name: &str)
         return Err(impossible("this node is not a collection"));
     }
     if collection.config.children_policy == ChildrenPolicy::Owners {
-        call.check(Act::Manage, &collection)?;
+        call.check(Action::Manage, &collection)?;
     }
     let children = call.stored(change.count_children(&collection.stored).await)?;
     if children >= u64::from(collection.config.children_max.within(CHILDREN_MAX)) {
@@ -69,35 +69,35 @@ pub(super) fn impossible(text: &'static str) -> StanzaError {
     error
 }
 
-/// §5.1: notice for the followers of a collection that has a new node.
+/// §5.1: notification for the subscribers of a collection that has a new node.
 pub(super) async fn associated(
     call: &Call<'_>,
     change: &mut PubsubChange,
     collection: Option<Node>,
     child: &str,
-) -> Result<Option<Notice>, StanzaError> {
-    notice(call, change, collection, Event::Associated(child.to_owned())).await
+) -> Result<Option<Notification>, StanzaError> {
+    notification(call, change, collection, Event::Associated(child.to_owned())).await
 }
 
-/// §5.1: notice for the followers of a collection that has lost a node.
+/// §5.1: notification for the subscribers of a collection that has lost a node.
 pub(super) async fn dissociated(
     call: &Call<'_>,
     change: &mut PubsubChange,
     collection: Option<Node>,
     child: &str,
-) -> Result<Option<Notice>, StanzaError> {
-    notice(call, change, collection, Event::Dissociated(child.to_owned())).await
+) -> Result<Option<Notification>, StanzaError> {
+    notification(call, change, collection, Event::Dissociated(child.to_owned())).await
 }
 
-async fn notice(
+async fn notification(
     call: &Call<'_>,
     change: &mut PubsubChange,
     collection: Option<Node>,
     event: Event,
-) -> Result<Option<Notice>, StanzaError> {
+) -> Result<Option<Notification>, StanzaError> {
     let Some(node) = collection else { return Ok(None) };
     let audience = call.stored(Audience::read(change, &node).await)?;
-    Ok(Some(Notice { node, event, audience }))
+    Ok(Some(Notification { node, event, audience }))
 }
 
 /// The collection with this name, without a check of rights. An empty name is no collection.
@@ -127,13 +127,13 @@ pub(super) async fn set_children(
     collection: &Node,
     before: &[PubsubNode],
     form: &Form,
-) -> Result<Vec<Notice>, StanzaError> {
-    let mut notices = Vec::new();
+) -> Result<Vec<Notification>, StanzaError> {
+    let mut notifications = Vec::new();
     let Some(field) = form
         .find(CHILDREN)
         .filter(|_| collection.config.kind == NodeKind::Collection)
     else {
-        return Ok(notices);
+        return Ok(notifications);
     };
     let wanted: BTreeSet<&str> = field
         .values
@@ -144,11 +144,11 @@ pub(super) async fn set_children(
     let had: BTreeSet<&str> = before.iter().map(|child| child.name.as_str()).collect();
     let changed = wanted.symmetric_difference(&had).count();
     if changed == 0 {
-        return Ok(notices);
+        return Ok(notifications);
     }
     check_changes(changed)?;
     let audience = call.stored(Audience::read(change, collection).await)?;
-    let notice = |event| Notice {
+    let notification = |event| Notification {
         node: collection.clone(),
         event,
         audience: audience.clone(),
@@ -158,19 +158,19 @@ pub(super) async fn set_children(
             continue;
         };
         call.stored(change.configure(&child.stored, &child.stored.config, None).await)?;
-        notices.push(notice(Event::Dissociated((*name).to_owned())));
+        notifications.push(notification(Event::Dissociated((*name).to_owned())));
     }
     for name in wanted.difference(&had) {
-        let child = call.node(change, name, Act::Manage).await?;
+        let child = call.node(change, name, Action::Manage).await?;
         check_is_tree(call, change, &child, collection).await?;
         find(call, change, collection.name()).await?;
         let old = named(call, change, &child.config.collection).await?;
-        notices.extend(dissociated(call, change, old, name).await?);
+        notifications.extend(dissociated(call, change, old, name).await?);
         let stored = change
             .configure(&child.stored, &child.stored.config, Some(&collection.stored))
             .await;
         call.stored(stored)?;
-        notices.push(notice(Event::Associated((*name).to_owned())));
+        notifications.push(notification(Event::Associated((*name).to_owned())));
     }
-    Ok(notices)
+    Ok(notifications)
 }

@@ -13,13 +13,13 @@ use super::{CHANGES_MAX, collections, create};
 use crate::{
     call::Call,
     node::{Node, base_config},
-    notice::{Audience, Done, Notice},
-    rights::Act,
+    notification::{Audience, Done, Notification},
+    rights::Action,
 };
 
 /// §8.2.1: the configuration as a form.
 pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
-    let node = call.read(name, Act::Manage).await?;
+    let node = call.read(name, Action::Manage).await?;
     let mut form = node.config.to_form(FormKind::Form);
     form.fields.extend(collections::children_field(call, &node).await?);
     let configure = Element::new("configure", ns::PUBSUB_OWNER).attr("node", name);
@@ -45,7 +45,7 @@ fn owner_answer(content: Element) -> Element {
 
 /// §8.2.4: takes over a submitted form. Without one, nothing changes.
 pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Result<Done, StanzaError> {
-    let node = call.read(name, Act::Manage).await?;
+    let node = call.read(name, Action::Manage).await?;
     let Some(form) = form else { return Ok(Done::default()) };
     let children = match node.config.kind {
         NodeKind::Collection => {
@@ -55,7 +55,7 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
         NodeKind::Leaf => Vec::new(),
     };
     let mut change = call.change().await?;
-    let mut node = call.node(&mut change, name, Act::Manage).await?;
+    let mut node = call.node(&mut change, name, Action::Manage).await?;
     let before = node.config.clone();
     create::apply(&mut node.config, form)?;
     create::check_config(call, name, &node.config)?;
@@ -63,46 +63,50 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
         return Err(collections::impossible("the kind of a node cannot change"));
     }
 
-    let mut notices = Vec::new();
+    let mut notifications = Vec::new();
     let old = collections::named(call, &mut change, &before.collection).await?;
     let new = match node.config.collection == before.collection {
         true => old,
         false => {
-            notices.extend(collections::dissociated(call, &mut change, old, name).await?);
+            notifications.extend(collections::dissociated(call, &mut change, old, name).await?);
             let new = collections::find(call, &mut change, &node.config.collection).await?;
             if let Some(new) = &new {
                 collections::check_is_tree(call, &mut change, &node, new).await?;
             }
-            notices.extend(collections::associated(call, &mut change, new.clone(), name).await?);
+            notifications.extend(collections::associated(call, &mut change, new.clone(), name).await?);
             new
         }
     };
     let stored = node.config.to_stored(&base_config(&call.owner.stored.jid));
     let parent = new.as_ref().map(|collection| &collection.stored);
     call.stored(change.configure(&node.stored, &stored, parent).await)?;
-    notices.extend(collections::set_children(call, &mut change, &node, &children, form).await?);
+    notifications.extend(collections::set_children(call, &mut change, &node, &children, form).await?);
     if node.config.item_expire != before.item_expire {
         call.stored(change.set_lifetime(&node.stored, lifetime(&node.config)).await)?;
     }
-    notices.extend(remove_surplus(call, &mut change, &node).await?);
+    notifications.extend(remove_surplus(call, &mut change, &node).await?);
     if node.config.notifies_config {
         let audience = call.stored(Audience::read(&mut change, &node).await)?;
         let form = node
             .config
             .delivers_payloads
             .then(|| node.config.to_form(FormKind::Result));
-        notices.push(Notice {
+        notifications.push(Notification {
             node,
             event: Event::Configured(form),
             audience,
         });
     }
     call.commit(change).await?;
-    Ok(Done::default().with(notices))
+    Ok(Done::default().with(notifications))
 }
 
 /// Removes the oldest items if the node keeps fewer now. Those who have seen them are told, at least of the newest ones.
-async fn remove_surplus(call: &Call<'_>, change: &mut PubsubChange, node: &Node) -> Result<Vec<Notice>, StanzaError> {
+async fn remove_surplus(
+    call: &Call<'_>,
+    change: &mut PubsubChange,
+    node: &Node,
+) -> Result<Vec<Notification>, StanzaError> {
     let most = stored_items(&node.config, call.settings.max_items);
     let removed = call.stored(change.trim(&node.stored, most).await)?;
     let is_silent = !node.config.notifies_retract || node.config.node_full == NodeFull::DiscardOldest;
@@ -110,12 +114,12 @@ async fn remove_surplus(call: &Call<'_>, change: &mut PubsubChange, node: &Node)
         return Ok(Vec::new());
     }
     let audience = call.stored(Audience::read(change, node).await)?;
-    let notices = removed.into_iter().take(CHANGES_MAX).map(|id| Notice {
+    let notifications = removed.into_iter().take(CHANGES_MAX).map(|id| Notification {
         node: node.clone(),
         event: Event::Retracted(id),
         audience: audience.clone(),
     });
-    Ok(notices.collect())
+    Ok(notifications.collect())
 }
 
 /// Lifetime of an item in microseconds; `None`: for ever.
@@ -126,7 +130,7 @@ pub(super) fn lifetime(config: &NodeConfig) -> Option<i64> {
     }
 }
 
-/// Number of items that a node keeps. One that does not store items has the last one, for new followers.
+/// Number of items that a node keeps. One that does not store items has the last one, for new subscribers.
 pub(super) fn stored_items(config: &NodeConfig, most: u32) -> u32 {
     match config.persists_items {
         true => config.max_items.within(most),

@@ -16,7 +16,7 @@ use super::collections;
 use crate::{
     call::Call,
     node::{Node, base_config},
-    notice::{Done, Notice},
+    notification::{Done, Notification},
     random_id,
 };
 
@@ -30,7 +30,7 @@ pub(super) async fn run(call: &Call<'_>, name: Option<String>, form: Option<&For
         apply(&mut config, form)?;
     }
     let mut change = call.change().await?;
-    let (node, notices) = create(call, &mut change, &name, config).await?;
+    let (node, notifications) = create(call, &mut change, &name, config).await?;
     call.commit(change).await?;
     let create = Element::new("create", ns::PUBSUB).attr("node", node.name());
     let answer = is_instant.then(|| Element::new("pubsub", ns::PUBSUB).child(create));
@@ -38,7 +38,7 @@ pub(super) async fn run(call: &Call<'_>, name: Option<String>, form: Option<&For
         answer,
         ..Done::default()
     }
-    .with(notices))
+    .with(notifications))
 }
 
 /// Creates a missing node of the account that publishes to it, as the publish options say.
@@ -107,7 +107,7 @@ async fn create(
     change: &mut PubsubChange,
     name: &str,
     config: NodeConfig,
-) -> Result<(Node, Option<Notice>), StanzaError> {
+) -> Result<(Node, Option<Notification>), StanzaError> {
     check_config(call, name, &config)?;
     let creator = call.bare();
     let usage = call.stored(change.usage(creator).await)?;
@@ -132,6 +132,6 @@ async fn create(
         affiliation: Affiliation::Owner,
         subscription: SubscriptionState::None,
     };
-    let notices = collections::associated(call, change, collection, node.name()).await?;
-    Ok((node, notices))
+    let notifications = collections::associated(call, change, collection, node.name()).await?;
+    Ok((node, notifications))
 }

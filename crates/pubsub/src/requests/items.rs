@@ -13,8 +13,8 @@ use storage::{ItemStart, PubsubItem};
 use crate::{
     call::{ANSWER_BYTES, Call},
     node::Node,
-    notice::Done,
-    rights::Act,
+    notification::Done,
+    rights::Action,
 };
 
 /// Maximum number of items in one answer.
@@ -38,7 +38,7 @@ pub(super) async fn run(
     max_items: Option<u32>,
     page: Option<PageRequest>,
 ) -> Result<Done, StanzaError> {
-    let mut node = call.read(name, Act::Read).await?;
+    let mut node = call.read(name, Action::Read).await?;
     if node.config.kind == NodeKind::Collection {
         return Err(unsupported("retrieve-items"));
     }
@@ -50,7 +50,7 @@ pub(super) async fn run(
     let mut items = find(call, &node, ids, &page).await?;
     if items.is_empty() && node.stored.items > 0 {
         // The node may have changed since the rights were checked. Then its items are not read.
-        node = call.read(name, Act::Read).await?;
+        node = call.read(name, Action::Read).await?;
         items = find(call, &node, ids, &page).await?;
     }
     // §6.5.4: the answer says so if it has fewer items than were asked for.

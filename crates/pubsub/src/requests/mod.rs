@@ -1,5 +1,5 @@
 //! Requests about nodes: one file for each kind. Each checks the sender's rights, changes the nodes in one transaction,
-//! and returns the answer with the notices to send.
+//! and returns the answer with the notifications to send.
 
 mod affiliations;
 mod collections;
@@ -15,11 +15,11 @@ mod subscriptions;
 
 use protocol::{Condition, StanzaError, xep::pubsub::NodeRequest};
 
-use crate::{call::Call, notice::Done};
+use crate::{call::Call, notification::Done};
 
 pub(crate) use {items::published, subscribe::about};
 
-/// Maximum number of items that one request publishes or removes, and of nodes that it moves. Each causes a notice for
+/// Maximum number of items that one request publishes or removes, and of nodes that it moves. Each causes a notification for
 /// every subscriber.
 pub(crate) const CHANGES_MAX: usize = 100;
 /// Maximum number of affiliations or subscriptions that one request changes. Other changes of the node wait meanwhile.

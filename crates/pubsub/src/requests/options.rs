@@ -8,11 +8,11 @@ use protocol::{
     },
 };
 
-use crate::{call::Call, notice::Done, rights::Act};
+use crate::{call::Call, notification::Done, rights::Action};
 
 /// §6.3.2: the options as a form.
 pub(super) async fn get(call: &Call<'_>, name: &str, jid: &Jid) -> Result<Done, StanzaError> {
-    let node = call.read(name, Act::Subscribe).await?;
+    let node = call.read(name, Action::Subscribe).await?;
     call.check_own(&node, jid, Condition::Forbidden)?;
     let subscriptions = call
         .cx
@@ -35,7 +35,7 @@ pub(super) async fn set(call: &Call<'_>, name: &str, jid: &Jid, form: &Form) -> 
     let node = call.find(&mut change, name).await?.ok_or(Condition::ItemNotFound)?;
     call.check_own(&node, jid, Condition::Forbidden)?;
     let Some(mut row) = call.stored(change.subscription(&node.stored, jid.as_str()).await)? else {
-        call.check(Act::Subscribe, &node)?;
+        call.check(Action::Subscribe, &node)?;
         return Err(Problem::NoSubscription.into());
     };
     let mut options = SubscriptionOptions::of_stored(&row.options);

@@ -17,9 +17,9 @@ use super::{
 use crate::{
     call::Call,
     node::Node,
-    notice::{Audience, Done, Notice},
+    notification::{Audience, Done, Notification},
     random_id,
-    rights::Act,
+    rights::Action,
     strangers::ITEM_BYTES,
 };
 
@@ -46,7 +46,7 @@ pub(super) async fn run(
     let mut change = call.change().await?;
     let node = match call.find(&mut change, name).await? {
         Some(node) => {
-            call.check(Act::Publish, &node)?;
+            call.check(Action::Publish, &node)?;
             check_options(&node, options)?;
             node
         }
@@ -64,14 +64,14 @@ pub(super) async fn run(
     call.commit(change).await?;
 
     let answer = answer(&node, &items);
-    let notice = |event| Notice {
+    let notification = |event| Notification {
         node: node.clone(),
         event,
         audience: audience.clone(),
     };
     let removed = removed.into_iter().map(Event::Retracted);
-    let notices = events(call, &node, items).chain(removed).map(notice);
-    Ok(Done::from(answer).with(notices))
+    let notifications = events(call, &node, items).chain(removed).map(notification);
+    Ok(Done::from(answer).with(notifications))
 }
 
 /// Completes an item.
@@ -124,7 +124,7 @@ fn check_fits_node(call: &Call<'_>, node: &Node, items: &[Item]) -> Result<(), P
     }
 }
 
-/// Stores the items. Returns the ids of older items that had to go, if followers learn of that.
+/// Stores the items. Returns the ids of older items that had to go, if subscribers learn of that.
 async fn store(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -136,7 +136,7 @@ async fn store(
         return Ok(Vec::new());
     }
     let most = stored_items(config, call.settings.max_items);
-    let manages = call.check(Act::Manage, node).is_ok();
+    let manages = call.check(Action::Manage, node).is_ok();
     let mut count = node.stored.items;
     for item in items {
         let publisher = call.stored(change.publisher(&node.stored, &item.id).await)?;

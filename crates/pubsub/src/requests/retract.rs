@@ -8,19 +8,19 @@ use protocol::{
 use super::check_changes;
 use crate::{
     call::Call,
-    notice::{Audience, Done, Notice},
-    rights::Act,
+    notification::{Audience, Done, Notification},
+    rights::Action,
 };
 
-/// Removes items. Publishers remove their own ones, owners all. `notifies`: whether followers get a notice in any case.
+/// Removes items. Publishers remove their own ones, owners all. `notifies`: whether subscribers get a notification in any case.
 pub(super) async fn run(call: &Call<'_>, name: &str, ids: &[String], notifies: bool) -> Result<Done, StanzaError> {
     let mut change = call.change().await?;
-    let node = call.node(&mut change, name, Act::Publish).await?;
+    let node = call.node(&mut change, name, Action::Publish).await?;
     if node.config.kind == NodeKind::Collection || !node.config.persists_items {
         return Err(unsupported("persistent-items"));
     }
     check_changes(ids.len())?;
-    let manages = call.check(Act::Manage, &node).is_ok();
+    let manages = call.check(Action::Manage, &node).is_ok();
     for id in ids {
         let publisher = call.stored(change.publisher(&node.stored, id).await)?;
         let publisher = publisher.ok_or(Condition::ItemNotFound)?;
@@ -34,10 +34,10 @@ pub(super) async fn run(call: &Call<'_>, name: &str, ids: &[String], notifies: b
     if !notifies && !node.config.notifies_retract {
         return Ok(Done::default());
     }
-    let notices = ids.iter().map(|id| Notice {
+    let notifications = ids.iter().map(|id| Notification {
         node: node.clone(),
         event: Event::Retracted(id.clone()),
         audience: audience.clone(),
     });
-    Ok(Done::default().with(notices))
+    Ok(Done::default().with(notifications))
 }

@@ -14,9 +14,9 @@ use crate::{
     call::Call,
     last_items,
     node::{self, Node},
-    notice::{Audience, Done, ToOwners},
+    notification::{Audience, Done, ToOwners},
     random_id,
-    rights::Act,
+    rights::Action,
 };
 
 /// Maximum number of subscriptions of one entity to one node, with different resources. Otherwise one could take the
@@ -31,7 +31,7 @@ pub(super) async fn subscribe(
     form: Option<&Form>,
 ) -> Result<Done, StanzaError> {
     let mut change = call.change().await?;
-    let node = call.node(&mut change, name, Act::Subscribe).await?;
+    let node = call.node(&mut change, name, Action::Subscribe).await?;
     call.check_own(&node, jid, Problem::InvalidJid)?;
     super::check_address(jid.as_str())?;
     if call.actor.is_guest {
@@ -91,7 +91,7 @@ async fn first_state(
         return Err(Problem::TooManySubscriptions.into());
     }
     call.check_subscription_share(change, node, count).await?;
-    Ok(match call.check(Act::Read, node) {
+    Ok(match call.check(Action::Read, node) {
         Ok(()) => SubscriptionState::Subscribed,
         Err(_) => SubscriptionState::Pending,
     })
@@ -104,7 +104,7 @@ pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Resul
     call.check_own(&node, jid, Condition::Forbidden)?;
     if !call.stored(change.unsubscribe(&node.stored, jid.as_str()).await)? {
         // Strangers must not find out that there is such a node.
-        call.check(Act::Subscribe, &node)?;
+        call.check(Action::Subscribe, &node)?;
         return Err(Problem::NoSubscription.into());
     }
     let to_owners = to_owners(call, &mut change, &node, jid, SubscriptionState::None).await?;
@@ -115,7 +115,7 @@ pub(super) async fn unsubscribe(call: &Call<'_>, name: &str, jid: &Jid) -> Resul
     })
 }
 
-/// Messages for the owners of a node: a request for approval, or a notice if they want it.
+/// Messages for the owners of a node: a request for approval, or a notification if they want it.
 async fn to_owners(
     call: &Call<'_>,
     change: &mut PubsubChange,

@@ -10,7 +10,7 @@ use super::{
     check_address, check_entries,
     subscribe::{about, element, last_item},
 };
-use crate::{call::Call, notice::Done, rights::Act};
+use crate::{call::Call, notification::Done, rights::Action};
 
 /// §5.6: the sender's subscriptions, to all nodes or to one.
 pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, StanzaError> {
@@ -26,7 +26,7 @@ pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Done, Sta
 
 /// §8.8.1: all subscriptions to a node. Those that wait for approval are shown by other means.
 pub(super) async fn get(call: &Call<'_>, name: &str) -> Result<Done, StanzaError> {
-    let node = call.read(name, Act::Manage).await?;
+    let node = call.read(name, Action::Manage).await?;
     let _lock = call.list_lock.lock().await;
     let rows = call.stored(call.cx.storage().pubsub().subscriptions(&node.stored).await)?;
     let approved = rows
@@ -51,10 +51,10 @@ pub(super) async fn set(
     changes: Vec<(Jid, SubscriptionState)>,
 ) -> Result<Done, StanzaError> {
     check_entries(changes.len())?;
-    call.read(name, Act::Manage).await?;
+    call.read(name, Action::Manage).await?;
     let changes = without_blocked(call, changes).await?;
     let mut change = call.change().await?;
-    let node = call.node(&mut change, name, Act::Manage).await?;
+    let node = call.node(&mut change, name, Action::Manage).await?;
     let mut count = call.stored(change.count_subscriptions(&node.stored).await)?;
     let (mut done, mut approved) = (Done::default(), Vec::new());
     for (jid, state) in changes {

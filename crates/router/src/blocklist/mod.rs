@@ -26,7 +26,7 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
-use storage::LogRow;
+use storage::StoredMessage;
 
 use crate::{Context, Flow, Router, expects_answer, trust::inviters};
 pub(crate) use changes::BlocklistService;
@@ -97,7 +97,7 @@ impl Blocklist<'_> {
 
     /// Like [`Self::refuses`], for a message in the log. One that its owner has received is never refused.
     #[must_use]
-    pub fn refuses_row(self, row: &LogRow) -> bool {
+    pub fn refuses_row(self, row: &StoredMessage) -> bool {
         self.has_rules() && !row.is_delivered && Stanza::parse(&row.stanza).is_ok_and(|stanza| self.refuses(&stanza))
     }
 

@@ -80,15 +80,15 @@ impl Router {
         self.blocklist.needs_clean_up.swap(false, Ordering::AcqRel)
     }
 
-    /// Deletes a message that a session has claimed, also from the archive, because its sender is blocked.
-    pub fn discard_row(&self, session: &Session, row: LogId) {
+    /// Deletes a message that a session has locked, also from the archive, because its sender is blocked.
+    pub fn discard_message(&self, session: &Session, row: LogId) {
         let storage = self.storage().clone();
         self.cluster_state().spawn(async move {
             if let Err(error) = storage.waiting().delete_messages(&[row]).await {
                 tracing::warn!(target: "router", %error, "could not delete a message of a blocked sender");
             }
         });
-        session.release_row(row);
+        session.release_message(row);
     }
 
     /// Whether a block may have removed this message from the log. A slow session then continues without it.
@@ -149,9 +149,9 @@ impl Context {
         Ok(removed)
     }
 
-    /// Deletes a message that a session has claimed: [`Router::discard_row`].
-    pub fn discard_row(&self, session: &Session, row: LogId) {
-        self.router.discard_row(session, row);
+    /// Deletes a message that a session has locked: [`Router::discard_message`].
+    pub fn discard_message(&self, session: &Session, row: LogId) {
+        self.router.discard_message(session, row);
     }
 
     /// Tells this node, and these others, that stored messages are about to be removed.

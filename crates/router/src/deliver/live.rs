@@ -11,7 +11,7 @@ use super::{
     repeats::is_of_room,
 };
 use crate::{
-    Account, Delivery, FilterResult, Flow, Router, Session, SessionEntry, Step, carbons::CopyRecipients,
+    Account, Delivery, FilterResult, Flow, Router, Session, SessionEntry, Step, carbons::CarbonRecipients,
     message_rules::should_store, message_store, peers::Entries,
 };
 
@@ -92,7 +92,7 @@ pub(super) fn deliver_live(
         && let Route::Sessions(mut recipients) = find_route(router, flow, to)
     {
         if taken.by_copy {
-            recipients.copies = CopyRecipients::default();
+            recipients.carbons = CarbonRecipients::default();
         }
         if let Some(row) = id.row() {
             let (sessions, nodes) = (recipients.generations(), recipients.nodes());
@@ -126,7 +126,7 @@ pub(super) fn deliver_repeat(router: &Arc<Router>, flow: &mut Flow<'_>, account:
     if repeat.is_delivered || recipients.jids().all(|jid| jid != to) {
         return true;
     }
-    recipients.copies = CopyRecipients::default();
+    recipients.carbons = CarbonRecipients::default();
     let (row, sessions) = (repeat.row, recipients.generations());
     account.in_flight().add(row, &sessions, &recipients.nodes());
     message_store::add_stanza_id(account, &mut flow.stanza, row);
@@ -168,7 +168,7 @@ fn send_to_recipients(
 ) -> Taken {
     let mut taken = send_to_remote(router, account, flow, id.row(), recipients);
     let trace = flow.trace;
-    let release_row = |session: &Session| {
+    let release_message = |session: &Session| {
         if let Some(row) = id.row() {
             // No other node waits for the release, because the row was appended here.
             account.in_flight().give_back(row, session.generation);
@@ -179,12 +179,12 @@ fn send_to_recipients(
         let queued = router.queue_watched(session, delivery, |delivery| session.inbox.push(delivery));
         queued.inspect(|()| flow.note_reached(&session.jid))
     };
-    if !recipients.copies.local.is_empty() {
+    if !recipients.carbons.local.is_empty() {
         let copy = Carbon::Received.of(&flow.stanza, &account.jid);
-        for session in &recipients.copies.local {
+        for session in &recipients.carbons.local {
             match push(flow, session, copy.clone().to(session.jid.clone())) {
                 Ok(()) => taken.by_copy = true,
-                Err(_) => release_row(session),
+                Err(_) => release_message(session),
             }
         }
     }
@@ -195,7 +195,7 @@ fn send_to_recipients(
         let stanza = flow.stanza.clone();
         match push(flow, session, stanza) {
             Ok(()) => taken.by_recipient = true,
-            Err(_) => release_row(session),
+            Err(_) => release_message(session),
         }
     }
     let stanza = flow.take_stanza();
@@ -203,7 +203,7 @@ fn send_to_recipients(
         Ok(()) => taken.by_recipient = true,
         Err(refused) => {
             if taken.is_any() {
-                release_row(last);
+                release_message(last);
             }
             flow.stanza = *refused.into_delivery().stanza;
         }
@@ -223,11 +223,11 @@ fn send_to_remote(
     let behind = account.last_waiting();
     for node in recipients.nodes() {
         let to = on_node(&recipients.remote, node);
-        let copies = on_node(&recipients.copies.remote, node);
-        if send_to_node(router, flow, log_id, behind, node, to, copies) {
+        let carbons = on_node(&recipients.carbons.remote, node);
+        if send_to_node(router, flow, log_id, behind, node, to, carbons) {
             taken.by_recipient |= !to.is_empty();
-            taken.by_copy |= !copies.is_empty();
-            to.iter().chain(copies).for_each(|entry| flow.note_reached(&entry.jid));
+            taken.by_copy |= !carbons.is_empty();
+            to.iter().chain(carbons).for_each(|entry| flow.note_reached(&entry.jid));
         } else if let Some(id) = log_id {
             account.in_flight().release_remote(id, node, 0);
         }

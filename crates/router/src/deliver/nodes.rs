@@ -20,12 +20,12 @@ pub(crate) fn send_to_node(
     behind: Option<LogId>,
     node: u64,
     to: &[Arc<SessionEntry>],
-    copies: &[Arc<SessionEntry>],
+    carbons: &[Arc<SessionEntry>],
 ) -> bool {
     let stanza = frame::bytes(&flow.stanza);
     let frame = Frame::Deliver {
         to: targets(to),
-        copies: targets(copies),
+        carbons: targets(carbons),
         log_id: log_id.map(LogId::raw),
         behind: behind.map(LogId::raw),
         hops: flow.hops,

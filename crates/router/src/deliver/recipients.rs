@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 
 use crate::{
     FilterResult, Flow, Router,
-    carbons::{self, CopyRecipients},
+    carbons::{self, CarbonRecipients},
     directory::Sessions,
     message_rules::is_second_hand,
     peers::{Entries, frame::HOPS_MAX},
@@ -20,7 +20,7 @@ pub(super) struct Recipients {
     /// Sessions on other nodes, sorted by node.
     pub(super) remote: Entries,
     /// Sessions that get a copy (XEP-0280).
-    pub(super) copies: CopyRecipients,
+    pub(super) carbons: CarbonRecipients,
 }
 
 /// Route of a message.
@@ -51,7 +51,7 @@ fn find_route_once(router: &Router, flow: &Flow<'_>, to: &Jid) -> Route {
     entries.retain(|entry| sessions.iter().all(|session| session.jid != entry.jid));
     let mut route = choose_route(&flow.stanza, to, &sessions, &entries);
     if let Route::Sessions(recipients) = &mut route {
-        recipients.add_copies(flow, to, &sessions, &entries);
+        recipients.add_carbons(flow, to, &sessions, &entries);
     }
     route
 }
@@ -102,7 +102,7 @@ fn choose_route(stanza: &Stanza, to: &Jid, sessions: &Sessions, entries: &Entrie
 fn with_priority_at_least(sessions: &Sessions, entries: &Entries, least: i8) -> Recipients {
     let is_high_enough = |priority: Option<i8>| priority.is_some_and(|priority| priority >= least);
     let mut recipients = Recipients {
-        copies: CopyRecipients::default(),
+        carbons: CarbonRecipients::default(),
         local: sessions
             .iter()
             .filter(|session| is_high_enough(session.priority()))
@@ -134,25 +134,25 @@ impl Recipients {
     }
 
     /// Adds the account's other clients that get copies. A message that was sent before has none: they have them.
-    fn add_copies(&mut self, flow: &Flow<'_>, to: &Jid, sessions: &Sessions, entries: &Entries) {
+    fn add_carbons(&mut self, flow: &Flow<'_>, to: &Jid, sessions: &Sessions, entries: &Entries) {
         let is_alone = sessions.len() + entries.len() < 2;
         let addressed = self.local.first().filter(|session| session.jid == *to);
         if is_alone || flow.hops > 0 || !carbons::is_copied(&flow.stanza, addressed.map(AsRef::as_ref)) {
             return;
         }
         let sender = flow.sender.map(|sender| &sender.jid);
-        let copies = CopyRecipients::among(sessions, entries, |jid, _| {
+        let carbons = CarbonRecipients::among(sessions, entries, |jid, _| {
             let is_here = self.local.iter().any(|session| session.jid == *jid);
             is_here || sender == Some(jid) || self.remote.iter().any(|entry| entry.jid == *jid)
         });
-        self.copies = copies;
+        self.carbons = carbons;
     }
 
     /// Leaves out the sessions on this node that do not [admit](Router::admit) a message. Returns the decision of the
     /// last one if no recipient is left.
     pub(super) fn keep_admitted(&mut self, router: &Arc<Router>, message: &Stanza) -> FilterResult {
         let mut refusal = FilterResult::Continue;
-        for sessions in [&mut self.copies.local, &mut self.local] {
+        for sessions in [&mut self.carbons.local, &mut self.local] {
             sessions.retain(|session| match router.admit_or_leave(session, message) {
                 FilterResult::Continue => true,
                 other => {
@@ -176,7 +176,7 @@ impl Recipients {
 
     /// Generations of the sessions on this node.
     pub(super) fn generations(&self) -> SmallVec<[u64; 2]> {
-        let sessions = self.local.iter().chain(&self.copies.local);
+        let sessions = self.local.iter().chain(&self.carbons.local);
         sessions.map(|session| session.generation).collect()
     }
 
@@ -186,14 +186,14 @@ impl Recipients {
     pub(super) fn need_row(&self, expects_ack: bool) -> bool {
         expects_ack
             || !self.remote.is_empty()
-            || !self.copies.remote.is_empty()
-            || self.local.len() + self.copies.local.len() > 1
+            || !self.carbons.remote.is_empty()
+            || self.local.len() + self.carbons.local.len() > 1
             || self.local.iter().any(|session| session.inbox.is_behind())
     }
 
     /// Other nodes with recipients, without duplicates.
     pub(super) fn nodes(&self) -> SmallVec<[u64; 1]> {
-        let entries = self.remote.iter().chain(&self.copies.remote);
+        let entries = self.remote.iter().chain(&self.carbons.remote);
         let mut nodes: SmallVec<[u64; 1]> = entries.map(|entry| entry.node).collect();
         nodes.sort_unstable();
         nodes.dedup();

@@ -19,16 +19,16 @@ fn row_is_in_flight_before_it_is_stored() {
     let (in_flight, row) = (InFlight::default(), row());
     let store = |is_accepted: bool| {
         in_flight.start_and_store(row, &[PHONE], SmallVec::new(), 100, || {
-            assert!(!in_flight.claim(row), "a replay would send it a second time");
+            assert!(!in_flight.lock_message(row), "a replay would send it a second time");
             if is_accepted { Ok(()) } else { Err("the queue is full") }
         })
     };
     assert!(store(false).is_err());
     assert_eq!(in_flight.usage(), LogUsage::default());
-    assert!(in_flight.claim(row), "no session has it");
-    in_flight.cancel_claim(row);
+    assert!(in_flight.lock_message(row), "no session has it");
+    in_flight.cancel_lock(row);
     assert!(store(true).is_ok());
-    assert!(!in_flight.claim(row));
+    assert!(!in_flight.lock_message(row));
     assert_eq!(in_flight.usage(), LogUsage { rows: 1, bytes: 100 });
     in_flight.acknowledge(row, PHONE);
     assert_eq!(in_flight.usage(), LogUsage::default());
@@ -40,18 +40,18 @@ fn rows_of_a_session_without_a_connection_can_be_claimed() {
     in_flight.start(before, &[PHONE, LAPTOP], SmallVec::new(), 1);
     assert!(in_flight.disconnect(PHONE).is_empty(), "the laptop has the row");
     in_flight.start(after, &[PHONE], SmallVec::new(), 1);
-    assert!(!in_flight.claim(before));
-    assert!(in_flight.claim(after) && in_flight.settle_claim(after, LAPTOP, 1));
+    assert!(!in_flight.lock_message(before));
+    assert!(in_flight.lock_message(after) && in_flight.settle_lock(after, LAPTOP, 1));
     in_flight.give_back(before, LAPTOP);
-    assert!(in_flight.claim(before) && in_flight.settle_claim(before, LAPTOP, 1));
+    assert!(in_flight.lock_message(before) && in_flight.settle_lock(before, LAPTOP, 1));
 
     in_flight.reconnect(PHONE);
-    assert!(!in_flight.has_copies());
+    assert!(!in_flight.has_duplicates());
     for row in [before, after] {
         in_flight.acknowledge(row, LAPTOP);
-        assert!(!in_flight.claim(row), "the phone would get it twice");
+        assert!(!in_flight.lock_message(row), "the phone would get it twice");
         in_flight.acknowledge(row, PHONE);
-        assert!(in_flight.claim(row));
+        assert!(in_flight.lock_message(row));
     }
 }
 
@@ -60,18 +60,18 @@ fn a_session_that_loses_its_connection_during_a_replay_does_not_get_its_copies_a
     let (in_flight, row) = (InFlight::default(), row());
     in_flight.start(row, &[PHONE], SmallVec::new(), 1);
     in_flight.disconnect(PHONE);
-    assert!(in_flight.claim(row));
-    assert!(!in_flight.settle_claim(row, PHONE, 1));
-    assert!(in_flight.claim(row) && in_flight.settle_claim(row, LAPTOP, 1));
+    assert!(in_flight.lock_message(row));
+    assert!(!in_flight.settle_lock(row, PHONE, 1));
+    assert!(in_flight.lock_message(row) && in_flight.settle_lock(row, LAPTOP, 1));
 }
 
 #[test]
 fn row_is_claimed_while_its_session_loses_the_connection() {
     let (in_flight, row) = (InFlight::default(), row());
-    assert!(in_flight.claim(row));
+    assert!(in_flight.lock_message(row));
     in_flight.arrive(row, PHONE, 3);
     assert!(in_flight.disconnect(PHONE).is_empty());
-    assert!(in_flight.settle_claim(row, LAPTOP, 1));
+    assert!(in_flight.settle_lock(row, LAPTOP, 1));
 }
 
 #[test]
@@ -86,7 +86,7 @@ fn origin_of_a_copy_is_notified_at_once_and_again_of_the_acknowledgement() {
     in_flight.reconnect(PHONE);
     for row in [row, late] {
         assert_eq!(in_flight.acknowledge(row, PHONE).as_slice(), [(3, 0)]);
-        assert!(!in_flight.claim(row), "the other node may still write it");
+        assert!(!in_flight.lock_message(row), "the other node may still write it");
     }
 }
 
@@ -134,19 +134,19 @@ fn row_that_arrives_while_claimed_belongs_to_its_session() {
     let row = row();
     let arrived = || {
         let in_flight = InFlight::default();
-        assert!(in_flight.claim(row));
+        assert!(in_flight.lock_message(row));
         in_flight.arrive(row, PHONE, 3);
         assert_eq!(in_flight.hold_or_yield(row, true), Some(vec![]), "it is not yielded");
         in_flight
     };
     let (given_up, settled, released) = (arrived(), arrived(), arrived());
-    given_up.cancel_claim(row);
-    assert!(!settled.settle_claim(row, LAPTOP, 1), "the client would get it twice");
+    given_up.cancel_lock(row);
+    assert!(!settled.settle_lock(row, LAPTOP, 1), "the client would get it twice");
     for in_flight in [&given_up, &settled, &released] {
-        assert!(!in_flight.claim(row));
+        assert!(!in_flight.lock_message(row));
         assert_eq!(in_flight.give_back(row, PHONE).as_slice(), [(3, 0)]);
     }
-    assert!(!released.settle_claim(row, LAPTOP, 1), "the client would get it twice");
+    assert!(!released.settle_lock(row, LAPTOP, 1), "the client would get it twice");
 }
 
 #[test]

@@ -154,7 +154,7 @@ impl Session {
         self.backlog.begin_replay(after)
     }
 
-    /// Notes that the log was replayed up to this row (`None`: to its end), and that the claimed rows are in the inbox.
+    /// Notes that the log was replayed up to this row (`None`: to its end), and that the locked rows are in the inbox.
     pub fn replay_done_up_to(&self, replay: &Replay, up_to: Option<LogId>) {
         self.backlog.replay_done_up_to(replay, up_to, &self.inbox);
     }

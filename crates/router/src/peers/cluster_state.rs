@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use super::{
     Peers, RemoteSessions, Standalone, Streams,
     complete_log::LogCompletion,
-    frame::{self, Frame, RowOutcome},
+    frame::{self, Frame, MessageOutcome},
     late_acks::Acknowledged,
     transfer_in::IncomingTransfers,
     transfer_out::OutgoingTransfers,
@@ -110,7 +110,7 @@ impl ClusterState {
         self.peers.load().is_active()
     }
 
-    /// Waits until this node may act again, through whatever peers it has then.
+    /// Waits until this node is active again, through whatever peers it has then.
     pub(crate) async fn until_active(&self) {
         loop {
             let on_replaced = self.on_replaced.notified();
@@ -175,7 +175,7 @@ impl ClusterState {
             account: account.jid.as_str(),
             rows: vec![row.raw()],
             generation,
-            outcome: RowOutcome::Acknowledged,
+            outcome: MessageOutcome::Acknowledged,
         };
         self.send_later(DelayedFrame {
             node,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use protocol::{Condition, Jid, Stanza, StanzaError, xep::carbons::Carbon};
 use storage::LogId;
 
-use super::frame::{self, Frame, HOPS_MAX, RowOutcome, Target};
+use super::frame::{self, Frame, HOPS_MAX, MessageOutcome, Target};
 use crate::{Delivery, FilterResult, Router, Session, Trace, carbons::waiting_row};
 
 /// Row of a stanza, and the row that must be delivered before it.
@@ -20,14 +20,14 @@ pub(super) struct LogPosition {
 pub(super) struct Addressed<'a> {
     pub(super) to: Vec<Target<'a>>,
     /// Those that get copies.
-    pub(super) copies: Vec<Target<'a>>,
+    pub(super) carbons: Vec<Target<'a>>,
 }
 
 impl<'a> Addressed<'a> {
     /// All of them, and whether they get copies.
     fn iter(&self) -> impl Iterator<Item = (&Target<'a>, bool)> {
         let to = self.to.iter().map(|target| (target, false));
-        to.chain(self.copies.iter().map(|target| (target, true)))
+        to.chain(self.carbons.iter().map(|target| (target, true)))
     }
 }
 
@@ -76,7 +76,7 @@ impl Router {
         match (taken_by, position.row, account) {
             // Sessions without a connection have copies only.
             (Some(session), Some(row), _) if !session.account.in_flight().is_here(row) => {
-                self.notify_released(&session.account, &[(node, 0)], row, RowOutcome::Disconnected);
+                self.notify_released(&session.account, &[(node, 0)], row, MessageOutcome::Disconnected);
             }
             (None, Some(row), Some(account)) => self.return_row(node, 0, &account, row),
             (None, None, _) if !to.to.is_empty() => match refusal {
@@ -114,7 +114,7 @@ impl Router {
 
     /// Delivers copies of a message that another client has sent, or that waits for another client. They are in no log,
     /// and nobody else needs them.
-    pub(super) fn deliver_copies(self: &Arc<Self>, node: u64, to: &[Target<'_>], copy: &[u8]) {
+    pub(super) fn deliver_carbons(self: &Arc<Self>, node: u64, to: &[Target<'_>], copy: &[u8]) {
         let Some(copy) = frame::stanza(node, copy) else { return };
         let row = waiting_row(&copy);
         for target in to {
@@ -167,7 +167,7 @@ impl Router {
             account: to.bare_str(),
             rows: vec![row.raw()],
             generation,
-            outcome: RowOutcome::GivenBack,
+            outcome: MessageOutcome::GivenBack,
         };
         self.cluster_state().send_after_commit(node, &frame);
     }

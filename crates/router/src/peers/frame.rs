@@ -25,7 +25,7 @@ pub(crate) enum Frame<'a> {
         to: Vec<Target<'a>>,
         /// Other clients of the account, which get copies (XEP-0280).
         #[serde(borrow)]
-        copies: Vec<Target<'a>>,
+        carbons: Vec<Target<'a>>,
         /// Row of the stanza. It stays in flight on the sending node until that receives [`Frame::RowsReleased`].
         log_id: Option<i64>,
         /// Last row that the sending node left in the log for this account. It must be delivered first.
@@ -35,7 +35,7 @@ pub(crate) enum Frame<'a> {
         stanza: &'a [u8],
     },
     /// Copy of a message that another client of these has sent (XEP-0280). It has no recipient yet.
-    Copies {
+    Carbons {
         #[serde(borrow)]
         to: Vec<Target<'a>>,
         #[serde(serialize_with = "write")]
@@ -62,7 +62,7 @@ pub(crate) enum Frame<'a> {
         account: &'a str,
         rows: Vec<i64>,
         generation: u64,
-        outcome: RowOutcome,
+        outcome: MessageOutcome,
     },
     /// The account's message log has new rows that no session has.
     MessagesWaiting { account: &'a str },
@@ -122,7 +122,7 @@ pub(crate) enum Frame<'a> {
 
 /// Reason for the release of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum RowOutcome {
+pub(crate) enum MessageOutcome {
     /// A client has acknowledged the row.
     Acknowledged,
     /// The session has ended or moved without an acknowledgement. The row can go to another session.

@@ -14,7 +14,7 @@ use storage::LogId;
 use super::{
     AskError, FlushStatus,
     flush_status::REQUEST_TIMEOUT,
-    frame::{self, Frame, Request, RowOutcome},
+    frame::{self, Frame, MessageOutcome, Request},
 };
 use crate::{Account, Router};
 
@@ -107,7 +107,13 @@ impl Router {
     }
 
     /// Notifies the nodes that sent a row here of its release, after acknowledgements are written.
-    pub(crate) fn notify_released(&self, account: &Account, origins: &[(u64, u64)], row: LogId, outcome: RowOutcome) {
+    pub(crate) fn notify_released(
+        &self,
+        account: &Account,
+        origins: &[(u64, u64)],
+        row: LogId,
+        outcome: MessageOutcome,
+    ) {
         for (origin, generation) in origins {
             let frame = Frame::RowsReleased {
                 account: account.jid.as_str(),

@@ -11,7 +11,9 @@ use futures_util::stream::{self, StreamExt};
 use protocol::Jid;
 use storage::{LogId, StorageError};
 
-use super::{Peers, PublishError, SessionEntry, frame::RowOutcome, requests::taken_over, undelivered::is_of_service};
+use super::{
+    Peers, PublishError, SessionEntry, frame::MessageOutcome, requests::taken_over, undelivered::is_of_service,
+};
 use crate::{Account, ConflictPolicy, Router, Session, in_flight::Origins};
 
 /// Attempts to publish a session while others with the same full JID must be replaced.
@@ -24,7 +26,7 @@ pub(super) const PUBLISH_RETRY_DELAY: Duration = Duration::from_millis(250);
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Rows of one account that are in flight nowhere any more, each with the nodes that wait for its release.
-struct ReleasedRows {
+struct ReleasedMessages {
     account: Arc<Account>,
     rows: Vec<(LogId, Origins)>,
 }
@@ -39,18 +41,18 @@ enum PublishResult {
 }
 
 impl Router {
-    /// Whether this node may act; false while it is fenced. Costs one atomic load, because every stream calls it often.
+    /// Whether this node is active; false while it is fenced. Costs one atomic load, because every stream calls it often.
     #[must_use]
     pub fn is_active(&self) -> bool {
         self.cluster_state().is_active()
     }
 
-    /// Waits until this node may act again.
+    /// Waits until this node is active again.
     pub async fn until_active(&self) {
         self.cluster_state().until_active().await;
     }
 
-    /// Handles that this node is fenced. If it may not act again within `grace`, all streams are closed, so that
+    /// Handles that this node is fenced. If it is not active again within `grace`, all streams are closed, so that
     /// clients connect to other nodes.
     pub async fn on_fenced(&self, grace: Duration) {
         if tokio::time::timeout(grace, self.until_active()).await.is_err() {
@@ -105,21 +107,21 @@ impl Router {
     }
 
     /// Releases the rows that were in flight only on nodes that are gone.
-    fn release_rows_of_nodes(&self, is_gone: impl Fn(u64) -> bool + Copy) -> Vec<ReleasedRows> {
+    fn release_rows_of_nodes(&self, is_gone: impl Fn(u64) -> bool + Copy) -> Vec<ReleasedMessages> {
         let accounts = self.accounts().all().into_iter();
         let released = accounts.map(|account| {
             let rows = account.in_flight().forget(is_gone);
             rows.iter().for_each(|(row, _)| account.mark_waiting(*row));
-            ReleasedRows { account, rows }
+            ReleasedMessages { account, rows }
         });
         released.filter(|released| !released.rows.is_empty()).collect()
     }
 
     /// Notifies the nodes that wait for the release of these rows. Returns the accounts of the rows.
-    fn announce_released(&self, released: Vec<ReleasedRows>) -> HashSet<Jid> {
-        let accounts = released.into_iter().map(|ReleasedRows { account, rows }| {
+    fn announce_released(&self, released: Vec<ReleasedMessages>) -> HashSet<Jid> {
+        let accounts = released.into_iter().map(|ReleasedMessages { account, rows }| {
             for (row, origins) in &rows {
-                self.notify_released(&account, origins, *row, RowOutcome::GivenBack);
+                self.notify_released(&account, origins, *row, MessageOutcome::GivenBack);
             }
             account.jid.clone()
         });
@@ -143,7 +145,7 @@ impl Router {
             self.retry_undelivered_acks(*node, frames);
         }
         // Other nodes report the release of a row only to the ID that sent it. So all rows sent under the former ID are
-        // released here, and other nodes say which they still have when this node claims them. All are released
+        // released here, and other nodes say which they still have when this node locks them. All are released
         // together, and before new ones are sent: otherwise later rows could arrive before earlier ones, or twice.
         let released = self.release_rows_of_nodes(|_| true);
         let joined = self.cluster_state().replace(peers);

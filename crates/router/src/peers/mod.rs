@@ -12,8 +12,8 @@
 //! | in flight | a session was sent the row and has not acknowledged it |
 //! | released | no session has the row any more: it was acknowledged, or given back |
 //! | copy | a row of a session whose client has no connection; other sessions may get it, too |
-//! | claim | permission to send a row from the log, agreed between all nodes |
-//! | replay | reading an account's log and sending the claimed rows to a session |
+//! | lock | permission to send a row from the log, agreed between all nodes |
+//! | replay | reading an account's log and sending the locked rows to a session |
 //! | deferred | held back in a session's inbox until older messages are in it |
 //! | transfer | move of a session to another node, because its client resumes the stream there |
 //!
@@ -26,7 +26,7 @@
 //! | frames and requests that arrive | `receive`, `requests`; stanzas for sessions: `deliver` |
 //! | presence and feature messages to many nodes | `broadcast` |
 //! | frames that did not arrive | `undelivered` |
-//! | claims of rows | `claim`, `in_flight_query` |
+//! | locks of rows | `lock_message`, `in_flight_query` |
 //! | rows that are written after their acknowledgement | `late_acks` |
 //! | order between replayed and direct messages | `backlog`, `flush_status` |
 //! | archives without gaps | `complete_log` |
@@ -37,7 +37,6 @@
 
 mod backlog;
 mod broadcast;
-mod claim;
 mod cluster_state;
 mod complete_log;
 mod deliver;
@@ -46,6 +45,7 @@ mod flush_status;
 pub(crate) mod frame;
 mod in_flight_query;
 mod late_acks;
+mod lock_message;
 mod membership;
 mod profile;
 mod receive;
@@ -67,11 +67,11 @@ use crate::BoxFuture;
 
 pub(crate) use backlog::Backlog;
 pub use backlog::Replay;
-pub use claim::{ClaimError, LogCursor};
 pub(crate) use cluster_state::ClusterState;
 pub use cluster_state::WorkGuard;
 pub use entry::SessionEntry;
 pub use flush_status::FlushStatus;
+pub use lock_message::{LockError, LogCursor};
 pub(crate) use remote_sessions::{Entries, RemoteSessions};
 pub use services::SERVICE_MESSAGE_MAX;
 pub use transfer::{DetachResult, DetachedStream, Streams, TransferError};
@@ -88,11 +88,11 @@ pub trait Peers: Send + Sync + 'static {
         false
     }
 
-    /// Whether this node may act; false while it is fenced, and after this membership has ended. Every stream checks it
+    /// Whether this node is active; false while it is fenced, and after this membership has ended. Every stream checks it
     /// when it reads and when it writes, so it must cost no more than two atomic loads.
     fn is_active(&self) -> bool;
 
-    /// Waits until this node may act again. Waits forever if this membership has ended: the router then gets other peers.
+    /// Waits until this node is active again. Waits forever if this membership has ended: the router then gets other peers.
     fn until_active(&self) -> BoxFuture<()>;
 
     /// All other live nodes.
@@ -156,22 +156,22 @@ pub enum AskError {
     TimedOut,
 }
 
-/// Condition under which a server without a cluster may act. Used by a server that should be in a cluster and has not
+/// Condition under which a server without a cluster is active. Used by a server that should be in a cluster and has not
 /// joined yet.
 pub trait ActivityGate: Send + Sync + 'static {
-    /// Whether the server may act: see [`Peers::is_active`].
+    /// Whether the server is active: see [`Peers::is_active`].
     fn is_open(&self) -> bool;
 
-    /// Waits until the server may act.
+    /// Waits until the server is active.
     fn opened(&self) -> BoxFuture<()>;
 }
 
-/// Server without a cluster. It may always act, unless it has an [`ActivityGate`].
+/// Server without a cluster. It is always active, unless it has an [`ActivityGate`].
 #[derive(Default)]
 pub struct Standalone(Option<Arc<dyn ActivityGate>>);
 
 impl Standalone {
-    /// Creates a server that may act only while the gate is open.
+    /// Creates a server that is active only while the gate is open.
     #[must_use]
     pub fn behind(gate: Arc<dyn ActivityGate>) -> Self {
         Self(Some(gate))

@@ -12,7 +12,7 @@ use storage::LogId;
 use super::{
     SessionEntry,
     deliver::{Addressed, LogPosition, delivery},
-    frame::{self, Frame, RowOutcome},
+    frame::{self, Frame, MessageOutcome},
 };
 use crate::{Account, Flow, Router, Waiting, correspondents, presence};
 
@@ -63,7 +63,7 @@ impl Router {
         match frame {
             Frame::Deliver {
                 to,
-                copies,
+                carbons,
                 log_id,
                 behind,
                 hops,
@@ -74,11 +74,11 @@ impl Router {
                     behind: behind.map(LogId::from_raw),
                 };
                 if let Some(stanza) = frame::stanza(node, stanza) {
-                    let to = Addressed { to, copies };
+                    let to = Addressed { to, carbons };
                     self.deliver(node, &to, position, hops, &stanza).await;
                 }
             }
-            Frame::Copies { to, stanza } => self.deliver_copies(node, &to, stanza),
+            Frame::Carbons { to, stanza } => self.deliver_carbons(node, &to, stanza),
             Frame::Transferred {
                 to,
                 log_id,
@@ -197,25 +197,25 @@ impl Router {
         generation: u64,
         account: &str,
         rows: &[i64],
-        outcome: RowOutcome,
+        outcome: MessageOutcome,
     ) {
         let Some(account) = self.accounts().cached(account) else {
             return;
         };
         let rows = rows.iter().copied().map(LogId::from_raw);
-        if outcome == RowOutcome::Acknowledged {
+        if outcome == MessageOutcome::Acknowledged {
             // If the row was not written yet, the acknowledgement found nothing on the other node. Here it is written
             // after the row.
             self.storage().log().acknowledge(account.id, rows.clone());
         }
-        if outcome == RowOutcome::Disconnected {
+        if outcome == MessageOutcome::Disconnected {
             account.set_has_waiting(true);
         }
         let mut is_freed = false;
         for row in rows {
             let origins = account.in_flight().release_remote(row, node, generation);
             // Also if the session had lost its connection before.
-            if outcome == RowOutcome::GivenBack && !account.in_flight().is_known(row) {
+            if outcome == MessageOutcome::GivenBack && !account.in_flight().is_known(row) {
                 account.mark_waiting(row);
             }
             if let Some(origins) = origins {
@@ -223,7 +223,7 @@ impl Router {
                 is_freed = true;
             }
         }
-        if is_freed && outcome == RowOutcome::GivenBack {
+        if is_freed && outcome == MessageOutcome::GivenBack {
             self.spawn_replay(account);
         }
     }

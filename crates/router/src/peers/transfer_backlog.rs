@@ -7,7 +7,7 @@ use storage::LogId;
 
 use super::{
     SessionEntry,
-    frame::{self, Frame, RowOutcome, Target},
+    frame::{self, Frame, MessageOutcome, Target},
 };
 use crate::{Account, Router, Session, Waiting, inbox};
 
@@ -120,7 +120,7 @@ impl Router {
         let (rows, others) = inbox::split_rows(waiting);
         for row in rows {
             let origins = account.in_flight().release_remote(row, there.0, there.1);
-            self.notify_released(account, &origins.unwrap_or_default(), row, RowOutcome::GivenBack);
+            self.notify_released(account, &origins.unwrap_or_default(), row, MessageOutcome::GivenBack);
         }
         for stanza in others {
             self.reroute(stanza, 0).await;

@@ -10,7 +10,7 @@ use protocol::Jid;
 
 use super::{
     PublishError, SessionEntry,
-    frame::{self, Frame, Request, RowOutcome, Target},
+    frame::{self, Frame, MessageOutcome, Request, Target},
     transfer::{TransferError, TransferReply, TransferredSession},
 };
 use crate::{
@@ -198,7 +198,12 @@ impl Router {
             self.storage().log().observe(row);
             let in_flight = session.account.in_flight();
             if in_flight.arrive_transferred(row, &full, node, to.generation) {
-                self.notify_released(&session.account, &[(node, to.generation)], row, RowOutcome::MovedBack);
+                self.notify_released(
+                    &session.account,
+                    &[(node, to.generation)],
+                    row,
+                    MessageOutcome::MovedBack,
+                );
             }
         }
         if let Err(refused) = session.inbox.push_transferred(waiting, is_held) {

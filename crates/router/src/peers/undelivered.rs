@@ -7,7 +7,7 @@ use protocol::{Jid, Stanza};
 use storage::LogId;
 
 use super::{
-    frame::{self, Frame, RowOutcome, Target},
+    frame::{self, Frame, MessageOutcome, Target},
     late_acks::Acknowledged,
 };
 use crate::{Account, Router};
@@ -80,7 +80,7 @@ impl Router {
         let account = self.accounts().cached(to.jid.parse::<Jid>().ok()?.bare_str())?;
         let origins = account.in_flight().release_remote(row, node, generation)?;
         account.mark_waiting(row);
-        self.notify_released(&account, &origins, row, RowOutcome::GivenBack);
+        self.notify_released(&account, &origins, row, MessageOutcome::GivenBack);
         Some(account)
     }
 }
@@ -94,7 +94,7 @@ fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
     let (to, row, generation, hops, stanza) = match frame::decode(node, bytes)? {
         Frame::Deliver {
             to,
-            copies,
+            carbons,
             log_id,
             hops,
             stanza,
@@ -103,7 +103,7 @@ fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
             if to.is_empty() && log_id.is_none() {
                 return None;
             }
-            let first = to.into_iter().chain(copies).next()?;
+            let first = to.into_iter().chain(carbons).next()?;
             // Not as if it were new: other clients have their copies already.
             (first, log_id, 0, hops.max(1), stanza)
         }
@@ -115,7 +115,7 @@ fn parse(node: u64, bytes: &Bytes) -> Option<Undelivered<'_>> {
         Frame::RowsReleased {
             account,
             rows,
-            outcome: RowOutcome::Acknowledged,
+            outcome: MessageOutcome::Acknowledged,
             ..
         } => return Some(Undelivered::Acknowledged { account, rows }),
         Frame::ServiceMessage { service, message } => {

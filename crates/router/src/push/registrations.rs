@@ -63,7 +63,7 @@ impl Router {
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn claim_push(
+    pub async fn assign_push(
         self: &Arc<Self>,
         session: &Session,
         former_resource: Option<&str>,
@@ -117,11 +117,11 @@ impl Context {
         self.router.change_push(account, change).await
     }
 
-    /// Gives a session the registrations with the id of its client: [`Router::claim_push`].
+    /// Gives a session the registrations with the id of its client: [`Router::assign_push`].
     ///
     /// # Errors
     /// If the database does not answer.
-    pub async fn claim_push(&self, session: &Session) -> Result<(), StorageError> {
-        self.router.claim_push(session, None).await
+    pub async fn assign_push(&self, session: &Session) -> Result<(), StorageError> {
+        self.router.assign_push(session, None).await
     }
 }

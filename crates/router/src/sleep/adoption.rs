@@ -157,7 +157,7 @@ impl Router {
         let Some(record) = record.as_deref().and_then(Record::decode) else {
             return Ok(());
         };
-        if former.key != me && !sleeping.claim(stored, former.key, me).await? {
+        if former.key != me && !sleeping.take_over(stored, former.key, me).await? {
             return Ok(());
         }
         let account = self.accounts().find(&jid.to_bare()).await?;

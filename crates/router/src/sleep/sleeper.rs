@@ -12,7 +12,7 @@ use super::{
     kept::{DISCO_ID, Keeper, Shown, fingerprint},
     rooms::PING_ID,
 };
-use crate::{Delivery, InboxEvent, Router, Session, must_see, peers::frame::RowOutcome};
+use crate::{Delivery, InboxEvent, Router, Session, must_see, peers::frame::MessageOutcome};
 
 /// Time after an adoption at which contacts see the session again. By then all nodes have announced its loss.
 const PRESENCE_DELAY: Duration = Duration::from_secs(1);
@@ -332,9 +332,9 @@ impl Sleeper {
         let (rows, others): (Vec<_>, Vec<_>) = stanzas.into_iter().partition(|delivery| delivery.log_id.is_some());
         if !rows.is_empty() {
             account.set_has_waiting(true);
-            for (row, origins) in account.in_flight().drop_copies(self.session.generation) {
+            for (row, origins) in account.in_flight().drop_duplicates(self.session.generation) {
                 self.router
-                    .notify_released(account, &origins, row, RowOutcome::GivenBack);
+                    .notify_released(account, &origins, row, MessageOutcome::GivenBack);
             }
         }
         let is_request = |stanza: &Stanza| matches!(stanza.kind, Kind::Iq(kind) if kind.is_request());

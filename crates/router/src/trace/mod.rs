@@ -103,7 +103,7 @@ impl Router {
 
     /// The handle for steps of a message.
     pub(crate) fn trace_of(&self, stanza: &Stanza) -> Trace {
-        match is_for_people(stanza) {
+        match is_for_users(stanza) {
             true => self.name_trace(stanza, None),
             false => Trace::default(),
         }
@@ -180,7 +180,7 @@ impl Router {
             return;
         }
         let sender = flow.sender.map(AsRef::as_ref);
-        let trace = match is_for_people(stanza) {
+        let trace = match is_for_users(stanza) {
             true => self.name_trace(stanza, sender.map(|sender| sender.account.as_ref())),
             false => Trace::default(),
         };
@@ -336,7 +336,7 @@ impl Router {
 }
 
 /// Whether a stanza is a message that a person reads. Chat states, receipts and notifications are not.
-fn is_for_people(stanza: &Stanza) -> bool {
+fn is_for_users(stanza: &Stanza) -> bool {
     let is_content = |child: &Child| {
         child.is("body", ns::CLIENT)
             || match child.name() {

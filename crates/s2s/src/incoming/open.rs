@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     Proof, Server,
-    verification::{self, Claim},
+    verification::{self, Assertion},
 };
 
 /// Maximum number of domains that one peer may prove, or try to.
@@ -57,7 +57,7 @@ pub(super) struct IncomingStream {
     checks: FuturesUnordered<BoxFuture<'static, (Domains, Outcome)>>,
     check_budget: Budget<()>,
     /// Number of claims so far.
-    claims: usize,
+    assertions: usize,
     /// Number of received stanzas, if the peer wants acknowledgements.
     received: Option<u32>,
 }
@@ -92,7 +92,7 @@ impl IncomingStream {
             peer: peer.clone(),
             queues: None,
             checks: FuturesUnordered::new(),
-            claims: 0,
+            assertions: 0,
             received: None,
             server: server.clone(),
         };
@@ -144,7 +144,7 @@ impl IncomingStream {
                 }
                 Event::Stream(StreamEvent::Timer(event)) => timeout(event),
                 Event::Checked(domains, outcome) => {
-                    self.answer_claim(domains, outcome);
+                    self.answer_assertion(domains, outcome);
                     Ok(())
                 }
             };
@@ -295,7 +295,7 @@ impl IncomingStream {
 
     async fn dialback(&mut self, element: &Element) -> Result<(), StreamError> {
         match Dialback::parse(element) {
-            Some(Dialback::Claim { domains, key }) => self.claim(domains, key),
+            Some(Dialback::Claim { domains, key }) => self.check_assertion(domains, key),
             Some(Dialback::Verify { domains, id, key }) => {
                 self.answer_verify(&domains, id, &key).await;
                 Ok(())
@@ -313,9 +313,9 @@ impl IncomingStream {
     }
 
     /// The peer claims a domain. Its server has to confirm the key.
-    fn claim(&mut self, domains: Domains, key: String) -> Result<(), StreamError> {
-        self.claims += 1;
-        if self.claims > DOMAINS_MAX {
+    fn check_assertion(&mut self, domains: Domains, key: String) -> Result<(), StreamError> {
+        self.assertions += 1;
+        if self.assertions > DOMAINS_MAX {
             let text = "use another connection for more domains";
             return Err(StreamError::with_text(StreamCondition::PolicyViolation, text));
         }
@@ -330,25 +330,25 @@ impl IncomingStream {
             None
         };
         if let Some(condition) = refusal {
-            self.answer_claim(domains, Outcome::Error(condition.into()));
+            self.answer_assertion(domains, Outcome::Error(condition.into()));
             return Ok(());
         }
         let (server, stream) = (self.server.clone(), self.id.clone());
         let (source, budget) = (self.source, self.check_budget.clone());
         self.checks.push(Box::pin(async move {
-            let claim = Claim {
+            let assertion = Assertion {
                 domains,
                 stream,
                 key,
                 source,
             };
-            let outcome = verification::check(&server, &claim, &budget).await;
-            (claim.domains, outcome)
+            let outcome = verification::check(&server, &assertion, &budget).await;
+            (assertion.domains, outcome)
         }));
         Ok(())
     }
 
-    fn answer_claim(&mut self, domains: Domains, mut outcome: Outcome) {
+    fn answer_assertion(&mut self, domains: Domains, mut outcome: Outcome) {
         if outcome == Outcome::Valid
             && self
                 .accept(domains.from.clone(), Some(domains.to.clone()), Proof::Dialback)

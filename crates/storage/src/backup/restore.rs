@@ -105,7 +105,7 @@ impl Restore {
         }
         let mut tx = LongTransaction::begin(&db, options, Access::Write).await?;
         migrate::exclude_starts(&mut tx, db.kind()).await?;
-        // The servers make the index of words again.
+        // The servers make the full-text index again.
         tx.execute("DELETE FROM message_words".to_owned(), args![]).await?;
         for table in columns::of_version(found.max(version)).await?.iter().rev() {
             if table.table.content != Content::Volatile {

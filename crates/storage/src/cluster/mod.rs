@@ -19,7 +19,7 @@ use std::future::Future;
 use std::time::{Duration, Instant};
 
 pub use changes::{Changes, Versions};
-pub use row::{Claim, ClusterRow, GroupId, Listed, TakeoverReason};
+pub use row::{ClusterRow, GroupId, Listed, Takeover, TakeoverReason};
 pub use servers::{NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness};
 
 use crate::StorageError;

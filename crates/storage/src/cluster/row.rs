@@ -56,7 +56,7 @@ pub enum TakeoverReason {
 
 /// Parameters of a takeover.
 #[derive(Debug, Clone, Copy)]
-pub struct Claim {
+pub struct Takeover {
     /// The process that takes over. It becomes the only member.
     pub me: Listed,
     /// Random id of the new cluster.
@@ -123,29 +123,29 @@ impl Cluster {
     }
 
     /// Replaces the cluster that was `seen` by a new one. Returns `None` if the row has changed since then (its members
-    /// do not count), or if the condition in `claim` is not true. Of several concurrent attempts, one succeeds.
+    /// do not count), or if the condition in `takeover` is not true. Of several concurrent attempts, one succeeds.
     ///
     /// After an error, the takeover may still have succeeded. Then the row contains `new_group`.
     #[crate::boxed]
-    pub async fn take_over(&self, seen: &ClusterRow, claim: &Claim) -> Result<Option<GroupId>, StorageError> {
-        with_timeout(&self.db, self.try_to_take_over(seen, claim)).await
+    pub async fn take_over(&self, seen: &ClusterRow, takeover: &Takeover) -> Result<Option<GroupId>, StorageError> {
+        with_timeout(&self.db, self.try_to_take_over(seen, takeover)).await
     }
 
-    async fn try_to_take_over(&self, seen: &ClusterRow, claim: &Claim) -> Result<Option<GroupId>, StorageError> {
+    async fn try_to_take_over(&self, seen: &ClusterRow, takeover: &Takeover) -> Result<Option<GroupId>, StorageError> {
         const TAKE: Sql = timed!("UPDATE cluster SET epoch = ?, group_id = ?, lease_seq = lease_seq + 1, lease_until = "
                                  now " + ?, members = ? WHERE id = 1");
         let mut tx = self.db.begin().await?;
         let row = lock(&mut tx).await?;
         let is_unchanged = (row.group, row.lease_seq) == (seen.group, seen.lease_seq);
-        if !is_unchanged || !claim.reason.is_valid(&row) {
+        if !is_unchanged || !takeover.reason.is_valid(&row) {
             return Ok(None);
         }
         let group = GroupId {
             epoch: row.group.epoch + 1,
-            id: claim.new_group,
+            id: takeover.new_group,
         };
-        let (id, members) = (group.id.to_be_bytes(), format_members(&[claim.me]));
-        let lease = i64::from(claim.lease_millis);
+        let (id, members) = (group.id.to_be_bytes(), format_members(&[takeover.me]));
+        let lease = i64::from(takeover.lease_millis);
         tx.execute(TAKE, args![column(group.epoch), id.as_slice(), lease, members.as_str()])
             .await?;
         self.commit(tx).await?;

@@ -3,7 +3,7 @@
 //! Each query reads one range of an index: by owner, or by owner and other party. Nothing counts a whole archive.
 
 use super::page::{PageSize, page_columns};
-use super::{Log, LogOwner, LogPage, LogRow};
+use super::{Log, LogOwner, LogPage, StoredMessage};
 use crate::db::{Sql, Value, args};
 use crate::{LogId, StorageError};
 
@@ -119,7 +119,7 @@ impl Log {
         filter: &ArchiveFilter,
         end: PageEnd,
         limit: u32,
-    ) -> Result<Vec<LogRow>, StorageError> {
+    ) -> Result<Vec<StoredMessage>, StorageError> {
         self.flush().await?;
         let page = self.read_archived(owner, filter, end, PageSize::of_rows(limit)).await?;
         Ok(page.rows)
@@ -224,7 +224,7 @@ impl Log {
         self.flush().await?;
         let (kind, number) = owner.columns();
         let mut tx = self.db.begin().await?;
-        // This locks the index of words. All others lock it first, too, so there are no deadlocks.
+        // This locks the full-text index. All others lock it first, too, so there are no deadlocks.
         tx.forget_words(id).await?;
         let replaced = tx.execute(REPLACE, args![stanza, id, kind, number]).await?;
         if replaced > 0 {

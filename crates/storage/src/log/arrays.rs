@@ -2,7 +2,7 @@
 
 use sqlx::{Executor, PgConnection, Postgres};
 
-use super::{LogOwner, LogRow};
+use super::{LogOwner, StoredMessage};
 use crate::db::Db;
 use crate::{LogId, StorageError};
 
@@ -73,7 +73,7 @@ pub(super) async fn prepare(db: &Db, connection: &mut PgConnection) -> Result<()
 pub(super) async fn write(
     db: &Db,
     connection: &mut PgConnection,
-    rows: &[LogRow],
+    rows: &[StoredMessage],
     acknowledged: &[(LogOwner, LogId)],
 ) -> Result<(), StorageError> {
     let query = match (rows, acknowledged) {
@@ -85,8 +85,8 @@ pub(super) async fn write(
     db.within(query.execute(connection)).await.map(|_| ())
 }
 
-fn bind_rows(query: Query, rows: &[LogRow]) -> Query {
-    let numbers = |number: fn(&LogRow) -> i64| rows.iter().map(number).collect::<Vec<_>>();
+fn bind_rows(query: Query, rows: &[StoredMessage]) -> Query {
+    let numbers = |number: fn(&StoredMessage) -> i64| rows.iter().map(number).collect::<Vec<_>>();
     query
         .bind(numbers(|row| row.id.raw()))
         .bind(numbers(|row| row.owner.columns().0))

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use tokio::sync::oneshot;
 
-use super::{LogOwner, LogRow};
+use super::{LogOwner, StoredMessage};
 use crate::{AccountId, LogId, StorageError};
 
 /// Callback for the result of writing one row.
@@ -13,17 +13,17 @@ pub(super) type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 /// New rows, each with its callback.
 #[derive(Default)]
 pub(super) struct Appends {
-    rows: Vec<LogRow>,
+    rows: Vec<StoredMessage>,
     callbacks: Vec<Callback>,
 }
 
 impl Appends {
-    pub(super) fn push(&mut self, row: LogRow, callback: Callback) {
+    pub(super) fn push(&mut self, row: StoredMessage, callback: Callback) {
         self.rows.push(row);
         self.callbacks.push(callback);
     }
 
-    pub(super) fn rows(&self) -> &[LogRow] {
+    pub(super) fn rows(&self) -> &[StoredMessage] {
         &self.rows
     }
 
@@ -33,7 +33,7 @@ impl Appends {
 
     /// Size of the rows, as counted by the bound of the queue.
     pub(super) fn bytes(&self) -> usize {
-        self.rows.iter().map(LogRow::bytes).sum()
+        self.rows.iter().map(StoredMessage::bytes).sum()
     }
 
     /// Removes and returns the first `count` rows.
@@ -43,7 +43,7 @@ impl Appends {
     }
 
     /// Removes and returns the rows that match.
-    fn extract(&mut self, is_wanted: impl Fn(&LogRow) -> bool) -> Self {
+    fn extract(&mut self, is_wanted: impl Fn(&StoredMessage) -> bool) -> Self {
         let (mut wanted, mut others) = (Self::default(), Self::default());
         for (row, callback) in self.rows.drain(..).zip(self.callbacks.drain(..)) {
             if is_wanted(&row) { &mut wanted } else { &mut others }.push(row, callback);
@@ -106,11 +106,11 @@ impl Notes {
     }
 
     /// Removes and returns the acknowledgements of these rows.
-    pub(super) fn take_acknowledgements_of(&mut self, rows: &[LogRow]) -> Self {
+    pub(super) fn take_acknowledgements_of(&mut self, rows: &[StoredMessage]) -> Self {
         if self.acknowledged.is_empty() {
             return Self::default();
         }
-        let keys: HashSet<_> = rows.iter().map(LogRow::key).collect();
+        let keys: HashSet<_> = rows.iter().map(StoredMessage::key).collect();
         let all = std::mem::take(&mut self.acknowledged);
         let (acknowledged, others) = all.into_iter().partition(|key| keys.contains(key));
         self.acknowledged = others;
@@ -182,7 +182,7 @@ impl Batch {
         if !self.notes.acknowledged.is_empty() {
             self.mark_delivered();
         }
-        if self.appends.rows.iter().all(LogRow::is_needed) {
+        if self.appends.rows.iter().all(StoredMessage::is_needed) {
             return Appends::default();
         }
         self.appends.extract(|row| !row.is_needed())
@@ -202,9 +202,9 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
-    fn row(account: i64, id: i64) -> LogRow {
+    fn row(account: i64, id: i64) -> StoredMessage {
         let (account, id) = (AccountId::new(account), LogId::from_raw(id));
-        LogRow::received(account, id, "romeo@montague.example/orchard", "<message/>")
+        StoredMessage::received(account, id, "romeo@montague.example/orchard", "<message/>")
     }
 
     fn keys(keys: &[(i64, i64)]) -> Vec<(LogOwner, LogId)> {
@@ -237,7 +237,7 @@ mod tests {
     #[test]
     fn archived_row_is_written_even_if_it_was_acknowledged_before() {
         let mut batch = Batch::default();
-        let archived = LogRow {
+        let archived = StoredMessage {
             is_archived: true,
             ..row(7, 1)
         };
@@ -246,7 +246,7 @@ mod tests {
 
         assert!(batch.take_unneeded().is_empty());
 
-        let delivered = LogRow {
+        let delivered = StoredMessage {
             is_delivered: true,
             ..archived
         };

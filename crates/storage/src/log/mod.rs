@@ -4,7 +4,7 @@
 //! Under load one commit has hundreds of rows.
 //!
 //! *Offline messages* are the rows that are not marked as delivered. An acknowledged row gets that mark if it belongs
-//! to the archive ([`LogRow::is_archived`]). Otherwise it is deleted.
+//! to the archive ([`StoredMessage::is_archived`]). Otherwise it is deleted.
 //!
 //! | to find | look in |
 //! |---|---|
@@ -55,7 +55,7 @@ pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use queue::QueueUsage;
 pub(crate) use queue::{QUEUE, QUEUE_BYTES};
 pub(crate) use read::observe_last;
-pub use row::{LogDirection, LogOwner, LogRow};
+pub use row::{LogDirection, LogOwner, StoredMessage};
 pub use words::{SearchedWords, TextOf};
 
 /// Number and size of an owner's undelivered messages.
@@ -121,7 +121,7 @@ impl Log {
 
     /// Queues a row for the writer. The returned future completes when the row is committed; it may be dropped. Fails
     /// at once with [`StorageError::Full`] if the queue is full.
-    pub fn append(&self, row: LogRow) -> Result<Appended, StorageError> {
+    pub fn append(&self, row: StoredMessage) -> Result<Appended, StorageError> {
         let (sender, receiver) = oneshot::channel();
         self.append_then(row, move |result| {
             // The future may have been dropped.
@@ -136,7 +136,7 @@ impl Log {
     /// While the database is unavailable, the writer retries and `then` is not called.
     pub fn append_then(
         &self,
-        row: LogRow,
+        row: StoredMessage,
         then: impl FnOnce(Result<(), StorageError>) + Send + 'static,
     ) -> Result<(), StorageError> {
         if row.peer.contains('\0') || row.peer_resource.contains('\0') {

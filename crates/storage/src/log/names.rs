@@ -7,7 +7,7 @@
 use sha2::{Digest as _, Sha256};
 
 use super::page::PageSize;
-use super::{ArchiveFilter, Log, LogOwner, LogRow, PageEnd};
+use super::{ArchiveFilter, Log, LogOwner, PageEnd, StoredMessage};
 use crate::db::{Sql, Value, args, insert_missing};
 use crate::{LogId, StorageError};
 
@@ -23,7 +23,7 @@ pub struct Conversation<'a> {
     /// All messages before this ID are written. Later ones are not indexed yet.
     pub end: LogId,
     /// Returns the name by which a message is found. It must be the same in every search.
-    pub name_of: &'a (dyn Fn(&LogRow) -> String + Sync),
+    pub name_of: &'a (dyn Fn(&StoredMessage) -> String + Sync),
 }
 
 impl Log {
@@ -37,7 +37,7 @@ impl Log {
         conversation: &Conversation<'_>,
         name: &str,
         before: LogId,
-    ) -> Result<Option<LogRow>, StorageError> {
+    ) -> Result<Option<StoredMessage>, StorageError> {
         // For both ends in one `SELECT`, SQLite would read everything between them.
         const RANGE: &str = "SELECT (SELECT MIN(id) FROM message_names WHERE conversation = ?), \
                              (SELECT MAX(id) FROM message_names WHERE conversation = ?)";
@@ -84,7 +84,7 @@ impl Log {
             .await?;
         if !page.rows.is_empty() {
             let key = conversation.hash("");
-            let entry = |row: &LogRow| {
+            let entry = |row: &StoredMessage| {
                 let name = conversation.hash(&(conversation.name_of)(row));
                 [Value::from(row.id), key.into(), name.into()]
             };

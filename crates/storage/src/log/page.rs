@@ -3,7 +3,7 @@
 //! SQL limits only the number of rows, and each may be as large as a stanza. So the query of a page leaves out large
 //! stanzas. They are read afterwards, one by one, until the page is full.
 
-use super::{Log, LogOwner, LogRow, PageEnd};
+use super::{Log, LogOwner, PageEnd, StoredMessage};
 use crate::db::{Row, args};
 use crate::{LogId, StorageError};
 
@@ -18,7 +18,7 @@ const LARGE_STANZAS_MAX: usize = 16;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct LogPage {
     /// The messages, oldest first.
-    pub rows: Vec<LogRow>,
+    pub rows: Vec<StoredMessage>,
     /// Position for the next page, in the direction of the query; `None` if no message follows.
     pub next: Option<LogId>,
 }
@@ -98,13 +98,15 @@ impl Log {
     }
 
     /// Reads a row with the columns of [`page_columns`]; `None` if it was deleted before its stanza could be read.
-    pub(super) async fn read_row(&self, owner: LogOwner, row: &Row) -> Result<Option<LogRow>, StorageError> {
+    pub(super) async fn read_row(&self, owner: LogOwner, row: &Row) -> Result<Option<StoredMessage>, StorageError> {
         const STANZA: &str = "SELECT stanza FROM message_log WHERE id = ?";
         let mut stanza = row.maybe_bytes(4)?;
         if stanza.is_none() {
             let found = self.db.row(STANZA, args![row.log_id(0)?]).await?;
             stanza = found.map(|found| found.bytes(0)).transpose()?;
         }
-        stanza.map(|stanza| LogRow::read_with(owner, row, stanza)).transpose()
+        stanza
+            .map(|stanza| StoredMessage::read_with(owner, row, stanza))
+            .transpose()
     }
 }

@@ -9,7 +9,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::batch::{BYTES_PER_COMMIT, Batch, Callback, Notes, ROWS_PER_COMMIT, Seen};
-use super::{LogOwner, LogRow};
+use super::{LogOwner, StoredMessage};
 use crate::{AccountId, LogId, StorageError};
 
 /// Time between the starts of two commits, unless a batch is full earlier. A commit is much more expensive than a row,
@@ -159,7 +159,7 @@ impl Queue {
         for_row.max(for_size.mul_f64(over_half(bytes, busy_bytes)))
     }
 
-    pub(super) fn append(&self, row: LogRow, callback: Callback) -> Result<(), StorageError> {
+    pub(super) fn append(&self, row: StoredMessage, callback: Callback) -> Result<(), StorageError> {
         let bytes = row.bytes();
         let (is_first, is_full) = {
             let mut state = self.state.lock();
@@ -394,8 +394,8 @@ mod tests {
 
     use super::*;
 
-    fn row(bytes: usize) -> LogRow {
-        LogRow::received(AccountId::new(1), LogId::from_raw(1), "", vec![0; bytes])
+    fn row(bytes: usize) -> StoredMessage {
+        StoredMessage::received(AccountId::new(1), LogId::from_raw(1), "", vec![0; bytes])
     }
 
     fn append(queue: &Queue, rows: usize) {

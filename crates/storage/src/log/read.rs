@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::page::{PageSize, SMALL_STANZA_BYTES, page_columns};
 use super::row::columns;
-use super::{LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogRow, LogUsage, PageEnd};
+use super::{LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogUsage, PageEnd, StoredMessage};
 use crate::db::{Db, Row, Sql, Value, args, many};
 use crate::{AccountId, LogClock, LogId, StorageError};
 
@@ -21,7 +21,7 @@ impl Log {
         owner: LogOwner,
         after: Option<LogId>,
         limit: u32,
-    ) -> Result<Vec<LogRow>, StorageError> {
+    ) -> Result<Vec<StoredMessage>, StorageError> {
         let page = self.read_undelivered(owner, after, PageSize::of_rows(limit)).await?;
         Ok(page.rows)
     }
@@ -137,11 +137,11 @@ impl Log {
     }
 
     /// Row of an owner with this ID, delivered or not.
-    pub async fn get(&self, owner: LogOwner, id: LogId) -> Result<Option<LogRow>, StorageError> {
+    pub async fn get(&self, owner: LogOwner, id: LogId) -> Result<Option<StoredMessage>, StorageError> {
         self.flush().await?;
         let (kind, number) = owner.columns();
         let row = self.db.row(GET, args![id, kind, number]).await?;
-        row.map(|row| LogRow::read(owner, &row)).transpose()
+        row.map(|row| StoredMessage::read(owner, &row)).transpose()
     }
 
     /// Those rows of an owner that have these IDs, delivered or not, in the order of `ids`. Ends after
@@ -150,7 +150,11 @@ impl Log {
     /// # Errors
     /// If the database does not answer.
     #[crate::boxed]
-    pub async fn get_page(&self, owner: LogOwner, ids: &[LogId]) -> Result<(Vec<LogRow>, Vec<LogId>), StorageError> {
+    pub async fn get_page(
+        &self,
+        owner: LogOwner,
+        ids: &[LogId],
+    ) -> Result<(Vec<StoredMessage>, Vec<LogId>), StorageError> {
         const AT_ONCE: usize = 25;
         const GET_MANY: &str = concat!(
             "SELECT ",

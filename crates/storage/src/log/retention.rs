@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use super::{Log, LogOwner, LogRow};
+use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
 
@@ -146,7 +146,7 @@ impl Log {
         }
     }
 
-    /// Deletes the oldest messages of an archive that has more than `max_bytes`, as [`LogRow::archived_bytes`] counts them.
+    /// Deletes the oldest messages of an archive that has more than `max_bytes`, as [`StoredMessage::archived_bytes`] counts them.
     /// Returns their number. It reads the sizes of all messages that stay.
     ///
     /// # Errors
@@ -167,7 +167,7 @@ impl Log {
                 .await?;
             for row in &rows {
                 before = row.log_id(0)?;
-                bytes += LogRow::archived_bytes(usize::try_from(row.int(1)?).unwrap_or(0));
+                bytes += StoredMessage::archived_bytes(usize::try_from(row.int(1)?).unwrap_or(0));
                 if bytes > max_bytes {
                     return self
                         .delete_archived(owner, Some(LogId::from_raw(before.raw() + 1)))

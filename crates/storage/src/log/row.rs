@@ -25,7 +25,7 @@ pub enum LogDirection {
 
 /// A message in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LogRow {
+pub struct StoredMessage {
     /// Owner.
     pub owner: LogOwner,
     /// Position in the log, from [`Log::next_id`](super::Log::next_id). Unique for all owners.
@@ -36,7 +36,7 @@ pub struct LogRow {
     pub peer_resource: String,
     /// Whether the owner received or sent it.
     pub direction: LogDirection,
-    /// The stanza in XML, without the owner's stanza ID (XEP-0359). That is [`LogRow::id`].
+    /// The stanza in XML, without the owner's stanza ID (XEP-0359). That is [`StoredMessage::id`].
     pub stanza: Bytes,
     /// Whether the row belongs to the archive and stays after the delivery. Other rows are deleted then.
     pub is_archived: bool,
@@ -88,7 +88,7 @@ impl LogDirection {
     }
 }
 
-/// Columns in the order of [`LogRow::read`].
+/// Columns in the order of [`StoredMessage::read`].
 macro_rules! columns {
     () => {
         "id, peer, peer_resource, direction, stanza, archived, delivered, expires_at"
@@ -96,7 +96,7 @@ macro_rules! columns {
 }
 pub(super) use columns;
 
-impl LogRow {
+impl StoredMessage {
     /// Creates an undelivered message that `owner` received from `peer` (a bare or full JID). It is deleted after the
     /// delivery.
     #[must_use]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use sqlx::{AssertSqlSafe, MySql, Sqlite, SqliteConnection, Transaction};
 
-use super::{LogOwner, LogRow};
+use super::{LogOwner, StoredMessage};
 use crate::db::Db;
 use crate::{LogId, StorageError};
 
@@ -62,7 +62,7 @@ macro_rules! write_to {
             &self,
             db: &Db,
             tx: &mut Transaction<'static, $driver>,
-            rows: &[LogRow],
+            rows: &[StoredMessage],
             acknowledged: &[(LogOwner, LogId)],
         ) -> Result<(), StorageError> {
             for (sql, part) in cut(&self.inserts, rows) {
@@ -101,12 +101,16 @@ impl Sized {
     write_to!(write_mysql, MySql);
 
     /// Whether [`Sized::insert`] needs only one statement for these rows, and so inserts all or none.
-    pub(super) fn is_one_statement(rows: &[LogRow]) -> bool {
+    pub(super) fn is_one_statement(rows: &[StoredMessage]) -> bool {
         SIZES.contains(&rows.len())
     }
 
     /// Inserts rows without a transaction.
-    pub(super) async fn insert(&self, connection: &mut SqliteConnection, rows: &[LogRow]) -> Result<(), sqlx::Error> {
+    pub(super) async fn insert(
+        &self,
+        connection: &mut SqliteConnection,
+        rows: &[StoredMessage],
+    ) -> Result<(), sqlx::Error> {
         for (sql, part) in cut(&self.inserts, rows) {
             insert!(Sqlite, sql, part).execute(&mut *connection).await?;
         }

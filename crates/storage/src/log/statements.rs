@@ -7,7 +7,7 @@ use sqlx::{PgConnection, PgPool, SqlitePool};
 use super::batch::{Notes, Seen};
 use super::read::GET;
 use super::sized::Sized;
-use super::{LogOwner, LogRow, arrays};
+use super::{LogOwner, StoredMessage, arrays};
 use crate::db::{Begun, Db, Pools, Transaction, args};
 use crate::{AccountId, LogId, StorageError};
 
@@ -34,7 +34,7 @@ impl Statements {
     }
 
     /// Writes rows and notes in one transaction.
-    pub(super) async fn write(&mut self, rows: &[LogRow], notes: &Notes) -> Result<(), StorageError> {
+    pub(super) async fn write(&mut self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
         if rows.is_empty() && notes.is_empty() {
             return Ok(());
         }
@@ -57,7 +57,7 @@ impl Statements {
     async fn write_arrays(
         &mut self,
         pool: &PgPool,
-        rows: &[LogRow],
+        rows: &[StoredMessage],
         acknowledged: &[(LogOwner, LogId)],
     ) -> Result<(), StorageError> {
         if let Some(mut connection) = self.postgres.take() {
@@ -79,7 +79,7 @@ impl Statements {
 
     /// Inserts rows without an explicit transaction. `BEGIN` and `COMMIT` would each cost a switch to SQLite's thread
     /// and back.
-    async fn insert(&self, writer: &SqlitePool, rows: &[LogRow]) -> Result<(), StorageError> {
+    async fn insert(&self, writer: &SqlitePool, rows: &[StoredMessage]) -> Result<(), StorageError> {
         let work = async {
             let mut connection = {
                 let _waits = self.db.stats.waits();
@@ -90,7 +90,7 @@ impl Statements {
         self.db.within(work).await
     }
 
-    async fn write_transaction(&self, rows: &[LogRow], notes: &Notes) -> Result<(), StorageError> {
+    async fn write_transaction(&self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         if !notes.forgotten.is_empty() {
             // `delete_log` needs this lock. All others take it before they lock messages, so there are no deadlocks.
@@ -112,10 +112,10 @@ impl Statements {
     }
 
     /// Whether the log has this row with the same content, delivered or not.
-    pub(super) async fn is_written(&self, row: &LogRow) -> Result<bool, StorageError> {
+    pub(super) async fn is_written(&self, row: &StoredMessage) -> Result<bool, StorageError> {
         let (kind, number) = row.owner.columns();
         let found = self.db.row(GET, args![row.id, kind, number]).await?;
-        let found = found.map(|found| LogRow::read(row.owner, &found)).transpose()?;
+        let found = found.map(|found| StoredMessage::read(row.owner, &found)).transpose()?;
         Ok(found.is_some_and(|found| found.peer == row.peer && found.stanza == row.stanza))
     }
 }

@@ -3,7 +3,7 @@
 //! Their messages have a second row, in `archived_strangers`. So all other messages cost nothing more, and no message of
 //! an earlier version counts as a stranger's.
 
-use super::{Log, LogOwner, LogRow};
+use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Sql, Transaction, Value, args, insert_missing, many};
 use crate::{LogId, StorageError};
 
@@ -19,7 +19,7 @@ macro_rules! for_ids {
 
 impl Log {
     /// Deletes messages of strangers from an archive until they have `total` bytes together, and each origin has `share`,
-    /// as [`LogRow::archived_bytes`] counts them. The origins with the most bytes lose their oldest messages. Returns these
+    /// as [`StoredMessage::archived_bytes`] counts them. The origins with the most bytes lose their oldest messages. Returns these
     /// origins. Messages of bare JIDs that are no strangers any more (`is_known`) stay, and count no longer.
     ///
     /// # Errors
@@ -101,14 +101,14 @@ impl Log {
 
 impl Transaction {
     /// Records which of these new rows are messages of strangers.
-    pub(super) async fn mark_strangers(&mut self, rows: &[LogRow]) -> Result<(), StorageError> {
+    pub(super) async fn mark_strangers(&mut self, rows: &[StoredMessage]) -> Result<(), StorageError> {
         const MARK: Sql = insert_missing!(
             "INSERT INTO archived_strangers (id, owner_kind, owner_id, origin, bytes) VALUES ",
             "(?, ?, ?, ?, ?)"
         );
         let marks = rows.iter().filter_map(|row| {
             let (origin, (kind, number)) = (row.stranger.as_deref()?, row.owner.columns());
-            let bytes = i64::try_from(LogRow::archived_bytes(row.stanza.len())).unwrap_or(i64::MAX);
+            let bytes = i64::try_from(StoredMessage::archived_bytes(row.stanza.len())).unwrap_or(i64::MAX);
             Some([
                 Value::from(row.id),
                 kind.into(),

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tracing::{error, warn};
 
-use super::LogRow;
+use super::StoredMessage;
 use super::batch::{Appends, BYTES_PER_COMMIT, Batch, ROWS_PER_COMMIT};
 use super::queue::Queue;
 use super::statements::Statements;
@@ -159,9 +159,9 @@ impl Writer {
 }
 
 /// Number of rows in the first of several commits. `None` if one commit is enough.
-fn first_commit(rows: &[LogRow]) -> Option<usize> {
+fn first_commit(rows: &[StoredMessage]) -> Option<usize> {
     let mut bytes = 0;
-    let is_beyond = |(index, row): (usize, &LogRow)| {
+    let is_beyond = |(index, row): (usize, &StoredMessage)| {
         bytes += row.bytes();
         index > 0 && (index >= ROWS_PER_COMMIT || bytes > BYTES_PER_COMMIT)
     };

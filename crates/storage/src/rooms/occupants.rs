@@ -4,10 +4,10 @@ use super::{RoomNumber, Rooms, lock_existing};
 use crate::db::{MAX_JID_BYTES, args};
 use crate::{HostId, StorageError};
 
-/// A device in a room, and its occupant.
+/// A session in a room, and its occupant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomOccupant {
-    /// Full JID of the device.
+    /// Full JID of the session.
     pub jid: String,
     /// Nickname.
     pub nick: String,
@@ -17,7 +17,7 @@ pub struct RoomOccupant {
     pub affiliation: String,
     /// Grows with each change of the occupant.
     pub version: i64,
-    /// Presence of the device, as XML.
+    /// Presence of the session, as XML.
     pub presence: Vec<u8>,
 }
 
@@ -28,7 +28,7 @@ pub struct OccupantsChange {
     pub room: RoomNumber,
     /// Devices that are new or have changed.
     pub put: Vec<RoomOccupant>,
-    /// Full JIDs of the devices that have left.
+    /// Full JIDs of the sessions that have left.
     pub removed: Vec<String>,
 }
 

@@ -26,7 +26,7 @@ pub struct VisitorsChange {
     /// Time of the change, in microseconds since 1970.
     pub at: i64,
     /// The people.
-    pub people: RoomVisitors,
+    pub users: RoomVisitors,
 }
 
 /// People who enter, leave or are in a room.
@@ -74,11 +74,11 @@ impl Rooms {
     #[crate::boxed]
     pub async fn record_visits(&self, changes: &[VisitorsChange]) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
-        for VisitorsChange { room, at, people } in changes {
+        for VisitorsChange { room, at, users } in changes {
             if !lock_existing(&mut tx, *room).await? {
                 continue;
             }
-            match people {
+            match users {
                 RoomVisitors::Entered(visitor) => enter(&mut tx, *room, *at, visitor).await?,
                 RoomVisitors::Left(visitor) => leave(&mut tx, *room, *at, visitor).await?,
                 RoomVisitors::Present(visitors) => confirm(&mut tx, *room, *at, visitors).await?,

@@ -241,7 +241,7 @@ impl Client {
             self.session.confirm(&delivery);
             if let Some(row) = delivery.log_id {
                 self.harness.storage().log().acknowledge(account.id, [row]);
-                self.session.release_row(row);
+                self.session.release_message(row);
             }
         }
     }

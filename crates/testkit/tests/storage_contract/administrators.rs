@@ -117,7 +117,7 @@ async fn the_number_of_logins_per_account_is_limited(g: Fixture) {
 
 async fn audit_filters_match_literally(g: Fixture) {
     let audit = g.storage.audit();
-    for (act, target) in [
+    for (operation, target) in [
         ("account.add", "a%b@x"),
         ("account.add", "a_b@x"),
         ("property.set", "Ä'\\"),
@@ -125,26 +125,26 @@ async fn audit_filters_match_literally(g: Fixture) {
         let entry = NewAuditEntry {
             actor: "local:root".to_owned(),
             node: "n1".to_owned(),
-            act: act.to_owned(),
+            operation: operation.to_owned(),
             target: target.to_owned(),
             after: Some("v".repeat(10_000)),
             ..NewAuditEntry::default()
         };
         let id = audit.begin(&entry).await.unwrap();
-        if act == "property.set" {
+        if operation == "property.set" {
             audit.end(id, "done").await.unwrap();
             audit.end(id, "again").await.unwrap();
         }
     }
-    let find = async |act: &str, target: &str| {
+    let find = async |operation: &str, target: &str| {
         let filter = AuditFilter {
-            act: act.to_owned(),
+            operation: operation.to_owned(),
             target: target.to_owned(),
             ..AuditFilter::default()
         };
         audit.list(&filter, 10).await.unwrap()
     };
-    for (act, target, count) in [
+    for (operation, target, count) in [
         ("", "", 3),
         ("account", "", 2),
         ("Account", "", 0),
@@ -156,13 +156,13 @@ async fn audit_filters_match_literally(g: Fixture) {
         ("", "ä", 0),
         ("' OR '1'='1", "", 0),
     ] {
-        assert_eq!(find(act, target).await.len(), count, "{act} {target}");
+        assert_eq!(find(operation, target).await.len(), count, "{operation} {target}");
     }
     let all = find("", "").await;
     assert_eq!(all[0].outcome.as_deref(), Some("done"), "the first outcome is final");
     assert_eq!(all[1].outcome, None);
     assert_eq!(
-        all[0].act.after.as_ref().map(String::len),
+        all[0].details.after.as_ref().map(String::len),
         Some(4096),
         "long texts are truncated"
     );
@@ -186,7 +186,7 @@ async fn the_audit_log_can_be_filtered_and_pruned(g: Fixture) {
         let entry = NewAuditEntry {
             actor: "x".to_owned(),
             node: "n1".to_owned(),
-            act: "act".to_owned(),
+            operation: "act".to_owned(),
             target: target.to_owned(),
             after: Some(after.to_owned()),
             ..NewAuditEntry::default()

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use sqlx::{Connection, Executor, MySqlConnection, PgConnection, Row, SqliteConnection};
 use storage::{
     AccountId, ArchiveFilter, ArchiveLimits, ArchivePreferences, ArchiveRule, Conversation, LogDirection, LogId,
-    LogOwner, LogRow, OwnArchiveLimits, PageEnd, SearchedWords,
+    LogOwner, OwnArchiveLimits, PageEnd, SearchedWords, StoredMessage,
 };
 use testkit::databases::Kind;
 
@@ -39,9 +39,9 @@ on_every_database!(
 const DAY: i64 = 86_400 * SECOND;
 
 /// An archived message that its owner has received from this address.
-fn old(g: &Fixture, account: AccountId, from: &str, text: &str) -> LogRow {
+fn old(g: &Fixture, account: AccountId, from: &str, text: &str) -> StoredMessage {
     let (peer, resource) = from.split_once('/').unwrap_or((from, ""));
-    delivered(archived(LogRow {
+    delivered(archived(StoredMessage {
         peer: peer.to_owned(),
         peer_resource: resource.to_owned(),
         ..g.message(account, text)
@@ -59,7 +59,7 @@ async fn all(g: &Fixture, owner: impl Into<LogOwner>) -> Vec<LogId> {
     page(g, owner, &ArchiveFilter::default(), PageEnd::Oldest, 10_000).await
 }
 
-fn ids(rows: &[LogRow]) -> Vec<LogId> {
+fn ids(rows: &[StoredMessage]) -> Vec<LogId> {
     rows.iter().map(|row| row.id).collect()
 }
 
@@ -104,7 +104,7 @@ async fn an_archive_is_read_by_the_other_party(g: Fixture) {
         "romeo@localhost/a",
     ];
     let mut rows: Vec<_> = from.map(|from| old(&g, juliet, from, "hi")).into();
-    rows.push(LogRow {
+    rows.push(StoredMessage {
         direction: LogDirection::Sent,
         ..old(&g, juliet, "romeo@localhost", "my answer")
     });
@@ -135,11 +135,11 @@ async fn an_archive_is_read_by_the_other_party(g: Fixture) {
 async fn an_archive_has_only_messages_of_its_owner(g: Fixture) {
     let (juliet, nurse) = (g.account("juliet").await, g.account("nurse").await);
     let room = LogOwner::Room(juliet.get());
-    let to_room = LogRow {
+    let to_room = StoredMessage {
         owner: room,
         ..old(&g, juliet, "romeo@localhost", "to all")
     };
-    let expired = LogRow {
+    let expired = StoredMessage {
         expires_at: Some(START),
         ..old(&g, juliet, "romeo@localhost", "too late")
     };
@@ -242,7 +242,7 @@ fn text_of(stanza: &[u8]) -> Option<String> {
 }
 
 /// Indexes of the messages that have these words.
-async fn found(g: &Fixture, owner: AccountId, rows: &[LogRow], text: &str) -> Vec<usize> {
+async fn found(g: &Fixture, owner: AccountId, rows: &[StoredMessage], text: &str) -> Vec<usize> {
     let log = g.storage.log();
     let found = log
         .search(
@@ -255,7 +255,7 @@ async fn found(g: &Fixture, owner: AccountId, rows: &[LogRow], text: &str) -> Ve
         .await
         .unwrap()
         .rows;
-    let index = |found: &LogRow| rows.iter().position(|row| row == found).unwrap();
+    let index = |found: &StoredMessage| rows.iter().position(|row| row == found).unwrap();
     found.iter().map(index).collect()
 }
 
@@ -270,7 +270,7 @@ async fn messages_are_found_by_their_words(g: Fixture) {
     ];
     let mut rows: Vec<_> = texts.map(|text| old(&g, juliet, "romeo@localhost", text)).into();
     rows.push(old(&g, nurse, "romeo@localhost", "Romeo and the nurse"));
-    rows.push(LogRow {
+    rows.push(StoredMessage {
         stanza: "<message/>".into(),
         ..old(&g, juliet, "romeo@localhost", "")
     });
@@ -330,7 +330,7 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
     assert_eq!(found(&g, juliet, &rows, "number119").await, [119]);
 
     // Another server has written this one a little later than others with greater IDs.
-    let late = LogRow {
+    let late = StoredMessage {
         id: LogId::from_raw(rows[50].id.raw() + 1),
         ..old(&g, juliet, "romeo@localhost", "late")
     };
@@ -340,7 +340,7 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
     assert_eq!(found(&g, juliet, &rows, "late").await, [120]);
 
     // An import adds messages of any age.
-    let imported = LogRow {
+    let imported = StoredMessage {
         id: LogId::first_at(START - DAY),
         ..old(&g, juliet, "romeo@localhost", "imported")
     };
@@ -352,7 +352,7 @@ async fn new_messages_are_found_after_the_next_batch(g: Fixture) {
 
     // The clock of a server was a year ahead for a moment.
     let present = old(&g, juliet, "romeo@localhost", "present");
-    let ahead = LogRow {
+    let ahead = StoredMessage {
         id: LogId::first_at(START + 365 * DAY),
         ..old(&g, juliet, "romeo@localhost", "ahead")
     };
@@ -401,7 +401,7 @@ async fn deleted_messages_are_not_found(g: Fixture) {
     assert_eq!(indexed(&g).await, 0);
 
     let nurse = g.account("nurse").await;
-    let expiring = LogRow {
+    let expiring = StoredMessage {
         expires_at: Some(START + DAY),
         ..old(&g, nurse, "romeo@localhost", "for a day")
     };
@@ -449,7 +449,7 @@ async fn a_retracted_message_is_replaced(g: Fixture) {
     assert_eq!(found(&g, juliet, &rows, "secret").await, [0, 1]);
     assert!(log.replace_archived(juliet.into(), id, tombstone).await.unwrap());
     assert_eq!(found(&g, juliet, &rows, "secret").await, [1]);
-    let replaced = LogRow {
+    let replaced = StoredMessage {
         stanza: tombstone.to_vec().into(),
         ..rows[0].clone()
     };
@@ -600,8 +600,8 @@ async fn preferences_are_replaced_as_a_whole(g: Fixture) {
 }
 
 /// Messages of one sender that count for 1,000 bytes each. `origin`: the sender is a stranger.
-fn many(g: &Fixture, account: AccountId, from: &str, origin: Option<&str>, count: usize) -> Vec<LogRow> {
-    let row = |_| LogRow {
+fn many(g: &Fixture, account: AccountId, from: &str, origin: Option<&str>, count: usize) -> Vec<StoredMessage> {
+    let row = |_| StoredMessage {
         stanza: vec![b'x'; 488].into(),
         stranger: origin.map(str::to_owned),
         ..old(g, account, from, "")
@@ -652,14 +652,14 @@ async fn strangers_push_no_other_messages_out(g: Fixture) {
 async fn a_name_is_found_with_one_reading_of_each_message(g: Fixture) {
     const ROMEO: &str = "romeo@montague.example";
     let (juliet, log) = (g.account("juliet").await, g.storage.log());
-    let named = |from: &str, name: usize| LogRow {
+    let named = |from: &str, name: usize| StoredMessage {
         stanza: name.to_string().into(),
         ..old(&g, juliet, from, "")
     };
     let rows: Vec<_> = (0..300).map(|name| named(ROMEO, name)).collect();
     append(&g, &[&rows[..], &[named("tybalt@capulet.example", 1000)]].concat()).await;
     let read = AtomicUsize::new(0);
-    let name_of = |row: &LogRow| {
+    let name_of = |row: &StoredMessage| {
         read.fetch_add(1, Ordering::Relaxed);
         String::from_utf8_lossy(&row.stanza).into_owned()
     };

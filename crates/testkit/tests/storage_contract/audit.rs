@@ -26,11 +26,11 @@ const LIMITS: SessionLimits = SessionLimits {
     absolute_micros: 43_200_000_000,
 };
 
-fn entry(act: &str) -> NewAuditEntry {
+fn entry(operation: &str) -> NewAuditEntry {
     NewAuditEntry {
         actor: "local:root".to_owned(),
         node: "one".to_owned(),
-        act: act.to_owned(),
+        operation: operation.to_owned(),
         target: "juliet@capulet.example".to_owned(),
         ..NewAuditEntry::default()
     }
@@ -195,14 +195,14 @@ async fn an_entry_is_marked_as_changed_before_its_outcome_is_set(g: Fixture) {
         until: None,
     };
     assert_eq!(outcome(&g, id).await, None);
-    let act = Box::pin(async {
+    let operation = Box::pin(async {
         // Several changes of one action mark the entry once.
         for _ in 0..3 {
             g.storage.accounts().set_lock(juliet, Some(&lock)).await.unwrap();
             g.storage.accounts().set_lock(juliet, None).await.unwrap();
         }
     });
-    audit.during(id, act).await;
+    audit.during(id, operation).await;
     assert_eq!(outcome(&g, id).await.as_deref(), Some(AuditLog::CHANGED));
     audit.end(id, "done").await.unwrap();
     audit.end(id, "something else").await.unwrap();
@@ -279,14 +279,14 @@ async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: 
     let address = "juliet@capulet.example";
     let audit = g.storage.audit();
     let write = async |actor: &str, target: &str, before: &str, after: &str, outcome: &str| {
-        let act = NewAuditEntry {
+        let operation = NewAuditEntry {
             actor: actor.to_owned(),
             target: target.to_owned(),
             before: (!before.is_empty()).then(|| before.to_owned()),
             after: (!after.is_empty()).then(|| after.to_owned()),
             ..entry("test")
         };
-        let id = audit.begin(&act).await.unwrap();
+        let id = audit.begin(&operation).await.unwrap();
         if !outcome.is_empty() {
             audit.end(id, outcome).await.unwrap();
         }
@@ -315,10 +315,10 @@ async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: 
     let row = |id: i64| {
         let found = all.iter().find(|entry| entry.id == id).unwrap();
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let (before, after) = (text(&found.act.before), text(&found.act.after));
+        let (before, after) = (text(&found.details.before), text(&found.details.after));
         [
-            found.act.actor.clone(),
-            found.act.target.clone(),
+            found.details.actor.clone(),
+            found.details.target.clone(),
             before,
             after,
             text(&found.outcome),
@@ -335,7 +335,7 @@ async fn deleting_an_account_removes_its_address_from_the_details_of_entries(g: 
     assert_eq!(row(rows[2]), [address, address, of_others, of_others, ""]);
     assert_eq!(
         all.iter()
-            .filter(|entry| entry.act.after.as_deref() == Some(gone))
+            .filter(|entry| entry.details.after.as_deref() == Some(gone))
             .count(),
         521
     );

@@ -3,8 +3,8 @@
 use std::{collections::HashSet, sync::Mutex};
 
 use storage::{
-    AccountId, HeldFrom, HeldMessage, JidHash, LogRow, NodeOwner, NodeOwnerId, PubsubSubscription, Removal, RosterItem,
-    RosterSince, SharedListState,
+    AccountId, HeldFrom, HeldMessage, JidHash, NodeOwner, NodeOwnerId, PubsubSubscription, Removal, RosterItem,
+    RosterSince, SharedListState, StoredMessage,
 };
 
 use crate::Fixture;
@@ -83,10 +83,10 @@ async fn a_shared_list_has_a_bounded_set_of_entries(g: Fixture) {
 
 fn message(g: &Fixture, account: AccountId, from: &str, is_delivered: bool) {
     let log = g.storage.log();
-    let row = LogRow {
+    let row = StoredMessage {
         is_archived: true,
         is_delivered,
-        ..LogRow::received(account, log.next_id(), from, "<message/>")
+        ..StoredMessage::received(account, log.next_id(), from, "<message/>")
     };
     log.append(row).unwrap();
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use sqlx::{AssertSqlSafe, Connection, Executor, MySqlConnection, PgConnection, SqliteConnection};
 use storage::{
-    Claim, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Scope, Server, ServerState, SlowCause, Slowness,
-    Storage, StorageError, TakeoverReason,
+    ClusterRow, GroupId, Listed, NewServer, NodeStatus, Scope, Server, ServerState, SlowCause, Slowness, Storage,
+    StorageError, Takeover, TakeoverReason,
 };
 use testkit::databases::Kind;
 use tokio::sync::Barrier;
@@ -38,8 +38,8 @@ on_every_database!(
 
 const LEASE_MILLIS: u32 = 3_600_000;
 
-fn claim(me: u64, reason: TakeoverReason) -> Claim {
-    Claim {
+fn takeover(me: u64, reason: TakeoverReason) -> Takeover {
+    Takeover {
         me: listed(me),
         new_group: u128::from(me) << 64 | 7,
         lease_millis: LEASE_MILLIS,
@@ -58,7 +58,7 @@ async fn found_cluster(g: &Fixture, me: u64) -> GroupId {
     let taken = g
         .storage
         .cluster()
-        .take_over(&seen, &claim(me, TakeoverReason::Expired))
+        .take_over(&seen, &takeover(me, TakeoverReason::Expired))
         .await;
     taken.unwrap().unwrap()
 }
@@ -115,7 +115,7 @@ async fn one_of_many_concurrent_takeovers_succeeds(g: Fixture) {
                 let (seen, start) = (Arc::clone(&seen), Arc::clone(&start));
                 tokio::spawn(async move {
                     start.wait().await;
-                    let taken = cluster.take_over(&seen, &claim(me, reason)).await.unwrap();
+                    let taken = cluster.take_over(&seen, &takeover(me, reason)).await.unwrap();
                     taken.map(|group| (me, group))
                 })
             })
@@ -139,7 +139,12 @@ async fn a_valid_lease_cannot_be_taken_over(g: Fixture) {
     let group = found_cluster(&g, 1).await;
     let seen = g.storage.cluster().read().await.unwrap();
     for reason in [TakeoverReason::Expired, TakeoverReason::Released] {
-        let taken = g.storage.cluster().take_over(&seen, &claim(2, reason)).await.unwrap();
+        let taken = g
+            .storage
+            .cluster()
+            .take_over(&seen, &takeover(2, reason))
+            .await
+            .unwrap();
         assert_eq!(taken, None, "{reason:?}");
     }
     assert!(g.storage.cluster().is_current(group).await.unwrap());
@@ -181,13 +186,13 @@ async fn a_renewal_invalidates_a_takeover_based_on_older_data(g: Fixture) {
     cluster.renew(group, LEASE_MILLIS).await.unwrap();
     expire_lease(&g).await;
     let late = cluster
-        .take_over(&seen, &claim(2, TakeoverReason::Expired))
+        .take_over(&seen, &takeover(2, TakeoverReason::Expired))
         .await
         .unwrap();
     assert_eq!(late, None);
     let seen = cluster.read().await.unwrap();
     let taken = cluster
-        .take_over(&seen, &claim(2, TakeoverReason::Expired))
+        .take_over(&seen, &takeover(2, TakeoverReason::Expired))
         .await
         .unwrap();
     assert!(taken.is_some());
@@ -221,7 +226,7 @@ async fn a_listed_survivor_can_take_over_before_the_lease_expires(g: Fixture) {
     assert!(cluster.list(group, listed(2)).await.unwrap());
     let seen = cluster.read().await.unwrap();
     assert!(seen.lease_left_millis > 0);
-    let at_once = |me, listed| claim(me, TakeoverReason::AllDead { listed });
+    let at_once = |me, listed| takeover(me, TakeoverReason::AllDead { listed });
     assert_eq!(cluster.take_over(&seen, &at_once(3, 3)).await.unwrap(), None);
     // It was listed as 2, and has the id 4 from now on.
     let taken = cluster.take_over(&seen, &at_once(4, 2)).await.unwrap().unwrap();
@@ -270,7 +275,7 @@ async fn the_last_member_releases_the_lease(g: Fixture) {
         "{row:?}"
     );
     let next = cluster
-        .take_over(&row, &claim(2, TakeoverReason::Released))
+        .take_over(&row, &takeover(2, TakeoverReason::Released))
         .await
         .unwrap();
     assert_eq!(next.unwrap().epoch, group.epoch + 1);

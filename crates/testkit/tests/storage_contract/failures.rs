@@ -3,7 +3,9 @@
 use std::os::unix::fs::PermissionsExt;
 
 use sqlx::{Connection, Executor, SqliteConnection};
-use storage::{AccountId, Credentials, Listed, Lock, LogRow, Options, RosterEdit, RosterItem, Storage, StorageError};
+use storage::{
+    AccountId, Credentials, Listed, Lock, Options, RosterEdit, RosterItem, Storage, StorageError, StoredMessage,
+};
 use testkit::databases::{Durability, Kind, Server};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
@@ -84,8 +86,8 @@ fn item_named(name: &str) -> RosterItem {
     }
 }
 
-fn message(storage: &Storage, account: AccountId, text: &'static str) -> LogRow {
-    LogRow::received(account, storage.log().next_id(), "romeo@montague.example", text)
+fn message(storage: &Storage, account: AccountId, text: &'static str) -> StoredMessage {
+    StoredMessage::received(account, storage.log().next_id(), "romeo@montague.example", text)
 }
 
 async fn expect_recovery(kind: Kind) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use storage::{AccountId, Clock, Credentials, HostId, LogOwner, LogRow, Options, ScramKeys, Storage};
+use storage::{AccountId, Clock, Credentials, HostId, LogOwner, Options, ScramKeys, Storage, StoredMessage};
 use testkit::databases::{Kind, TestDatabase, fresh};
 
 /// 2026-01-01T00:00:00Z.
@@ -72,9 +72,9 @@ impl Fixture {
     }
 
     /// A message for an account, with the next id.
-    pub(crate) fn message(&self, account: AccountId, text: &str) -> LogRow {
+    pub(crate) fn message(&self, account: AccountId, text: &str) -> StoredMessage {
         let stanza = format!("<message><body>{text}</body></message>");
-        LogRow::received(
+        StoredMessage::received(
             account,
             self.storage.log().next_id(),
             "romeo@montague.example/orchard",
@@ -83,12 +83,12 @@ impl Fixture {
     }
 
     /// Messages that wait for an account, in order.
-    pub(crate) async fn undelivered(&self, account: AccountId) -> Vec<LogRow> {
+    pub(crate) async fn undelivered(&self, account: AccountId) -> Vec<StoredMessage> {
         self.undelivered_of(account.into()).await
     }
 
     /// Messages that wait for an owner, in order.
-    pub(crate) async fn undelivered_of(&self, owner: LogOwner) -> Vec<LogRow> {
+    pub(crate) async fn undelivered_of(&self, owner: LogOwner) -> Vec<StoredMessage> {
         self.storage.log().undelivered(owner, None, 100_000).await.unwrap()
     }
 }

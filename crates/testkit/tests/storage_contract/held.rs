@@ -78,14 +78,14 @@ async fn only_one_release_gets_a_message(g: Fixture) {
     let (juliet, held) = (g.account("juliet").await, g.storage.held());
     let claim = async |peer: Option<&str>| -> (LogId, Vec<HeldMessage>) {
         let id = g.storage.log().next_id();
-        (id, held.claim(juliet, peer, id).await.unwrap())
+        (id, held.lock(juliet, peer, id).await.unwrap())
     };
     let of_a = [hold(&g, juliet, "a@x", 1).await, hold(&g, juliet, "a@x", 1).await];
     let of_b = [hold(&g, juliet, "b@x", 1).await];
     let (first, claimed) = claim(Some("a@x")).await;
     assert_eq!(claimed, of_a);
     assert_eq!(claim(None).await.1, of_b);
-    held.end_claim(juliet, first, &[of_a[1].id]).await.unwrap();
+    held.end_lock(juliet, first, &[of_a[1].id]).await.unwrap();
     assert_eq!(held.read(juliet, "a@x").await.unwrap(), of_a[1..]);
     assert_eq!(claim(None).await.1, of_a[1..]);
     // These releases have never ended.

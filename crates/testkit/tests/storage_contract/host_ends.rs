@@ -180,27 +180,27 @@ async fn deleting_a_host_removes_its_addresses_from_the_details_of_audit_entries
     let montague = add_host(&g).await;
     account(&g, montague, "romeo").await;
     let audit = g.storage.audit();
-    let act = NewAuditEntry {
+    let operation = NewAuditEntry {
         actor: "romeo@montague.example".to_owned(),
         target: "romeo@montague.example".to_owned(),
-        act: "test".to_owned(),
+        operation: "test".to_owned(),
         before: Some("juliet@capulet.example".to_owned()),
         after: Some("juliet@capulet.example, romeo@montague.example".to_owned()),
         ..NewAuditEntry::default()
     };
-    let id = audit.begin(&act).await.unwrap();
+    let id = audit.begin(&operation).await.unwrap();
     audit.end(id, "done for romeo@montague.example").await.unwrap();
     g.storage.hosts().delete("montague.example").await.unwrap();
     let entry = audit.list(&AuditFilter::default(), 10).await.unwrap().remove(0);
-    assert_eq!(entry.act.before, act.before);
+    assert_eq!(entry.details.before, operation.before);
     assert_eq!(
-        entry.act.after.as_deref(),
+        entry.details.after.as_deref(),
         Some("juliet@capulet.example, (a deleted account)")
     );
     assert_eq!(entry.outcome.as_deref(), Some("done for (a deleted account)"));
     assert_eq!(
-        (entry.act.actor, entry.act.target),
-        (act.actor, act.target),
+        (entry.details.actor, entry.details.target),
+        (operation.actor, operation.target),
         "actor and target are kept"
     );
 }

@@ -4,8 +4,8 @@ use std::{sync::mpsc, time::Duration};
 
 use sqlx::{AssertSqlSafe, Connection, Executor, MySqlConnection, PgConnection, Row, SqliteConnection};
 use storage::{
-    ArchiveFilter, LOG_PAGE_BYTES, LogDirection, LogId, LogOwner, LogPage, LogRow, LogUsage, PageEnd, Storage,
-    StorageError,
+    ArchiveFilter, LOG_PAGE_BYTES, LogDirection, LogId, LogOwner, LogPage, LogUsage, PageEnd, Storage, StorageError,
+    StoredMessage,
 };
 use testkit::databases::Kind;
 
@@ -42,7 +42,7 @@ on_every_database!(
     messages_stay_in_order_if_the_clock_is_set_back_before_a_restart,
 );
 
-pub(crate) async fn append(g: &Fixture, rows: &[LogRow]) {
+pub(crate) async fn append(g: &Fixture, rows: &[StoredMessage]) {
     let appends: Vec<_> = rows
         .iter()
         .map(|row| g.storage.log().append(row.clone()).unwrap())
@@ -72,15 +72,15 @@ async fn messages_are_returned_in_order_until_they_are_acknowledged(g: Fixture) 
     }
 }
 
-pub(crate) fn archived(row: LogRow) -> LogRow {
-    LogRow {
+pub(crate) fn archived(row: StoredMessage) -> StoredMessage {
+    StoredMessage {
         is_archived: true,
         ..row
     }
 }
 
-pub(crate) fn delivered(row: LogRow) -> LogRow {
-    LogRow {
+pub(crate) fn delivered(row: StoredMessage) -> StoredMessage {
+    StoredMessage {
         is_delivered: true,
         ..row
     }
@@ -118,7 +118,7 @@ async fn a_room_and_an_account_with_the_same_number_have_separate_logs(g: Fixtur
     let (juliet, log) = (g.account("juliet").await, g.storage.log());
     let room = LogOwner::Room(juliet.get());
     let to_account = g.message(juliet, "to her");
-    let to_room = LogRow {
+    let to_room = StoredMessage {
         owner: room,
         ..g.message(juliet, "to all")
     };
@@ -137,11 +137,11 @@ async fn a_room_and_an_account_with_the_same_number_have_separate_logs(g: Fixtur
 
 async fn sent_messages_are_never_undelivered(g: Fixture) {
     let (juliet, log) = (g.account("juliet").await, g.storage.log());
-    let sent = delivered(LogRow {
+    let sent = delivered(StoredMessage {
         direction: LogDirection::Sent,
         ..g.message(juliet, "from her")
     });
-    let in_archive = archived(LogRow {
+    let in_archive = archived(StoredMessage {
         id: log.next_id(),
         ..sent.clone()
     });
@@ -179,7 +179,7 @@ async fn postgres_reads_only_the_acknowledged_messages_among_many_that_wait() {
     const WAITING: usize = 3_000;
     let g = Fixture::new(Kind::Postgres).await;
     let (juliet, log) = (g.account("juliet").await, g.storage.log());
-    let acknowledge = async |row: &LogRow| {
+    let acknowledge = async |row: &StoredMessage| {
         log.acknowledge(juliet, [row.id]);
         log.flush().await.unwrap();
     };
@@ -296,7 +296,7 @@ async fn messages_are_read_by_their_ids(g: Fixture) {
     // One belongs to another account, and one does not exist.
     let mut ids: Vec<LogId> = rows.iter().rev().map(|row| row.id).collect();
     ids.splice(3..3, [of_rosaline.id, LogId::from_raw(77)]);
-    let reversed: Vec<LogRow> = rows.into_iter().rev().collect();
+    let reversed: Vec<StoredMessage> = rows.into_iter().rev().collect();
     for (ids, expected) in [(&ids[..], &reversed[..]), (&ids[..1], &reversed[..1]), (&[], &[])] {
         let (found, rest) = log.get_page(juliet.into(), ids).await.unwrap();
         assert_eq!((&found[..], rest.len()), (expected, 0));
@@ -331,17 +331,17 @@ async fn a_message_is_stored_byte_for_byte(g: Fixture) {
     let large: Vec<u8> = every_byte.iter().copied().cycle().take(5_000_000).collect();
     let peer = format!("{}🌹@{}", "ö".repeat(500), "x".repeat(1_000));
     let rows = [
-        LogRow {
+        StoredMessage {
             stanza: every_byte.into(),
             peer,
             ..g.message(juliet, "")
         },
-        LogRow {
+        StoredMessage {
             stanza: large.into(),
             expires_at: Some(i64::MAX),
             ..g.message(juliet, "")
         },
-        LogRow {
+        StoredMessage {
             stanza: Vec::new().into(),
             peer: String::new(),
             ..g.message(juliet, "")
@@ -349,7 +349,7 @@ async fn a_message_is_stored_byte_for_byte(g: Fixture) {
     ];
     append(&g, &rows).await;
     assert_eq!(g.undelivered(juliet).await, rows);
-    let nul = LogRow {
+    let nul = StoredMessage {
         peer: "a\0b".to_owned(),
         ..g.message(juliet, "")
     };
@@ -358,7 +358,7 @@ async fn a_message_is_stored_byte_for_byte(g: Fixture) {
 
 async fn a_message_expires(g: Fixture) {
     let juliet = g.account("juliet").await;
-    let row = LogRow {
+    let row = StoredMessage {
         expires_at: Some(START + SECOND),
         ..g.message(juliet, "quick")
     };
@@ -373,7 +373,7 @@ async fn usage_counts_messages_and_bytes(g: Fixture) {
     let juliet = g.account("juliet").await;
     assert_eq!(g.storage.log().usage(juliet.into()).await.unwrap(), LogUsage::default());
     let rows: Vec<_> = [1, 20, 300]
-        .map(|size| LogRow {
+        .map(|size| StoredMessage {
             stanza: vec![b'x'; size].into(),
             ..g.message(juliet, "")
         })
@@ -395,7 +395,7 @@ async fn usage_counts_messages_and_bytes(g: Fixture) {
 
 async fn usage_tells_the_part_of_each_sender(g: Fixture) {
     let (juliet, log) = (g.account("juliet").await, g.storage.log());
-    let from = |peer: &str, size: usize| LogRow {
+    let from = |peer: &str, size: usize| StoredMessage {
         peer: peer.to_owned(),
         stanza: vec![b'x'; size].into(),
         ..g.message(juliet, "")
@@ -451,7 +451,7 @@ async fn two_messages_with_one_id_are_not_both_accepted(g: Fixture) {
     let first = g.message(juliet, "first");
     append(&g, std::slice::from_ref(&first)).await;
     let (before, behind) = (g.message(juliet, "before"), g.message(juliet, "behind"));
-    let clash = LogRow {
+    let clash = StoredMessage {
         id: first.id,
         ..g.message(juliet, "other")
     };
@@ -490,7 +490,7 @@ async fn a_full_queue_refuses_messages_until_it_has_room(g: Fixture) {
 async fn the_queue_is_limited_in_bytes_too(g: Fixture) {
     let juliet = g.account("juliet").await;
     let small: Storage = g.open_again(|options| options.log_queue_bytes = 1_000).await;
-    let sized = |size: usize| LogRow {
+    let sized = |size: usize| StoredMessage {
         stanza: vec![b'x'; size].into(),
         peer: String::new(),
         peer_resource: String::new(),
@@ -596,12 +596,12 @@ async fn deleting_an_account_deletes_its_messages(g: Fixture) {
 async fn expired_messages_and_those_of_deleted_accounts_are_deleted(g: Fixture) {
     let juliet = g.account("juliet").await;
     let gone = g.account("rosaline").await;
-    let expired = LogRow {
+    let expired = StoredMessage {
         expires_at: Some(START),
         ..g.message(juliet, "expired")
     };
     let kept = [
-        LogRow {
+        StoredMessage {
             expires_at: Some(START + 1),
             ..g.message(juliet, "not yet")
         },
@@ -634,7 +634,7 @@ async fn deletion_of_many_messages_keeps_those_of_existing_accounts(g: Fixture) 
     g.storage.log().flush().await.unwrap();
     let kept = [1, 4].map(|index| g.message(accounts[index], "kept"));
     let mut rows: Vec<_> = (0..1_200)
-        .map(|_| LogRow {
+        .map(|_| StoredMessage {
             expires_at: Some(START),
             ..g.message(accounts[1], "expired")
         })
@@ -650,7 +650,7 @@ async fn deletion_of_many_messages_keeps_those_of_existing_accounts(g: Fixture) 
 
 async fn a_new_message_sorts_after_those_already_read(g: Fixture) {
     let juliet = g.account("juliet").await;
-    let from_a_fast_node = LogRow {
+    let from_a_fast_node = StoredMessage {
         id: LogId::first_at(START + 60 * SECOND),
         ..g.message(juliet, "early")
     };
@@ -663,7 +663,7 @@ async fn a_new_message_sorts_after_those_already_read(g: Fixture) {
 async fn messages_stay_in_order_if_the_clock_is_set_back_before_a_restart(g: Fixture) {
     let juliet = g.account("juliet").await;
     let last = g.message(juliet, "last");
-    let a_year_ahead = LogRow {
+    let a_year_ahead = StoredMessage {
         id: LogId::first_at(START + 365 * 86_400 * SECOND),
         ..g.message(juliet, "written with a wrong clock")
     };

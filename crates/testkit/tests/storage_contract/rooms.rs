@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use storage::{
     AccountId, ArchiveFilter, Credentials, FoundRoom, GroupAffiliations, GroupConfig, HostId, LogDirection, LogOwner,
-    LogRow, OccupantsChange, PageEnd, RoomAffiliation, RoomConfig, RoomFilter, RoomHat, RoomList, RoomNumber,
-    RoomOccupant, RoomOrder, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange,
+    OccupantsChange, PageEnd, RoomAffiliation, RoomConfig, RoomFilter, RoomHat, RoomList, RoomNumber, RoomOccupant,
+    RoomOrder, RoomVisitor, RoomVisitors, StoredMessage, VisitFilter, VisitorsChange,
 };
 
 use crate::Fixture;
@@ -57,8 +57,8 @@ async fn number(g: &Fixture, name: &str) -> RoomNumber {
     g.storage.rooms().find(g.host, name).await.unwrap().unwrap().number
 }
 
-fn message(g: &Fixture, room: RoomNumber, text: &str) -> LogRow {
-    LogRow {
+fn message(g: &Fixture, room: RoomNumber, text: &str) -> StoredMessage {
+    StoredMessage {
         owner: LogOwner::Room(room.get()),
         id: g.storage.log().next_id(),
         peer: "romeo@montague.example".to_owned(),
@@ -75,7 +75,7 @@ fn message(g: &Fixture, room: RoomNumber, text: &str) -> LogRow {
 async fn texts(g: &Fixture, room: RoomNumber, limit: u32) -> Vec<String> {
     let (log, all) = (g.storage.log(), ArchiveFilter::default());
     let rows = log.archived(room.into(), &all, PageEnd::Newest, limit).await.unwrap();
-    let text = |row: &LogRow| String::from_utf8(row.stanza.to_vec()).unwrap();
+    let text = |row: &StoredMessage| String::from_utf8(row.stanza.to_vec()).unwrap();
     rows.iter().map(text).collect()
 }
 
@@ -348,7 +348,7 @@ async fn the_last_messages_of_a_room_are_read_in_order(g: Fixture) {
             g.storage.log().append(message(&g, room, text)).unwrap().await.unwrap();
         }
     }
-    let short_lived = LogRow {
+    let short_lived = StoredMessage {
         expires_at: Some(START + SECOND),
         ..message(&g, hall, "4")
     };
@@ -607,15 +607,15 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
         jid: format!("{name}@capulet.example"),
         nick: name.to_owned(),
     };
-    let record = async |second: i64, people| {
+    let record = async |second: i64, users| {
         let change = VisitorsChange {
             room: hall,
             at: START + second * SECOND,
-            people,
+            users,
         };
         rooms.record_visits(&[change]).await.unwrap();
     };
-    // Seconds at which people entered and left.
+    // Seconds at which users entered and left.
     let visits = async |filter: VisitFilter| {
         let found = rooms.visits(hall, &filter, 10).await.unwrap();
         let second = |at: i64| (at - START) / SECOND;
@@ -673,10 +673,10 @@ async fn a_visit_whose_end_was_not_stored_ends_before_the_next(g: Fixture) {
         (3, RoomVisitors::Entered(juliet.clone())),
         (4, RoomVisitors::Left(juliet)),
     ];
-    let changes = changes.map(|(second, people)| VisitorsChange {
+    let changes = changes.map(|(second, users)| VisitorsChange {
         room: hall,
         at: at(second),
-        people,
+        users,
     });
     rooms.record_visits(&changes).await.unwrap();
     let visits = rooms.visits(hall, &VisitFilter::default(), 10).await.unwrap();
@@ -684,25 +684,25 @@ async fn a_visit_whose_end_was_not_stored_ends_before_the_next(g: Fixture) {
     assert_eq!(times, [(at(3), Some(at(4))), (at(1), Some(at(1)))]);
 }
 
-/// Both change the visits of the same people. They must not block each other.
+/// Both change the visits of the same users. They must not block each other.
 async fn a_room_is_deleted_while_its_visits_are_recorded(g: Fixture) {
     let rooms = g.storage.rooms();
-    let people = (0..100).map(|number| RoomVisitor {
+    let users = (0..100).map(|number| RoomVisitor {
         jid: format!("{number}@capulet.example"),
         nick: number.to_string(),
     });
-    let people: Vec<RoomVisitor> = people.collect();
+    let users: Vec<RoomVisitor> = users.collect();
     for _ in 0..3 {
         let hall = room(&g, "hall").await;
-        let change = |people| VisitorsChange {
+        let change = |users| VisitorsChange {
             room: hall,
             at: START,
-            people,
+            users,
         };
-        let present = change(RoomVisitors::Present(people.clone()));
+        let present = change(RoomVisitors::Present(users.clone()));
         rooms.record_visits(&[present]).await.unwrap();
         // The deletion begins with the earliest visit, this with the latest one.
-        let left = people.iter().rev().cloned().map(RoomVisitors::Left);
+        let left = users.iter().rev().cloned().map(RoomVisitors::Left);
         let left: Vec<VisitorsChange> = left.map(change).collect();
         let (recorded, deleted) = tokio::join!(rooms.record_visits(&left), async {
             rooms.destroy(hall, false, None).await?;

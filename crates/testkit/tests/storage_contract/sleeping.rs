@@ -39,8 +39,8 @@ async fn a_record_belongs_to_one_stream_and_one_server(g: Fixture) {
     assert_eq!(sleeping.record(juliet, "new").await.unwrap(), Some(vec![2]));
     assert_eq!(sleeping.progress("a").await.unwrap(), progress);
 
-    assert!(sleeping.claim(&new, "a", "b").await.unwrap());
-    assert!(!sleeping.claim(&new, "a", "c").await.unwrap());
+    assert!(sleeping.take_over(&new, "a", "b").await.unwrap());
+    assert!(!sleeping.take_over(&new, "a", "c").await.unwrap());
     sleeping.delete(&new, "a").await.unwrap();
     assert_eq!(sleeping.servers().await.unwrap(), ["b"]);
     sleeping.delete(&new, "b").await.unwrap();

@@ -1,7 +1,7 @@
 //! Transactions that the database rolls back, simulated with triggers.
 
 use sqlx::{Connection, Executor, MySqlConnection, PgConnection};
-use storage::{LogRow, StorageError};
+use storage::{StorageError, StoredMessage};
 use testkit::databases::Kind;
 
 use crate::Fixture;
@@ -65,7 +65,7 @@ async fn expect_error_on_close(kind: Kind, refuse: String) {
     let juliet = g.account("juliet").await;
     execute(&g, &[&refuse]).await;
     let server = g.open_again(|_| {}).await;
-    let lost = LogRow {
+    let lost = StoredMessage {
         peer: UNWANTED.to_owned(),
         ..g.message(juliet, "lost")
     };

@@ -9,7 +9,7 @@ use auth::DirectoryAnswer;
 use futures_util::future::try_join_all;
 use portable::{AccountData, Omissions, PORTABLE_MAX_BYTES, too_large};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
-use storage::{AccountId, LogRow, NewAccount, NewAccountData, PersonNames, StorageError};
+use storage::{AccountId, NewAccount, NewAccountData, PersonNames, StorageError, StoredMessage};
 use text::{Text, Translatable, text};
 
 use super::incomplete;
@@ -317,7 +317,7 @@ impl Creator<'_> {
         let times = account.created_at - BEFORE_CREATION..;
         let rows = times.zip(messages).map(|(at, (peer, stanza))| {
             let message_id = portable::id_at(at, id);
-            LogRow::received(id, message_id, &peer, stanza)
+            StoredMessage::received(id, message_id, &peer, stanza)
         });
         portable::store_rows(&self.cx.storage, &rows.collect::<Vec<_>>()).await
     }

@@ -49,7 +49,7 @@ trait Value {
 }
 
 /// A field of the form. Its type is the registered one (XEP-0060 §16.4.4, XEP-0248): libraries check that.
-struct Row {
+struct FormField {
     var: &'static str,
     label: &'static str,
     kind: FieldKind,
@@ -61,8 +61,8 @@ const fn row(
     label: &'static str,
     kind: FieldKind,
     value: fn(&mut NodeConfig) -> &mut dyn Value,
-) -> Row {
-    Row {
+) -> FormField {
+    FormField {
         var,
         label,
         kind,
@@ -70,7 +70,7 @@ const fn row(
     }
 }
 
-static ROWS: &[Row] = &[
+static FIELDS: &[FormField] = &[
     row(
         "pubsub#node_type",
         "Kind of the node",
@@ -219,7 +219,7 @@ impl NodeConfig {
     #[must_use]
     pub fn to_form(&self, kind: FormKind) -> Form {
         let mut config = self.clone();
-        let fields = ROWS.iter().map(|row| row.field(&mut config, kind));
+        let fields = FIELDS.iter().map(|row| row.field(&mut config, kind));
         let mut form = Form::of_type(kind, form_types::NODE_CONFIG);
         form.fields.extend(fields);
         form
@@ -234,7 +234,7 @@ impl NodeConfig {
             let Some(var) = field.var.as_deref().filter(|var| *var != "FORM_TYPE") else {
                 continue;
             };
-            let changed = match ROWS.iter().find(|row| row.var == var) {
+            let changed = match FIELDS.iter().find(|row| row.var == var) {
                 Some(_) if is_model(var) && !has_one_value(field, form.values(var)) => None,
                 Some(_) if var == COLLECTION && field.values.len() > 1 => None,
                 Some(row) => (row.value)(self).set(&field.values),
@@ -260,7 +260,7 @@ impl NodeConfig {
     pub fn to_stored(&self, base: &Self) -> String {
         let (mut config, mut base) = (self.clone(), base.clone());
         let mut form = Form::new(FormKind::Submit);
-        for row in ROWS.iter().filter(|row| row.var != COLLECTION) {
+        for row in FIELDS.iter().filter(|row| row.var != COLLECTION) {
             let values = (row.value)(&mut config).get();
             if values != (row.value)(&mut base).get() {
                 let mut field = Field {
@@ -284,7 +284,7 @@ impl NodeConfig {
     }
 }
 
-impl Row {
+impl FormField {
     fn field(&self, config: &mut NodeConfig, kind: FormKind) -> Field {
         let value = (self.value)(config);
         let mut field = Field::new(self.var, self.kind).values_from(value.get());

@@ -6,7 +6,7 @@
 use std::io::Write;
 
 use anyhow::{Context, Result, bail};
-use storage::{Credentials, LogRow, Options, Storage};
+use storage::{Credentials, Options, Storage, StoredMessage};
 
 /// Number of concurrent writes.
 const IN_FLIGHT: usize = 50;
@@ -50,7 +50,7 @@ async fn write_forever(storage: Storage, account: storage::AccountId) -> Result<
     for round in 0_u64.. {
         let id = storage.log().next_id();
         let stanza = format!("<message id='{id}'/>");
-        let row = LogRow::received(account, id, "romeo@montague.example", stanza);
+        let row = StoredMessage::received(account, id, "romeo@montague.example", stanza);
         storage.log().append(row)?.await?;
         print_line("answered", id)?;
         if round % 2 == 0 {

@@ -12,11 +12,11 @@ fn form(fields: &[(&str, &str)]) -> Form {
 
 #[test]
 fn every_field_has_its_own_value() {
-    for row in ROWS {
+    for field in FIELDS {
         let mut config = NodeConfig::of_account();
-        let value = (row.value)(&mut config);
+        let value = (field.value)(&mut config);
         let before = value.get();
-        let other = match row.kind {
+        let other = match field.kind {
             FieldKind::Boolean => String::from(if before == ["1"] { "0" } else { "1" }),
             _ => match value.options().iter().find(|option| before != [**option]) {
                 Some(option) => (*option).to_owned(),
@@ -24,12 +24,12 @@ fn every_field_has_its_own_value() {
             },
         };
         value.set(std::slice::from_ref(&other)).unwrap();
-        assert_eq!(value.get(), [other], "{}", row.var);
+        assert_eq!(value.get(), [other], "{}", field.var);
         let mut base = NodeConfig::of_account();
-        let changed = ROWS
+        let changed = FIELDS
             .iter()
-            .filter(|row| (row.value)(&mut config).get() != (row.value)(&mut base).get());
-        assert_eq!(changed.count(), 1, "{} changes another field", row.var);
+            .filter(|field| (field.value)(&mut config).get() != (field.value)(&mut base).get());
+        assert_eq!(changed.count(), 1, "{} changes another field", field.var);
     }
 }
 

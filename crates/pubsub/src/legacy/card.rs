@@ -7,7 +7,7 @@ use protocol::{
 };
 
 use super::{last_payload, publish};
-use crate::{call::Call, notice::Done};
+use crate::{call::Call, notification::Done};
 
 /// Id of the item with the vCard4.
 const CURRENT: &str = "current";

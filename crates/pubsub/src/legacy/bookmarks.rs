@@ -19,7 +19,7 @@ use super::group_bookmarks;
 use crate::{
     call::Call,
     node::Node,
-    notice::{Audience, Done, Notice},
+    notification::{Audience, Done, Notification},
     random_id, requests,
 };
 
@@ -100,15 +100,15 @@ pub(super) async fn copy(call: &Call<'_>, done: &mut Done) -> Result<(), StanzaE
     let storage = bookmarks::to_storage(&rooms, before.as_ref());
     if before.as_ref() != Some(&storage) {
         store(call, &storage).await?;
-        done.notices.push(notice(call, node, storage));
+        done.notifications.push(notification(call, node, storage));
     }
     Ok(())
 }
 
-/// Notice for clients that know only the old node.
-fn notice(call: &Call<'_>, mut node: PubsubNode, storage: Element) -> Notice {
+/// Notification for clients that know only the old node.
+fn notification(call: &Call<'_>, mut node: PubsubNode, storage: Element) -> Notification {
     node.name = ns::OLD_BOOKMARKS.to_owned();
-    Notice {
+    Notification {
         node: Node::read(call.bare(), node, &NodeRelation::default()),
         event: published(storage),
         audience: Audience::default().into(),
@@ -137,7 +137,7 @@ fn published(storage: Element) -> Event {
     }))
 }
 
-/// Changes the items so that they are these bookmarks. Unchanged ones cause no notice, and keep what only new clients
+/// Changes the items so that they are these bookmarks. Unchanged ones cause no notification, and keep what only new clients
 /// know.
 pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, StanzaError> {
     let before = current(call).await?.map(|(_, rooms)| rooms).unwrap_or_default();
@@ -165,7 +165,7 @@ pub(super) async fn set(call: &Call<'_>, storage: &Element) -> Result<Done, Stan
     group_bookmarks::release(call, &deleted).await?;
     let done = change(call, &changed, &removed).await?;
     match current(call).await? {
-        Some((node, _)) => Ok(done.with([notice(call, node, storage.clone())])),
+        Some((node, _)) => Ok(done.with([notification(call, node, storage.clone())])),
         None => Ok(done),
     }
 }
@@ -179,7 +179,7 @@ pub(super) async fn change(call: &Call<'_>, changed: &[NewItem], removed: &[Stri
             items: changed.to_vec(),
             options: None,
         };
-        done = done.with(requests::handle(call, request).await?.notices);
+        done = done.with(requests::handle(call, request).await?.notifications);
     }
     for removed in removed.chunks(requests::CHANGES_MAX) {
         let request = NodeRequest::Retract {
@@ -187,7 +187,7 @@ pub(super) async fn change(call: &Call<'_>, changed: &[NewItem], removed: &[Stri
             ids: removed.to_vec(),
             notifies: true,
         };
-        done = done.with(requests::handle(call, request).await?.notices);
+        done = done.with(requests::handle(call, request).await?.notifications);
     }
     Ok(done)
 }
@@ -219,7 +219,7 @@ pub(super) async fn handle_old(call: &Call<'_>, request: NodeRequest) -> Result<
             store(call, &storage).await?;
             let item = Element::new("item", ns::PUBSUB).attr("id", CURRENT);
             let publish = Element::new("publish", ns::PUBSUB).attr("node", node).child(item);
-            Ok(Done::from(Element::new("pubsub", ns::PUBSUB).child(publish)).with(done.notices))
+            Ok(Done::from(Element::new("pubsub", ns::PUBSUB).child(publish)).with(done.notifications))
         }
         NodeRequest::Retract { .. } | NodeRequest::Purge { .. } | NodeRequest::Delete { .. } => {
             let done = set(call, &empty()).await?;

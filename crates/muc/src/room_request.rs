@@ -15,7 +15,7 @@ use storage::LogId;
 use crate::{
     behaviours::{self, Strangers},
     logged::{Logged, Origin},
-    notice::{Announcement, Cause, Notice},
+    notification::{Announcement, Cause, Notification},
     occupants::Occupant,
     request::{Destruction, Request},
     rights::{Privileges, Right},
@@ -29,7 +29,7 @@ use crate::{
 /// Bytes of an occupant id before it is encoded.
 const OCCUPANT_ID_BYTES: usize = 20;
 
-/// Data from outside of the room, looked up before the act.
+/// Data from outside of the room, looked up before the request.
 #[derive(Debug, Clone)]
 pub(crate) struct Facts {
     pub(crate) settings: Arc<Settings>,
@@ -48,7 +48,7 @@ pub(crate) struct Facts {
     pub(crate) strangers: Strangers,
     /// Largest list that the sender's server takes, in bytes, if the request is for one.
     pub(crate) list_bytes_max: usize,
-    /// The limit of which the sender has exceeded its own share, if any. It outlasts the failed act.
+    /// The limit of which the sender has exceeded its own share, if any. It outlasts the failed request.
     pub(crate) exceeded: OnceLock<&'static Limit>,
     /// Data of invited users. Users of other servers are not in it.
     pub(crate) invitees: BTreeMap<Jid, Invitee>,
@@ -71,22 +71,22 @@ pub(crate) enum Invitee {
 }
 
 /// A request, the state that it changes, and what comes of it.
-pub(crate) struct Act<'a> {
+pub(crate) struct RoomRequest<'a> {
     pub(crate) room: &'a mut RoomState,
     /// Real address of the sender.
     pub(crate) sender: &'a Jid,
     pub(crate) stanza: &'a Stanza,
-    /// Unique, and greater than that of every earlier act. Also the time.
+    /// Unique, and greater than that of every earlier request. Also the time.
     pub(crate) now: LogId,
     pub(crate) facts: &'a Facts,
     pub(crate) output: Output,
 }
 
-/// Effects of an act outside of the room's state.
+/// Effects of a request outside of the room's state.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
     /// Stanzas, in order.
-    pub(crate) notices: Vec<Notice>,
+    pub(crate) notifications: Vec<Notification>,
     /// Message to store before anybody gets a stanza.
     pub(crate) message: Option<Arc<Logged>>,
     /// Set if everybody gets the message of the sender, stored or not. It must not be sent twice.
@@ -109,7 +109,7 @@ pub(crate) enum Answer {
 }
 
 impl Facts {
-    /// Facts for an act of the room itself.
+    /// Facts for a request of the room itself.
     pub(crate) fn of_room(shared: &Shared, node: u64) -> Self {
         Self {
             settings: shared.settings.load_full(),
@@ -134,7 +134,7 @@ impl Facts {
     }
 }
 
-impl<'a> Act<'a> {
+impl<'a> RoomRequest<'a> {
     /// Handles a request: returns its effects, with the answer to the sender.
     ///
     /// # Errors
@@ -158,7 +158,7 @@ impl<'a> Act<'a> {
         Ok(self.output)
     }
 
-    /// Begins an act of the room itself, in answer to no stanza.
+    /// Begins a request of the room itself, in answer to no stanza.
     pub(crate) fn of_room(room: &'a mut RoomState, stanza: &'a Stanza, now: LogId, facts: &'a Facts) -> Self {
         Self {
             room,
@@ -204,20 +204,24 @@ impl<'a> Act<'a> {
 
     /// Sends a stanza to one address.
     pub(crate) fn tell(&mut self, to: &Jid, stanza: Stanza) {
-        self.output.notices.push(Notice::to_these(stanza, vec![to.clone()]));
+        self.output
+            .notifications
+            .push(Notification::to_these(stanza, vec![to.clone()]));
     }
 
-    /// Sends a stanza to all devices of an occupant.
+    /// Sends a stanza to all sessions of an occupant.
     pub(crate) fn tell_occupant(&mut self, occupant: &Occupant, stanza: Stanza) {
-        self.output.notices.push(Notice::to_these(stanza, occupant.jids()));
+        self.output
+            .notifications
+            .push(Notification::to_these(stanza, occupant.jids()));
     }
 
     /// Passes a stanza of the sender on to recipients of the sender's choice. While it waits for another server, it counts
     /// for the sender's account.
     pub(crate) fn pass_on(&mut self, to: Vec<Jid>, stanza: Stanza) {
-        self.output.notices.push(Notice {
+        self.output.notifications.push(Notification {
             initiator: Some(self.sender.clone()),
-            ..Notice::to_these(stanza, to)
+            ..Notification::to_these(stanza, to)
         });
     }
 
@@ -233,7 +237,7 @@ impl<'a> Act<'a> {
         occupants.named(nick.as_str()).expect("it was just stored").clone()
     }
 
-    /// Removes an occupant with all devices.
+    /// Removes an occupant with all sessions.
     pub(crate) fn remove(&mut self, occupant: &Occupant) {
         Arc::make_mut(&mut self.room.occupants).remove(occupant.nick.as_str());
     }
@@ -242,11 +246,11 @@ impl<'a> Act<'a> {
     pub(crate) fn tell_others(&mut self, occupant: &Occupant, kind: PresenceType, cause: &Cause) {
         if self.room.is_visible(occupant.role) {
             let announcement = Announcement { occupant, kind, cause };
-            let mut notices = announcement.to_others(self.room);
-            for notice in &mut notices {
-                self.repeat_id(occupant, &mut notice.stanza);
+            let mut notifications = announcement.to_others(self.room);
+            for notification in &mut notifications {
+                self.repeat_id(occupant, &mut notification.stanza);
             }
-            self.output.notices.extend(notices);
+            self.output.notifications.extend(notifications);
         }
     }
 
@@ -257,7 +261,7 @@ impl<'a> Act<'a> {
             kind: PresenceType::Unavailable,
             cause,
         };
-        self.output.notices.extend(announcement.to_others(self.room));
+        self.output.notifications.extend(announcement.to_others(self.room));
     }
 
     /// Sends an occupant its own presence, with more status codes.
@@ -275,7 +279,7 @@ impl<'a> Act<'a> {
             self.stanza.kind,
             Kind::Presence(PresenceType::Available | PresenceType::Unavailable)
         );
-        if is_presence && occupant.devices.iter().any(|device| device.jid == *self.sender) {
+        if is_presence && occupant.sessions.iter().any(|session| session.jid == *self.sender) {
             presence.id.clone_from(&self.stanza.id);
         }
     }
@@ -300,7 +304,7 @@ impl<'a> Act<'a> {
     }
 }
 
-/// Id of a user in a room: see [`Act::occupant_id`].
+/// Id of a user in a room: see [`RoomRequest::occupant_id`].
 pub(crate) fn occupant_id(key: &[u8], room: &Jid, user: &Jid) -> Arc<str> {
     let parts = [room.as_str().as_bytes(), b"\0", user.bare_str().as_bytes()];
     let hash = Hash::Sha256.hmac(key, &parts);

@@ -1,15 +1,15 @@
-//! Claims of rows, so that each row goes to one session at a time in the whole cluster.
+//! Locks of rows, so that each row goes to one session at a time in the whole cluster.
 //!
 //! A row is *in flight* on the node whose session has it. It is also in flight on the node that sent it there, until
 //! that node receives `Frame::RowsReleased`. A node that wants to send rows from the log
 //! 1. reads them,
-//! 2. claims them here, which fails for rows in flight here,
-//! 3. asks all live nodes, and drops the claims of rows in flight there,
-//! 4. reads the row IDs again, and drops the claims of rows that were deleted since step 1. A node writes its
+//! 2. locks them here, which fails for rows in flight here,
+//! 3. asks all live nodes, and drops the locks of rows in flight there,
+//! 4. reads the row IDs again, and drops the locks of rows that were deleted since step 1. A node writes its
 //!    acknowledgements before it answers, and before it reports a row as released.
 //!
-//! Two nodes that claim the same row at the same time ask each other. The node with the higher ID yields: it answers
-//! that the row is free, and its own claim is gone.
+//! Two nodes that lock the same row at the same time ask each other. The node with the higher ID yields: it answers
+//! that the row is free, and its own lock is gone.
 //!
 //! A node that does not answer in time may have the rows, so they stay in the log. The replay is repeated after a short
 //! delay. If the node fails, all nodes with sessions of the account repeat it at once.
@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-use storage::{LogId, LogRow, StorageError};
+use storage::{LogId, StorageError, StoredMessage};
 
 use super::{FlushStatus, in_flight_query::Elsewhere};
 use crate::{Account, Router, Session, database_timeout::DATABASE_TIMEOUT};
@@ -46,9 +46,9 @@ pub struct LogCursor {
     coming: Option<LogId>,
 }
 
-/// Reason why rows were not claimed.
+/// Reason why rows were not locked.
 #[derive(Debug, thiserror::Error)]
-pub enum ClaimError {
+pub enum LockError {
     /// The database does not answer.
     #[error(transparent)]
     Storage(#[from] StorageError),
@@ -57,8 +57,8 @@ pub enum ClaimError {
     Later(FlushStatus),
 }
 
-/// Rows that are claimed here while other nodes are asked. Dropping this cancels the claims.
-struct Claims<'a> {
+/// Rows that are locked here while other nodes are asked. Dropping this cancels the locks.
+struct Locks<'a> {
     account: &'a Account,
     rows: HashSet<LogId>,
 }
@@ -91,83 +91,84 @@ impl LogCursor {
     }
 }
 
-impl<'a> Claims<'a> {
-    fn new(account: &'a Account, rows: &[LogRow]) -> Self {
+impl<'a> Locks<'a> {
+    fn new(account: &'a Account, rows: &[StoredMessage]) -> Self {
         let ids = rows.iter().map(|row| row.id);
         Self {
             account,
-            rows: ids.filter(|id| account.in_flight().claim(*id)).collect(),
+            rows: ids.filter(|id| account.in_flight().lock_message(*id)).collect(),
         }
     }
 
-    /// Keeps the claims of free rows and cancels the others.
+    /// Keeps the locks of free rows and cancels the others.
     fn keep(&mut self, is_free: impl Fn(&LogId) -> bool) {
         for row in self.rows.extract_if(|row| !is_free(row)) {
-            self.account.in_flight().cancel_claim(row);
+            self.account.in_flight().cancel_lock(row);
         }
     }
 
-    /// Turns the claims into rows in flight to this session, which are not yielded any more. Returns those that were not
-    /// yielded before. `rows` contains all claimed ones.
-    fn settle(mut self, session: &Session, rows: &[LogRow]) -> HashSet<LogId> {
-        let (claimed, in_flight) = (mem::take(&mut self.rows), self.account.in_flight());
-        let is_mine = |row: &&LogRow| {
-            claimed.contains(&row.id) && in_flight.settle_claim(row.id, session.generation, row.stanza.len())
+    /// Turns the locks into rows in flight to this session, which are not yielded any more. Returns those that were not
+    /// yielded before. `rows` contains all locked ones.
+    fn settle(mut self, session: &Session, rows: &[StoredMessage]) -> HashSet<LogId> {
+        let (locked, in_flight) = (mem::take(&mut self.rows), self.account.in_flight());
+        let is_mine = |row: &&StoredMessage| {
+            locked.contains(&row.id) && in_flight.settle_lock(row.id, session.generation, row.stanza.len())
         };
         rows.iter().filter(is_mine).map(|row| row.id).collect()
     }
 }
 
-impl Drop for Claims<'_> {
+impl Drop for Locks<'_> {
     fn drop(&mut self) {
         self.keep(|_| false);
     }
 }
 
 impl Router {
-    /// Reads the next rows of the log of a session's account, in order, and claims those that are not in flight. The
-    /// caller must pass each claimed row to the session, or release it with [`Router::return_rows`]. Other rows are
+    /// Reads the next rows of the log of a session's account, in order, and locks those that are not in flight. The
+    /// caller must pass each locked row to the session, or release it with [`Router::unlock_messages`]. Other rows are
     /// returned as `None`.
     ///
     /// # Errors
     /// If the database does not answer, or if it is not known yet which rows are free. Then the replay is repeated later.
-    pub(crate) async fn claim_rows(
+    pub(crate) async fn lock_messages(
         self: &Arc<Self>,
         session: &Session,
         cursor: &mut LogCursor,
-    ) -> Result<Vec<(LogId, Option<LogRow>)>, ClaimError> {
-        let result = match tokio::time::timeout(DATABASE_TIMEOUT, self.read_and_claim(session, cursor)).await {
+    ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
+        let result = match tokio::time::timeout(DATABASE_TIMEOUT, self.read_and_lock(session, cursor)).await {
             Ok(result) => result,
             Err(_) => Err(StorageError::timed_out("messages were not read within 5 seconds").into()),
         };
-        if let Err(ClaimError::Storage(_)) = &result {
+        if let Err(LockError::Storage(_)) = &result {
             self.schedule_replay(&session.account, RETRY_DELAY);
         }
         result
     }
 
-    async fn read_and_claim(
+    async fn read_and_lock(
         self: &Arc<Self>,
         session: &Session,
         cursor: &mut LogCursor,
-    ) -> Result<Vec<(LogId, Option<LogRow>)>, ClaimError> {
+    ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
         let (account, log) = (&session.account, self.storage().log());
         let page = log.undelivered_page(account.id.into(), cursor.after, PAGE_ROWS).await?;
         let (mut rows, is_last) = (page.rows, page.next.is_none());
-        let mut claims = Claims::new(account, &rows);
-        let returning = self.drop_remote_claims(&mut claims, &rows, cursor).await?;
-        let is_early =
-            |row: &LogRow| returning.contains(&row.id) || (claims.rows.contains(&row.id) && cursor.must_wait(row.id));
+        let mut locks = Locks::new(account, &rows);
+        let returning = self.drop_remote_locks(&mut locks, &rows, cursor).await?;
+        let is_early = |row: &StoredMessage| {
+            returning.contains(&row.id) || (locks.rows.contains(&row.id) && cursor.must_wait(row.id))
+        };
         let first_early = rows.iter().position(is_early);
         if let Some(at) = first_early {
             let first = rows.split_off(at)[0].id;
-            claims.keep(|row| *row < first);
+            locks.keep(|row| *row < first);
             if rows.is_empty() {
                 self.schedule_replay(account, ARRIVAL_DELAY);
-                return Err(ClaimError::Later(FlushStatus::Soon));
+                return Err(LockError::Later(FlushStatus::Soon));
             }
         }
-        let free = claims.settle(session, &rows);
+        let free = locks.settle(session, &rows);
         cursor.after = rows.last().map(|row| row.id).or(cursor.after);
         cursor.is_at_end = is_last && first_early.is_none();
         if cursor.is_at_end {
@@ -179,20 +180,20 @@ impl Router {
             .collect())
     }
 
-    /// Drops the claims of rows that other nodes have in flight or that were deleted. Notes the first row that is on
+    /// Drops the locks of rows that other nodes have in flight or that were deleted. Notes the first row that is on
     /// its way here. Returns the rows that are being given back.
-    async fn drop_remote_claims(
+    async fn drop_remote_locks(
         self: &Arc<Self>,
-        claims: &mut Claims<'_>,
-        rows: &[LogRow],
+        locks: &mut Locks<'_>,
+        rows: &[StoredMessage],
         cursor: &mut LogCursor,
-    ) -> Result<HashSet<LogId>, ClaimError> {
-        let account = claims.account;
+    ) -> Result<HashSet<LogId>, LockError> {
+        let account = locks.account;
         let sent = rows
             .iter()
             .map(|row| (row.id, account.in_flight().only_sent_to(row.id)));
         let sent: HashMap<LogId, Vec<u64>> = sent.filter(|(_, sent_to)| !sent_to.is_empty()).collect();
-        let asked: HashSet<LogId> = claims.rows.iter().chain(sent.keys()).copied().collect();
+        let asked: HashSet<LogId> = locks.rows.iter().chain(sent.keys()).copied().collect();
         let (Some(first), Some(last)) = (asked.iter().min().copied(), asked.iter().max().copied()) else {
             return Ok(HashSet::new());
         };
@@ -200,13 +201,13 @@ impl Router {
             Ok(elsewhere) => elsewhere,
             Err(flush_status) => {
                 self.schedule_replay(account, RETRY_DELAY);
-                return Err(ClaimError::Later(flush_status));
+                return Err(LockError::Later(flush_status));
             }
         };
         let log = self.storage().log();
         let left = log.undelivered_ids(account.id.into(), first..=last).await?;
         let left: HashSet<LogId> = left.into_iter().collect();
-        claims.keep(|row| left.contains(row) && !elsewhere.contains_key(row));
+        locks.keep(|row| left.contains(row) && !elsewhere.contains_key(row));
         let mut returning = HashSet::new();
         for (row, state) in elsewhere.into_iter().filter(|(row, _)| left.contains(row)) {
             match state {

@@ -26,17 +26,17 @@ use protocol::{
 use router::{Account, Context};
 use storage::ItemStart;
 
-pub(crate) use avatar::{Avatars, on_notice};
+pub(crate) use avatar::{Avatars, on_notification};
 pub(crate) use bookmarks::last_item as last_bookmarks;
 
 use crate::{
     call::{Actor, Call},
     engine::Engine,
     node::Node,
-    notice::Done,
+    notification::Done,
     owner::Owner,
     requests,
-    rights::Act,
+    rights::Action,
 };
 
 /// Handles a request about the nodes of an account, and updates the copies.
@@ -52,7 +52,7 @@ pub(crate) async fn handle(
     }
     // Nothing protects the copy when its node is gone.
     if name == ns::VCARD4_NODE && matches!(request, NodeRequest::Delete { .. }) {
-        call.read(&name, Act::Manage).await?;
+        call.read(&name, Action::Manage).await?;
         card::replace(call, None).await?;
     }
     // Strangers can subscribe, and that changes no copy.
@@ -88,7 +88,7 @@ pub(crate) async fn set_card(
     is_whole: bool,
 ) -> Result<Done, StanzaError> {
     let mut done = avatar::set(engine, call, card, is_whole).await?;
-    done.notices.extend(card::set(call, card).await?.notices);
+    done.notifications.extend(card::set(call, card).await?.notifications);
     Ok(done)
 }
 
@@ -114,7 +114,7 @@ pub(crate) async fn shows_names(call: &Call<'_>) -> Result<bool, StanzaError> {
     // of the user, and it would hide them from contacts who do not see the user's presence.
     let is_for_contacts = !call.settings.has_public_cards && node.config.access == AccessModel::Presence;
     let is_contact = is_for_contacts && node.affiliation == Affiliation::None;
-    Ok(!has_expired(&node) && (is_contact || call.check(Act::Read, &node).is_ok()))
+    Ok(!has_expired(&node) && (is_contact || call.check(Action::Read, &node).is_ok()))
 }
 
 /// Whether the item of a node has expired. Its copy is then for nobody.

@@ -1,4 +1,4 @@
-//! Results of a request: its answer, and notices for those who follow the node.
+//! Results of a request: its answer, and notifications for those who follow the node.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -14,7 +14,7 @@ use crate::{
     node::{self, Node},
 };
 
-/// Collections above a node whose subscribers get its notices. A collection that is nested deeper is not found.
+/// Collections above a node whose subscribers get its notifications. A collection that is nested deeper is not found.
 const DEPTH_MAX: usize = 8;
 
 /// Result of a request.
@@ -22,9 +22,9 @@ const DEPTH_MAX: usize = 8;
 pub(crate) struct Done {
     /// Payload of the answer.
     pub(crate) answer: Option<Element>,
-    /// Notices to send after the answer.
-    pub(crate) notices: Vec<Notice>,
-    /// Messages for single entities, to send after the notices.
+    /// Notifications to send after the answer.
+    pub(crate) notifications: Vec<Notification>,
+    /// Messages for single entities, to send after the notifications.
     pub(crate) messages: Vec<Stanza>,
     /// Messages that tell the owners of the node about a subscription.
     pub(crate) to_owners: Option<ToOwners>,
@@ -56,15 +56,15 @@ impl From<Element> for Done {
 }
 
 impl Done {
-    /// Adds notices.
-    pub(crate) fn with(mut self, notices: impl IntoIterator<Item = Notice>) -> Self {
-        self.notices.extend(notices);
+    /// Adds notifications.
+    pub(crate) fn with(mut self, notifications: impl IntoIterator<Item = Notification>) -> Self {
+        self.notifications.extend(notifications);
         self
     }
 }
 
 /// Something has happened to a node.
-pub(crate) struct Notice {
+pub(crate) struct Notification {
     pub(crate) node: Node,
     pub(crate) event: Event,
     pub(crate) audience: Arc<Audience>,
@@ -80,7 +80,7 @@ pub(crate) struct Audience {
     pub(crate) collections: Vec<(String, Vec<Subscriber>)>,
 }
 
-/// A subscriber that gets notices.
+/// A subscriber that gets notifications.
 pub(crate) struct Subscriber {
     pub(crate) jid: Jid,
     pub(crate) options: SubscriptionOptions,

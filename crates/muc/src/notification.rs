@@ -1,4 +1,4 @@
-//! Stanzas from the room to people in it, encoded.
+//! Stanzas from the room to occupants, encoded.
 
 use std::sync::Arc;
 
@@ -29,23 +29,23 @@ pub(crate) mod status {
 
 /// A stanza without a recipient, and the list of its recipients.
 #[derive(Debug, Clone)]
-pub(crate) struct Notice {
+pub(crate) struct Notification {
     pub(crate) stanza: Stanza,
     pub(crate) to: Recipients,
     /// User for whom the room passes the stanza on, if any.
     pub(crate) initiator: Option<Jid>,
 }
 
-/// Recipients of a notice.
+/// Recipients of a notification.
 #[derive(Debug, Clone)]
 pub(crate) enum Recipients {
-    /// Everybody who is in the room after the act.
+    /// Everybody who is in the room after the request.
     Everybody,
     /// These addresses, in the room or not.
     These(Vec<Jid>),
 }
 
-impl Notice {
+impl Notification {
     pub(crate) fn to_everybody(stanza: Stanza) -> Self {
         Self {
             stanza,
@@ -96,7 +96,7 @@ impl Announcement<'_> {
         self.stanza(room, shows_address, &self.cause.codes)
     }
 
-    /// Presence for the occupant's own devices, with more status codes (§7.2.2).
+    /// Presence for the occupant's own sessions, with more status codes (§7.2.2).
     pub(crate) fn for_self(&self, room: &RoomState, codes: &[u16]) -> Stanza {
         let codes = [&[status::SELF][..], codes, &self.cause.codes].concat();
         self.stanza(room, true, &codes)
@@ -104,18 +104,18 @@ impl Announcement<'_> {
 
     fn stanza(&self, room: &RoomState, shows_address: bool, codes: &[u16]) -> Stanza {
         let Self { occupant, kind, cause } = self;
-        let device = occupant.shown();
+        let session = occupant.shown();
         let is_leaving = *kind == PresenceType::Unavailable && cause.new_nick.is_none();
         let item = Item {
             affiliation: Some(room.affiliations.of(&occupant.user)),
             role: Some(if is_leaving { Role::None } else { occupant.role }),
-            jid: shows_address.then(|| device.jid.clone()),
+            jid: shows_address.then(|| session.jid.clone()),
             nick: cause.new_nick.as_ref().map(|nick| nick.as_str().to_owned()),
             reason: cause.reason.clone(),
             actor: cause.actor.clone(),
         };
         let mut stanza = Stanza::presence(*kind).from(occupant.address.clone());
-        stanza.children.clone_from(&device.presence);
+        stanza.children.clone_from(&session.presence);
         let stanza = stanza
             .child(&user_element(Some(&item), codes))
             .child(&occupant_id(&occupant.id));
@@ -126,25 +126,25 @@ impl Announcement<'_> {
     }
 
     /// Presence for everybody else in the room.
-    pub(crate) fn to_others(&self, room: &RoomState) -> Vec<Notice> {
+    pub(crate) fn to_others(&self, room: &RoomState) -> Vec<Notification> {
         let others = room.occupants.iter().filter(|other| other.nick != self.occupant.nick);
         let (informed, others): (Vec<_>, Vec<_>) = others.partition(|other| room.sees_addresses(other));
-        let notice = |viewers: Vec<&Arc<Occupant>>, shows_address| {
+        let notification = |viewers: Vec<&Arc<Occupant>>, shows_address| {
             let to: Vec<Jid> = viewers.into_iter().flat_map(|viewer| viewer.jids()).collect();
-            (!to.is_empty()).then(|| Notice::to_these(self.for_others(room, shows_address), to))
+            (!to.is_empty()).then(|| Notification::to_these(self.for_others(room, shows_address), to))
         };
-        [notice(informed, true), notice(others, false)]
+        [notification(informed, true), notification(others, false)]
             .into_iter()
             .flatten()
             .collect()
     }
 
-    /// Presence for one device of somebody else, such as one that has just entered. `None` if the occupant's role is
+    /// Presence for one session of somebody else, such as one that has just entered. `None` if the occupant's role is
     /// not visible.
-    pub(crate) fn to_one(&self, room: &RoomState, viewer: &Occupant, device: &Jid) -> Option<Notice> {
+    pub(crate) fn to_one(&self, room: &RoomState, viewer: &Occupant, session: &Jid) -> Option<Notification> {
         room.is_visible(self.occupant.role).then(|| {
             let presence = self.for_others(room, room.sees_addresses(viewer));
-            Notice::to_these(presence, vec![device.clone()])
+            Notification::to_these(presence, vec![session.clone()])
         })
     }
 }
@@ -155,9 +155,9 @@ pub(crate) fn occupant_id(id: &str) -> Element {
 }
 
 /// Message of the room about its own configuration (§10.2.1).
-pub(crate) fn configuration_message(room: &RoomState, codes: &[u16]) -> Notice {
+pub(crate) fn configuration_message(room: &RoomState, codes: &[u16]) -> Notification {
     let message = Stanza::message(MessageType::Groupchat).from(room.address.clone());
-    Notice::to_everybody(message.child(&user_element(None, codes)))
+    Notification::to_everybody(message.child(&user_element(None, codes)))
 }
 
 /// Removes payloads that only the room may add, or that reveal who the sender is.

@@ -28,7 +28,7 @@ use crate::{
     call::{Call, storage_error},
     clients::Capabilities,
     engine::Engine,
-    notice::Done,
+    notification::Done,
     owner::Owner,
     writer,
 };
@@ -121,7 +121,7 @@ async fn try_update(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>) 
     let call = engine.call(cx, &owner, itself(account), None).await?;
     // Another client of the account may just have logged in.
     let done = Changes::read(cx, account).await?.apply(&call).await?;
-    for notification in engine.announce(&call, &done.notices).await.to_own_clients {
+    for notification in engine.announce(&call, &done.notifications).await.to_own_clients {
         cx.send(notification).await;
     }
     Ok(())
@@ -180,7 +180,7 @@ impl Changes {
         }
         // The records come first. After an interruption, a bookmark without one would count as the user's.
         call.stored(records.set_group_bookmarks(account, &changed, &gone).await)?;
-        done = done.with(bookmarks::change(call, &published, &[]).await?.notices);
+        done = done.with(bookmarks::change(call, &published, &[]).await?.notifications);
         bookmarks::copy(call, &mut done).await?;
         for record in &mut changed {
             let room = self.rooms.iter().find(|room| room.room.number == record.room);

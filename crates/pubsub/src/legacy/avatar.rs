@@ -13,7 +13,7 @@ use protocol::{
 use router::{Account, Context};
 
 use super::{card, find, has_expired, itself, last_payload, publish};
-use crate::{call::Call, engine::Engine, notice::Done, owner::Owner, rights::Act};
+use crate::{call::Call, engine::Engine, notification::Done, owner::Owner, rights::Action};
 
 /// Ids of the pictures of accounts with sessions here. They are added to presence without a look into the database.
 #[derive(Default)]
@@ -92,7 +92,7 @@ pub(super) async fn set(engine: &Engine, call: &Call<'_>, card: &Element, is_who
         (Some(picture), Some(id)) => {
             let data = publish(call, ns::AVATAR_DATA, id, picture.to_data()).await?;
             let metadata = publish(call, ns::AVATAR_METADATA, id, picture.to_metadata()).await?;
-            data.with(metadata.notices)
+            data.with(metadata.notifications)
         }
         _ => {
             let none = Element::new("metadata", ns::AVATAR_METADATA);
@@ -103,13 +103,13 @@ pub(super) async fn set(engine: &Engine, call: &Call<'_>, card: &Element, is_who
     Ok(done)
 }
 
-/// Handles a notice about the account's own picture from another node of the cluster.
-pub(crate) async fn on_notice(engine: &Engine, cx: &Context, account: &Arc<Account>, notice: &Stanza) {
-    let is_own = notice.from.as_ref() == Some(&account.jid);
-    if !is_own || Event::node_of(notice).as_deref() != Some(ns::AVATAR_METADATA) {
+/// Handles a notification about the account's own picture from another node of the cluster.
+pub(crate) async fn on_notification(engine: &Engine, cx: &Context, account: &Arc<Account>, notification: &Stanza) {
+    let is_own = notification.from.as_ref() == Some(&account.jid);
+    if !is_own || Event::node_of(notification).as_deref() != Some(ns::AVATAR_METADATA) {
         return;
     }
-    // The notice may be about an old item that was removed. Only the newest one counts.
+    // The notification may be about an old item that was removed. Only the newest one counts.
     let owner = Owner::account(account);
     let Ok(call) = engine.call(cx, &owner, itself(account), None).await else {
         return;
@@ -148,7 +148,7 @@ async fn changed(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stan
 /// Whether somebody may see the picture in an account's vCard: only if its node shows it, too.
 pub(super) async fn may_read(call: &Call<'_>) -> Result<bool, StanzaError> {
     Ok(match find(call, ns::AVATAR_DATA).await? {
-        Some(data) => !has_expired(&data) && call.check(Act::Read, &data).is_ok(),
+        Some(data) => !has_expired(&data) && call.check(Action::Read, &data).is_ok(),
         // The vCard is older than the nodes, or the owner has deleted the picture's data.
         None => find(call, ns::AVATAR_METADATA).await?.is_none(),
     })
