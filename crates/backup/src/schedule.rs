@@ -109,22 +109,24 @@ impl BackupJob {
         let (settings, failure) = (self.settings.load_full(), &self.last.failure);
         if settings.every_days == 0 || !self.source.is_senior() {
             // In a cluster, another server may make the backups now. It reports its own failures.
-            return Ok(failure.lock().take().map_or_else(Done::skipped, |_| Done::quietly()));
-        }
-        if failure
-            .lock()
-            .as_ref()
-            .is_some_and(|failed| failed.must_wait(&settings, Instant::now()))
-        {
+            *failure.lock() = None;
             return Ok(Done::skipped());
         }
-        let outcome = self.back_up_if_due(&settings).await;
-        *failure.lock() = outcome.as_ref().err().map(|error| FailedAttempt {
-            why: format!("{error:#}"),
+        if let Some(failed) = &*failure.lock()
+            && failed.must_wait(&settings, Instant::now())
+        {
+            return Err(failed.why.as_str().into());
+        }
+        let outcome = self
+            .back_up_if_due(&settings)
+            .await
+            .map_err(|error| format!("{error:#}"));
+        *failure.lock() = outcome.as_ref().err().map(|why| FailedAttempt {
+            why: why.clone(),
             settings,
             retry_at: Instant::now() + RETRY_DELAY,
         });
-        Ok(outcome?)
+        Ok(outcome.inspect_err(|why| tracing::error!("could not make a backup; retrying in 1 h: {why}"))?)
     }
 
     async fn back_up_if_due(&self, settings: &BackupSettings) -> anyhow::Result<Done> {

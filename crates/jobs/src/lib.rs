@@ -130,7 +130,7 @@ impl Done {
         }
     }
 
-    /// The job is turned off, or not due. The result of its last real run stays.
+    /// The job is turned off, or not due. The result of its last real run stays, unless that is a failure.
     #[must_use]
     pub fn skipped() -> Self {
         Self {

@@ -108,13 +108,14 @@ impl Runner {
 
     /// Keeps a result, and logs it. A failure is logged only once, until the result changes.
     fn record(&self, index: usize, outcome: Outcome) {
-        let result = match outcome {
-            Ok(done) if done.is_skipped => return,
-            Ok(done) => Ok(done.summary),
-            Err(error) => Err(Text::untranslated(format!("{error:#}"))),
-        };
         let mut reports = self.reports.lock();
         let Report { name, last, .. } = &mut reports[index];
+        let has_failed = last.as_ref().is_some_and(|last| last.result.is_err());
+        let result = match outcome {
+            Ok(done) if done.is_skipped && !has_failed => return,
+            Ok(done) => Ok(done.summary),
+            Err(error) => Err(Text::untranslated(error.to_string())),
+        };
         let is_new = last.as_ref().is_none_or(|last| last.result != result);
         match &result {
             Ok(Some(summary)) => tracing::info!(job = name.0, "{summary}"),
@@ -192,11 +193,21 @@ mod tests {
             Ok(Done::quietly()),
             Ok(Done::deleted(2).again_in(Duration::ZERO)),
             Err("no space".into()),
+            Ok(Done::deleted(3).again_in(MINUTE)),
         ];
         let fixture = Fixture::start(outcomes, |job| job.retrying_after(MINUTE));
         assert_eq!(fixture.result(), None);
-        assert_eq!(fixture.runs_within(2 * HOUR).await, [1, 3602, 3603, 3664]);
+        assert_eq!(fixture.runs_within(2 * HOUR).await, [1, 3602, 3603, 3664, 3725]);
+        assert_eq!(fixture.result(), Some(Ok(Done::deleted(3).summary)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_is_shown_until_the_job_works_or_has_nothing_to_do() {
+        let fixture = Fixture::start(vec![Err("no space".into())], |job| job);
+        fixture.runs_within(MINUTE).await;
         assert_eq!(fixture.result(), Some(Err(Text::untranslated("no space"))));
+        fixture.runs_within(HOUR).await;
+        assert_eq!(fixture.result(), Some(Ok(None)));
     }
 
     #[tokio::test(start_paused = true)]
