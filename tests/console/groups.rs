@@ -57,7 +57,8 @@ async fn a_group_created_in_the_console_appears_in_rosters_at_once() -> Result<(
         owner.get("/groups").says(200, "There are no groups here yet");
         create_group(&mut owner, DOMAIN, "The team", "groups", "nowhere")
             .says(422, "id=\"viewers-error\">There is no group nowhere");
-        create_group(&mut owner, DOMAIN, "The team", "members", "").confirms(&path, "The group was created.");
+        // The field for other groups is hidden now, and still filled in.
+        create_group(&mut owner, DOMAIN, "The team", "members", "nowhere").confirms(&path, "The group was created.");
         create_group(&mut owner, DOMAIN, "The team", "members", "")
             .says(422, "id=\"name-error\">There is a group The team");
         owner.get("/groups?text=TEAM").says(200, "its members");

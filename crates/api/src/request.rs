@@ -1,14 +1,15 @@
 //! Reads the request of an operation from path, query and body. Errors name the wrong field.
 
+use std::collections::HashSet;
 use std::fmt::{self, Display};
 
 use axum::http::{HeaderMap, StatusCode, header::CONTENT_TYPE};
 use ops::Operation;
 use serde::{
-    Deserializer as _,
-    de::{DeserializeOwned, MapAccess, Visitor, value::MapDeserializer},
+    Deserializer,
+    de::{DeserializeOwned, DeserializeSeed, Error as _, MapAccess, SeqAccess, Visitor, value::MapDeserializer},
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use crate::{endpoint::Endpoint, fields::Field, problem::Problem};
 
@@ -62,8 +63,7 @@ impl Endpoint {
             return Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
         }
         let mut json = serde_json::Deserializer::from_slice(bytes);
-        let members = json
-            .deserialize_map(Members)
+        json.deserialize_map(NoDuplicates)
             .map_err(|error| unreadable("body", error))?;
         json.end().map_err(|error| {
             Problem::new(
@@ -71,13 +71,14 @@ impl Endpoint {
                 &format!("After the JSON, there is more in the body: {error}."),
             )
         })?;
+        let members: Map<String, Value> = serde_json::from_slice(bytes).map_err(|error| unreadable("body", error))?;
         if self.body_fields().any(|field| field.name == WHOLE_BODY) {
-            return Ok(vec![(WHOLE_BODY.to_owned(), members.into_iter().collect())]);
+            return Ok(vec![(WHOLE_BODY.to_owned(), members.into())]);
         }
-        for (name, _) in &members {
+        for name in members.keys() {
             find_field("body", self.body_fields(), name)?;
         }
-        Ok(members)
+        Ok(members.into_iter().collect())
     }
 }
 
@@ -135,17 +136,61 @@ fn is_json(headers: &HeaderMap) -> bool {
     essence.trim().eq_ignore_ascii_case("application/json")
 }
 
-/// Reads the members of a JSON object. A map would hide those that come twice.
-struct Members;
+/// Refuses JSON in which an object has a member twice. A [`Value`] would keep the last one without a word.
+struct NoDuplicates;
 
-impl<'de> Visitor<'de> for Members {
-    type Value = Values;
+impl<'de> DeserializeSeed<'de> for NoDuplicates {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_any(self)
+    }
+}
+
+impl<'de> Visitor<'de> for NoDuplicates {
+    type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("an object")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Values, A::Error> {
-        std::iter::from_fn(|| object.next_entry().transpose()).collect()
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<(), A::Error> {
+        let mut names = HashSet::new();
+        while let Some(name) = object.next_key::<String>()? {
+            if let Some(name) = names.replace(name) {
+                return Err(A::Error::custom(format!("duplicate field `{name}`")));
+            }
+            object.next_value_seed(Self)?;
+        }
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        while list.next_element_seed(Self)?.is_some() {}
+        Ok(())
+    }
+
+    fn visit_unit<E>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<(), E> {
+        Ok(())
     }
 }

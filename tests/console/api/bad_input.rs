@@ -36,6 +36,7 @@ const ROWS: &[Row] = &[
     ("POST", "/accounts", J, r#"{"jid":7,"password":"x"}"#, 400, Some("jid"), "invalid type"),
     ("POST", "/accounts", J, r#"{"jid":"eve@localhost","password":"x","is_admin":1}"#, 400, Some("is_admin"), "unknown field `is_admin`"),
     ("POST", "/accounts", J, r#"{"jid":"a@localhost","jid":"b@localhost","password":"x"}"#, 400, None, "duplicate field `jid`"),
+    ("POST", "/groups", J, r#"{"host":"localhost","name":"x","sharing":{"shown_to":"nobody","shown_to":"host"}}"#, 400, None, "duplicate field `shown_to`"),
     ("POST", "/accounts", J, r#"{"jid":"eve","password":"x"}"#, 422, Some("jid"), "must look like user@host"),
     ("POST", "/accounts", J, r#"{"jid":"alice@localhost","password":"x"}"#, 409, Some("jid"), "already"),
     ("POST", "/accounts", J, r#"{"jid":"al\u0456ce@localhost","password":"long enough"}"#, 409, Some("jid"), "looks like the existing account alice@localhost"),

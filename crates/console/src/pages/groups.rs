@@ -91,13 +91,17 @@ pub(crate) fn shown(sharing: &Sharing) -> String {
 pub(crate) fn form(fields: &Fields) -> GroupForm {
     let value = fields.raw("shown_to");
     let shown = SHOWN.iter().find(|(name, ..)| *name == value);
+    let shown_to = shown.map(|(_, shown, _)| *shown).unwrap_or_default();
+    // The browser sends the list also while it is hidden.
+    let viewers = if shown_to == Shown::Groups {
+        lines(fields.raw("viewers"))
+    } else {
+        Vec::new()
+    };
     GroupForm {
         display_name: fields.get("display_name"),
         description: fields.get("description"),
-        sharing: Sharing {
-            shown_to: shown.map(|(_, shown, _)| *shown).unwrap_or_default(),
-            viewers: lines(fields.raw("viewers")),
-        },
+        sharing: Sharing { shown_to, viewers },
     }
 }
 

@@ -83,7 +83,8 @@ impl Properties {
     /// Whether the value of a property must not be shown. Unknown names count as secret if they look like one, because
     /// the name may be misspelt.
     pub(super) async fn is_secret(&self, name: &str) -> bool {
-        let by_nature = self.catalogue.find(name).is_some_and(|definition| definition.is_secret);
+        // An unknown name may be that of a secret, mistyped.
+        let by_nature = self.catalogue.find(name).is_none_or(|definition| definition.is_secret);
         by_nature || is_secret_name(name) || self.storage.properties().is_sealed(name).await.unwrap_or(true)
     }
 

@@ -60,7 +60,7 @@ impl Operation for Announce {
     type Output = Announced;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let announcement = self.announcement().unwrap_or_default();
+        let announcement = self.announcement().ok()?;
         let kind = if self.keep { "message" } else { "headline" };
         Some(Entry::of(announcement.audience.to_string()).after(format!("{kind}: {}", announcement.text())))
     }
