@@ -91,7 +91,7 @@ pub const PREFIX: &str = "/api";
 /// client disconnects. Wait for these tasks before the database closes.
 pub fn router(services: Arc<Services>, scope: ListenerScope, changes: &TaskTracker) -> Router {
     let api = Api {
-        services: services,
+        services,
         scope,
         changes: changes.clone(),
     };

@@ -71,11 +71,12 @@ impl Exchange {
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
         let now = self.inner.clock.now_micros();
-        if found.login.young_until.is_none() && !found.login.is_locked(now) {
+        let is_locked = found.login.is_locked(storage::time(now));
+        if found.login.young_until.is_none() && !is_locked {
             self.inner.lockout.count_known_user(self.attempt(lookup), now);
         }
         self.inner.lockout.record_success(self.attempt(lookup), now);
-        if found.login.is_locked(now) {
+        if is_locked {
             let (reason, text) = if found.login.lock.as_ref().is_some_and(Lock::is_until_approval) {
                 let text = "this account waits for approval by an administrator; try again later";
                 (LoginFailure::NotApproved, text)

@@ -10,6 +10,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use protocol::sasl::{Failure, FailureCondition};
 use storage::{AccountId, LoginFailure, StorageError, within_login_timeout};
 
@@ -37,8 +38,8 @@ pub trait Directories: Send + Sync + 'static {
 pub enum DirectoryAnswer {
     /// The directory has the account. If a password was sent, it is correct.
     Accepted {
-        /// Time at which the password was changed, in microseconds since 1970, if the directory tells it.
-        password_changed_at: Option<i64>,
+        /// Time at which the password was changed, if the directory tells it.
+        password_changed_at: Option<Timestamp>,
     },
     /// The password is wrong.
     WrongPassword,
@@ -128,7 +129,7 @@ impl Exchange {
 
     /// Checks that the directory still has an account whose client logs in without the password. Returns the time at
     /// which the password was changed there, if it is known.
-    pub(crate) async fn require_in_directory(&self, lookup: &AccountLookup) -> Result<Option<i64>, Failure> {
+    pub(crate) async fn require_in_directory(&self, lookup: &AccountLookup) -> Result<Option<Timestamp>, Failure> {
         let reason = match self.ask_directory(lookup, None).await? {
             None => return Ok(None),
             Some(DirectoryAnswer::Accepted { password_changed_at }) => return Ok(password_changed_at),

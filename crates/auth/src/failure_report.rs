@@ -50,7 +50,7 @@ impl Inner {
         self.log_failure(connection, name, reason);
         let Some(account) = account else { return };
         let login = FailedLogin {
-            at: self.clock.now_micros(),
+            at: self.clock.now(),
             reason,
             address: connection.address.to_canonical().to_string(),
             client: connection.software.clone(),
@@ -108,7 +108,7 @@ mod tests {
 
     fn login(at: i64) -> FailedLogin {
         FailedLogin {
-            at,
+            at: storage::time(at),
             reason: LoginFailure::WrongPassword,
             address: "192.0.2.1".to_owned(),
             client: None,

@@ -12,7 +12,7 @@ use crate::lockout::{Attempt, FAILED_ACCOUNTS, GUESSES, Guess, LoginSource};
 use crate::scram::keys_for;
 
 /// Time after its creation in which an account from an import or a directory may still be moving in: 30 days.
-const MOVING_IN_MICROS: i64 = 30 * 86_400_000_000;
+const MOVING_IN_TIME: std::time::Duration = storage::days(30);
 
 impl Exchange {
     /// Fails if the account is blocked for the client's address.
@@ -60,7 +60,7 @@ impl Exchange {
             Some(found) => found
                 .login
                 .moving_in_since
-                .is_some_and(|since| now - since < MOVING_IN_MICROS),
+                .is_some_and(|since| self.inner.clock.now() - MOVING_IN_TIME < since),
             // The directory knows the name, and the first login will create the account.
             None => reason == LoginFailure::WrongPassword,
         };

@@ -6,6 +6,7 @@
 //! | from a trusted network | no | yes | no |
 //! | any other, also with a user's invitation | yes | yes | yes |
 
+use jiff::Timestamp;
 use std::net::IpAddr;
 
 use limits::{Bound, Limit, Unit};
@@ -18,8 +19,6 @@ use storage::{
 use text::{Text, Translatable, text};
 
 use crate::{Authenticator, PasswordError};
-
-const DAY_MICROS: i64 = 86_400_000_000;
 
 pub(crate) const REGISTRATIONS: Limit = Limit {
     name: "registration_accounts",
@@ -154,7 +153,7 @@ impl Authenticator {
         &self,
         applicant: Applicant<'a>,
     ) -> Result<PreparedRegistration<'a>, RegistrationError> {
-        let (settings, now) = (self.settings(), self.inner.clock.now_micros());
+        let (settings, now) = (self.settings(), self.inner.clock.now());
         let rules = &settings.registration;
         let source = within_login_timeout(self.source_of(applicant)).await?;
         let is_unknown = source != AccountSource::Invitation;
@@ -291,19 +290,19 @@ impl<'a> Applicant<'a> {
 }
 
 impl RegistrationSettings {
-    /// End of the lower limits for an account that can log in from `now` on. Times are microseconds since 1970.
+    /// End of the lower limits for an account that can log in from `now` on.
     #[must_use]
-    pub fn young_until(&self, now: i64) -> i64 {
-        now + i64::from(self.young_days) * DAY_MICROS
+    pub fn young_until(&self, now: Timestamp) -> Timestamp {
+        storage::later(now, storage::days(self.young_days))
     }
 
     /// Time after which the deletion of an account still reserves its name.
     #[must_use]
-    pub fn reserved_since(&self, now: i64) -> i64 {
+    pub fn reserved_since(&self, now: Timestamp) -> Timestamp {
         match self.reserved_days {
             // The clocks of nodes differ a little.
-            0 => i64::MAX,
-            days => now - i64::from(days) * DAY_MICROS,
+            0 => Timestamp::MAX,
+            days => storage::earlier(now, storage::days(days)),
         }
     }
 }

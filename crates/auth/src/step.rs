@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use jiff::Timestamp;
 use protocol::Jid;
 use protocol::sasl::scram::Hash;
 use protocol::sasl::{Failure, Mechanism};
@@ -31,9 +32,9 @@ pub struct Authenticated {
     pub jid: Jid,
     /// Version of the account's credentials. After a change of the password, the login is no longer valid.
     pub credentials_version: i64,
-    /// End of the lower limits of an account that its user has registered, in microseconds since 1970. It may be past.
+    /// End of the lower limits of an account that its user has registered. It may be past.
     /// `None` for guests, and if an administrator answers for the account.
-    pub young_until: Option<i64>,
+    pub young_until: Option<Timestamp>,
     /// The mechanism that was used.
     pub mechanism: Mechanism,
     /// Additional data for `<success/>`.

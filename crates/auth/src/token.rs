@@ -4,6 +4,7 @@
 //! not enough. The database stores a random seed, and the token is derived from the seed with a key. That key needs a
 //! secret from the database and the pepper, which is stored elsewhere. A stolen database is therefore useless.
 
+use jiff::Timestamp;
 use std::fmt;
 use std::pin::Pin;
 
@@ -15,7 +16,6 @@ use storage::{AccountId, NewToken, Token, TokenId, within_login_timeout};
 
 use crate::authenticator::{Authenticator, Inner, unavailable};
 use crate::exchange::Exchange;
-use crate::lockout::micros;
 use crate::{Authenticated, random};
 
 /// Maximum length of the `id` of a `<user-agent/>`. XEP-0388 §2.4 requires a UUID, which has 36 characters.
@@ -60,8 +60,8 @@ pub struct TokenRequest<'a> {
 pub struct IssuedToken {
     /// The token.
     pub token: String,
-    /// Expiry time, in microseconds since 1970.
-    pub expires_at: i64,
+    /// Expiry time.
+    pub expires_at: Timestamp,
 }
 
 impl fmt::Debug for IssuedToken {
@@ -94,7 +94,7 @@ pub(crate) struct UsedToken {
     id: TokenId,
     client: String,
     mechanism: Mechanism,
-    expires_at: i64,
+    expires_at: Timestamp,
 }
 
 /// Key that derives tokens from their seeds.
@@ -258,9 +258,9 @@ impl Authenticator {
             ));
         }
         let used = used.filter(|_| !request.invalidate)?;
-        let remaining = used.expires_at.saturating_sub(self.inner.clock.now_micros());
-        let rotate_below = micros(settings.token_lifetime.saturating_sub(settings.token_rotation));
-        (remaining <= rotate_below).then_some((used.client.as_str(), used.mechanism))
+        let rotate_below = settings.token_lifetime.saturating_sub(settings.token_rotation);
+        (used.expires_at <= storage::later(self.inner.clock.now(), rotate_below))
+            .then_some((used.client.as_str(), used.mechanism))
     }
 
     async fn issue(
@@ -274,11 +274,7 @@ impl Authenticator {
     ) -> Result<IssuedToken, Failure> {
         let seed = random::bytes::<SEED_BYTES>(&*self.inner.random);
         let token = key.token(account, mechanism, &seed);
-        let expires_at = self
-            .inner
-            .clock
-            .now_micros()
-            .saturating_add(micros(self.settings().token_lifetime));
+        let expires_at = storage::later(self.inner.clock.now(), self.settings().token_lifetime);
         let new = NewToken {
             mechanism: mechanism.as_str().to_owned(),
             secret: seed.to_vec(),

@@ -9,7 +9,7 @@ use subtle::ConstantTimeEq;
 /// RFC 4226 §4 recommends 160 bits.
 const SECRET_BYTES: usize = 20;
 /// RFC 6238 §4.1: lifetime of a code.
-const STEP_MICROS: i64 = 30_000_000;
+const STEP_SECS: i64 = 30;
 const DIGITS: usize = 6;
 /// RFC 6238 §5.2: accepts one step earlier and later, because clocks differ and typing takes time.
 const STEPS_ASIDE: i64 = 1;
@@ -41,8 +41,8 @@ pub fn uri(secret: &[u8], account: &str) -> String {
 
 /// Finds the time step of a code near this time. Compares in constant time.
 #[must_use]
-pub fn step_of(secret: &[u8], code: &str, now_micros: i64) -> Option<i64> {
-    let now = now_micros.div_euclid(STEP_MICROS);
+pub fn step_of(secret: &[u8], code: &str, now: jiff::Timestamp) -> Option<i64> {
+    let now = now.as_second().div_euclid(STEP_SECS);
     let is_it = |step: &i64| bool::from(code_of(secret, *step).as_bytes().ct_eq(code.as_bytes()));
     (now - STEPS_ASIDE..=now + STEPS_ASIDE).filter(is_it).max()
 }
@@ -72,7 +72,7 @@ mod tests {
             (20_000_000_000, "353130"),
         ] {
             assert_eq!(code_of(secret, secs / 30), code, "{secs}");
-            assert_eq!(step_of(secret, code, secs * 1_000_000), Some(secs / 30));
+            assert_eq!(step_of(secret, code, storage::time(secs * 1_000_000)), Some(secs / 30));
         }
     }
 
@@ -81,11 +81,15 @@ mod tests {
         let (secret, step) = (secret(), 1_000);
         let code = code_of(&secret, step);
         for (now, expected) in [(997, false), (999, true), (1_000, true), (1_001, true), (1_003, false)] {
-            let found = step_of(&secret, &code, now * STEP_MICROS);
+            let found = step_of(&secret, &code, storage::time(now * STEP_SECS * 1_000_000));
             assert_eq!(found == Some(step), expected, "{now}");
         }
         for text in ["", "1", "12345", "1234567", "12345a"] {
-            assert_eq!(step_of(&secret, text, step * STEP_MICROS), None, "{text}");
+            assert_eq!(
+                step_of(&secret, text, storage::time(step * STEP_SECS * 1_000_000)),
+                None,
+                "{text}"
+            );
         }
     }
 

@@ -61,6 +61,9 @@ impl Origins {
 
     /// Certificate files for these domains. The configured certificate is used for every domain that it names, imported
     /// ones for the rest. Without a configured certificate, missing ones are created self-signed and kept.
+    ///
+    /// # Errors
+    /// The configured certificate cannot be read, or a self-signed one cannot be written.
     pub fn files(&self, domains: &[String]) -> Result<Vec<CertificateFiles>, CertificateError> {
         let folder = self.folder();
         let Some(configured) = self.configured() else {
@@ -83,6 +86,9 @@ pub struct Authorities {
 
 impl Authorities {
     /// Reads the files that the configuration names.
+    ///
+    /// # Errors
+    /// A file with root certificates or a revocation list cannot be read. The error names it.
     pub fn read(tls: &Tls) -> Result<Self, CertificateError> {
         let revocations = RevocationLists::read(&tls.crl)?;
         Ok(Self {

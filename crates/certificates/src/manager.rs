@@ -88,6 +88,9 @@ impl CertificateManager {
 
     /// TLS for connections to web servers. Trusts the system's root certificates and those of `tls.trust`, read again
     /// each time.
+    ///
+    /// # Errors
+    /// A file of `tls.trust` cannot be read, or there is no root certificate at all.
     pub fn client_tls(&self) -> Result<Arc<ClientConfig>, Text> {
         let anchors = read_trust_anchors(&self.origins.load().tls).map_err(|error| error.text())?;
         let config = tls_client_config(&anchors).map_err(Text::untranslated)?;

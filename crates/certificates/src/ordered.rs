@@ -14,6 +14,9 @@ pub struct OrderedCertificates(Vec<(String, Duration)>);
 
 impl OrderedCertificates {
     /// Reads them from the database.
+    ///
+    /// # Errors
+    /// The database cannot be read. A certificate that cannot be parsed is left out.
     pub async fn read(storage: &Storage) -> Result<Self, StorageError> {
         let stored = storage.stored_certificates().list().await?.into_iter();
         let ordered = stored

@@ -95,6 +95,9 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
 }
 
 /// Explains an error from opening the database. It may be that nothing answers at the database's address.
+///
+/// # Errors
+/// The error of `result`, in words for the operator.
 pub async fn opened<T>(config: &Config, result: Result<T, StorageError>) -> anyhow::Result<T> {
     let error = match result {
         Ok(database) => return Ok(database),

@@ -82,7 +82,10 @@ pub struct RunningServer {
     pub listeners: Vec<SocketAddr>,
 }
 
-/// Runs all checks and prints the findings. Fails if one of them is an error.
+/// Runs all checks and prints the findings.
+///
+/// # Errors
+/// One of the findings is an error.
 pub async fn run(configuration: &Configuration, output: Output) -> Result<(), Failure> {
     let mut findings = configured(configuration);
     let data = DataDir::new(&configuration.config.data_dir);

@@ -56,7 +56,10 @@ impl Handmade for Log {
         };
         let mut page = client.call(&request).await?;
         print(&page.lines, client)?;
-        while self.follow {
+        if !self.follow {
+            return Ok(());
+        }
+        loop {
             tokio::time::sleep(INTERVAL).await;
             (request.after, request.limit) = (page.last, Some(LOG_PAGE_MAX));
             page = client.call(&request).await?;
@@ -64,7 +67,6 @@ impl Handmade for Log {
                 print(&page.lines, client)?;
             }
         }
-        Ok(())
     }
 }
 

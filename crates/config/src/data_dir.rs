@@ -48,6 +48,9 @@ impl DataDir {
     }
 
     /// Creates the directory if it is missing. Only its owner can read it: it contains keys and messages.
+    ///
+    /// # Errors
+    /// [`DataDirError::Unusable`] if it cannot be created.
     pub fn create(&self) -> Result<(), DataDirError> {
         fs::DirBuilder::new()
             .recursive(true)
@@ -65,6 +68,9 @@ impl DataDir {
     }
 
     /// Changes the user of this process for good to the [other owner](Self::other_owner), if there is one.
+    ///
+    /// # Errors
+    /// [`DataDirError::OtherOwner`] if this process may not change its user.
     pub fn become_owner(&self) -> Result<(), DataDirError> {
         let Some((user, group)) = self.other_owner() else {
             return Ok(());
@@ -81,6 +87,9 @@ impl DataDir {
     }
 
     /// Random ID of this server, created at its first start. It identifies the server across restarts.
+    ///
+    /// # Errors
+    /// [`DataDirError::Unusable`] if its file cannot be read or written.
     pub fn server_key(&self) -> Result<String, DataDirError> {
         let path = self.path.join("server_key");
         match fs::read_to_string(&path) {
@@ -103,6 +112,10 @@ impl DataDir {
     }
 
     /// Locks the directory for a server. Waits for running commands, but fails at once if another server has it.
+    ///
+    /// # Errors
+    /// [`DataDirError::InUse`] if a server has it, or commands keep it for too long. [`DataDirError::Unusable`] if the
+    /// lock file cannot be written.
     pub async fn lock_for_server(&self) -> Result<DataDirLock, DataDirError> {
         let deadline = tokio::time::Instant::now() + TIMEOUT;
         loop {
@@ -129,6 +142,9 @@ impl DataDir {
     }
 
     /// Locks the directory for a command, shared with other commands; `None` if a server has it.
+    ///
+    /// # Errors
+    /// [`DataDirError::Unusable`] if the lock file cannot be written.
     pub fn lock_for_command(&self) -> Result<Option<DataDirLock>, DataDirError> {
         let file = self.lock_file()?;
         match file.try_lock_shared() {

@@ -100,6 +100,9 @@ struct Loader<'a> {
 
 impl Sources {
     /// Reads and merges all sources. `properties` are those that can be pinned.
+    ///
+    /// # Errors
+    /// All problems of all sources, each with its place.
     pub fn load(&self, properties: &Catalogue) -> Result<Configuration, Problems> {
         let mut loader = Loader::new(properties);
         if let Some(path) = file::find(self.file.as_deref()) {

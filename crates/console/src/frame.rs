@@ -29,8 +29,8 @@ pub(crate) struct Frame {
     /// Address and role of the user.
     pub(crate) who: String,
     pub(crate) role: String,
-    pub(crate) may_change: bool,
-    pub(crate) is_owner: bool,
+    /// Decides which buttons the page has: [`Frame::may`].
+    permissions: Role,
     /// CSRF token for all forms.
     pub(crate) csrf: String,
     pub(crate) style: &'static str,
@@ -62,13 +62,17 @@ impl Frame {
             banner: Banner::of(headline),
             who: user.actor.to_string(),
             role: translate_message(role),
-            may_change: *role != Role::ReadOnly,
-            is_owner: *role == Role::Owner,
+            permissions: role.clone(),
             csrf: user.token.csrf(),
             style: assets::style(),
             script: assets::script(),
             icon: assets::icon(),
         }
+    }
+
+    /// Whether the user's role allows this operation.
+    pub(crate) fn may<O: ops::Operation>(&self) -> bool {
+        O::NEEDS.allows(&self.permissions)
     }
 }
 

@@ -65,6 +65,9 @@ pub enum Machine {
 
 impl Machine {
     /// The machine for a file. A configuration without a file is for another machine.
+    ///
+    /// # Errors
+    /// The addresses of this machine cannot be listed.
     pub fn of(file: Option<&ConfigFile>) -> anyhow::Result<Self> {
         let Some(file) = file else { return Ok(Self::Other) };
         if let Ok(text) = fs::read_to_string(file.path().with_file_name(CONTAINER_ADDRESSES)) {
@@ -87,6 +90,9 @@ impl Machine {
     }
 
     /// Completes the addresses that the operator has given. `resolved` are those of the relay's name.
+    ///
+    /// # Errors
+    /// An address cannot be found out, others cannot send to it, or the two are of different IP versions.
     pub fn addresses(
         &self,
         name: &str,

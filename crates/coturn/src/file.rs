@@ -37,6 +37,9 @@ pub struct ConfigFile {
 }
 
 /// The file that coturn reads on this machine.
+///
+/// # Errors
+/// coturn is not installed.
 pub fn default_path() -> anyhow::Result<PathBuf> {
     if Path::new(DEBIAN_FILE).exists() {
         return Ok(DEBIAN_FILE.into());
@@ -52,6 +55,9 @@ pub fn default_path() -> anyhow::Result<PathBuf> {
 
 impl ConfigFile {
     /// Reads the file. It may be missing.
+    ///
+    /// # Errors
+    /// The path is not a file, or cannot be read.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
             bail!("{} is not a file; --output - prints the configuration", path.display());
@@ -83,6 +89,9 @@ impl ConfigFile {
     }
 
     /// Writes the configuration, and the operator's own lines after it. Returns whether the text has changed.
+    ///
+    /// # Errors
+    /// The file cannot be written.
     pub fn write(&self, configuration: &str) -> anyhow::Result<bool> {
         let own_lines = self.parts().map_or("", |(_, own_lines)| own_lines);
         let text = format!("{configuration}{}", own_lines.strip_prefix('\n').unwrap_or(own_lines));

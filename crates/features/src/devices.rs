@@ -136,7 +136,7 @@ fn device_use(cx: &Context, session: &Session) -> DeviceUse {
         software: client.software.as_deref().map(str::to_owned).or_else(|| url(session)),
         name: client.device.as_deref().map(str::to_owned),
         credentials_version: has_used_password.then(|| session.credentials_version()),
-        at: cx.storage().now_micros(),
+        at: cx.storage().now(),
     }
 }
 
@@ -169,8 +169,8 @@ fn client(device: Device, is_connected: bool) -> Client {
     Client {
         id: device.id.get().to_string(),
         is_connected,
-        first_seen: device.first_seen,
-        last_seen: device.last_seen,
+        first_seen: device.first_seen.as_microsecond(),
+        last_seen: device.last_seen.as_microsecond(),
         knows_password: device.knows_password,
         has_token: device.has_token,
         software: device.software,

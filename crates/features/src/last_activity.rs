@@ -94,8 +94,7 @@ async fn last_logout(request: &Request, account: &Account) -> Answer {
         return Err(errors::hidden_account(request));
     };
     let left_at = row.last_logout.unwrap_or(row.created_at);
-    let micros = Timestamp::now().as_microsecond().saturating_sub(left_at);
-    let query = seconds(u64::try_from(micros / 1_000_000).unwrap_or(0));
+    let query = seconds(u64::try_from(Timestamp::now().duration_since(left_at).as_secs()).unwrap_or(0));
     Ok(Some(match row.last_status {
         Some(status) if !status.is_empty() => query.text(status),
         _ => query,

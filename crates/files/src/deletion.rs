@@ -4,7 +4,7 @@ use jobs::{Done, HOUR, Job};
 use storage::FilePlace;
 use text::StaticText;
 
-use crate::{Files, StoreError, slot::SLOT_MICROS};
+use crate::{Files, StoreError, slot::SLOT_TIME};
 
 impl Files {
     /// Deletes a file. Nobody can read it from now on, even if its content cannot be deleted yet. Returns `false` if it
@@ -18,7 +18,7 @@ impl Files {
             return Ok(false);
         };
         // The row stays until the slot has ended. Otherwise the same upload could bring the file back.
-        let slot_end = file.created_at + SLOT_MICROS;
+        let slot_end = file.created_at + SLOT_TIME;
         self.inner.storage.files().expire(id, slot_end).await?;
         if let Err(error) = self.inner.stores.delete(file.place, id).await {
             report(&error);

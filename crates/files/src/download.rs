@@ -28,8 +28,7 @@ impl Files {
     /// Time until the file is deleted, in seconds.
     #[must_use]
     pub fn seconds_left(&self, file: &StoredFile) -> u64 {
-        let micros = file.expires_at.saturating_sub(self.inner.storage.now_micros());
-        u64::try_from(micros / 1_000_000).unwrap_or(0)
+        u64::try_from(file.expires_at.duration_since(self.inner.storage.now()).as_secs()).unwrap_or(0)
     }
 
     /// Reads a part of a file. The range is not empty, and within the file.

@@ -1,11 +1,14 @@
 //! XEP-0363 §4: a slot is an address for an upload, and one for the download.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
 use storage::{AccountId, FileRoom, StorageError};
 
 use crate::{Files, PATH, name, percent_encoded, token::Permission};
 
 /// Time in which an upload must begin, in microseconds (XEP-0363 §8 recommends 300 s).
-pub(crate) const SLOT_MICROS: i64 = 300_000_000;
+pub(crate) const SLOT_TIME: Duration = Duration::from_mins(5);
 /// Longest media type, in bytes.
 const TYPE_BYTES_MAX: usize = 200;
 
@@ -52,9 +55,9 @@ pub enum SlotError {
     /// Files of this type are not allowed.
     #[error("files of this type are not allowed here")]
     Type,
-    /// The account has uploaded too much. There is room again at this time, in microseconds since 1970.
+    /// The account has uploaded too much. There is room again at this time.
     #[error("you have uploaded too much today; try again later")]
-    AccountFull(i64),
+    AccountFull(Timestamp),
     /// The server has no room for more files.
     #[error("this server has no room for more files")]
     Full,
@@ -98,7 +101,7 @@ impl Files {
             account: account.get(),
             bytes: request.bytes,
             media_type,
-            expires_at: storage.now_micros() + SLOT_MICROS,
+            expires_at: (storage.now() + SLOT_TIME).as_microsecond(),
         };
         let (url, domain) = (&self.inner.public_url, request.domain);
         let (put, get) = match request.page_origin {

@@ -93,7 +93,7 @@ impl Files {
         let _permit = queued.map_err(|_| UploadError::Busy)?;
         let (settings, files) = (self.settings(), self.inner.storage.files());
         let place = self.inner.stores.place(settings.store);
-        let now = self.inner.storage.now_micros();
+        let now = self.inner.storage.now();
         let new = NewFile {
             id: request.id.to_owned(),
             account: AccountId::new(permission.account),
@@ -105,7 +105,7 @@ impl Files {
             .unwrap_or_else(|| DEFAULT_TYPE.to_owned()),
             bytes: permission.bytes,
             place,
-            expires_at: now + micros(UPLOAD_TIMEOUT),
+            expires_at: now + UPLOAD_TIMEOUT,
         };
         match files.begin(&new, &settings.quota()).await {
             Ok(FileBegun::Done) => {}
@@ -114,7 +114,7 @@ impl Files {
             Err(StorageError::Conflict(_)) => return Err(UploadError::NoAccount),
             Err(error) => return Err(UploadError::Storage(error)),
         }
-        let expires_at = now + i64::from(settings.keep_days) * 86_400_000_000;
+        let expires_at = storage::later(now, storage::days(settings.keep_days));
         let stored = match self.store(&new, content).await {
             Ok(()) => match files.complete(&new.id, expires_at).await {
                 Ok(true) => Ok(()),
@@ -137,8 +137,8 @@ impl Files {
         let key = self.inner.signing_key.get().await.ok_or(UploadError::NoKey)?;
         let permission = Permission::read(request.permission, &key, request.id, request.name);
         let permission = permission.ok_or(UploadError::Permission)?;
-        let now = self.inner.storage.now_micros();
-        if permission.expires_at <= now {
+        let now = self.inner.storage.now();
+        if storage::time(permission.expires_at) <= now {
             return Err(UploadError::Permission);
         }
         // The account may have been locked after it got the slot.
@@ -202,8 +202,4 @@ where
         to.put(&bytes).await?;
     }
     Ok(())
-}
-
-fn micros(duration: Duration) -> i64 {
-    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
 }

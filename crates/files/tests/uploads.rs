@@ -290,7 +290,7 @@ async fn slots_are_refused_beyond_the_limits() {
     assert!(matches!(full, UploadError::NoRoom), "{full}");
     let later = world.slot("c", 8, "image/png").await.unwrap_err();
     assert!(
-        matches!(later, SlotError::AccountFull(until) if until == 101 * DAY),
+        matches!(later, SlotError::AccountFull(until) if until == storage::time(101 * DAY)),
         "{later}"
     );
     world.settings.store(Arc::new(Settings {

@@ -10,6 +10,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use jiff::Timestamp;
 use jobs::{Done, Job, MINUTE, Outcome};
 use ops::{cluster::Clustering, hosts::STATISTICS_DAYS_MAX};
 use protocol::{Kind, ns};
@@ -18,8 +19,6 @@ use storage::{HostId, StorageError};
 use text::StaticText;
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
-
-const HOUR_MICROS: i64 = 3_600_000_000;
 
 /// Messages that clients of this server have sent, by their host. They are not stored yet. Every message is counted, so
 /// that needs no lock.
@@ -32,7 +31,7 @@ pub(crate) struct Statistics {
     router: Arc<Router>,
     clustering: Clustering,
     /// Start of the time that is not written yet, and the highest number of sessions of each host since then.
-    unwritten: Mutex<(i64, BTreeMap<String, u64>)>,
+    unwritten: Mutex<(Timestamp, BTreeMap<String, u64>)>,
 }
 
 impl MessageCounts {
@@ -89,7 +88,7 @@ impl Statistics {
             messages: Arc::clone(messages),
             router: Arc::clone(router),
             clustering: clustering.clone(),
-            unwritten: Mutex::new((router.storage().now_micros(), BTreeMap::new())),
+            unwritten: Mutex::new((router.storage().now(), BTreeMap::new())),
         })
     }
 
@@ -118,8 +117,8 @@ impl Statistics {
             let known = highest.entry(host).or_insert(0);
             *known = sessions.max(*known);
         }
-        let now = self.router.storage().now_micros();
-        if !is_last && now.div_euclid(HOUR_MICROS) == since.div_euclid(HOUR_MICROS) {
+        let now = self.router.storage().now();
+        if !is_last && now.as_duration().as_hours() == since.as_duration().as_hours() {
             return Ok(Done::skipped());
         }
         self.write(std::mem::replace(since, now), highest).await?;
@@ -128,7 +127,7 @@ impl Statistics {
     }
 
     /// Adds to the statistics of the day with the time `at`. `sessions` has the highest numbers of sessions.
-    async fn write(&self, at: i64, sessions: &BTreeMap<String, u64>) -> Result<(), StorageError> {
+    async fn write(&self, at: Timestamp, sessions: &BTreeMap<String, u64>) -> Result<(), StorageError> {
         let (hosts, statistics) = (self.hosts().await?, self.router.storage().statistics());
         for (host, messages) in self.messages.take() {
             let Some(&id) = hosts.get(&host) else { continue };
@@ -144,7 +143,7 @@ impl Statistics {
             let sessions = sessions.get(&host).copied().unwrap_or(0);
             statistics.record(id, at, sessions).await?;
         }
-        let kept = i64::from(STATISTICS_DAYS_MAX) * 24 * HOUR_MICROS;
+        let kept = storage::days(STATISTICS_DAYS_MAX);
         statistics.prune(at - kept).await.map(|_| ())
     }
 

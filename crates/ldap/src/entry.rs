@@ -1,5 +1,6 @@
 //! Entries of a directory. Names of attributes are compared in any case.
 
+use jiff::Timestamp;
 use std::ops::Range;
 
 use ldap3::SearchEntry;
@@ -51,13 +52,19 @@ pub(crate) fn is_disabled(entry: &SearchEntry) -> bool {
         || locked_since == LOCKED_FOR_EVER
 }
 
-/// Time at which the password was changed, in microseconds since 1970, if the entry has it. It is rounded up to a second.
-pub(crate) fn password_changed_at(entry: &SearchEntry) -> Option<i64> {
+/// Time at which the password was changed, if the entry has it. It is rounded up to a second.
+pub(crate) fn password_changed_at(entry: &SearchEntry) -> Option<Timestamp> {
     const SECOND: i64 = 1_000_000;
     let mut times = PASSWORD_CHANGED.into_iter().map(|attribute| value(entry, attribute));
     let time = times.find(|time| !time.is_empty())?;
     let micros = filetime(time).or_else(|| generalized_time(time))?;
-    Some(micros.saturating_add(SECOND))
+    Some(
+        Timestamp::from_microsecond(micros.saturating_add(SECOND)).unwrap_or(if micros < 0 {
+            Timestamp::MIN
+        } else {
+            Timestamp::MAX
+        }),
+    )
 }
 
 /// Time of Active Directory: 100 ns since 1601. With 0, the user has to choose a new password first.
@@ -117,13 +124,13 @@ mod tests {
     fn the_last_change_of_a_password_is_read_as_each_server_writes_it() {
         for (attribute, value, expected) in [
             ("pwdLastSet", "134087400000000000", Some(1_764_266_401_000_000)),
-            ("pwdLastSet", "0", Some(i64::MAX)),
+            ("pwdLastSet", "0", Some(Timestamp::MAX.as_microsecond())),
             ("pwdChangedTime", "20251127180000Z", Some(1_764_266_401_000_000)),
             ("krblastpwdchange", "20251127180000.5Z", Some(1_764_266_401_000_000)),
             ("modifyTimestamp", "yesterday", None),
             ("description", "20251127180000Z", None),
         ] {
-            let changed_at = password_changed_at(&entry(attribute, value));
+            let changed_at = password_changed_at(&entry(attribute, value)).map(Timestamp::as_microsecond);
             assert_eq!(changed_at, expected, "{attribute}={value}");
         }
     }

@@ -62,6 +62,9 @@ enum Line {
 
 impl Logs {
     /// Starts logging.
+    ///
+    /// # Errors
+    /// The level is not valid, or logging has been started before.
     pub fn start(format: &str, level: &str) -> anyhow::Result<Self> {
         let (queue, lines) = sync_channel(QUEUE_MAX);
         thread::Builder::new()
@@ -98,7 +101,10 @@ impl Logs {
         self.apply(&levels);
     }
 
-    /// Changes the log level of a part of the server for a while. The error is a clause for the administrator.
+    /// Changes the log level of a part of the server for a while.
+    ///
+    /// # Errors
+    /// A clause for the administrator, if the part or the level is not known.
     pub fn switch(&self, params: &LogLevelChange) -> Result<(), Text> {
         // Requests from other servers must be checked here, too.
         if !ops::server::is_log_target(&params.target) {
@@ -132,8 +138,10 @@ impl Logs {
         }
     }
 
-    /// Returns the requested log lines and the present levels. Blocking, if the filter asks for the log file. The error
-    /// is a clause for the administrator.
+    /// Returns the requested log lines and the present levels. Blocking, if the filter asks for the log file.
+    ///
+    /// # Errors
+    /// A clause for the administrator, if the log file cannot be read.
     pub fn page(&self, filter: &LogFilter) -> Result<LogPage, Text> {
         let page = if filter.is_file {
             let file = file::open().ok_or_else(|| text!("it has no log file that it can read"))?;

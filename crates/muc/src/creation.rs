@@ -8,7 +8,7 @@ use storage::{HostId, Role, RoomNumber};
 use crate::{
     affiliations::{Affiliated, Affiliations},
     config::Config,
-    persist::{self, DAY_MICROS, Loaded},
+    persist::{self, Loaded},
     room::no_such_room,
     service::Shared,
     settings::{Creation, Settings},
@@ -170,8 +170,8 @@ async fn check_address(
     else {
         return Ok(());
     };
-    let reserved_until = destroyed.at + i64::from(settings.reserved_days) * DAY_MICROS;
-    let is_over = cx.storage().log().next_id().timestamp() >= reserved_until;
+    let reserved_until = storage::later(destroyed.at, storage::days(settings.reserved_days));
+    let is_over = cx.storage().log().next_id().time() >= reserved_until;
     if is_over || state.affiliations.of(creator) == Affiliation::Owner {
         return Ok(());
     }

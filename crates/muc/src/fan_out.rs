@@ -20,7 +20,7 @@ pub(crate) const UPDATE_BYTES: usize = 200_000;
 pub(crate) struct FanOut<'a> {
     pub(crate) before: &'a RoomState,
     pub(crate) after: &'a RoomState,
-    /// Number of the request.
+    /// Sequence number of the change.
     pub(crate) sequence: i64,
     /// Recent messages to everybody, for nodes that did not know the room before.
     pub(crate) messages: &'a VecDeque<Origin>,

@@ -97,7 +97,7 @@ impl Logged {
         })
     }
 
-    /// The message for users.
+    /// The message for occupants.
     pub(crate) fn live(&self, room: &Jid) -> Stanza {
         let id = StanzaId {
             id: self.id.to_string(),

@@ -26,7 +26,7 @@ pub(crate) struct Record {
     pub(crate) visible: BTreeMap<String, i64>,
     /// Recent messages, oldest first.
     pub(crate) messages: VecDeque<Origin>,
-    /// Last request of the room that the node knows.
+    /// Sequence number of the last change that the node knows.
     pub(crate) last_sequence: i64,
 }
 

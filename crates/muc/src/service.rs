@@ -32,7 +32,6 @@ use crate::{
     occupant_counts::CountTable,
     occupant_store::OccupantStore,
     ownership::Ownership,
-    persist::DAY_MICROS,
     queues::{self, Queue},
     rates::Rates,
     relays::{RelayEvent, Relays},
@@ -209,10 +208,11 @@ impl Rooms {
     /// If the database does not answer.
     pub async fn clean_up(&self, cx: &Context) -> Result<(), StorageError> {
         let shared = &self.0.shared;
-        let reserved = i64::from(shared.settings.load().reserved_days) * DAY_MICROS;
-        let now = cx.storage().log().next_id().timestamp();
-        cx.storage().rooms().delete_remains(now - reserved).await?;
-        let visits_since = now - i64::from(shared.settings.load().visit_days) * DAY_MICROS;
+        let now = cx.storage().log().next_id().time();
+        let days_ago = |days| storage::earlier(now, storage::days(days));
+        let reserved_since = days_ago(shared.settings.load().reserved_days);
+        cx.storage().rooms().delete_remains(reserved_since).await?;
+        let visits_since = days_ago(shared.settings.load().visit_days);
         cx.storage().rooms().delete_visits(visits_since).await?;
         let domains: Vec<(String, String)> = {
             let domains = self.0.domains.lock();

@@ -65,7 +65,7 @@ impl Visits {
             self.confirm_at = now + storage::Rooms::VISIT_INTERVAL;
         }
         self.recorded = Some(occupants.clone());
-        let (at, mut writer) = (cx.storage().now_micros(), None);
+        let (at, mut writer) = (cx.storage().now(), None);
         for users in changes {
             let bytes = CHANGE_BYTES + size(&users);
             writer = writer.or(self.log.0.add(VisitorsChange { room, at, users }, bytes));

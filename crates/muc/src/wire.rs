@@ -121,7 +121,7 @@ pub(crate) struct Knowledge {
     pub(crate) vanished: Vec<String>,
     /// Recent messages to everybody.
     pub(crate) messages: Vec<Origin>,
-    /// Number of the last request that is included; also its time.
+    /// Sequence number of the last change that is included; also its time.
     pub(crate) last_sequence: i64,
 }
 

@@ -2,6 +2,7 @@
 
 use std::{fmt, net::IpAddr};
 
+use jiff::Timestamp;
 use protocol::Jid;
 use text::{Text, Translatable, text};
 
@@ -35,8 +36,8 @@ pub enum Actor {
         role: Role,
         /// IP address, for the audit log.
         address: Option<IpAddr>,
-        /// Expiry time, in microseconds since 1970; none: never.
-        ends_at: Option<i64>,
+        /// Expiry time; none: never.
+        ends_at: Option<Timestamp>,
     },
 }
 
@@ -140,8 +141,8 @@ impl Actor {
         }
     }
 
-    /// Expiry time of the actor's token, in microseconds since 1970.
-    pub(crate) fn ends_at(&self) -> Option<i64> {
+    /// Expiry time of the actor's token.
+    pub(crate) fn ends_at(&self) -> Option<Timestamp> {
         match self {
             Self::Local { .. } | Self::Account { .. } => None,
             Self::Token { ends_at, .. } => *ends_at,

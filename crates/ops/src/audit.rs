@@ -297,8 +297,8 @@ impl Operation for ListAuditLog {
             target: self.target,
             text: self.text,
             host: self.host,
-            since: self.since.map(Timestamp::as_microsecond),
-            until: self.until.map(Timestamp::as_microsecond),
+            since: self.since,
+            until: self.until,
         };
         let mut stored = cx.storage.audit().list(&filter, size + 1).await?;
         Ok(AuditPage {
@@ -312,7 +312,7 @@ impl AuditEntry {
     fn of(entry: storage::AuditEntry) -> Self {
         Self {
             id: entry.id.to_string(),
-            at: time(entry.at),
+            at: entry.at,
             actor: entry.details.actor,
             address: entry.details.address,
             node: entry.details.node,

@@ -158,8 +158,8 @@ impl From<StoredFile> for File {
             name: file.name,
             media_type: file.media_type,
             bytes: file.bytes,
-            created_at: time(file.created_at),
-            expires_at: time(file.expires_at),
+            created_at: file.created_at,
+            expires_at: file.expires_at,
         }
     }
 }

@@ -25,7 +25,6 @@ pub(crate) fn declare(table: &mut impl Table) {
 /// Number of days that statistics are kept: three years.
 pub const STATISTICS_DAYS_MAX: u32 = 1_096;
 /// Length of a day.
-const DAY_MICROS: i64 = 86_400_000_000;
 /// Default number of days in statistics.
 const STATISTICS_DAYS: u32 = 30;
 
@@ -82,7 +81,7 @@ impl Operation for ListHosts {
                 hosts.push(Host {
                     accounts: cx.storage.accounts().count(host.id).await?,
                     domain: host.domain,
-                    disabled_at: host.disabled_at.map(time),
+                    disabled_at: host.disabled_at,
                     strangers: host.strangers,
                 });
             }
@@ -313,14 +312,14 @@ impl Operation for ShowStatistics {
 
     async fn run(self, cx: Call<'_>) -> Result<HostStatistics, OpsError> {
         let host = cx.host(&self.host).await?;
-        let earlier = i64::from(self.days.unwrap_or(STATISTICS_DAYS).clamp(1, STATISTICS_DAYS_MAX)) - 1;
+        let earlier = self.days.unwrap_or(STATISTICS_DAYS).clamp(1, STATISTICS_DAYS_MAX) - 1;
         let stored = cx
             .storage
             .statistics()
-            .since(host, cx.storage.now_micros() - earlier * DAY_MICROS)
+            .since(host, cx.storage.days_ago(earlier))
             .await?;
         let days = stored.into_iter().map(|day| HostDay {
-            day: time(day.at),
+            day: day.at,
             active_accounts: day.active_accounts,
             new_accounts: day.new_accounts,
             messages: day.messages,

@@ -97,6 +97,6 @@ impl Services {
 
     /// The present time. Tests can set this clock.
     pub(crate) fn now(&self) -> Timestamp {
-        crate::time(self.storage.now_micros())
+        self.storage.now()
     }
 }

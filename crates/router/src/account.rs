@@ -41,7 +41,7 @@ pub struct Account {
     /// Limits of a guest, or of an account that its user has registered. A login sets them.
     pub(crate) young: ArcSwapOption<crate::YoungLimits>,
     /// End of its youth in microseconds since 1970, as a login or the database has told. `None` if neither was asked.
-    pub(crate) young_until: parking_lot::Mutex<Option<i64>>,
+    pub(crate) young_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
     profile: OnceCell<Profile>,
     /// Addresses that the user has written to. Those of the database are added with the profile.
     pub(crate) correspondents: Arc<Correspondents>,

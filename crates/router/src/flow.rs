@@ -97,7 +97,7 @@ impl<'a> Flow<'a> {
         &self.effects
     }
 
-    /// Whether the stanza is one of [`Feature::multicast`](crate::Feature::multicast).
+    /// Whether the stanza is a copy for one recipient of a multicast (XEP-0033).
     #[must_use]
     pub fn is_copy(&self) -> bool {
         self.is_copy
@@ -150,8 +150,8 @@ pub struct UndeliveredMessage {
     pub stanza: Stanza,
     /// Delays the acknowledgement of the sender's stanza until the message is stored.
     pub ack_guard: Option<AckGuard>,
-    /// Whether [`Feature::check_quota`](crate::Feature::check_quota) has counted it already, for sessions that did not
-    /// take it.
+    /// Whether [`MessageStore::check_quota`](crate::MessageStore::check_quota) has counted it already, for sessions
+    /// that did not take it.
     pub is_counted: bool,
 }
 

@@ -1,6 +1,7 @@
 //! Held messages of strangers: their quota, their release, and the notice for their recipient. `strangers` decides which
 //! messages are held.
 
+use std::time::Duration;
 use std::{collections::HashMap, sync::Arc};
 
 use limits::{Bound, Budget, Limit, Unit};
@@ -18,7 +19,7 @@ const YOUNG_QUOTA: usize = 100 * COST_MIN;
 /// Messages that are stored at the same time. One origin stores one after another, so its quota is exact.
 const WRITES_MAX: usize = 8;
 /// Minimum time between two notices, in microseconds: six hours.
-const NOTICE_PAUSE_MICROS: i64 = 6 * 3600 * 1_000_000;
+const NOTICE_PAUSE: Duration = Duration::from_hours(6);
 /// Maximum number of addresses in a notice, and the maximum length of one in bytes.
 const NAMED_MAX: usize = 5;
 const NAMED_BYTES_MAX: usize = 100;
@@ -215,7 +216,7 @@ impl Router {
         let is_online = here.iter().any(|session| session.priority() >= Some(0))
             || elsewhere.iter().any(|entry| entry.priority >= Some(0));
         let held = self.storage().held();
-        if is_online && held.take_notice(account.id, NOTICE_PAUSE_MICROS).await? {
+        if is_online && held.take_notice(account.id, NOTICE_PAUSE).await? {
             let body = Element::new("body", ns::CLIENT).text(notice(&held.senders(account.id).await?));
             let message = Stanza::message(MessageType::Headline).from(account.jid.to_domain());
             Box::pin(self.route(message.to(account.jid.clone()).child(&body))).await;

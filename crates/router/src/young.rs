@@ -3,8 +3,10 @@
 //! An account is young for some days after its user has registered it. A guest has a new JID at each login, so the guests
 //! of one IP address count together. The database does the counting, for all nodes. Other accounts pay nothing for this.
 
+use std::time::Duration;
 use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
+use jiff::Timestamp;
 use limits::{Bound, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::{
@@ -14,8 +16,8 @@ use storage::{StorageError, YoungUse};
 
 use crate::{Account, Context, Router, Session, database_timeout::within_timeout, should_store};
 
-const HOUR_MICROS: i64 = 3_600_000_000;
-const DAY_MICROS: i64 = 24 * HOUR_MICROS;
+const HOUR: Duration = Duration::from_hours(1);
+const DAY: Duration = storage::days(1);
 const ROOMS_PER_DAY: u32 = 3;
 const UPLOAD_BYTES_PER_DAY: u32 = 100 * 1024 * 1024;
 /// Recipients that are remembered in memory. The database knows the others.
@@ -53,8 +55,8 @@ pub(crate) const UPLOADS: Limit = Limit {
 /// The limit on new recipients of an account that its user has registered, or of a guest.
 #[derive(Debug)]
 pub struct YoungLimits {
-    /// End of the limit, in microseconds since 1970. It may be past.
-    until: i64,
+    /// End of the limit. It may be past.
+    until: Timestamp,
     recipients_per_hour: u32,
     /// Address of a guest. An account counts for itself.
     guests_of: Option<IpAddr>,
@@ -63,9 +65,9 @@ pub struct YoungLimits {
 }
 
 impl YoungLimits {
-    /// Limits of an account that is young until this time, in microseconds since 1970.
+    /// Limits of an account that is young until this time.
     #[must_use]
-    pub fn of_account(until: i64, recipients_per_hour: u32) -> Self {
+    pub fn of_account(until: Timestamp, recipients_per_hour: u32) -> Self {
         Self {
             until,
             recipients_per_hour,
@@ -79,7 +81,7 @@ impl YoungLimits {
     pub fn of_guest(client: IpAddr, recipients_per_hour: u32) -> Self {
         Self {
             guests_of: Some(client),
-            ..Self::of_account(i64::MAX, recipients_per_hour)
+            ..Self::of_account(Timestamp::MAX, recipients_per_hour)
         }
     }
 }
@@ -87,7 +89,7 @@ impl YoungLimits {
 impl Account {
     /// Sets the limits that a login has found. `None` if an administrator answers for the account.
     pub fn set_young_limits(&self, limits: Option<YoungLimits>) {
-        *self.young_until.lock() = Some(limits.as_ref().map_or(0, |limits| limits.until));
+        *self.young_until.lock() = Some(limits.as_ref().map_or(Timestamp::UNIX_EPOCH, |limits| limits.until));
         self.young.store(limits.map(Arc::new));
     }
 
@@ -102,7 +104,7 @@ impl Router {
     /// The limits of a sender, if it is young or a guest.
     pub(crate) fn young_limits(&self, account: &Account) -> Option<Arc<YoungLimits>> {
         let limits = account.young.load();
-        let limits = limits.as_ref().filter(|it| self.storage().now_micros() < it.until);
+        let limits = limits.as_ref().filter(|it| self.storage().now() < it.until);
         limits.cloned()
     }
 
@@ -112,7 +114,7 @@ impl Router {
         let until = account
             .filter(|it| !it.is_anonymous)
             .and_then(|it| *it.young_until.lock());
-        until.is_some_and(|until| self.storage().now_micros() < until)
+        until.is_some_and(|until| self.storage().now() < until)
     }
 
     /// Counts the recipients of a stanza that are new, and no contacts. Only the consent of the other side makes a contact
@@ -169,7 +171,7 @@ impl Router {
             target: to.as_str(),
             amount: 1,
             max: limits.recipients_per_hour.into(),
-            period_micros: HOUR_MICROS,
+            period: HOUR,
         };
         if self.has_written_first(sender, to).await? || self.storage().accounts().count_young_use(&used).await? {
             let mut known = limits.known.lock();
@@ -218,7 +220,7 @@ impl Router {
         let origin = self.storage().accounts().origin(account.id).await?;
         let until = origin.and_then(|origin| origin.young_until);
         *account.young_until.lock() = Some(until.unwrap_or_default());
-        Ok(until.is_some_and(|until| self.storage().now_micros() < until))
+        Ok(until.is_some_and(|until| self.storage().now() < until))
     }
 
     /// Counts an amount against a daily quota, if the account is young. Returns `false` if it exceeds `max`.
@@ -228,7 +230,7 @@ impl Router {
             target: &secure_random::hex_id(),
             amount: i64::try_from(amount).unwrap_or(i64::MAX),
             max: max.into(),
-            period_micros: DAY_MICROS,
+            period: DAY,
         };
         let accounts = self.storage().accounts();
         let counted = async { Ok(!self.is_young(account).await? || accounts.count_young_use(&used).await?) };
@@ -258,7 +260,7 @@ impl Context {
     pub async fn is_young(&self, account: &Account) -> Result<bool, StorageError> {
         let known = *account.young_until.lock();
         match known {
-            Some(until) => Ok(self.storage().now_micros() < until),
+            Some(until) => Ok(self.storage().now() < until),
             None => self.router.is_young(account).await,
         }
     }

@@ -166,7 +166,7 @@ mod tests {
             wait: Duration::from_secs(5),
             pair: (3, 0),
             inner: Inner {
-                addresses: vec!["::1".parse().unwrap()],
+                addresses: vec![std::net::Ipv6Addr::LOCALHOST.into()],
                 secret: Some("s".to_owned()),
                 side: Side::Right,
             },

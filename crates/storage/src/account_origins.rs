@@ -1,5 +1,6 @@
 //! Origins of accounts: how each one came to be.
 
+use jiff::Timestamp;
 use text::{Text, Translatable, text};
 
 use serde::{Deserialize, Serialize};
@@ -32,9 +33,9 @@ pub struct AccountOrigin {
     pub source: AccountSource,
     /// Person or program that made its invitation. The address of a deleted account is replaced by a note.
     pub invited_by: Option<String>,
-    /// End of the limits for young accounts, in microseconds since 1970. It may be past. `None` if an administrator
+    /// End of the limits for young accounts. It may be past. `None` if an administrator
     /// answers for the account.
-    pub young_until: Option<i64>,
+    pub young_until: Option<Timestamp>,
 }
 
 /// Records the origin of an account.
@@ -85,7 +86,7 @@ impl AccountOrigin {
         Ok(Some(Self {
             source,
             invited_by: row.maybe_text(first + 1)?,
-            young_until: row.maybe_int(first + 2)?,
+            young_until: row.maybe_time(first + 2)?,
         }))
     }
 }

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
+
 use crate::accounts_by_time::{self, NameRange};
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
@@ -29,7 +31,7 @@ impl AccountId {
     }
 }
 
-/// An account, without its credentials. Times are microseconds since 1970.
+/// An account, without its credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Account {
     /// The id.
@@ -39,13 +41,13 @@ pub struct Account {
     /// The prepared localpart of its JID.
     pub localpart: String,
     /// Creation time.
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// The lock that blocks logins, if any. It may have expired.
     pub lock: Option<Lock>,
     /// Time of the last login.
-    pub last_login: Option<i64>,
+    pub last_login: Option<Timestamp>,
     /// Time at which the last session ended.
-    pub last_logout: Option<i64>,
+    pub last_logout: Option<Timestamp>,
     /// XEP-0012: the status text of the last unavailable presence.
     pub last_status: Option<String>,
     /// Number of password changes. A login is valid until the next one.
@@ -58,9 +60,9 @@ pub struct Account {
 }
 
 impl Account {
-    /// Returns `true` if the account is locked at the time `now` (microseconds since 1970).
+    /// Returns `true` if the account is locked at the time `now`.
     #[must_use]
-    pub fn is_locked(&self, now: i64) -> bool {
+    pub fn is_locked(&self, now: Timestamp) -> bool {
         self.lock.as_ref().is_some_and(|lock| lock.is_in_force(now))
     }
 }
@@ -70,14 +72,14 @@ impl Account {
 pub struct Lock {
     /// A note for administrators.
     pub reason: Option<String>,
-    /// Expiry time, in microseconds since 1970; `None` for a lock without end.
-    pub until: Option<i64>,
+    /// Expiry time; `None` for a lock without end.
+    pub until: Option<Timestamp>,
 }
 
 impl Lock {
-    /// Returns `true` if the lock has not expired at the time `now` (microseconds since 1970).
+    /// Returns `true` if the lock has not expired at the time `now`.
     #[must_use]
-    pub fn is_in_force(&self, now: i64) -> bool {
+    pub fn is_in_force(&self, now: Timestamp) -> bool {
         self.until.is_none_or(|until| now < until)
     }
 }
@@ -112,8 +114,8 @@ pub enum AccountOrder {
 pub enum Cursor {
     /// In a list sorted by name: the localpart.
     Name(String),
-    /// In a list sorted by a time: the time (0 for never) and the id.
-    Time(i64, AccountId),
+    /// In a list sorted by a time: the time (1970 for never) and the id.
+    Time(Timestamp, AccountId),
 }
 
 impl AccountFilter {
@@ -123,7 +125,7 @@ impl AccountFilter {
         match self.order {
             AccountOrder::Name => Cursor::Name(account.localpart.clone()),
             AccountOrder::Made => Cursor::Time(account.created_at, account.id),
-            AccountOrder::LastLogin => Cursor::Time(account.last_login.unwrap_or(0), account.id),
+            AccountOrder::LastLogin => Cursor::Time(account.last_login.unwrap_or_default(), account.id),
         }
     }
 }
@@ -194,8 +196,8 @@ impl Accounts {
             (order, after) => {
                 let (time, id) = match after {
                     Some(Cursor::Time(time, id)) => (*time, id.get()),
-                    _ if filter.is_descending => (i64::MAX, i64::MAX),
-                    _ => (i64::MIN, i64::MIN),
+                    _ if filter.is_descending => (Timestamp::MAX, i64::MAX),
+                    _ => (Timestamp::MIN, i64::MIN),
                 };
                 let by_time = match (order, filter.is_descending) {
                     (AccountOrder::Made, false) => &accounts_by_time::CREATED,
@@ -204,7 +206,7 @@ impl Accounts {
                     (_, true) => &accounts_by_time::LOGIN_DOWN,
                 };
                 let range = self.name_range(host, &filter.prefix, (from, to)).await?;
-                let (sql, values) = by_time.query(range, host, (from, to), (time, id), limit);
+                let (sql, values) = by_time.query(range, host, (from, to), (time.as_microsecond(), id), limit);
                 self.db.rows(sql, &values).await?
             }
         };
@@ -284,7 +286,7 @@ impl Accounts {
         let deleted = tx.execute("DELETE FROM accounts WHERE id = ?", args![account]).await?;
         if let Some(row) = row.filter(|_| deleted > 0) {
             Box::pin(tx.erase_traces(address, self.clock.now_micros())).await?;
-            Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now_micros())).await?;
+            Box::pin(deleted_accounts::reserve_name(&mut tx, &row, self.clock.now())).await?;
         }
         tx.commit().await?;
         Ok((left, deleted))
@@ -339,16 +341,16 @@ impl Account {
     pub(crate) fn read(row: &Row) -> Result<Self, StorageError> {
         let lock = Lock {
             reason: row.maybe_text(5)?,
-            until: row.maybe_int(6)?,
+            until: row.maybe_time(6)?,
         };
         Ok(Self {
             id: row.account(0)?,
             host: HostId::new(row.int(1)?),
             localpart: row.text(2)?,
-            created_at: row.int(3)?,
+            created_at: row.time(3)?,
             lock: row.flag(4)?.then_some(lock),
-            last_login: row.maybe_int(7)?,
-            last_logout: row.maybe_int(8)?,
+            last_login: row.maybe_time(7)?,
+            last_logout: row.maybe_time(8)?,
             last_status: row.maybe_text(9)?,
             credentials_version: row.int(10)?,
             is_in_directory: row.flag(11)?,

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
+
 use crate::db::{Db, Row, Transaction, args};
 use crate::{AccountId, Clock, HostId, StorageError};
 
@@ -27,8 +29,8 @@ pub struct Administrator {
     pub domain: String,
     /// The role.
     pub role: Role,
-    /// Time at which the role was granted, in microseconds since 1970.
-    pub granted_at: i64,
+    /// Time at which the role was granted.
+    pub granted_at: Timestamp,
     /// Address of the administrator who granted it.
     pub granted_by: String,
     /// `true` if a login requires a second factor.
@@ -108,7 +110,8 @@ impl Administrators {
         self.put(tx, account, role, by).await
     }
 
-    /// Makes an account the first owner. Fails if there is any administrator. Of two concurrent calls, one succeeds.
+    /// Makes an account the first owner. Returns [`RoleChange::NotFirst`] if there is any administrator. Of two
+    /// concurrent calls, one succeeds.
     #[crate::boxed]
     pub async fn grant_first(&self, account: AccountId, by: &str) -> Result<RoleChange, StorageError> {
         let mut tx = self.begin().await?;
@@ -161,7 +164,7 @@ impl Administrators {
             "INSERT INTO administrators (account_id, role, host_id, granted_at, granted_by) VALUES (?, ?, ?, ?, ?)";
         tx.execute("DELETE FROM administrators WHERE account_id = ?", args![account])
             .await?;
-        let values = args![account, role.word(), role.host(), self.clock.now_micros(), by];
+        let values = args![account, role.word(), role.host(), self.clock.now(), by];
         tx.execute(ADD, values).await?;
         // Somebody with fewer rights may have such a link.
         tx.end_password_links(account).await?;
@@ -215,7 +218,7 @@ impl Administrator {
             localpart: row.text(1)?,
             domain: row.text(2)?,
             role: Role::read(row, 3)?,
-            granted_at: row.int(5)?,
+            granted_at: row.time(5)?,
             granted_by: row.text(6)?,
             has_second_factor: row.maybe_int(7)?.is_some(),
         })

@@ -2,7 +2,9 @@
 //! give access.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, Row, args, key};
@@ -17,11 +19,11 @@ pub struct NewApiToken {
     pub account: AccountId,
     /// The token's role. It never has more rights than the account.
     pub role: Role,
-    /// Expiry time, in microseconds since 1970; `None` for no expiry.
-    pub expires_at: Option<i64>,
+    /// Expiry time; `None` for no expiry.
+    pub expires_at: Option<Timestamp>,
 }
 
-/// A stored token. Times are microseconds since 1970.
+/// A stored token.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiToken {
     /// The name.
@@ -41,11 +43,11 @@ pub struct ApiToken {
     /// `true` if the account is currently locked.
     pub is_locked: bool,
     /// Creation time.
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// Expiry time; `None` for no expiry.
-    pub expires_at: Option<i64>,
+    pub expires_at: Option<Timestamp>,
     /// Time of the last use; `None` if it was never used.
-    pub used_at: Option<i64>,
+    pub used_at: Option<Timestamp>,
     /// `true` if the token has expired.
     pub has_expired: bool,
 }
@@ -73,14 +75,17 @@ impl ApiTokens {
     pub const MAX_TOKENS: i64 = 1_000;
     /// Maximum length of a name, in bytes.
     pub const MAX_NAME_BYTES: usize = 64;
-    /// Minimum interval between updates of the time of the last use, in microseconds. It saves writes.
-    const TOUCH_INTERVAL_MICROS: i64 = 60_000_000;
+    /// Minimum interval between updates of the time of the last use. It saves writes.
+    const TOUCH_INTERVAL: Duration = Duration::from_mins(1);
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
     }
 
     /// Adds a token.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the name is too long.
     #[crate::boxed]
     pub async fn add(&self, token_hash: &[u8], token: &NewApiToken) -> Result<ApiTokenAdded, StorageError> {
         const ADD: &str = "INSERT INTO api_tokens (name, token_hash, account_id, role, host_id, created_at, expires_at) \
@@ -100,7 +105,7 @@ impl ApiTokens {
         if last.is_some() {
             return Ok(ApiTokenAdded::TooMany);
         }
-        let (role, host, now) = (token.role.word(), token.role.host(), self.clock.now_micros());
+        let (role, host, now) = (token.role.word(), token.role.host(), self.clock.now());
         let values = args![name, token_hash, token.account, role, host, now, token.expires_at];
         match self.db.execute(ADD, values).await {
             Ok(_) => Ok(ApiTokenAdded::Done),
@@ -116,7 +121,7 @@ impl ApiTokens {
             .db
             .rows(select!("ORDER BY t.name LIMIT ?"), args![Self::MAX_TOKENS])
             .await?;
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         rows.iter().map(|row| ApiToken::read(row, now)).collect()
     }
 
@@ -124,7 +129,7 @@ impl ApiTokens {
     #[crate::boxed]
     pub async fn by_name(&self, name: &str) -> Result<Option<ApiToken>, StorageError> {
         let row = self.db.row(select!("WHERE t.name = ?"), args![name]).await?;
-        row.map(|row| ApiToken::read(&row, self.clock.now_micros())).transpose()
+        row.map(|row| ApiToken::read(&row, self.clock.now())).transpose()
     }
 
     /// Finds a token by its hash, even if it has expired or its account has no rights.
@@ -134,17 +139,14 @@ impl ApiTokens {
             .db
             .row(select!("WHERE t.token_hash = ?"), args![token_hash])
             .await?;
-        row.map(|row| ApiToken::read(&row, self.clock.now_micros())).transpose()
+        row.map(|row| ApiToken::read(&row, self.clock.now())).transpose()
     }
 
     /// Updates the time of the last use.
     #[crate::boxed]
     pub async fn touch(&self, token: &ApiToken) -> Result<(), StorageError> {
-        let now = self.clock.now_micros();
-        if token
-            .used_at
-            .is_some_and(|used| now - used < Self::TOUCH_INTERVAL_MICROS)
-        {
+        let now = self.clock.now();
+        if token.used_at.is_some_and(|used| now - Self::TOUCH_INTERVAL < used) {
             return Ok(());
         }
         self.db
@@ -182,8 +184,8 @@ macro_rules! select {
 use select;
 
 impl ApiToken {
-    fn read(row: &Row, now: i64) -> Result<Self, StorageError> {
-        let expires_at = row.maybe_int(12)?;
+    fn read(row: &Row, now: Timestamp) -> Result<Self, StorageError> {
+        let expires_at = row.maybe_time(12)?;
         let account_role = match row.maybe_text(6)? {
             Some(_) => Some(Role::read(row, 6)?),
             None => None,
@@ -196,10 +198,10 @@ impl ApiToken {
             host: row.maybe_text(5)?,
             account_role,
             account_host: row.maybe_text(8)?,
-            is_locked: row.flag(9)? && row.maybe_int(10)?.is_none_or(|until| now < until),
-            created_at: row.int(11)?,
+            is_locked: row.flag(9)? && row.maybe_time(10)?.is_none_or(|until| now < until),
+            created_at: row.time(11)?,
             expires_at,
-            used_at: row.maybe_int(13)?,
+            used_at: row.maybe_time(13)?,
             has_expired: expires_at.is_some_and(|end| end <= now),
         })
     }

@@ -4,7 +4,10 @@
 //! the database marks the entry in the same transaction. So an entry without an outcome shows whether anything was
 //! changed.
 
+use std::time::Duration;
 use std::{pin::Pin, sync::Arc};
+
+use jiff::Timestamp;
 
 use crate::db::{Db, Row, Sql, args, audit_scope};
 use crate::{Clock, LogClock, LogId, StorageError};
@@ -33,8 +36,8 @@ pub struct NewAuditEntry {
 pub struct AuditEntry {
     /// The id. Later entries have greater ids.
     pub id: i64,
-    /// Start of the action, in microseconds since 1970.
-    pub at: i64,
+    /// Start of the action.
+    pub at: Timestamp,
     /// The action.
     pub details: NewAuditEntry,
     /// Result of the action. `None` means that it is still running or that its node has stopped, and that it has not
@@ -55,16 +58,16 @@ pub struct AuditFilter {
     pub text: String,
     /// Domain of the target: the domain itself or an address on it.
     pub host: String,
-    /// Earliest time, in microseconds since 1970.
-    pub since: Option<i64>,
-    /// End of the time range (exclusive), in microseconds since 1970.
-    pub until: Option<i64>,
+    /// Earliest time.
+    pub since: Option<Timestamp>,
+    /// End of the time range (exclusive).
+    pub until: Option<Timestamp>,
     /// Only entries before the one with this id.
     pub before: Option<i64>,
 }
 
 /// Maximum clock difference between nodes. The time in an entry's id may be ahead of the entry's own time by this much.
-const CLOCK_SKEW_MAX_MICROS: i64 = 24 * 60 * 60 * 1_000_000;
+const CLOCK_SKEW_MAX: Duration = Duration::from_hours(24);
 
 /// The audit log.
 #[derive(Clone)]
@@ -96,7 +99,7 @@ impl AuditLog {
         let id = self.ids.next_id();
         let values = args![
             id,
-            self.clock.now_micros(),
+            self.clock.now(),
             cut(&entry.actor, Self::MAX_TEXT_BYTES),
             entry.address.as_deref(),
             entry.node.as_str(),
@@ -138,17 +141,17 @@ impl AuditLog {
         self.db.execute(UPDATE, args![outcome, id]).await.map(|_| ())
     }
 
-    /// Deletes the oldest entries from before `time` (microseconds since 1970) and returns their number. Deletes at
+    /// Deletes the oldest entries from before `time` and returns their number. Deletes at
     /// most [`AuditLog::DELETE_BATCH_SIZE`], so that other queries do not wait long. A smaller result means that none
     /// are left.
     #[crate::boxed]
-    pub async fn delete_batch_before(&self, time: i64) -> Result<u64, StorageError> {
+    pub async fn delete_batch_before(&self, time: Timestamp) -> Result<u64, StorageError> {
         // Ids grow with time, so the index of the ids finds the oldest entries.
         const DELETE: Sql = Sql::differing(
             "DELETE FROM audit_log WHERE id IN (SELECT id FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?)",
             "DELETE FROM audit_log WHERE id < ? AND done_at < ? ORDER BY id LIMIT ?",
         );
-        let before = LogId::first_at(time.saturating_add(CLOCK_SKEW_MAX_MICROS));
+        let before = LogId::first_at(crate::later(time, CLOCK_SKEW_MAX).as_microsecond());
         let limit = i64::try_from(Self::DELETE_BATCH_SIZE).unwrap_or(i64::MAX);
         self.db.execute(DELETE, args![before, time, limit]).await
     }
@@ -167,8 +170,8 @@ impl AuditLog {
         let address_suffix = format!("@{host}/");
         let values = args![
             filter.before.unwrap_or(i64::MAX),
-            filter.since.unwrap_or(i64::MIN),
-            filter.until.unwrap_or(i64::MAX),
+            filter.since.unwrap_or(Timestamp::MIN),
+            filter.until.unwrap_or(Timestamp::MAX),
             actor,
             actor,
             operation,
@@ -225,7 +228,7 @@ impl AuditEntry {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.int(0)?,
-            at: row.int(1)?,
+            at: row.time(1)?,
             details: NewAuditEntry {
                 actor: row.text(2)?,
                 address: row.maybe_text(3)?,

@@ -61,6 +61,9 @@ impl Blocking {
     }
 
     /// Adds addresses in one transaction.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if an address is too long, or the list would exceed the quota.
     pub async fn add(
         &self,
         account: AccountId,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, Transaction, args, key};
@@ -25,8 +26,8 @@ pub struct BlocklistEntry {
     pub reason: String,
     /// The administrator.
     pub added_by: String,
-    /// Time of the entry, in microseconds since 1970.
-    pub added_at: i64,
+    /// Time of the entry.
+    pub added_at: Timestamp,
     /// Number of refused stanzas and streams.
     pub hits: u64,
 }
@@ -45,6 +46,9 @@ impl Blocklist {
 
     /// Adds an entry, or replaces the one for this JID. Returns the new version; `None` if the list has `max_entries`
     /// others already.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address is too long.
     #[crate::boxed]
     pub async fn put(
         &self,
@@ -65,7 +69,7 @@ impl Blocklist {
         if others >= i64::from(max_entries) {
             return Ok(None);
         }
-        let values = args![is_exempt, reason, added_by, self.clock.now_micros(), jid];
+        let values = args![is_exempt, reason, added_by, self.clock.now(), jid];
         if tx.execute(REPLACE, values).await? == 0 {
             tx.execute(ADD, values).await?;
         }
@@ -157,7 +161,7 @@ impl BlocklistEntry {
             is_exempt: row.flag(1)?,
             reason: row.text(2)?,
             added_by: row.text(3)?,
-            added_at: row.int(4)?,
+            added_at: row.time(4)?,
             hits: row.int(5)?.unsigned_abs(),
         })
     }

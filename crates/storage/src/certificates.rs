@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
+
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::{Clock, HostId, StorageError};
 
@@ -18,8 +20,8 @@ pub struct StoredCertificate {
     pub sealed_key: Vec<u8>,
     /// The origin of the certificate.
     pub source: CertificateOrigin,
-    /// Time at which it was stored, in microseconds since 1970.
-    pub stored_at: i64,
+    /// Time at which it was stored.
+    pub stored_at: Timestamp,
 }
 
 /// Origin of a stored certificate.
@@ -62,7 +64,7 @@ impl StoredCertificates {
     ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         announce_change(&mut tx).await?;
-        put(&mut tx, host, chain, sealed_key, source, self.clock.now_micros()).await?;
+        put(&mut tx, host, chain, sealed_key, source, self.clock.now()).await?;
         tx.commit().await?;
         self.db.notify().await;
         Ok(())
@@ -94,7 +96,7 @@ pub(crate) async fn put(
     chain: &str,
     sealed_key: &[u8],
     source: CertificateOrigin,
-    now: i64,
+    now: Timestamp,
 ) -> Result<(), StorageError> {
     const PUT: Sql = Sql::differing(
         "INSERT INTO certificates (host_id, chain, sealed_key, source, stored_at) VALUES (?, ?, ?, ?, ?) \
@@ -129,6 +131,6 @@ fn read(row: &Row) -> Result<StoredCertificate, StorageError> {
             "acme" => CertificateOrigin::Acme,
             _ => CertificateOrigin::Import,
         },
-        stored_at: row.int(5)?,
+        stored_at: row.time(5)?,
     })
 }

@@ -2,11 +2,14 @@
 //! only its hash, so a stolen table does not give access.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
 
 use crate::db::{Db, Row, Transaction, args};
 use crate::{AccountId, Clock, Role, StorageError};
 
-/// A login session, with the account's current rights. Times are microseconds since 1970.
+/// A login session, with the account's current rights.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsoleSession {
     /// The account's id.
@@ -22,16 +25,16 @@ pub struct ConsoleSession {
     /// `true` if the account is currently locked.
     pub is_locked: bool,
     /// Time of the login.
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// Time of the last request.
-    pub used_at: i64,
+    pub used_at: Timestamp,
     /// Time of the last proof of identity (password or second factor).
-    pub proven_at: i64,
+    pub proven_at: Timestamp,
     /// `true` if a login requires a second factor.
     pub has_second_factor: bool,
 }
 
-/// A login session in the list of an account's sessions. Times are microseconds since 1970.
+/// A login session in the list of an account's sessions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsoleLogin {
     /// Hash of the session's token.
@@ -39,18 +42,18 @@ pub struct ConsoleLogin {
     /// IP address of the login.
     pub address: String,
     /// Time of the login.
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// Time of the last request.
-    pub used_at: i64,
+    pub used_at: Timestamp,
 }
 
-/// Lifetime limits of a session, in microseconds.
+/// Lifetime limits of a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SessionLimits {
     /// Maximum time since the last request.
-    pub idle_micros: i64,
+    pub idle: Duration,
     /// Maximum time since the login.
-    pub absolute_micros: i64,
+    pub absolute: Duration,
 }
 
 /// The sessions of all accounts.
@@ -63,10 +66,10 @@ pub struct ConsoleSessions {
 impl ConsoleSessions {
     /// Maximum number of sessions per account. Above it, the oldest ones are deleted.
     pub const MAX_PER_ACCOUNT: i64 = 16;
-    /// Minimum interval between updates of the time of the last request, in microseconds. It saves writes.
-    const TOUCH_INTERVAL_MICROS: i64 = 10_000_000;
-    /// Timeout for the second factor after a correct password, in microseconds.
-    const SECOND_FACTOR_TIMEOUT_MICROS: i64 = 5 * 60 * 1_000_000;
+    /// Minimum interval between updates of the time of the last request. It saves writes.
+    const TOUCH_INTERVAL: Duration = Duration::from_secs(10);
+    /// Timeout for the second factor after a correct password.
+    const SECOND_FACTOR_TIMEOUT: Duration = Duration::from_mins(5);
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
@@ -86,10 +89,10 @@ impl ConsoleSessions {
                            VALUES (?, ?, ?, ?, ?, ?)";
         const SURPLUS: &str =
             "SELECT created_at FROM console_sessions WHERE account_id = ? ORDER BY created_at DESC LIMIT 1 OFFSET ?";
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
-        let (used, created) = (now - limits.idle_micros, now - limits.absolute_micros);
+        let (used, created) = (now - limits.idle, now - limits.absolute);
         tx.execute(EXPIRED, args![used, created]).await?;
         let surplus = tx.row(SURPLUS, args![account, Self::MAX_PER_ACCOUNT - 1]).await?;
         if let Some(newest) = surplus.map(|row| row.int(0)).transpose()? {
@@ -111,10 +114,10 @@ impl ConsoleSessions {
             "INSERT INTO console_pending_logins (token_hash, account_id, address, created_at) VALUES (?, ?, ?, ?)";
         const SURPLUS: &str = "SELECT created_at FROM console_pending_logins WHERE account_id = ? \
                                ORDER BY created_at DESC LIMIT 1 OFFSET ?";
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
-        let expired = now - Self::SECOND_FACTOR_TIMEOUT_MICROS;
+        let expired = now - Self::SECOND_FACTOR_TIMEOUT;
         tx.execute(
             "DELETE FROM console_pending_logins WHERE created_at < ?",
             args![expired],
@@ -139,7 +142,7 @@ impl ConsoleSessions {
                             JOIN accounts a ON a.id = w.account_id JOIN hosts h ON h.id = a.host_id \
                             JOIN administrators d ON d.account_id = w.account_id \
                             WHERE w.token_hash = ? AND w.created_at >= ?";
-        let since = self.clock.now_micros() - Self::SECOND_FACTOR_TIMEOUT_MICROS;
+        let since = self.clock.now() - Self::SECOND_FACTOR_TIMEOUT;
         let row = self.db.row(FIND, args![token_hash, since]).await?;
         row.map(|row| Ok((row.account(0)?, row.text(1)?, row.text(2)?)))
             .transpose()
@@ -161,7 +164,7 @@ impl ConsoleSessions {
     /// Stores that the user of a session has proved their identity again.
     #[crate::boxed]
     pub async fn prove(&self, token_hash: &[u8]) -> Result<(), StorageError> {
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         self.db
             .execute(
                 "UPDATE console_sessions SET verified_at = ? WHERE token_hash = ?",
@@ -176,8 +179,8 @@ impl ConsoleSessions {
     pub async fn list(&self, account: AccountId, limits: SessionLimits) -> Result<Vec<ConsoleLogin>, StorageError> {
         const LIST: &str = "SELECT token_hash, address, created_at, used_at FROM console_sessions \
                             WHERE account_id = ? AND used_at >= ? AND created_at >= ? ORDER BY created_at DESC LIMIT ?";
-        let now = self.clock.now_micros();
-        let (used, created) = (now - limits.idle_micros, now - limits.absolute_micros);
+        let now = self.clock.now();
+        let (used, created) = (now - limits.idle, now - limits.absolute);
         let rows = self
             .db
             .rows(LIST, args![account, used, created, Self::MAX_PER_ACCOUNT])
@@ -187,8 +190,8 @@ impl ConsoleSessions {
                 Ok(ConsoleLogin {
                     token_hash: row.bytes(0)?,
                     address: row.text(1)?,
-                    created_at: row.int(2)?,
-                    used_at: row.int(3)?,
+                    created_at: row.time(2)?,
+                    used_at: row.time(3)?,
                 })
             })
             .collect()
@@ -212,8 +215,8 @@ impl ConsoleSessions {
                             JOIN administrators d ON d.account_id = s.account_id LEFT JOIN hosts o ON o.id = d.host_id \
                             LEFT JOIN second_factors f ON f.account_id = s.account_id \
                             WHERE s.token_hash = ? AND s.used_at >= ? AND s.created_at >= ?";
-        let now = self.clock.now_micros();
-        let (used, created) = (now - limits.idle_micros, now - limits.absolute_micros);
+        let now = self.clock.now();
+        let (used, created) = (now - limits.idle, now - limits.absolute);
         let row = self.db.row(FIND, args![token_hash, used, created]).await?;
         row.map(|row| ConsoleSession::read(&row, now)).transpose()
     }
@@ -221,8 +224,8 @@ impl ConsoleSessions {
     /// Updates the time of the last request.
     #[crate::boxed]
     pub async fn touch(&self, token_hash: &[u8], session: &ConsoleSession) -> Result<(), StorageError> {
-        let now = self.clock.now_micros();
-        if now - session.used_at < Self::TOUCH_INTERVAL_MICROS {
+        let now = self.clock.now();
+        if now - Self::TOUCH_INTERVAL < session.used_at {
             return Ok(());
         }
         self.db
@@ -258,8 +261,8 @@ impl Transaction {
 }
 
 impl ConsoleSession {
-    fn read(row: &Row, now: i64) -> Result<Self, StorageError> {
-        let is_locked = row.flag(6)? && row.maybe_int(7)?.is_none_or(|until| now < until);
+    fn read(row: &Row, now: Timestamp) -> Result<Self, StorageError> {
+        let is_locked = row.flag(6)? && row.maybe_time(7)?.is_none_or(|until| now < until);
         Ok(Self {
             account: row.account(0)?,
             localpart: row.text(1)?,
@@ -267,9 +270,9 @@ impl ConsoleSession {
             role: Role::read(row, 3)?,
             host: row.maybe_text(5)?,
             is_locked,
-            created_at: row.int(8)?,
-            used_at: row.int(9)?,
-            proven_at: row.int(10)?,
+            created_at: row.time(8)?,
+            used_at: row.time(9)?,
+            proven_at: row.time(10)?,
             has_second_factor: row.maybe_int(11)?.is_some(),
         })
     }

@@ -1,6 +1,8 @@
 //! Names of deleted accounts. Other servers know an account only by its JID: whoever got the name would get its rights in
 //! their rooms, and the trust of its contacts.
 
+use jiff::Timestamp;
+
 use crate::db::{Reader, Transaction, args};
 use crate::{Account, Accounts, HostId, Lock, Lookalikes, NewAccount, StorageError, skeleton};
 
@@ -11,7 +13,7 @@ impl Accounts {
     pub async fn deleted(
         &self,
         host: HostId,
-        since: i64,
+        since: Timestamp,
         after: &str,
         limit: u32,
     ) -> Result<Vec<(String, i64)>, StorageError> {
@@ -31,7 +33,7 @@ impl Accounts {
         host: HostId,
         localpart: &str,
         lookalikes: Lookalikes,
-        since: i64,
+        since: Timestamp,
     ) -> Result<Option<String>, StorageError> {
         find(&mut Reader::Pool(&self.db), host, localpart, lookalikes, since).await
     }
@@ -44,7 +46,7 @@ impl Accounts {
 
     /// Forgets the names of accounts that were deleted before this time. Returns their number.
     #[crate::boxed]
-    pub async fn forget_deleted(&self, before: i64) -> Result<u64, StorageError> {
+    pub async fn forget_deleted(&self, before: Timestamp) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM deleted_accounts WHERE deleted_at < ?";
         self.db.execute(FORGET, args![before]).await
     }
@@ -53,7 +55,7 @@ impl Accounts {
 const RELEASE: &str = "DELETE FROM deleted_accounts WHERE host_id = ? AND localpart = ?";
 
 /// Reserves the name of an account that is being deleted. One that has only waited for approval is known to nobody.
-pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: i64) -> Result<(), StorageError> {
+pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: Timestamp) -> Result<(), StorageError> {
     const ADD: &str = "INSERT INTO deleted_accounts (host_id, localpart, skeleton, deleted_at) VALUES (?, ?, ?, ?)";
     if account.last_login.is_none() && account.lock.as_ref().is_some_and(Lock::is_until_approval) {
         return Ok(());
@@ -71,7 +73,7 @@ pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: i
 pub(crate) async fn is_name_reserved(
     reader: &mut Reader<'_>,
     new: &NewAccount<'_>,
-    since: i64,
+    since: Timestamp,
 ) -> Result<bool, StorageError> {
     let found = find(reader, new.host, new.localpart, new.lookalikes, since).await?;
     Ok(found.is_some())
@@ -82,7 +84,7 @@ async fn find(
     host: HostId,
     localpart: &str,
     lookalikes: Lookalikes,
-    since: i64,
+    since: Timestamp,
 ) -> Result<Option<String>, StorageError> {
     const SAME: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND localpart = ? AND deleted_at > ?";
     const ALIKE: &str =

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
@@ -25,7 +26,7 @@ impl DeviceId {
     }
 }
 
-/// A client that has logged in. Times are microseconds since 1970.
+/// A client that has logged in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {
     /// The id.
@@ -43,9 +44,9 @@ pub struct Device {
     /// Whether it has a valid login token (XEP-0484).
     pub has_token: bool,
     /// Time of the first login.
-    pub first_seen: i64,
+    pub first_seen: Timestamp,
     /// Time of the last login, or of the end of its last session.
-    pub last_seen: i64,
+    pub last_seen: Timestamp,
 }
 
 /// Login of a client, or the end of its session.
@@ -61,8 +62,8 @@ pub struct DeviceUse {
     pub name: Option<String>,
     /// Version of the credentials, if the client has logged in with the password.
     pub credentials_version: Option<i64>,
-    /// Time, in microseconds since 1970.
-    pub at: i64,
+    /// Time.
+    pub at: Timestamp,
 }
 
 /// The devices of all accounts.
@@ -99,14 +100,14 @@ impl Devices {
     #[crate::boxed]
     pub async fn list(&self, account: AccountId) -> Result<Vec<Device>, StorageError> {
         const LIST: &str = concat!(select!(), " ORDER BY devices.last_seen DESC, devices.id DESC");
-        let rows = self.db.rows(LIST, args![self.clock.now_micros(), account]).await?;
+        let rows = self.db.rows(LIST, args![self.clock.now(), account]).await?;
         rows.iter().map(Device::read).collect()
     }
 
     /// Reads one of the account's devices.
     #[crate::boxed]
     pub async fn get(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
-        let row = self.db.row(GET, args![self.clock.now_micros(), account, id.0]).await?;
+        let row = self.db.row(GET, args![self.clock.now(), account, id.0]).await?;
         row.as_ref().map(Device::read).transpose()
     }
 
@@ -120,7 +121,7 @@ impl Devices {
                                    WHERE account_id = ? AND (resource = ? OR (client = ? AND client <> ''))";
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
-        let row = tx.row(GET, args![self.clock.now_micros(), account, id.0]).await?;
+        let row = tx.row(GET, args![self.clock.now(), account, id.0]).await?;
         let Some(device) = row.as_ref().map(Device::read).transpose()? else {
             return Ok(None);
         };
@@ -134,9 +135,9 @@ impl Devices {
         Ok(Some(device))
     }
 
-    /// Deletes devices that were last used before this time, in microseconds since 1970. Returns their number.
+    /// Deletes devices that were last used before this time. Returns their number.
     #[crate::boxed]
-    pub async fn delete_unused(&self, before: i64) -> Result<u64, StorageError> {
+    pub async fn delete_unused(&self, before: Timestamp) -> Result<u64, StorageError> {
         self.db
             .execute("DELETE FROM devices WHERE last_seen < ?", args![before])
             .await
@@ -209,8 +210,8 @@ impl Device {
             name: row.maybe_text(4)?,
             knows_password: row.maybe_int(5)? == Some(row.int(6)?),
             has_token: row.int(7)? > 0,
-            first_seen: row.int(8)?,
-            last_seen: row.int(9)?,
+            first_seen: row.time(8)?,
+            last_seen: row.time(9)?,
         })
     }
 }

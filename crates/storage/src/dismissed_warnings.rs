@@ -35,6 +35,9 @@ impl DismissedWarnings {
     }
 
     /// Stores that an account has dismissed a warning.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the hash is too long.
     #[crate::boxed]
     pub async fn add(&self, account: AccountId, warning: &str) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM dismissed_warnings WHERE account_id = ? AND warning = ?";

@@ -11,6 +11,19 @@ use crate::SchemaError;
 
 /// Error when reading or writing data.
 ///
+/// Every method that asks the database can fail in these ways, and does not repeat them:
+///
+/// | error | when |
+/// |---|---|
+/// | [`Self::Unavailable`] | no answer, no connection, a deadlock. A change may have been committed all the same |
+/// | [`Self::Closed`] | the server stops |
+/// | [`Self::Nul`] | an argument contains U+0000 |
+/// | [`Self::Conflict`] | the account, host or room of a new row has been deleted |
+/// | [`Self::Corrupt`], [`Self::Database`] | damage, or a bug |
+///
+/// A method has a section "Errors" if it has others, such as a limit. What is not found is no error: it is `None`,
+/// `false` or an empty list.
+///
 /// It is cheap to clone, because one failed commit is reported to many waiting senders.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]

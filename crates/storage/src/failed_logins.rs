@@ -2,21 +2,25 @@
 //!
 //! Failures are counted in time slots of ten minutes. So an account has at most six rows, however often somebody tries.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
 use text::{Text, Translatable, text};
 
+use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
 use crate::{AccountId, HostId, StorageError};
 
-/// Length of a time slot in microseconds.
-const SLOT_MICROS: i64 = 10 * 60 * 1_000_000;
+/// Failures are counted for each of these.
+const SLOTS: Slots = Slots(Duration::from_mins(10));
 /// Number of time slots that count as the last hour, the current one included.
 const LAST_HOUR: i64 = 6;
 
 /// A failed login to an account.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedLogin {
-    /// Time, in microseconds since 1970.
-    pub at: i64,
+    /// Time.
+    pub at: Timestamp,
     /// Reason.
     pub reason: LoginFailure,
     /// IP address of the client.
@@ -65,7 +69,10 @@ impl FailedLogins {
         Self { db }
     }
 
-    /// Stores the last one of `count` new failures at an account. Fails if the account does not exist.
+    /// Stores the last one of `count` new failures at an account.
+    ///
+    /// # Errors
+    /// [`StorageError::Conflict`] if the account does not exist.
     #[crate::boxed]
     pub async fn add(&self, account: AccountId, last: &FailedLogin, count: u32) -> Result<(), StorageError> {
         const ADD: Sql = Sql::differing(
@@ -78,7 +85,7 @@ impl FailedLogins {
              failed_at = VALUES(failed_at), reason = VALUES(reason), address = VALUES(address), \
              client = VALUES(client)",
         );
-        let slot = slot_of(last.at);
+        let slot = SLOTS.number_at(last.at);
         let values = args![
             account,
             slot,
@@ -94,27 +101,27 @@ impl FailedLogins {
         Ok(())
     }
 
-    /// Reads the last failed login to an account, and the number of failures in the hour before `now` (microseconds
-    /// since 1970). That hour may begin up to ten minutes later.
+    /// Reads the last failed login to an account, and the number of failures in the hour before `now`.
+    /// That hour may begin up to ten minutes later.
     #[crate::boxed]
-    pub async fn last(&self, account: AccountId, now: i64) -> Result<Option<(FailedLogin, u64)>, StorageError> {
+    pub async fn last(&self, account: AccountId, now: Timestamp) -> Result<Option<(FailedLogin, u64)>, StorageError> {
         const LAST: &str = "SELECT failed_at, reason, address, client, slot, failures FROM failed_logins \
                             WHERE account_id = ? ORDER BY slot DESC LIMIT ?";
         let rows = self.db.rows(LAST, args![account, LAST_HOUR]).await?;
         let Some(last) = rows.first() else { return Ok(None) };
         let mut count = 0;
         for row in &rows {
-            if row.int(4)? > slot_of(now) - LAST_HOUR {
+            if row.int(4)? > SLOTS.number_at(now) - LAST_HOUR {
                 count += row.int(5)?;
             }
         }
         Ok(Some((FailedLogin::read(last)?, u64::try_from(count).unwrap_or(0))))
     }
 
-    /// Counts the failures at all accounts, or at those of one host, in the hour before `now` (microseconds since
-    /// 1970). That hour may begin up to ten minutes later.
+    /// Counts the failures at all accounts, or at those of one host, in the hour before `now`.
+    /// That hour may begin up to ten minutes later.
     #[crate::boxed]
-    pub async fn count_last_hour(&self, host: Option<HostId>, now: i64) -> Result<u64, StorageError> {
+    pub async fn count_last_hour(&self, host: Option<HostId>, now: Timestamp) -> Result<u64, StorageError> {
         const OF_ALL: Sql = Sql::differing(
             "SELECT CAST(COALESCE(SUM(failures), 0) AS bigint) FROM failed_logins WHERE slot > ?",
             "SELECT CAST(COALESCE(SUM(failures), 0) AS SIGNED) FROM failed_logins WHERE slot > ?",
@@ -125,7 +132,7 @@ impl FailedLogins {
             "SELECT CAST(COALESCE(SUM(f.failures), 0) AS SIGNED) FROM failed_logins f \
              JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id = ?",
         );
-        let since = slot_of(now) - LAST_HOUR;
+        let since = SLOTS.number_at(now) - LAST_HOUR;
         let row = match host {
             Some(host) => self.db.row(OF_HOST, args![since, host.get()]).await?,
             None => self.db.row(OF_ALL, args![since]).await?,
@@ -135,14 +142,10 @@ impl FailedLogins {
     }
 }
 
-fn slot_of(micros: i64) -> i64 {
-    micros.div_euclid(SLOT_MICROS)
-}
-
 impl FailedLogin {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
-            at: row.int(0)?,
+            at: row.time(0)?,
             reason: LoginFailure::parse(&row.text(1)?),
             address: row.text(2)?,
             client: row.maybe_text(3)?,

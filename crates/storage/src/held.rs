@@ -2,7 +2,9 @@
 //! replay, archive or export has them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_JID_BYTES, Row, Sql, args, key};
@@ -10,9 +12,8 @@ use crate::{AccountId, Clock, LogId, StorageError};
 
 /// Days after which a held message is deleted.
 pub const HELD_DAYS: u32 = 30;
-/// Time after which the lock of a release ends, in microseconds. Its node has probably failed.
-const LOCK_MICROS: i64 = 300_000_000;
-const DAY_MICROS: i64 = 86_400_000_000;
+/// Time after which the lock of a release ends. Its node has probably failed.
+const LOCK_TIME: Duration = Duration::from_mins(5);
 
 /// The held messages of all accounts. Callers limit their number for each account.
 #[derive(Clone)]
@@ -48,8 +49,8 @@ pub struct HeldSender {
     pub peer: String,
     /// Number of messages.
     pub messages: u64,
-    /// Time of the last one, in microseconds since 1970.
-    pub last_at: i64,
+    /// Time of the last one.
+    pub last_at: Timestamp,
 }
 
 /// Selects the cost of an account's messages, by how near their senders are to one sender.
@@ -87,6 +88,9 @@ impl HeldMessages {
     }
 
     /// Stores a message that counts as `cost` bytes.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the sender's address is too long.
     #[crate::boxed]
     pub async fn add(
         &self,
@@ -127,7 +131,7 @@ impl HeldMessages {
             Ok(HeldSender {
                 peer: row.text(0)?,
                 messages: row.int(1)?.unsigned_abs(),
-                last_at: row.log_id(2)?.timestamp(),
+                last_at: row.log_id(2)?.time(),
             })
         };
         self.db.rows(SENDERS, args![account]).await?.iter().map(read).collect()
@@ -153,7 +157,7 @@ impl HeldMessages {
         const LOCK: &str =
             "UPDATE held_messages SET claim = ? WHERE account_id = ? AND (? = 1 OR peer = ?) AND claim < ?";
         const READ: &str = "SELECT id, stanza FROM held_messages WHERE account_id = ? AND claim = ? ORDER BY id";
-        let ended = LogId::first_at(release.timestamp() - LOCK_MICROS);
+        let ended = LogId::first_at((release.time() - LOCK_TIME).as_microsecond());
         let values = args![release, account, peer.is_none(), peer.unwrap_or_default(), ended];
         self.db.execute(LOCK, values).await?;
         let rows = self.db.rows(READ, args![account, release]).await?;
@@ -182,13 +186,13 @@ impl HeldMessages {
     }
 
     /// Returns whether the user is to be told of new messages now, and records that. This is so for only one caller, and
-    /// not within `pause_micros` after the last notice, unless no message was held at some time since.
+    /// not within `pause` after the last notice, unless no message was held at some time since.
     #[crate::boxed]
-    pub async fn take_notice(&self, account: AccountId, pause_micros: i64) -> Result<bool, StorageError> {
+    pub async fn take_notice(&self, account: AccountId, pause: Duration) -> Result<bool, StorageError> {
         const RECORD: &str = "UPDATE held_messages SET noticed_at = ? WHERE account_id = ? AND noticed_at <= 0";
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let (has_new, last_at) = self.notices(account).await?;
-        Ok(has_new && last_at <= now - pause_micros && self.db.execute(RECORD, args![now, account]).await? > 0)
+        Ok(has_new && crate::time(last_at) <= now - pause && self.db.execute(RECORD, args![now, account]).await? > 0)
     }
 
     /// Whether the user was not told of some message yet, and the time of the last notice, or 0. Such a message has that
@@ -206,7 +210,7 @@ impl HeldMessages {
     /// Deletes the messages that are older than [`HELD_DAYS`]. Returns their number.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
-        let first = LogId::first_at(self.clock.now_micros() - i64::from(HELD_DAYS) * DAY_MICROS);
+        let first = LogId::first_at((self.clock.now() - crate::days(HELD_DAYS)).as_microsecond());
         self.db
             .execute("DELETE FROM held_messages WHERE id < ?", args![first])
             .await

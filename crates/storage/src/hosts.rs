@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
@@ -33,8 +34,8 @@ pub struct Host {
     pub id: HostId,
     /// The prepared domain name.
     pub domain: String,
-    /// Time at which the host was disabled, in microseconds since 1970; `None` if it is enabled.
-    pub disabled_at: Option<i64>,
+    /// Time at which the host was disabled; `None` if it is enabled.
+    pub disabled_at: Option<Timestamp>,
     /// Policy for the messages of strangers, for accounts without one of their own.
     pub strangers: StrangerPolicy,
 }
@@ -65,6 +66,9 @@ impl Hosts {
     }
 
     /// Adds a host. Does nothing if it exists.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the domain is too long.
     #[crate::boxed]
     pub async fn add(&self, domain: &str) -> Result<HostId, StorageError> {
         const ADD: Sql = Sql::differing(
@@ -76,7 +80,7 @@ impl Hosts {
                 ADD,
                 args![
                     key(StaticText("the domain, in bytes,"), domain, MAX_PART_BYTES)?,
-                    self.clock.now_micros()
+                    self.clock.now()
                 ],
             )
             .await?;
@@ -98,6 +102,9 @@ impl Hosts {
 
     /// Adds a host while nodes are running, and notifies all of them in the same way as of a changed property. Returns
     /// `false` if the host exists.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the domain is too long.
     #[crate::boxed]
     pub async fn add_and_notify(&self, domain: &str) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO hosts (domain, created_at) VALUES (?, ?)";
@@ -116,7 +123,7 @@ impl Hosts {
         {
             return Ok(false);
         }
-        tx.execute(ADD, args![domain, self.clock.now_micros()]).await?;
+        tx.execute(ADD, args![domain, self.clock.now()]).await?;
         tx.commit().await?;
         self.db.notify().await;
         Ok(true)
@@ -143,7 +150,7 @@ impl Hosts {
                 Ok(Host {
                     id: HostId(row.int(0)?),
                     domain: row.text(1)?,
-                    disabled_at: row.maybe_int(2)?,
+                    disabled_at: row.maybe_time(2)?,
                     strangers: row
                         .maybe_text(3)?
                         .as_deref()

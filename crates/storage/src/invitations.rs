@@ -3,7 +3,9 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key, many};
@@ -39,11 +41,11 @@ pub struct NewInvitation {
     pub groups: Vec<GroupNumber>,
     /// Number of times that the invitation can be used.
     pub uses: u32,
-    /// Expiry time, in microseconds since 1970.
-    pub expires_at: i64,
+    /// Expiry time.
+    pub expires_at: Timestamp,
 }
 
-/// A stored invitation. Times are microseconds since 1970.
+/// A stored invitation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Invitation {
     /// The id.
@@ -63,9 +65,9 @@ pub struct Invitation {
     /// Number of times that the invitation can still be used.
     pub uses: u32,
     /// Creation time.
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// Expiry time.
-    pub expires_at: i64,
+    pub expires_at: Timestamp,
 }
 
 /// Result of adding an invitation.
@@ -80,7 +82,7 @@ pub enum InvitationAdded {
 }
 
 /// Time that a registration may take after its invitation was checked: one hour. Until then, an expired one is kept.
-const REGISTRATION_MICROS: i64 = 3_600_000_000;
+const REGISTRATION_TIME: Duration = Duration::from_hours(1);
 
 /// The invitations of all hosts.
 #[derive(Clone)]
@@ -102,6 +104,9 @@ impl Invitations {
     }
 
     /// Adds an invitation.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the localpart is too long.
     #[crate::boxed]
     pub async fn add(&self, new: &NewInvitation) -> Result<InvitationAdded, StorageError> {
         const LOCK_HOST: Sql = Sql::locking("SELECT id FROM hosts WHERE id = ?");
@@ -115,7 +120,7 @@ impl Invitations {
             localpart.unwrap_or_default(),
             MAX_PART_BYTES,
         )?;
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         // Only one transaction at a time reserves names on this host.
         tx.row(LOCK_HOST, args![new.host.get()]).await?;
@@ -157,7 +162,7 @@ impl Invitations {
     #[crate::boxed]
     pub async fn find(&self, token_hash: &[u8]) -> Result<Option<Invitation>, StorageError> {
         const FIND: &str = select!("WHERE i.token_hash = ? AND i.uses > 0 AND i.expires_at > ?");
-        let row = self.db.row(FIND, args![token_hash, self.clock.now_micros()]).await?;
+        let row = self.db.row(FIND, args![token_hash, self.clock.now()]).await?;
         row.as_ref().map(Invitation::read).transpose()
     }
 
@@ -173,7 +178,7 @@ impl Invitations {
     pub async fn list(&self, host: HostId, before: i64, limit: u32) -> Result<Vec<Invitation>, StorageError> {
         const LIST: &str =
             select!("WHERE i.host_id = ? AND i.id < ? AND i.uses > 0 AND i.expires_at > ? ORDER BY i.id DESC LIMIT ?");
-        let values = args![host.get(), before, self.clock.now_micros(), i64::from(limit)];
+        let values = args![host.get(), before, self.clock.now(), i64::from(limit)];
         let rows = self.db.rows(LIST, values).await?;
         rows.iter().map(Invitation::read).collect()
     }
@@ -184,9 +189,7 @@ impl Invitations {
         const USE: &str = "UPDATE invitations SET uses = uses - 1 WHERE token_hash = ? AND account_id = ? AND uses > 0 \
                            AND expires_at > ? AND purpose <> 'password'";
         let mut tx = self.db.begin().await?;
-        let used = tx
-            .execute(USE, args![token_hash, account, self.clock.now_micros()])
-            .await?;
+        let used = tx.execute(USE, args![token_hash, account, self.clock.now()]).await?;
         tx.commit().await?;
         Ok(used > 0)
     }
@@ -205,12 +208,12 @@ impl Invitations {
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         const DELETE: &str = "DELETE FROM invitations WHERE expires_at <= ? OR uses <= 0";
-        let before = self.clock.now_micros() - REGISTRATION_MICROS;
+        let before = self.clock.now() - REGISTRATION_TIME;
         self.db.execute(DELETE, args![before]).await
     }
 }
 
-async fn is_full(tx: &mut Transaction, new: &NewInvitation, now: i64) -> Result<bool, StorageError> {
+async fn is_full(tx: &mut Transaction, new: &NewInvitation, now: Timestamp) -> Result<bool, StorageError> {
     const OF_HOST: &str = "SELECT COUNT(*) FROM invitations WHERE host_id = ? AND expires_at > ?";
     const OF_ACCOUNT: &str = "SELECT COUNT(*) FROM invitations WHERE account_id = ? AND expires_at > ?";
     let count = tx.row(OF_HOST, args![new.host.get(), now]).await?;
@@ -228,7 +231,7 @@ async fn is_reserved(
     host: HostId,
     localpart: &str,
     own: Option<&[u8]>,
-    now: i64,
+    now: Timestamp,
 ) -> Result<bool, StorageError> {
     const RESERVED: &str = "SELECT id FROM invitations WHERE host_id = ? AND localpart = ? AND uses > 0 \
                             AND expires_at > ? AND token_hash <> ? LIMIT 1";
@@ -242,7 +245,7 @@ pub(crate) async fn reserved_names(
     tx: &mut Transaction,
     host: HostId,
     localparts: &[&str],
-    now: i64,
+    now: Timestamp,
 ) -> Result<HashSet<String>, StorageError> {
     const RESERVED: &str = concat!(
         "SELECT localpart FROM invitations WHERE host_id = ? AND uses > 0 AND expires_at > ? AND localpart IN (",
@@ -283,7 +286,11 @@ pub(crate) enum Admission {
 
 /// Uses the invitation of a new account, if it has one, and checks that no other one reserves its name. XEP-0445 §5:
 /// the expiry time was checked when the client sent the token, and does not matter now.
-pub(crate) async fn admit(tx: &mut Transaction, new: &NewAccount<'_>, now: i64) -> Result<Admission, StorageError> {
+pub(crate) async fn admit(
+    tx: &mut Transaction,
+    new: &NewAccount<'_>,
+    now: Timestamp,
+) -> Result<Admission, StorageError> {
     const FIND: Sql = Sql::locking(
         "SELECT id, localpart FROM invitations WHERE token_hash = ? AND host_id = ? AND uses > 0 \
          AND purpose = 'account'",
@@ -334,8 +341,8 @@ impl Invitation {
             localpart: row.maybe_text(5)?,
             account: account.map(|(id, localpart)| (AccountId::new(id), format!("{localpart}@{domain}"))),
             uses: u32::try_from(row.int(8)?).unwrap_or(0),
-            created_at: row.int(9)?,
-            expires_at: row.int(10)?,
+            created_at: row.time(9)?,
+            expires_at: row.time(10)?,
             domain,
         })
     }

@@ -4,7 +4,7 @@
 //! prepared addresses as text, and XML as bytes.
 //!
 //! [`Storage::open`] connects, runs the migrations and provides one small handle per kind of data. Take only the handle
-//! that you need: `&Roster` rather than `&Storage`.
+//! that you need: `&Roster` rather than `&Storage`. [`StorageError`] lists the errors that all methods have in common.
 //!
 //! | topic | module |
 //! |---|---|
@@ -111,7 +111,7 @@ pub use backup::{Backups, Restore, RestoreError, Snapshot, SnapshotInfo, TablePa
 pub use blocking::Blocking;
 pub use blocklist::{Blocklist, BlocklistEntry};
 pub use certificates::{CertificateOrigin, StoredCertificate, StoredCertificates};
-pub use clock::{Clock, SystemClock};
+pub use clock::{Clock, SystemClock, days, earlier, later, time};
 pub use cluster::{
     Changes, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness,
     Takeover, TakeoverReason, Versions,

@@ -10,6 +10,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use jiff::Timestamp;
+
 use crate::Clock;
 
 /// 2025-01-01T00:00:00Z in microseconds since 1970.
@@ -53,6 +55,12 @@ impl LogId {
     #[must_use]
     pub const fn timestamp(self) -> i64 {
         (self.0 >> NODE_BITS) + EPOCH_MICROS
+    }
+
+    /// The same as a time.
+    #[must_use]
+    pub fn time(self) -> Timestamp {
+        crate::time(self.timestamp())
     }
 
     /// Number of the node that made the id.

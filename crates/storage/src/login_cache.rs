@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 
 use crate::{Account, AccountId, AccountOrigin, AccountSource, Accounts, Credentials, HostId, Lock, StorageError};
@@ -30,15 +31,15 @@ pub struct Login {
     /// Whether the directory of the host knows the account: see [`Account::is_in_directory`].
     pub is_in_directory: bool,
     /// See [`AccountOrigin::young_until`].
-    pub young_until: Option<i64>,
+    pub young_until: Option<Timestamp>,
     /// Creation time of an account from an import or a directory, if it has never logged in here.
-    pub moving_in_since: Option<i64>,
+    pub moving_in_since: Option<Timestamp>,
 }
 
 impl Login {
-    /// Returns `true` if the account is locked at the time `now` (microseconds since 1970).
+    /// Returns `true` if the account is locked at the time `now`.
     #[must_use]
-    pub fn is_locked(&self, now: i64) -> bool {
+    pub fn is_locked(&self, now: Timestamp) -> bool {
         self.lock.as_ref().is_some_and(|lock| lock.is_in_force(now))
     }
 }
@@ -99,7 +100,7 @@ impl Accounts {
         credentials_version: i64,
     ) -> Result<bool, StorageError> {
         let login = self.for_login(host, localpart, true).await?;
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         Ok(login.is_some_and(|login| {
             login.account == account && login.credentials_version == credentials_version && !login.is_locked(now)
         }))

@@ -1,5 +1,6 @@
 //! Creation of accounts, with a check for look-alike names.
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, args, insert_rows, key};
@@ -95,7 +96,7 @@ impl<'a> NewAccount<'a> {
     }
 
     /// Parameters of [`INSERT`]. `look` is the skeleton of the localpart.
-    pub(crate) fn values<'v>(&'v self, look: &'v str, now: i64) -> [Value<'v>; 16] {
+    pub(crate) fn values<'v>(&'v self, look: &'v str, now: Timestamp) -> [Value<'v>; 16] {
         let [a, b, c, d, e, f, g, h] = self.credentials.values();
         [
             self.host.get().into(),
@@ -160,7 +161,7 @@ impl Accounts {
     pub async fn add(&self, new: &NewAccount<'_>) -> Result<Creation, StorageError> {
         let localpart = new.checked_localpart()?;
         let look = skeleton(localpart);
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         if new.registration.is_some() {
             registrations::lock_registrations(&mut tx).await?;

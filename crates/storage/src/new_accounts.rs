@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
+use jiff::Timestamp;
+
 use crate::db::{Transaction, args, many};
 use crate::invitations::reserved_names;
 use crate::lookalikes::skeleton;
@@ -23,7 +25,7 @@ impl Accounts {
         let Some(host) = new.first().map(|new| new.host) else {
             return Ok(Vec::new());
         };
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let looks: Vec<String> = new.iter().map(|new| skeleton(new.localpart)).collect();
         let mut tx = self.db.begin().await?;
         let is_free = check_names(&mut tx, host, new, &looks, now).await?;
@@ -60,7 +62,7 @@ async fn check_names(
     host: HostId,
     new: &[NewAccount<'_>],
     looks: &[String],
-    now: i64,
+    now: Timestamp,
 ) -> Result<Vec<bool>, StorageError> {
     const ALIKE: &str = concat!(
         "SELECT skeleton, localpart FROM accounts WHERE host_id = ? AND skeleton IN (",

@@ -1,14 +1,19 @@
 //! History of each server's resource usage and traffic, one sample per minute. It survives restarts, and any node can
 //! show it.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
+
 use crate::StorageError;
+use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
 
 /// A sample of a server's resource usage and traffic.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct NodeSample {
-    /// Time of the sample, in microseconds since 1970, UTC.
-    pub at_micros: i64,
+    /// Time of the sample, UTC.
+    pub at: Timestamp,
     /// Resident memory, in bytes.
     pub memory_bytes: i64,
     /// CPU time since the previous sample, in thousandths of one core.
@@ -27,19 +32,19 @@ pub struct NodeSample {
     pub stanzas_in: i64,
     /// Stanzas to clients since the previous sample.
     pub stanzas_out: i64,
-    /// Average time that a task waited for the processor, in microseconds.
+    /// Average time that a task waited for the processor.
     pub processor_wait_micros: i64,
-    /// Average wait for the database, in microseconds.
+    /// Average wait for the database.
     pub database_wait_micros: i64,
 }
 
 /// Maximum number of samples per query: two days.
 const SAMPLES_MAX: i64 = 2_880;
-/// Length of a time slot of [`NodeHistory::totals`]: five minutes. Servers take their samples at different moments, and
+/// Time slots of [`NodeHistory::totals`]. Servers take their samples at different moments, and
 /// a slot has several of each.
-const SLOT_MICROS: i64 = 5 * 60 * 1_000_000;
+const SLOTS: Slots = Slots(Duration::from_mins(5));
 
-// Averages of each server in each slot, added up over all servers. The slots are SLOT_MICROS long.
+// Averages of each server in each slot, added up over all servers. The divisor is the length of `SLOTS`.
 macro_rules! totals {
     ($divided_by:literal, $integer:literal) => {
         concat!(
@@ -91,7 +96,7 @@ impl NodeHistory {
         );
         let values = args![
             server_key,
-            sample.at_micros,
+            sample.at,
             sample.memory_bytes,
             sample.cpu_permille,
             sample.tasks,
@@ -107,40 +112,40 @@ impl NodeHistory {
         self.db.execute(ADD, values).await.map(|_| ())
     }
 
-    /// Reads the samples of a server since `from_micros` (microseconds since 1970), the oldest first. If there are too
+    /// Reads the samples of a server since `from`, the oldest first. If there are too
     /// many, returns the newest ones.
     #[crate::boxed]
-    pub async fn since(&self, server_key: &str, from_micros: i64) -> Result<Vec<NodeSample>, StorageError> {
+    pub async fn since(&self, server_key: &str, from: Timestamp) -> Result<Vec<NodeSample>, StorageError> {
         const SINCE: &str = "SELECT at, memory_bytes, cpu_permille, tasks, threads, descriptors, connections, sessions, \
                              stanzas_in, stanzas_out, processor_wait_micros, database_wait_micros \
                              FROM node_history WHERE server_key = ? AND at >= ? ORDER BY at DESC LIMIT ?";
-        let rows = self.db.rows(SINCE, args![server_key, from_micros, SAMPLES_MAX]).await?;
+        let rows = self.db.rows(SINCE, args![server_key, from, SAMPLES_MAX]).await?;
         rows.iter().rev().map(NodeSample::read).collect()
     }
 
-    /// Adds up the samples of all servers from `from_micros` to `until_micros` (microseconds since 1970): one sample
+    /// Adds up the samples of all servers from `from` to `until`: one sample
     /// for every five minutes, the oldest first. The last five minutes are left out until they are complete. Tasks,
     /// threads, descriptors and waits are 0.
     #[crate::boxed]
-    pub async fn totals(&self, from_micros: i64, until_micros: i64) -> Result<Vec<NodeSample>, StorageError> {
+    pub async fn totals(&self, from: Timestamp, until: Timestamp) -> Result<Vec<NodeSample>, StorageError> {
         const TOTALS: Sql = Sql::differing(totals!("/", "bigint"), totals!("DIV", "SIGNED"));
-        let until = until_micros - until_micros.rem_euclid(SLOT_MICROS);
-        let rows = self.db.rows(TOTALS, args![from_micros, until]).await?;
+        let until = SLOTS.start_of(SLOTS.number_at(until));
+        let rows = self.db.rows(TOTALS, args![from, until]).await?;
         rows.iter().map(NodeSample::read_total).collect()
     }
 
-    /// Deletes the samples of all servers from before `before_micros` (microseconds since 1970). Returns their number.
+    /// Deletes the samples of all servers from before `before`. Returns their number.
     #[crate::boxed]
-    pub async fn prune(&self, before_micros: i64) -> Result<u64, StorageError> {
+    pub async fn prune(&self, before: Timestamp) -> Result<u64, StorageError> {
         let prune = "DELETE FROM node_history WHERE at < ?";
-        self.db.execute(prune, args![before_micros]).await
+        self.db.execute(prune, args![before]).await
     }
 }
 
 impl NodeSample {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
-            at_micros: row.int(0)?,
+            at: row.time(0)?,
             memory_bytes: row.int(1)?,
             cpu_permille: row.int(2)?,
             tasks: row.int(3)?,
@@ -157,7 +162,7 @@ impl NodeSample {
 
     fn read_total(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
-            at_micros: row.int(0)? * SLOT_MICROS,
+            at: SLOTS.start_of(row.int(0)?),
             memory_bytes: row.int(1)?,
             cpu_permille: row.int(2)?,
             connections: row.int(3)?,

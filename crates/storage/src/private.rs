@@ -48,6 +48,9 @@ impl PrivateXml {
     }
 
     /// Stores several elements in one transaction: all, or none. Each has a name, a namespace and its XML.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if an element's name is too long, or the account would have more than `max_bytes`.
     #[crate::boxed]
     pub async fn set_all(
         &self,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, Row, Sql, Transaction, args};
@@ -51,8 +52,8 @@ pub struct Property {
 pub struct PropertyChange {
     /// The id. Later changes have greater ids.
     pub id: i64,
-    /// Time of the change, in microseconds since 1970.
-    pub at: i64,
+    /// Time of the change.
+    pub at: Timestamp,
     /// The person or program that made the change.
     pub actor: String,
     /// The scope.
@@ -205,9 +206,9 @@ impl Properties {
         row.as_ref().map(PropertyChange::read).transpose()
     }
 
-    /// Deletes changes older than `time` (microseconds since 1970). Returns their number.
+    /// Deletes changes older than `time`. Returns their number.
     #[crate::boxed]
-    pub async fn forget_before(&self, time: i64) -> Result<u64, StorageError> {
+    pub async fn forget_before(&self, time: Timestamp) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM property_changes WHERE changed_at < ?";
         self.db.execute(FORGET, args![time]).await
     }
@@ -329,7 +330,7 @@ impl Properties {
     ) -> Result<(), StorageError> {
         const RECORD: &str = "INSERT INTO property_changes (changed_at, actor, scope, name, value_before, value_after) \
                               VALUES (?, ?, ?, ?, ?, ?)";
-        let values = args![self.clock.now_micros(), actor, scope.text(), name, before, after];
+        let values = args![self.clock.now(), actor, scope.text(), name, before, after];
         tx.execute(RECORD, values).await.map(|_| ())
     }
 }
@@ -384,7 +385,7 @@ impl PropertyChange {
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.int(0)?,
-            at: row.int(1)?,
+            at: row.time(1)?,
             actor: row.text(2)?,
             scope: Scope::read(row.text(3)?),
             name: row.text(4)?,

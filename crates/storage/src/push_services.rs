@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use text::StaticText;
@@ -66,14 +67,18 @@ impl PushServices {
     pub const OPTIONS_MAX_BYTES: usize = 4096;
     /// Number of failures without a success in between that end a registration: see [`PushServices::failed`].
     pub const FAILURES_MAX: i64 = 16;
-    /// Time for which a service may be down before its registrations end, in microseconds: a week.
-    pub const FAILING_MAX_MICROS: i64 = 7 * 24 * 60 * 60 * 1_000_000;
+    /// Time for which a service may be down before its registrations end.
+    pub const FAILING_MAX: Duration = Duration::from_hours(7 * 24);
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
     }
 
     /// Stores a registration. It replaces the earlier one with the same service and node.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address or the node is too long, or the options exceed
+    /// [`Self::OPTIONS_MAX_BYTES`].
     #[crate::boxed]
     pub async fn enable(
         &self,
@@ -156,16 +161,16 @@ impl PushServices {
     /// Records that a notification failed. `is_refusal`: the service does not want it; otherwise it may be down.
     ///
     /// Deletes the registration after [`PushServices::FAILURES_MAX`] refusals, or after as many failures of any kind
-    /// that began at least [`PushServices::FAILING_MAX_MICROS`] ago.
+    /// that began at least [`PushServices::FAILING_MAX`] ago.
     #[crate::boxed]
     pub async fn failed(&self, id: PushServiceId, is_refusal: bool) -> Result<(), StorageError> {
         const COUNT: &str = "UPDATE push_services SET failing_since = COALESCE(failing_since, ?), \
                              failures = failures + 1, refusals = refusals + ? WHERE id = ?";
         const DELETE: &str = "DELETE FROM push_services \
                               WHERE id = ? AND (refusals >= ? OR (failures >= ? AND failing_since <= ?))";
-        let (now, max) = (self.clock.now_micros(), Self::FAILURES_MAX);
+        let (now, max) = (self.clock.now(), Self::FAILURES_MAX);
         self.db.execute(COUNT, args![now, i64::from(is_refusal), id.0]).await?;
-        let values = args![id.0, max, max, now - Self::FAILING_MAX_MICROS];
+        let values = args![id.0, max, max, now - Self::FAILING_MAX];
         self.db.execute(DELETE, values).await.map(|_| ())
     }
 }

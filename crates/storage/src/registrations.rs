@@ -5,13 +5,16 @@
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use jiff::Timestamp;
 
 use crate::db::{Reader, Row, Sql, Transaction, args};
 use crate::deleted_accounts::is_name_reserved;
 use crate::{AccountId, AccountOrigin, AccountSource, Accounts, Creation, HostId, Lock, NewAccount, StorageError};
 
 /// Time for which a registration counts against the quota: one hour.
-const QUOTA_MICROS: i64 = 3_600_000_000;
+const QUOTA_TIME: Duration = Duration::from_hours(1);
 /// Lengths of the prefixes that count as one address, and as one network: for IPv4, and for IPv6.
 const ADDRESS_PREFIXES: (u32, u32) = (32, 64);
 const NETWORK_PREFIXES: (u32, u32) = (24, 48);
@@ -52,11 +55,11 @@ pub struct NewRegistration<'a> {
     /// Person or program that made the invitation.
     pub invited_by: Option<&'a str>,
     /// See [`AccountOrigin::young_until`].
-    pub young_until: Option<i64>,
+    pub young_until: Option<Timestamp>,
     /// `None` if the registration is neither limited nor counted.
     pub quota: Option<RegistrationQuota>,
-    /// Names of accounts that were deleted after this time are refused, in microseconds since 1970.
-    pub reserved_since: i64,
+    /// Names of accounts that were deleted after this time are refused.
+    pub reserved_since: Timestamp,
 }
 
 /// Maximum numbers of registrations in one hour.
@@ -92,8 +95,8 @@ pub struct Registration {
     pub jid: String,
     /// IP address of the client.
     pub address: IpAddr,
-    /// Time, in microseconds since 1970.
-    pub registered_at: i64,
+    /// Time.
+    pub registered_at: Timestamp,
     /// Whether the account waits for approval.
     pub is_waiting: bool,
     /// Origin of the account.
@@ -140,7 +143,7 @@ impl Accounts {
     /// Returns the refusal that [`add`](Self::add) would give for the registration of this account, and writes nothing.
     /// The keys of the account may be missing.
     pub async fn refusal_of_registration(&self, new: &NewAccount<'_>) -> Result<Option<Creation>, StorageError> {
-        Box::pin(refusal(&mut Reader::Pool(&self.db), new, self.clock.now_micros())).await
+        Box::pin(refusal(&mut Reader::Pool(&self.db), new, self.clock.now())).await
     }
 
     /// Lists registrations, the newest first.
@@ -186,7 +189,7 @@ impl Accounts {
     /// Lets an account that waits for approval log in. If it is young, it stays so until `young_until`. Returns `false` if
     /// it does not wait.
     #[crate::boxed]
-    pub async fn approve(&self, account: AccountId, young_until: i64) -> Result<bool, StorageError> {
+    pub async fn approve(&self, account: AccountId, young_until: Timestamp) -> Result<bool, StorageError> {
         const UNLOCK: &str = "UPDATE accounts SET locked = 0, lock_reason = NULL WHERE id = ? AND lock_reason = ?";
         const YOUNG: &str =
             "UPDATE account_origins SET young_until = ? WHERE account_id = ? AND young_until IS NOT NULL";
@@ -217,7 +220,7 @@ impl Accounts {
 
     /// Lists the accounts that have waited for approval since before this time, and were never used.
     #[crate::boxed]
-    pub async fn waiting_since(&self, before: i64) -> Result<Vec<Registration>, StorageError> {
+    pub async fn waiting_since(&self, before: Timestamp) -> Result<Vec<Registration>, StorageError> {
         const OLD: &str = waiting!(select!(), "AND r.registered_at < ? AND a.last_login IS NULL");
         let rows = self.db.rows(OLD, args![before]).await?;
         rows.iter().map(Registration::read).collect()
@@ -226,12 +229,12 @@ impl Accounts {
     /// Deletes the registrations, with their IP addresses, from before this time, and those of deleted accounts. Those of
     /// locked accounts that wait for approval stay. Returns their number.
     #[crate::boxed]
-    pub async fn forget_registrations(&self, before: i64) -> Result<u64, StorageError> {
+    pub async fn forget_registrations(&self, before: Timestamp) -> Result<u64, StorageError> {
         const OLD: &str = "DELETE FROM registrations WHERE registered_at < ? AND (waiting = 0 OR NOT EXISTS \
                            (SELECT 1 FROM accounts a WHERE a.id = registrations.account_id AND a.lock_reason = ?))";
         const DELETED: &str = "DELETE FROM registrations WHERE registered_at < ? AND NOT EXISTS \
                                (SELECT 1 FROM accounts a WHERE a.id = registrations.account_id)";
-        let counted_since = self.clock.now_micros() - QUOTA_MICROS;
+        let counted_since = self.clock.now() - QUOTA_TIME;
         let old = self.db.execute(OLD, args![before, reason!()]).await?;
         Ok(old + self.db.execute(DELETED, args![counted_since]).await?)
     }
@@ -248,7 +251,7 @@ pub(crate) async fn lock_registrations(tx: &mut Transaction) -> Result<(), Stora
 pub(crate) async fn refusal(
     reader: &mut Reader<'_>,
     new: &NewAccount<'_>,
-    now: i64,
+    now: Timestamp,
 ) -> Result<Option<Creation>, StorageError> {
     const RECENT: &str =
         "SELECT COUNT(*) FROM registrations WHERE counted = 1 AND registered_at > ? AND address BETWEEN ? AND ?";
@@ -259,7 +262,7 @@ pub(crate) async fn refusal(
     let Some(registration) = new.registration else {
         return Ok(None);
     };
-    let (quota, hour) = (registration.quota, now - QUOTA_MICROS);
+    let (quota, hour) = (registration.quota, now - QUOTA_TIME);
     // Bots can fill what is open to everybody. The last quarter is for invited people and trusted networks.
     let is_open = new.source == AccountSource::OpenRegistration && quota.is_some();
     let usable = |total: u32| if is_open { total - total / 4 } else { total };
@@ -270,8 +273,8 @@ pub(crate) async fn refusal(
         (RegistrationLimit::Address, RECENT, hour, ADDRESS_PREFIXES, quota.map(|it| it.per_address)),
         (RegistrationLimit::Network, RECENT, hour, NETWORK_PREFIXES, quota.map(|it| it.per_network)),
         (RegistrationLimit::Server, RECENT, hour, (0, 0), quota.map(|it| usable(it.per_server))),
-        (RegistrationLimit::Waiting, WAITING, 0, NETWORK_PREFIXES, waiting_of_network),
-        (RegistrationLimit::Waiting, WAITING, 0, (0, 0), waiting),
+        (RegistrationLimit::Waiting, WAITING, Timestamp::UNIX_EPOCH, NETWORK_PREFIXES, waiting_of_network),
+        (RegistrationLimit::Waiting, WAITING, Timestamp::UNIX_EPOCH, (0, 0), waiting),
     ];
     for (limit, sql, since, prefixes, max) in checks {
         let Some(max) = max else { continue };
@@ -290,7 +293,7 @@ pub(crate) async fn record(
     tx: &mut Transaction,
     new: &NewAccount<'_>,
     id: AccountId,
-    now: i64,
+    now: Timestamp,
 ) -> Result<(), StorageError> {
     const ADD: &str =
         "INSERT INTO registrations (account_id, address, registered_at, counted, waiting) VALUES (?, ?, ?, ?, ?)";
@@ -317,7 +320,7 @@ impl Registration {
             account: row.account(0)?,
             jid: format!("{}@{}", row.text(1)?, row.text(2)?),
             address: Ipv6Addr::from(address).to_canonical(),
-            registered_at: row.int(4)?,
+            registered_at: row.time(4)?,
             is_waiting: row.flag(5)? && row.maybe_text(6)?.as_deref() == Some(reason!()),
             origin: origin.ok_or_else(|| StorageError::corrupt("an account has an unknown origin"))?,
         })

@@ -1,6 +1,7 @@
 //! Serious warnings that administrators got as a message. A warning is known by a hash of its text, so that a changed one
 //! is sent again.
 
+use std::time::Duration;
 use std::{collections::HashMap, sync::Arc};
 
 use text::StaticText;
@@ -17,10 +18,10 @@ pub struct ReportedWarnings {
 
 /// Maximum length of a warning's hash.
 const MAX_HASH_BYTES: usize = 64;
-/// An hour in microseconds. The time of a warning is written again after it.
-const HOUR_MICROS: i64 = 3600 * 1_000_000;
+/// The time of a warning is written again after this.
+const HOUR: Duration = Duration::from_hours(1);
 /// A warning that returns within this time is not new.
-const DAY_MICROS: i64 = 24 * HOUR_MICROS;
+const DAY: Duration = crate::days(1);
 
 impl ReportedWarnings {
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
@@ -28,26 +29,29 @@ impl ReportedWarnings {
     }
 
     /// Records that these warnings exist now. Returns the new ones: no server has recorded them in the last day.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the hash is too long.
     #[crate::boxed]
     pub async fn record(&self, warnings: &[String]) -> Result<Vec<String>, StorageError> {
         const LIST: &str = "SELECT warning, seen_at FROM reported_warnings";
         const FORGET: &str = "DELETE FROM reported_warnings WHERE seen_at < ?";
         const REMOVE: &str = "DELETE FROM reported_warnings WHERE warning = ?";
         const ADD: &str = "INSERT INTO reported_warnings (warning, seen_at) VALUES (?, ?)";
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let rows = self.db.rows(LIST, args![]).await?;
-        let seen = rows.iter().map(|row| Ok((row.text(0)?, row.int(1)?)));
-        let seen: HashMap<String, i64> = seen.collect::<Result<_, StorageError>>()?;
-        let unseen_for = |micros: i64| {
-            let is_unseen = |warning: &&String| seen.get(*warning).is_none_or(|at| now - at > micros);
+        let seen = rows.iter().map(|row| Ok((row.text(0)?, row.time(1)?)));
+        let seen: HashMap<String, jiff::Timestamp> = seen.collect::<Result<_, StorageError>>()?;
+        let unseen_for = |period: Duration| {
+            let is_unseen = |warning: &&String| seen.get(*warning).is_none_or(|at| *at < now - period);
             warnings.iter().filter(is_unseen).cloned().collect::<Vec<String>>()
         };
-        let (new, old) = (unseen_for(DAY_MICROS), unseen_for(HOUR_MICROS));
+        let (new, old) = (unseen_for(DAY), unseen_for(HOUR));
         if old.is_empty() {
             return Ok(new);
         }
         let mut tx = self.db.begin().await?;
-        tx.execute(FORGET, args![now - DAY_MICROS]).await?;
+        tx.execute(FORGET, args![now - DAY]).await?;
         for warning in &old {
             let warning = key(StaticText("the warning's hash, in bytes,"), warning, MAX_HASH_BYTES)?;
             tx.execute(REMOVE, args![warning]).await?;

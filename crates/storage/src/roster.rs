@@ -195,6 +195,9 @@ impl Roster {
 
     /// Reads an item, calls `decide` and stores the result. The roster is locked meanwhile, for all nodes. Its quota
     /// applies to changes that make it larger.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address is too long, or the change would exceed the quota.
     pub async fn edit(
         &self,
         account: AccountId,

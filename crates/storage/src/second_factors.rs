@@ -1,23 +1,26 @@
 //! Second factors of administrators: TOTP secrets and recovery codes. The crate `ops` generates and checks the codes.
 
 use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
 
 use crate::db::{Db, Transaction, args};
 use crate::{AccountId, Clock, StorageError};
 
-/// A second factor. Times are microseconds since 1970.
+/// A second factor.
 #[derive(Clone, PartialEq, Eq)]
 pub struct SecondFactor {
     /// The secret for TOTP codes, as stored.
     pub secret: Vec<u8>,
     /// Creation time.
-    pub made_at: i64,
+    pub made_at: Timestamp,
     /// Time since which logins require it. `None` until the user has confirmed it with a first code.
-    pub confirmed_at: Option<i64>,
+    pub confirmed_at: Option<Timestamp>,
     /// TOTP time step of the last used code.
     pub last_step: i64,
     /// Time until which all attempts are refused.
-    pub retry_at: i64,
+    pub retry_at: Timestamp,
     /// Number of unused recovery codes.
     pub recovery_codes: u32,
 }
@@ -32,9 +35,9 @@ pub struct SecondFactors {
 impl SecondFactors {
     /// Number of wrong attempts that starts a waiting time.
     pub const ATTEMPTS: i64 = 5;
-    /// The waiting time, in microseconds. With it, guessing a six-digit code takes years, even if the password is
+    /// The waiting time. With it, guessing a six-digit code takes years, even if the password is
     /// known.
-    pub const WAIT_MICROS: i64 = 15 * 60 * 1_000_000;
+    pub const WAIT_TIME: Duration = Duration::from_mins(15);
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
@@ -50,10 +53,10 @@ impl SecondFactors {
         };
         Ok(Some(SecondFactor {
             secret: row.bytes(0)?,
-            made_at: row.int(5)?,
-            confirmed_at: row.maybe_int(1)?,
+            made_at: row.time(5)?,
+            confirmed_at: row.maybe_time(1)?,
             last_step: row.int(2)?,
-            retry_at: row.int(3)?,
+            retry_at: row.time(3)?,
             recovery_codes: u32::try_from(row.int(4)?).unwrap_or(u32::MAX),
         }))
     }
@@ -90,7 +93,7 @@ impl SecondFactors {
         if confirmed.is_some() {
             return Ok(false);
         }
-        tx.execute(ADD, args![account, secret, self.clock.now_micros()]).await?;
+        tx.execute(ADD, args![account, secret, self.clock.now()]).await?;
         tx.commit().await?;
         Ok(true)
     }
@@ -109,7 +112,7 @@ impl SecondFactors {
                                WHERE account_id = ? AND secret = ? AND confirmed_at IS NULL";
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         if tx.execute(CONFIRM, args![now, step, account, secret]).await? == 0 {
             return Ok(false);
         }
@@ -124,8 +127,8 @@ impl SecondFactors {
     pub async fn attempt(&self, account: AccountId) -> Result<bool, StorageError> {
         const ATTEMPT: &str = "UPDATE second_factors SET retry_at = CASE WHEN attempts >= ? THEN ? ELSE 0 END, \
                                attempts = attempts + 1 WHERE account_id = ? AND retry_at <= ?";
-        let now = self.clock.now_micros();
-        let values = args![Self::ATTEMPTS - 1, now + Self::WAIT_MICROS, account, now];
+        let now = self.clock.now();
+        let values = args![Self::ATTEMPTS - 1, now + Self::WAIT_TIME, account, now];
         Ok(self.db.execute(ATTEMPT, values).await? > 0)
     }
 

@@ -18,6 +18,9 @@ impl Secrets {
 
     /// Reads a secret. If there is none, stores the result of `generate`. If several nodes do this at the same time,
     /// all get the secret that was stored first.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the name is too long.
     pub async fn get_or_create(&self, name: &str, generate: impl FnOnce() -> Vec<u8>) -> Result<Vec<u8>, StorageError> {
         const ADD: Sql = Sql::differing(
             "INSERT INTO secrets (name, value) VALUES (?, ?) ON CONFLICT (name) DO NOTHING",

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use serde::{Deserialize, Serialize};
@@ -36,10 +37,10 @@ pub struct SharedBlocklist {
     pub state: SharedListState,
     /// Error that explains the state; may be empty.
     pub detail: String,
-    /// Time at which the list was last fetched, in microseconds since 1970.
-    pub fetched_at: Option<i64>,
-    /// Time of the next attempt, in microseconds since 1970.
-    pub due_at: i64,
+    /// Time at which the list was last fetched.
+    pub fetched_at: Option<Timestamp>,
+    /// Time of the next attempt.
+    pub due_at: Timestamp,
 }
 
 /// Result of the last attempt to fetch a shared list.
@@ -91,6 +92,9 @@ impl SharedListState {
 impl Blocklist {
     /// Follows a list, and makes it due at once. If it is followed already, it keeps its entries. Returns `false` if
     /// `max_lists` others are followed.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address or the name of the list is too long.
     #[crate::boxed]
     pub async fn follow(&self, service: &str, node: &str, host: &str, max_lists: u32) -> Result<bool, StorageError> {
         const AGAIN: &str = "UPDATE shared_blocklists SET host = ?, due_at = 0 WHERE service = ? AND node = ?";
@@ -205,8 +209,8 @@ impl Blocklist {
         id: i64,
         state: SharedListState,
         detail: &str,
-        fetched_at: Option<i64>,
-        due_at: i64,
+        fetched_at: Option<Timestamp>,
+        due_at: Timestamp,
     ) -> Result<(), StorageError> {
         const SET: &str = "UPDATE shared_blocklists SET state = ?, detail = ?, fetched_at = COALESCE(?, fetched_at), \
                            due_at = ? WHERE id = ?";
@@ -230,8 +234,8 @@ impl SharedBlocklist {
             // A later version may know more states.
             state: state.unwrap_or(SharedListState::Failed),
             detail: row.text(8)?,
-            fetched_at: row.maybe_int(9)?,
-            due_at: row.int(10)?,
+            fetched_at: row.maybe_time(9)?,
+            due_at: row.time(10)?,
         })
     }
 }

@@ -1,13 +1,16 @@
 //! Use of each host, one row for each day in UTC. The servers add to the row of the present day.
 
+use jiff::Timestamp;
+
+use crate::clock::Slots;
 use crate::db::{Db, Row, Sql, args};
 use crate::{HostId, StorageError};
 
 /// Use of a host on one day.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DayStatistics {
-    /// Start of the day, in microseconds since 1970, UTC.
-    pub at: i64,
+    /// Start of the day, UTC.
+    pub at: Timestamp,
     /// Accounts that logged in.
     pub active_accounts: u64,
     /// New accounts.
@@ -18,8 +21,7 @@ pub struct DayStatistics {
     pub sessions: u64,
 }
 
-/// Length of a day.
-const DAY_MICROS: i64 = 86_400_000_000;
+const DAYS: Slots = Slots(crate::days(1));
 
 /// The statistics of all hosts.
 #[derive(Clone)]
@@ -32,9 +34,9 @@ impl Statistics {
         Self { db }
     }
 
-    /// Adds messages to those of a day. `at` is a time on that day, in microseconds since 1970.
+    /// Adds messages to those of a day. `at` is a time on that day.
     #[crate::boxed]
-    pub async fn add_messages(&self, host: HostId, at: i64, messages: u64) -> Result<(), StorageError> {
+    pub async fn add_messages(&self, host: HostId, at: Timestamp, messages: u64) -> Result<(), StorageError> {
         const ADD: Sql = Sql::differing(
             "INSERT INTO host_statistics (host_id, day, active_accounts, new_accounts, messages, sessions) \
              VALUES (?, ?, 0, 0, ?, 0) ON CONFLICT (host_id, day) DO UPDATE \
@@ -44,15 +46,14 @@ impl Statistics {
         );
         let messages = i64::try_from(messages).unwrap_or(i64::MAX);
         let mut tx = self.db.begin().await?;
-        tx.execute(ADD, args![host.get(), at.div_euclid(DAY_MICROS), messages])
-            .await?;
+        tx.execute(ADD, args![host.get(), DAYS.number_at(at), messages]).await?;
         tx.commit().await
     }
 
     /// Counts the accounts of a day, and notes the number of sessions. Of all calls on a day, the highest values stay.
-    /// `at` is a time on that day, in microseconds since 1970.
+    /// `at` is a time on that day.
     #[crate::boxed]
-    pub async fn record(&self, host: HostId, at: i64, sessions: u64) -> Result<(), StorageError> {
+    pub async fn record(&self, host: HostId, at: Timestamp, sessions: u64) -> Result<(), StorageError> {
         // The index of MySQL has the column, and the others an expression.
         const ACTIVE: Sql = Sql::differing(
             "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND COALESCE(last_login, 0) >= ?",
@@ -76,10 +77,10 @@ impl Statistics {
              new_accounts = GREATEST(new_accounts, VALUES(new_accounts)), \
              sessions = GREATEST(sessions, VALUES(sessions))",
         );
-        let day = at.div_euclid(DAY_MICROS);
+        let day = DAYS.number_at(at);
         let mut counts = [0, 0];
         for (count, sql) in counts.iter_mut().zip([ACTIVE, NEW.into()]) {
-            let row = self.db.row(sql, args![host.get(), day * DAY_MICROS]).await?;
+            let row = self.db.row(sql, args![host.get(), DAYS.start_of(day)]).await?;
             *count = row.map_or(Ok(0), |row| row.int(0))?;
         }
         let [active, new] = counts;
@@ -88,22 +89,22 @@ impl Statistics {
         self.db.execute(RECORD, values).await.map(|_| ())
     }
 
-    /// Reads the days of a host since `from`, a time in microseconds since 1970. The oldest day comes first. Days on
+    /// Reads the days of a host since `from`. The oldest day comes first. Days on
     /// which no server ran are missing.
     #[crate::boxed]
-    pub async fn since(&self, host: HostId, from: i64) -> Result<Vec<DayStatistics>, StorageError> {
+    pub async fn since(&self, host: HostId, from: Timestamp) -> Result<Vec<DayStatistics>, StorageError> {
         const SINCE: &str = "SELECT day, active_accounts, new_accounts, messages, sessions FROM host_statistics \
                              WHERE host_id = ? AND day >= ? ORDER BY day";
-        let values = args![host.get(), from.div_euclid(DAY_MICROS)];
+        let values = args![host.get(), DAYS.number_at(from)];
         let rows = self.db.rows(SINCE, values).await?;
         rows.iter().map(DayStatistics::read).collect()
     }
 
-    /// Deletes the days of all hosts before `before`, a time in microseconds since 1970.
+    /// Deletes the days of all hosts before `before`.
     #[crate::boxed]
-    pub async fn prune(&self, before: i64) -> Result<u64, StorageError> {
+    pub async fn prune(&self, before: Timestamp) -> Result<u64, StorageError> {
         let prune = "DELETE FROM host_statistics WHERE day < ?";
-        self.db.execute(prune, args![before.div_euclid(DAY_MICROS)]).await
+        self.db.execute(prune, args![DAYS.number_at(before)]).await
     }
 }
 
@@ -111,7 +112,7 @@ impl DayStatistics {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let count = |column| Ok::<_, StorageError>(u64::try_from(row.int(column)?).unwrap_or(0));
         Ok(Self {
-            at: row.int(0)? * DAY_MICROS,
+            at: DAYS.start_of(row.int(0)?),
             active_accounts: count(1)?,
             new_accounts: count(2)?,
             messages: count(3)?,

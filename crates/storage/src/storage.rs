@@ -148,8 +148,11 @@ impl Storage {
         self.inner.db.row("SELECT 1", args![]).await.map(|_| ())
     }
 
-    /// Writes the queued messages to the log, then closes the connections. Fails if the database is not available; the
-    /// queued messages were not acknowledged to their senders.
+    /// Writes the queued messages to the log, then closes the connections.
+    ///
+    /// # Errors
+    /// [`StorageError::Unavailable`] if the queued messages cannot be written. They were not acknowledged to their
+    /// senders.
     #[crate::boxed]
     pub async fn close(&self) -> Result<(), StorageError> {
         let flushed = self.inner.log.close().await;
@@ -233,14 +236,13 @@ impl Storage {
     /// The same, as a time.
     #[must_use]
     pub fn now(&self) -> Timestamp {
-        Timestamp::from_microsecond(self.now_micros()).unwrap_or_default()
+        crate::time(self.now_micros())
     }
 
-    /// The time this number of days ago by the storage's clock, in microseconds since 1970.
+    /// The time this number of days ago by the storage's clock.
     #[must_use]
-    pub fn days_ago(&self, days: u32) -> i64 {
-        self.now_micros()
-            .saturating_sub(i64::from(days).saturating_mul(86_400_000_000))
+    pub fn days_ago(&self, days: u32) -> Timestamp {
+        crate::earlier(self.now(), crate::days(days))
     }
 
     /// Second factors of administrators.

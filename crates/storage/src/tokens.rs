@@ -7,6 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, args, key};
@@ -23,8 +24,8 @@ pub struct NewToken {
     pub mechanism: String,
     /// The seed from which the token is derived.
     pub secret: Vec<u8>,
-    /// Expiry time, in microseconds since 1970.
-    pub expires_at: i64,
+    /// Expiry time.
+    pub expires_at: Timestamp,
     /// Version of the account's credentials at the login that requested the token.
     pub credentials_version: i64,
 }
@@ -38,12 +39,12 @@ pub struct Token {
     pub mechanism: String,
     /// The seed from which the token is derived.
     pub secret: Vec<u8>,
-    /// Expiry time, in microseconds since 1970.
-    pub expires_at: i64,
+    /// Expiry time.
+    pub expires_at: Timestamp,
     /// The highest counter that the client has sent.
     pub counter: i64,
-    /// Creation time, in microseconds since 1970.
-    pub created_at: i64,
+    /// Creation time.
+    pub created_at: Timestamp,
 }
 
 impl fmt::Debug for Token {
@@ -82,6 +83,10 @@ impl Tokens {
     /// Stores a new token for a client. Deletes the client's other tokens, except `used`, with which it has just logged
     /// in. If the new token never reaches the client, it can still use the old one. Returns `false` and stores nothing
     /// if the password was changed since the login.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the client's id is too long. [`StorageError::Conflict`] if the account has been
+    /// deleted.
     #[crate::boxed]
     pub async fn issue(
         &self,
@@ -94,7 +99,7 @@ impl Tokens {
                            VALUES (?, ?, ?, ?, ?, 0, ?)";
         let client = key(StaticText("the client's id, in bytes,"), client, MAX_PART_BYTES)?;
         let secret = token.secret.as_slice();
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         let version = tx.lock_credentials(account).await?;
         let version = version.ok_or_else(|| StorageError::gone("the account has been deleted"))?;
@@ -125,10 +130,7 @@ impl Tokens {
     pub async fn find(&self, account: AccountId, client: &str) -> Result<Vec<Token>, StorageError> {
         const FIND: &str = "SELECT id, mechanism, secret, expires_at, counter, created_at FROM tokens \
                             WHERE account_id = ? AND client = ? AND expires_at > ? ORDER BY id DESC";
-        let rows = self
-            .db
-            .rows(FIND, args![account, client, self.clock.now_micros()])
-            .await?;
+        let rows = self.db.rows(FIND, args![account, client, self.clock.now()]).await?;
         rows.iter().map(Token::read).collect()
     }
 
@@ -168,10 +170,7 @@ impl Tokens {
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StorageError> {
         self.db
-            .execute(
-                "DELETE FROM tokens WHERE expires_at <= ?",
-                args![self.clock.now_micros()],
-            )
+            .execute("DELETE FROM tokens WHERE expires_at <= ?", args![self.clock.now()])
             .await
     }
 }
@@ -185,9 +184,9 @@ impl Token {
             id: TokenId(row.int(0)?),
             mechanism: row.text(1)?,
             secret: row.bytes(2)?,
-            expires_at: row.int(3)?,
+            expires_at: row.time(3)?,
             counter: row.int(4)?,
-            created_at: row.int(5)?,
+            created_at: row.time(5)?,
         })
     }
 }

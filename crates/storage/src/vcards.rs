@@ -34,6 +34,9 @@ impl Vcards {
     }
 
     /// Stores the account's vCard. It can have at most `max_bytes`.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the vCard is larger than `max_bytes`.
     #[crate::boxed]
     pub async fn set(&self, account: AccountId, xml: &[u8], max_bytes: usize) -> Result<(), StorageError> {
         if xml.len() > max_bytes {

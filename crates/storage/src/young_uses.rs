@@ -1,12 +1,15 @@
 //! Quotas of young accounts and guests. They are counted here, so that neither another node nor a new login gives more.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
 
 use crate::db::{Sql, args};
 use crate::{Accounts, StorageError};
 
-/// Longest period of a quota, and time for which a use is kept: one day, in microseconds.
-const KEPT_MICROS: i64 = 86_400_000_000;
+/// Longest period of a quota, and time for which a use is kept: one day.
+const KEPT_TIME: Duration = Duration::from_hours(24);
 
 /// A use of a quota. Only hashes of its texts are stored.
 #[derive(Debug, Clone, Copy)]
@@ -19,8 +22,8 @@ pub struct YoungUse<'a> {
     pub amount: i64,
     /// Maximum of all amounts within the period.
     pub max: i64,
-    /// The period in microseconds, at most one day.
-    pub period_micros: i64,
+    /// The period, at most one day.
+    pub period: Duration,
 }
 
 impl Accounts {
@@ -38,8 +41,8 @@ impl Accounts {
         if self.db.row(KNOWN, args![quota, target]).await?.is_some() {
             return Ok(true);
         }
-        let now = self.clock.now_micros();
-        let since = now - used.period_micros;
+        let now = self.clock.now();
+        let since = now - used.period;
         if self.young_amount(quota, since).await?.saturating_add(used.amount) > used.max {
             return Ok(false);
         }
@@ -56,11 +59,11 @@ impl Accounts {
     #[crate::boxed]
     pub async fn forget_young_uses(&self) -> Result<u64, StorageError> {
         const FORGET: &str = "DELETE FROM young_uses WHERE used_at < ?";
-        let before = self.clock.now_micros() - KEPT_MICROS;
+        let before = self.clock.now() - KEPT_TIME;
         self.db.execute(FORGET, args![before]).await
     }
 
-    async fn young_amount(&self, quota: &[u8], since: i64) -> Result<i64, StorageError> {
+    async fn young_amount(&self, quota: &[u8], since: Timestamp) -> Result<i64, StorageError> {
         const SUM: Sql = Sql::differing(
             "SELECT CAST(COALESCE(SUM(amount), 0) AS bigint) FROM young_uses WHERE quota = ? AND used_at > ?",
             "SELECT CAST(COALESCE(SUM(amount), 0) AS SIGNED) FROM young_uses WHERE quota = ? AND used_at > ?",

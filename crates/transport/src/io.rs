@@ -61,6 +61,9 @@ impl Io {
     }
 
     /// [`Io::poll_fill`] as a future; cancel-safe.
+    ///
+    /// # Errors
+    /// The error of the socket or of TLS. The connection cannot be used after it.
     pub async fn fill(&mut self, into: &mut BytesMut, budget: usize) -> io::Result<usize> {
         poll_fn(|cx| self.poll_fill(cx, into, budget)).await
     }
@@ -70,6 +73,9 @@ impl Io {
     /// The rest is kept. While [`Io::pending`] is not 0, call [`Io::poll_drain`] and send nothing more: so a slow
     /// reader
     /// costs the memory of one batch at most.
+    ///
+    /// # Errors
+    /// The error of the socket or of TLS. The connection cannot be used after it.
     pub fn send(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         match self {
             Self::Plain(plain) => plain.send(render),
@@ -79,6 +85,9 @@ impl Io {
     }
 
     /// Like [`Io::send`], but writes nothing yet: the bytes go out with the next write.
+    ///
+    /// # Errors
+    /// TLS cannot encrypt any more. Never fails without TLS.
     pub fn queue(&mut self, render: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
         match self {
             Self::Plain(plain) => {
@@ -109,6 +118,9 @@ impl Io {
     }
 
     /// [`Io::poll_drain`] as a future; cancel-safe.
+    ///
+    /// # Errors
+    /// The error of the socket or of TLS. The connection cannot be used after it.
     pub async fn drain(&mut self) -> io::Result<()> {
         poll_fn(|cx| self.poll_drain(cx)).await
     }
@@ -116,6 +128,9 @@ impl Io {
     /// Writes what is pending, sends TLS's `close_notify` and closes the sending direction. Reading stays possible.
     ///
     /// Waits while the peer does not read, so use a timeout.
+    ///
+    /// # Errors
+    /// The error of the socket or of TLS. The connection cannot be used after it.
     pub async fn shutdown(&mut self) -> io::Result<()> {
         poll_fn(|cx| Pin::new(&mut *self).poll_shutdown(cx)).await
     }

@@ -38,7 +38,7 @@ impl Directories for FakeDirectory {
             (Some(None), _) => DirectoryAnswer::Disabled,
             (Some(known), Some(_)) if *known != password => DirectoryAnswer::WrongPassword,
             (Some(_), _) => DirectoryAnswer::Accepted {
-                password_changed_at: *self.password_changed_at.lock().unwrap(),
+                password_changed_at: (*self.password_changed_at.lock().unwrap()).map(storage::time),
             },
         });
         Box::pin(std::future::ready(answer))

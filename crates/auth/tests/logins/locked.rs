@@ -47,7 +47,7 @@ async fn a_lock_with_an_expiry_time_ends_by_itself() {
         .set_lock(
             world.juliet,
             Some(&Lock {
-                until,
+                until: until.map(storage::time),
                 ..Lock::default()
             }),
         )

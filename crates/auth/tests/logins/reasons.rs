@@ -15,7 +15,13 @@ async fn stored(world: &World) -> (FailedLogin, u64) {
     let read = async {
         loop {
             let now = world.clock.now_micros();
-            if let Some(last) = world.storage.failed_logins().last(world.juliet, now).await.unwrap() {
+            if let Some(last) = world
+                .storage
+                .failed_logins()
+                .last(world.juliet, storage::time(now))
+                .await
+                .unwrap()
+            {
                 return last;
             }
             tokio::task::yield_now().await;
@@ -36,7 +42,7 @@ async fn check(world: &World, mechanism: &str, password: &str, expected: LoginFa
     };
     outcome.unwrap_err();
     let failed = FailedLogin {
-        at: world.clock.now_micros(),
+        at: world.clock.now(),
         reason: expected,
         address: "192.0.2.1".to_owned(),
         client: Some("Gajim".to_owned()),

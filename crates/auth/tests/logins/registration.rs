@@ -41,7 +41,7 @@ impl World {
             account: Some(contact),
             groups: Vec::new(),
             uses: 100,
-            expires_at: self.storage.now_micros() + HOUR,
+            expires_at: storage::time(self.storage.now_micros() + HOUR),
         };
         self.storage.invitations().add(&new).await.unwrap();
         new.token_hash
@@ -124,7 +124,12 @@ async fn the_user_of_an_account_that_waits_is_told_why() {
     let guess = world.plain(&tls(), "", "ann", "guess").await.unwrap_err();
     assert_eq!(guess.condition, FailureCondition::NotAuthorized, "nobody else is");
 
-    world.storage.accounts().approve(new.account, 77).await.unwrap();
+    world
+        .storage
+        .accounts()
+        .approve(new.account, storage::time(77))
+        .await
+        .unwrap();
     let login = world.plain(&tls(), "", "ann", PASSWORD).await.unwrap();
-    assert_eq!(login.young_until, Some(77));
+    assert_eq!(login.young_until, Some(storage::time(77)));
 }

@@ -71,6 +71,9 @@ struct Stored {
 
 impl Authority {
     /// Creates a new authority, for a database that has none.
+    ///
+    /// # Errors
+    /// No key or certificate can be generated.
     pub fn make() -> Result<Self, IdentityError> {
         let made = CertifiedIssuer::self_signed(authority_parameters()?, KeyPair::generate()?)?;
         Ok(Self {
@@ -81,6 +84,9 @@ impl Authority {
 
     /// Encodes the authority for the database, and encrypts it if there is a secret. Encryption takes a moment because
     /// of the key derivation.
+    ///
+    /// # Errors
+    /// [`IdentityError::Sealing`] if the encryption fails.
     pub fn to_bytes(&self, secret: Option<&str>) -> Result<Vec<u8>, IdentityError> {
         let stored = Stored {
             certificate: self.certificate.to_vec(),
@@ -95,6 +101,10 @@ impl Authority {
 
     /// Decodes the output of [`Authority::to_bytes`]. With a secret, the authority must be encrypted. Otherwise
     /// somebody who can write to the database could exchange it.
+    ///
+    /// # Errors
+    /// [`IdentityError::SecretMissing`] or [`IdentityError::SecretWrong`] if the bytes are encrypted and cannot be
+    /// opened. [`IdentityError::NotAnAuthority`] if they are damaged, or not encrypted although there is a secret.
     pub fn from_bytes(bytes: &[u8], secret: Option<&str>) -> Result<Self, IdentityError> {
         let plain = match (bytes.split_first(), secret) {
             (Some((&PLAIN, rest)), None) => rest.to_vec(),

@@ -46,11 +46,17 @@ pub(crate) struct TlsConfigs {
 
 impl Identity {
     /// Creates the identity of a node that accepts every node with a certificate of `authority`.
+    ///
+    /// # Errors
+    /// No key or certificate can be generated.
     pub fn new(authority: Authority, node: NodeId) -> Result<Self, IdentityError> {
         Self::with_clock(authority, node, Arc::new(SystemTime::now))
     }
 
     /// Like [`Identity::new`], with another clock.
+    ///
+    /// # Errors
+    /// No key or certificate can be generated.
     pub fn with_clock(authority: Authority, node: NodeId, clock: Clock) -> Result<Self, IdentityError> {
         let key = Arc::new(ProcessKey::generate()?);
         Self::create(Certifier::new(node, key, Some(authority))?, None, clock)
@@ -58,6 +64,9 @@ impl Identity {
 
     /// Creates the identity of a node that accepts only the processes in its database. If there is an authority, they
     /// also need a certificate of it.
+    ///
+    /// # Errors
+    /// No certificate can be generated.
     pub fn registered(
         node: NodeId,
         key: Arc<ProcessKey>,

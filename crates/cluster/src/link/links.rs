@@ -82,6 +82,9 @@ pub struct Links {
 
 impl Links {
     /// Starts accepting connections on the cluster port. All tasks run on `runtime`.
+    ///
+    /// # Errors
+    /// The operating system refuses to share a socket of the port.
     pub fn open(
         port: &Port,
         identity: Identity,
@@ -152,6 +155,9 @@ impl Links {
     }
 
     /// Finds out which node is at an address.
+    ///
+    /// # Errors
+    /// Nothing listens there, or the handshake fails: see [`HandshakeError`].
     #[crate::boxed]
     pub async fn probe(&self, address: SocketAddr) -> Result<Hello, HandshakeError> {
         Ok(call(&self.core, address, Purpose::Probe, None).await?.hello)
@@ -174,6 +180,9 @@ impl Links {
     }
 
     /// Sends a request to a node of this node's group, and waits for the answer until `deadline`.
+    ///
+    /// # Errors
+    /// Each [`CallError`] says whether the request may have been handled.
     #[crate::boxed]
     pub async fn call(&self, to: NodeId, kind: u8, body: Bytes, deadline: Instant) -> Result<Bytes, CallError> {
         let group = self.core.group();
@@ -181,6 +190,9 @@ impl Links {
     }
 
     /// Sends a request to a node of any group. For nodes that want to join or need information.
+    ///
+    /// # Errors
+    /// Those of [`Self::call`], except [`CallError::OtherGroup`].
     #[crate::boxed]
     pub async fn call_any_group(
         &self,
@@ -193,11 +205,17 @@ impl Links {
     }
 
     /// Sends a notification to a node of this node's group, if there is a link. It may get lost.
+    ///
+    /// # Errors
+    /// There is no link, the link is busy, or the body is too long. Nothing was sent.
     pub fn notify(&self, to: NodeId, kind: u8, body: Bytes) -> Result<(), CallError> {
         self.control(to)?.notify(kind, self.core.group(), body)
     }
 
     /// Sends a notification to a node of any group.
+    ///
+    /// # Errors
+    /// Those of [`Self::notify`].
     pub fn notify_any_group(&self, to: NodeId, kind: u8, body: Bytes) -> Result<(), CallError> {
         self.control(to)?.notify(kind, None, body)
     }
@@ -209,6 +227,9 @@ impl Links {
 
     /// Appends a message to the ordered stream to a peer, whether it is linked or not. Never waits. Returns how long
     /// the sender should pause if the peer does not keep up.
+    ///
+    /// # Errors
+    /// The peer is unknown, too much waits for it, or the message is too long. [`SendError`] gives the message back.
     pub fn send(&self, to: NodeId, message: Bytes) -> Result<Duration, SendError> {
         if message.len() > MAX_BODY_BYTES {
             return Err(SendError::TooLong(message));

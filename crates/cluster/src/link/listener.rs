@@ -26,11 +26,17 @@ pub struct Port(Vec<TcpListener>);
 
 impl Port {
     /// Listens on all addresses in the settings, at the first port that is free on each of them.
+    ///
+    /// # Errors
+    /// No port is free, or an address is not one of this machine.
     pub fn open(settings: &LinkSettings) -> io::Result<Self> {
         bind(settings).map(Self)
     }
 
     /// Returns the addresses that it listens on.
+    ///
+    /// # Errors
+    /// The operating system does not tell the address of a socket.
     pub fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         self.0.iter().map(TcpListener::local_addr).collect()
     }

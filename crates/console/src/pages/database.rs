@@ -80,7 +80,7 @@ async fn page(request: PageRequest) -> Answer {
         statement: it.statement,
         count: it.count,
         worst: format::micros(it.worst_micros),
-        last_at: ops::time(it.last_at),
+        last_at: it.last_at,
     });
     Ok(rendered(&Page {
         frame: request.frame(t("Database")).await,

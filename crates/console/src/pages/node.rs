@@ -75,7 +75,7 @@ struct Facts {
 struct Actions {
     name: String,
     path: String,
-    is_owner: bool,
+    may_drain: bool,
     is_silent: bool,
     is_removable: bool,
     csrf: String,
@@ -236,7 +236,7 @@ impl Snapshot {
             actions: Actions {
                 name: node.name.clone(),
                 path: server_state::path(&node),
-                is_owner: request.may::<DrainNode>(),
+                may_drain: request.may::<DrainNode>(),
                 is_silent: server_state::is_silent(&node),
                 is_removable: node.is_removable(),
                 csrf: request.user.token.csrf(),

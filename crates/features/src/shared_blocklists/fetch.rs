@@ -6,7 +6,7 @@ use protocol::{Child, Condition, Element, IqType, Jid, Stanza, StanzaError, ns};
 use router::{Context, RequestError, rtbl};
 use storage::{JidHash, SharedBlocklist, SharedListState, StorageError};
 
-use super::{ENTRIES, ENTRIES_MAX, INTERVAL_MICROS, RETRY_MICROS};
+use super::{ENTRIES, ENTRIES_MAX, INTERVAL, RETRY_TIME};
 
 /// Number of items that are requested at a time. With a report as payload, they fit into a stanza of 256 KiB.
 const PAGE_ITEMS: u32 = 250;
@@ -23,7 +23,7 @@ const DETAIL_CHARS_MAX: usize = 200;
 /// If the database does not answer. A list that cannot be fetched is no error: its state says why.
 pub async fn fetch_shared_blocklists(cx: &Context) -> Result<(), StorageError> {
     for list in cx.storage().blocklist().shared_lists().await? {
-        if list.due_at <= cx.storage().now_micros() {
+        if list.due_at <= cx.storage().now() {
             update(cx, &list).await?;
         }
     }
@@ -35,7 +35,7 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
     // Only the differences to this are stored. So a notification that arrives meanwhile is not undone.
     let before = blocklist.shared_entries(list.id).await?;
     let fetched = tokio::time::timeout(LIST_TIMEOUT, subscribe_and_fetch(cx, list)).await;
-    let now = cx.storage().now_micros();
+    let now = cx.storage().now();
     let (mut fetched, refusal) = match fetched.unwrap_or(Err(RequestError::Timeout)) {
         Ok(answers) => answers,
         Err(error) => {
@@ -44,8 +44,7 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
                 target: "features", service, node, detail,
                 "could not fetch a shared block list; retrying in 5 min"
             );
-            let failed =
-                blocklist.set_shared_state(list.id, SharedListState::Failed, &detail, None, now + RETRY_MICROS);
+            let failed = blocklist.set_shared_state(list.id, SharedListState::Failed, &detail, None, now + RETRY_TIME);
             return failed.await;
         }
     };
@@ -68,7 +67,7 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
         ENTRIES.count_refusal();
     }
     blocklist
-        .set_shared_state(list.id, state, &detail, Some(now), now + INTERVAL_MICROS)
+        .set_shared_state(list.id, state, &detail, Some(now), now + INTERVAL)
         .await
 }
 

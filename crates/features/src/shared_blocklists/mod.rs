@@ -5,6 +5,8 @@
 
 mod fetch;
 
+use std::time::Duration;
+
 use limits::{Bound, Limit, Unit};
 use protocol::{Element, Stanza, ns};
 use router::{Context, Feature, async_trait, rtbl};
@@ -23,10 +25,10 @@ pub(crate) const ENTRIES: Limit = Limit {
     excess: "Further entries block nobody. The state of the list says so.",
 };
 
-/// Time between two fetches of a list, in microseconds. A fetch finds changes whose notifications were lost.
-const INTERVAL_MICROS: i64 = 3600 * 1_000_000;
-/// Time until the next fetch after a failure, in microseconds.
-const RETRY_MICROS: i64 = 300 * 1_000_000;
+/// Time between two fetches of a list. A fetch finds changes whose notifications were lost.
+const INTERVAL: Duration = Duration::from_hours(1);
+/// Time until the next fetch after a failure.
+const RETRY_TIME: Duration = Duration::from_mins(5);
 
 /// Applies the notifications of shared block lists.
 pub(crate) struct SharedBlocklists;
@@ -82,6 +84,6 @@ async fn apply(cx: &Context, list: i64, change: &Element) -> Result<(), StorageE
         ENTRIES.count_refusal();
         SharedListState::TooLong
     };
-    let due_at = cx.storage().now_micros() + RETRY_MICROS;
+    let due_at = cx.storage().now() + RETRY_TIME;
     blocklist.set_shared_state(list, state, "", None, due_at).await
 }

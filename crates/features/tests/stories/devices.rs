@@ -64,7 +64,7 @@ async fn a_client_with_a_token_is_logged_out() {
     let token = NewToken {
         mechanism: "HT-SHA-256-EXPR".to_owned(),
         secret: vec![1; 32],
-        expires_at: i64::MAX,
+        expires_at: jiff::Timestamp::MAX,
         credentials_version: 0,
     };
     let issued = storage.tokens().issue(account.id, "agent", &token, None).await;
@@ -75,7 +75,7 @@ async fn a_client_with_a_token_is_logged_out() {
         software: None,
         name: None,
         credentials_version: None,
-        at: 1,
+        at: storage::time(1),
     };
     let recorded = storage.devices().record(&[(account.id, used)]).await;
     recorded.expect("the database answers");

@@ -297,7 +297,7 @@ async fn a_held_message_causes_no_push_is_in_no_archive_and_keeps_its_time() {
     assert_eq!((got.len(), got[0].kind), (1, Kind::Message(MessageType::Normal)));
     let delays = got[0].children.iter().filter(|child| child.is("delay", ns::DELAY));
     let delays: Vec<_> = delays.map(|child| child.to_element().to_xml()).collect();
-    let expected = Delay::since("localhost".parse().unwrap(), at).because("Held");
+    let expected = Delay::since("localhost".parse().unwrap(), at.as_microsecond()).because("Held");
     assert_eq!(delays, [expected.to_element().to_xml()]);
 }
 
@@ -402,7 +402,7 @@ async fn young_accounts_leave_room_among_held_messages_and_nobody_is_named_for_a
     let (harness, _others, _juliet) = open(Hold).await;
     for number in 0..7 {
         let from = format!("y{number}@localhost");
-        let limits = router::YoungLimits::of_account(i64::MAX, 30);
+        let limits = router::YoungLimits::of_account(jiff::Timestamp::MAX, 30);
         harness.young_account(&from).await.set_young_limits(Some(limits));
         let _online = harness.client(&format!("{from}/x")).await;
         for _ in 0..20 {

@@ -332,7 +332,7 @@ async fn a_young_account_wakes_a_phone_as_seldom_as_a_remote_domain() {
     enables(&mut juliet, "n", "").await;
     juliet.leaves().await;
     let bot = harness.young_account("bot@localhost").await;
-    bot.set_young_limits(Some(router::YoungLimits::of_account(i64::MAX, 30)));
+    bot.set_young_limits(Some(router::YoungLimits::of_account(jiff::Timestamp::MAX, 30)));
     for (sender, text, count) in [("bot", "spam", 15), ("paris", "hello", 15), ("nurse", "honest", 1)] {
         let mut sender = harness.client(&format!("{sender}@localhost/x")).await;
         for _ in 0..count {

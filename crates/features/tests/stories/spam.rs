@@ -141,7 +141,7 @@ async fn young_accounts_leave_room_for_colleagues_and_other_servers() {
     let (harness, _others) = server().await;
     for number in 0..30 {
         let from = format!("y{number}@localhost");
-        let limits = router::YoungLimits::of_account(i64::MAX, 30);
+        let limits = router::YoungLimits::of_account(jiff::Timestamp::MAX, 30);
         harness.young_account(&from).await.set_young_limits(Some(limits));
         let mut young = harness.client(&format!("{from}/x")).await;
         for _ in 0..if number < 4 { 60 } else { 0 } {

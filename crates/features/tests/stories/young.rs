@@ -11,7 +11,7 @@ const BOT: &str = "bot@localhost/bot";
 /// A client of a young account that may write to two new recipients in an hour.
 async fn young(harness: &Harness) -> Client {
     let account = harness.young_account("bot@localhost").await;
-    account.set_young_limits(Some(YoungLimits::of_account(i64::MAX, 2)));
+    account.set_young_limits(Some(YoungLimits::of_account(jiff::Timestamp::MAX, 2)));
     harness.online(BOT).await
 }
 

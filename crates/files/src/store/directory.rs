@@ -48,7 +48,7 @@ impl Directory {
         Ok(read_parts(self.open(id).await?, range))
     }
 
-    pub(super) async fn open(&self, id: &str) -> io::Result<File> {
+    async fn open(&self, id: &str) -> io::Result<File> {
         let file = tokio::fs::File::open(self.file(id)?).await?;
         Ok(file.into_std().await)
     }

@@ -99,7 +99,7 @@ impl ClusterHost {
             next_seq: Arc::default(),
             losses,
             current: ArcSwapOption::empty(),
-            writers: Arc::new(cluster::Placement::new(caches, WRITERS, "pubsub services", domain)),
+            writers: Arc::new(cluster::Placement::new(caches, WRITERS, "pubsub", domain)),
         })
     }
 

@@ -298,7 +298,7 @@ impl Startup<'_> {
         background.spawn(|stop| watch.run(background.tasks.clone(), stop));
     }
 
-    /// Starts all jobs, once this server is active.
+    /// Starts all jobs, most of them once this server is active.
     fn start_jobs(&self, services: &Arc<Services>) {
         let Self {
             store,
@@ -337,7 +337,6 @@ impl Startup<'_> {
         let mut jobs = vec![
             backups.job(),
             orders.job(changes()),
-            shared.job(changes()),
             statistics.job(),
             self.links.files.job(),
             xmpp.rooms.job(&xmpp.router),
@@ -350,9 +349,12 @@ impl Startup<'_> {
             services.clustering.clone(),
             Background::clone(background),
         );
+        let is_senior = move || clustering.is_senior();
+        // A server that cannot join its cluster needs its certificates, too: for its console, and for its first clients.
+        runner.start(vec![shared.job(changes())], is_senior.clone(), &tasks, &stop);
         background.spawn_until_stopped(async move {
             fence.opened().await;
-            runner.start(jobs, move || clustering.is_senior(), &tasks, &stop);
+            runner.start(jobs, is_senior, &tasks, &stop);
         });
     }
 

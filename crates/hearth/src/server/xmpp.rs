@@ -69,7 +69,9 @@ impl Xmpp {
         let authenticator = wiring::authenticator(&store.storage, settings, Some(token_pepper)).await?;
         let directories = wiring::directories(&authenticator, &certificate_manager, settings);
         // Logins to accounts that do not exist imitate these counts. A job reads them again.
-        authenticator.refresh_fake_credentials().await?;
+        if let Err(error) = authenticator.refresh_fake_credentials().await {
+            tracing::warn!(%error, "could not read the iteration counts of passwords; retrying");
+        }
         let caches = Caches::new();
         let failed_logins = FailedLogins::share(&caches, &authenticator);
 

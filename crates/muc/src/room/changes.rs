@@ -20,8 +20,8 @@ use crate::{
 };
 
 impl Room {
-    /// Stores what a request has changed, makes its state the current one, and tells everybody. `request` is the request
-    /// that caused it, with its node.
+    /// Stores a change, makes its state the current one, and tells everybody. `request` is the request that caused it,
+    /// with its node.
     pub(super) async fn commit(
         &mut self,
         after: RoomState,
@@ -72,8 +72,8 @@ impl Room {
         self.publish(&before, room_request, notifications, None, Some(request));
     }
 
-    /// Sends the effects of a request to the nodes. `message` is the message that everybody gets, `done` the request that
-    /// caused the request, with its node.
+    /// Sends the effects of a change to the nodes. `message` is the message that everybody gets, `done` the request that
+    /// caused the change, with its node.
     pub(super) fn publish(
         &mut self,
         before: &RoomState,

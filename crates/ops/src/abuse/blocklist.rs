@@ -75,7 +75,7 @@ impl Operation for ListBlocklist {
             is_exempt: entry.is_exempt,
             reason: entry.reason,
             added_by: Some(entry.added_by),
-            added_at: Some(time(entry.added_at)),
+            added_at: Some(entry.added_at),
             hits: entry.hits,
         });
         // An encrypted value is never shown: it is no list then.

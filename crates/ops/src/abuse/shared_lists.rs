@@ -239,7 +239,7 @@ impl From<storage::SharedBlocklist> for SharedBlocklist {
             hits: list.hits,
             state: list.state,
             message,
-            fetched_at: list.fetched_at.map(time),
+            fetched_at: list.fetched_at,
         }
     }
 }

@@ -73,7 +73,7 @@ impl Operation for ListAdministrators {
                 jid: format!("{}@{}", stored.localpart, stored.domain),
                 role,
                 host,
-                granted_at: time(stored.granted_at),
+                granted_at: stored.granted_at,
                 granted_by: stored.granted_by,
                 has_second_factor: stored.has_second_factor,
             }

@@ -1,5 +1,7 @@
 //! Second factors. Administrators set up and remove their own; owners can remove those of others.
 
+use std::time::Duration;
+
 use auth::totp;
 use storage::{AccountId, SecondFactor};
 
@@ -7,9 +9,9 @@ use super::administrators::account_id;
 use crate::{logins::recovery, lookup::account_address, operation::prelude::*};
 use sealing::Sealing;
 
-/// Time limit for confirming a new secret, in microseconds. It prevents somebody who finds the browser open later from
+/// Time limit for confirming a new secret. It prevents somebody who finds the browser open later from
 /// taking the secret over.
-const PENDING_MICROS: i64 = 10 * 60 * 1_000_000;
+const PENDING_TIME: Duration = Duration::from_mins(10);
 
 /// Show the state of the actor's own second factor.
 #[derive(Debug, Default)]
@@ -42,7 +44,7 @@ impl Operation for ShowSecondFactor {
         let factor = cx.storage.second_factors().get(own_account(cx).await?).await?;
         let factor = factor.filter(|factor| factor.confirmed_at.is_some());
         Ok(FactorInfo {
-            confirmed_at: factor.as_ref().and_then(|factor| factor.confirmed_at).map(time),
+            confirmed_at: factor.as_ref().and_then(|factor| factor.confirmed_at),
             recovery_codes: factor.map_or(0, |factor| factor.recovery_codes),
         })
     }
@@ -111,8 +113,7 @@ impl Operation for ConfirmSecondFactor {
             return Err(OpsError::TooManyCodes);
         }
         let secret = decrypt_secret(&cx.sealing, account, &pending.secret).await?;
-        let step =
-            totp::step_of(&secret, &without_spaces(&self.code), cx.storage.now_micros()).ok_or(OpsError::WrongCode)?;
+        let step = totp::step_of(&secret, &without_spaces(&self.code), cx.storage.now()).ok_or(OpsError::WrongCode)?;
         let codes = recovery::codes();
         let hashes: Vec<_> = codes.iter().map(|code| recovery::hash(code)).collect();
         let is_confirmed = factors.confirm(account, &pending.secret, step, &hashes).await?;
@@ -210,7 +211,7 @@ impl Command for RemoveSecondFactor {
 }
 
 async fn unconfirmed(cx: Call<'_>, account: AccountId) -> Result<Option<SecondFactor>, OpsError> {
-    let since = cx.storage.now_micros() - PENDING_MICROS;
+    let since = cx.storage.now() - PENDING_TIME;
     let factor = cx.storage.second_factors().get(account).await?;
     Ok(factor.filter(|factor| factor.confirmed_at.is_none() && factor.made_at > since))
 }

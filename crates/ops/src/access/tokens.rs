@@ -128,10 +128,7 @@ impl Operation for CreateToken {
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedToken, OpsError> {
         in_future(self.expires_at, cx.now(), "expires_at")?;
-        let (role, expires_at) = (
-            self.role.with(self.host.as_deref())?,
-            self.expires_at.map(Timestamp::as_microsecond),
-        );
+        let (role, expires_at) = (self.role.with(self.host.as_deref())?, self.expires_at);
         if !is_name(&self.name) {
             return Err(OpsError::TokenName);
         }
@@ -261,9 +258,9 @@ impl TokenInfo {
             effective_role,
             effective_host: effective_host.flatten(),
             usable: effective_role.is_some(),
-            created_at: time(token.created_at),
-            expires_at: token.expires_at.map(time),
-            used_at: token.used_at.map(time),
+            created_at: token.created_at,
+            expires_at: token.expires_at,
+            used_at: token.used_at,
         }
     }
 

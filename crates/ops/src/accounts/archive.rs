@@ -53,8 +53,8 @@ impl Operation for ShowArchive {
         let id = cx.account(&self.jid).await?.account.id;
         let ends = cx.storage.log().archive_ends(id.into()).await?;
         Ok(Archive {
-            first_at: ends.map(|[first, _]| time(first.timestamp())),
-            last_at: ends.map(|[_, last]| time(last.timestamp())),
+            first_at: ends.map(|[first, _]| first.time()),
+            last_at: ends.map(|[_, last]| last.time()),
             limits: ArchiveLimits::of(cx.storage.archives().account_limits(id).await?),
         })
     }
@@ -285,7 +285,7 @@ impl ArchivedMessage {
     fn of(row: &StoredMessage) -> Self {
         Self {
             id: row.id.raw().to_string(),
-            at: time(row.id.timestamp()),
+            at: row.id.time(),
             other: row.peer_address(),
             is_sent: row.direction == LogDirection::Sent,
             body: searchable_text(&row.stanza),

@@ -158,8 +158,8 @@ impl Device {
             is_connected,
             knows_password: device.knows_password,
             has_token: device.has_token,
-            first_seen: time(device.first_seen),
-            last_seen: time(device.last_seen),
+            first_seen: device.first_seen,
+            last_seen: device.last_seen,
         }
     }
 

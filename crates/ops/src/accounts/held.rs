@@ -341,7 +341,7 @@ impl<'a> Held<'a> {
         let senders = senders.map(|sender| HeldSender {
             jid: sender.peer,
             messages: sender.messages,
-            last_at: time(sender.last_at),
+            last_at: sender.last_at,
         });
         Ok(Strangers {
             policy: storage.stranger_policies().of_account(self.id).await?,
@@ -414,7 +414,7 @@ impl HeldMessage {
         let mediated = find("x", ns::MUC_USER).filter(|x| x.to_element().find("invite", ns::MUC_USER).is_some());
         let mediated = mediated.and_then(|_| stanza.as_ref()?.from.as_ref());
         Self {
-            at: time(message.id.timestamp()),
+            at: message.id.time(),
             body: find("body", ns::CLIENT).map(Child::text),
             room: direct.or(mediated.map(Jid::to_string)),
             xml: String::from_utf8_lossy(&message.stanza).into_owned(),

@@ -290,11 +290,11 @@ impl Operation for ShowAccount {
         let failed = cx
             .storage
             .failed_logins()
-            .last(found.account.id, cx.storage.now_micros())
+            .last(found.account.id, cx.storage.now())
             .await?;
         Ok(Account {
             last_failed_login: failed.map(|(failed, last_hour)| FailedLogin {
-                at: time(failed.at),
+                at: failed.at,
                 reason: failed.reason.text(),
                 address: failed.address,
                 client: failed.client,
@@ -357,12 +357,12 @@ impl Account {
             jid: format!("{}@{domain}", account.localpart),
             name: Some(format!("{first} {last}").trim().to_owned()).filter(|name| !name.is_empty()),
             email: Some(email).filter(|email| !email.is_empty()),
-            created_at: time(account.created_at),
-            last_login: account.last_login.map(time),
-            last_logout: account.last_logout.map(time),
+            created_at: account.created_at,
+            last_login: account.last_login,
+            last_logout: account.last_logout,
             lock: account.lock.as_ref().map(|lock| AccountLock {
                 reason: lock.reason.clone(),
-                until: lock.until.map(time),
+                until: lock.until,
             }),
             is_online: jid.is_ok_and(|jid| cx.sessions.is_online(&jid)),
             has_password: account.has_keys || is_in_directory,

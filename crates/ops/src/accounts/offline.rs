@@ -169,7 +169,7 @@ impl WaitingMessage {
         Self {
             id: row.id.raw().to_string(),
             from: row.peer.clone(),
-            at: time(row.id.timestamp()),
+            at: row.id.time(),
             bytes: row.stanza.len() as u64,
             expires_at: row.expires_at.map(time),
         }

@@ -115,7 +115,7 @@ impl Lock {
     fn of(lock: &storage::Lock) -> Self {
         Self {
             reason: lock.reason.clone(),
-            until: lock.until,
+            until: lock.until.map(jiff::Timestamp::as_microsecond),
         }
     }
 
@@ -124,7 +124,7 @@ impl Lock {
     pub fn to_stored(&self) -> storage::Lock {
         storage::Lock {
             reason: self.reason.clone(),
-            until: self.until,
+            until: self.until.map(storage::time),
         }
     }
 }

@@ -155,7 +155,7 @@ impl Command for ApproveAccount {
 
 /// Lets an account log in, and begins its young days. Returns `false` if it does not wait for approval.
 pub(super) async fn end_waiting(cx: Call<'_>, account: AccountId) -> Result<bool, OpsError> {
-    let now = cx.storage.now_micros();
+    let now = cx.storage.now();
     let young_until = cx.authenticator.settings().registration.young_until(now);
     Ok(cx.storage.accounts().approve(account, young_until).await?)
 }
@@ -268,7 +268,7 @@ impl Operation for ListDeletedAccounts {
             .authenticator
             .settings()
             .registration
-            .reserved_since(cx.storage.now_micros());
+            .reserved_since(cx.storage.now());
         let mut names = cx
             .storage
             .accounts()
@@ -373,7 +373,7 @@ impl Registration {
     fn of(stored: storage::Registration, now: Timestamp) -> Self {
         Self {
             jid: stored.jid,
-            registered_at: time(stored.registered_at),
+            registered_at: stored.registered_at,
             is_waiting: stored.is_waiting,
             origin: AccountOrigin::of(stored.origin, Some(stored.address), now),
         }
@@ -393,7 +393,7 @@ impl AccountOrigin {
             source: stored.source,
             invited_by: stored.invited_by,
             address,
-            young_until: stored.young_until.map(time).filter(|until| *until > now),
+            young_until: stored.young_until.filter(|until| *until > now),
         }
     }
 

@@ -47,7 +47,7 @@ impl Operation for ShowNodeHistory {
         let samples = cx
             .storage
             .node_history()
-            .since(&key, day_before(cx.storage.now_micros()))
+            .since(&key, day_before(cx.storage.now()))
             .await?;
         Ok(NodeHistory {
             metrics: samples.iter().map(NodeMetrics::of).collect(),
@@ -66,7 +66,7 @@ impl Operation for ShowTotalHistory {
     type Output = Vec<NodeMetrics>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<NodeMetrics>, OpsError> {
-        let now = cx.storage.now_micros();
+        let now = cx.storage.now();
         let samples = cx.storage.node_history().totals(day_before(now), now).await?;
         Ok(samples.iter().map(NodeMetrics::of).collect())
     }
@@ -114,13 +114,13 @@ impl Clustering {
             HOUR,
             self.storage.clone(),
             |storage| async move {
-                storage.node_history().prune(day_before(storage.now_micros())).await?;
+                storage.node_history().prune(day_before(storage.now())).await?;
                 Ok(Done::quietly())
             },
         )
     }
 }
 
-fn day_before(now: i64) -> i64 {
-    now.saturating_sub(i64::try_from(HISTORY_RETENTION.as_micros()).unwrap_or(i64::MAX))
+fn day_before(now: Timestamp) -> Timestamp {
+    now - HISTORY_RETENTION
 }

@@ -1,7 +1,6 @@
 //! Reports of the nodes: metrics and links to other nodes.
 
 use crate::operation::micros;
-use crate::time;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::NodeSample;
@@ -96,7 +95,7 @@ impl NodeMetrics {
     pub fn sample(&self) -> NodeSample {
         let int = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         NodeSample {
-            at_micros: self.at.as_microsecond(),
+            at: self.at,
             memory_bytes: int(self.memory_bytes),
             cpu_permille: int(self.cpu_permille),
             tasks: int(self.tasks),
@@ -116,7 +115,7 @@ impl NodeMetrics {
     pub fn of(sample: &NodeSample) -> Self {
         let count = |number: i64| u64::try_from(number).unwrap_or(0);
         Self {
-            at: time(sample.at_micros),
+            at: sample.at,
             span_millis: 60_000,
             memory_bytes: count(sample.memory_bytes),
             cpu_permille: count(sample.cpu_permille),

@@ -38,6 +38,8 @@ pub struct Directories {
     storage: Storage,
     live: Arc<dyn SessionControl>,
     directories: ldap::Directories,
+    /// Held while vCards are added, so that nobody gets one twice.
+    adding_vcards: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Takes over groups, vCards, and who may log in.
@@ -65,6 +67,7 @@ impl Directories {
             self.add_vcards().await;
         }
     }
+
     /// The server asks `directories`. `live` has the sessions of their accounts.
     #[must_use]
     pub fn new(storage: Storage, live: Arc<dyn SessionControl>, directories: ldap::Directories) -> Self {
@@ -72,6 +75,7 @@ impl Directories {
             storage,
             live,
             directories,
+            adding_vcards: Arc::default(),
         }
     }
 

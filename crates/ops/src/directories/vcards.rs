@@ -12,6 +12,7 @@ impl Directories {
     /// Adds the missing vCards of people in directories. Errors are logged.
     #[crate::boxed]
     pub async fn add_vcards(&self) {
+        let _alone = self.adding_vcards.lock().await;
         for directory in self.directories.all() {
             if let Err(error) = self.add_vcards_from(&directory).await {
                 let host = directory.host();

@@ -422,7 +422,7 @@ impl Group {
                 viewers: group.config.viewers,
             },
             members: group.members,
-            created_at: time(group.created_at),
+            created_at: group.created_at,
         }
     }
 }

@@ -44,7 +44,6 @@ pub const INVITATION_USES_MAX: u32 = Stored::MAX_USES;
 pub const PASSWORD_LINK_DAYS: u32 = 2;
 /// Longest life of a link for a new password in days.
 const PASSWORD_LINK_DAYS_MAX: u32 = 30;
-const DAY_MICROS: i64 = 86_400_000_000;
 /// Days until an invitation expires, by default.
 const INVITATION_DAYS: u32 = 7;
 
@@ -403,7 +402,7 @@ fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) ->
         account: None,
         groups: Vec::new(),
         uses: 1,
-        expires_at: cx.storage.now_micros() + i64::from(days) * DAY_MICROS,
+        expires_at: storage::later(cx.storage.now(), storage::days(days)),
     }
 }
 
@@ -443,7 +442,7 @@ async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsE
 async fn new_name(cx: Call<'_>, host: HostId, address: &str) -> Result<String, OpsError> {
     let (jid, local) = account_address(address)?;
     let (accounts, settings) = (cx.storage.accounts(), cx.authenticator.settings());
-    let since = settings.registration.reserved_since(cx.storage.now_micros());
+    let since = settings.registration.reserved_since(cx.storage.now());
     if let Some(name) = accounts
         .find_deleted(host, &local, settings.lookalikes(), since)
         .await?
@@ -491,8 +490,8 @@ impl From<storage::Invitation> for Invitation {
             account: invitation.account.map(|(_, jid)| jid),
             made_by: invitation.made_by,
             uses: invitation.uses,
-            created_at: time(invitation.created_at),
-            expires_at: time(invitation.expires_at),
+            created_at: invitation.created_at,
+            expires_at: invitation.expires_at,
         }
     }
 }

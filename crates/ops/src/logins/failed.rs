@@ -10,7 +10,6 @@ use crate::{OpsError, audit::Audit};
 /// Upper limit for addresses with an entry of their own in a minute. All others share one, which limits an attack to
 /// 50,000 entries a day on one node.
 const ADDRESSES_MAX: usize = 32;
-const MINUTE_MICROS: i64 = 60_000_000;
 
 /// Counters for failed logins on this node.
 #[derive(Clone)]
@@ -45,14 +44,14 @@ impl FailedLogins {
 
     /// Counts a failed login to this account. If it cannot be recorded, there is only a log line: the client must not
     /// notice.
-    pub(super) async fn record_failure(&self, from: IpAddr, target: &str, now_micros: i64) {
-        if let Err(error) = self.record(from, target, now_micros).await {
+    pub(super) async fn record_failure(&self, from: IpAddr, target: &str, now: jiff::Timestamp) {
+        if let Err(error) = self.record(from, target, now).await {
             tracing::error!(%error, "could not record a failed login");
         }
     }
 
-    async fn record(&self, from: IpAddr, target: &str, now_micros: i64) -> Result<(), OpsError> {
-        let (origin, number) = (origin(from), now_micros.div_euclid(MINUTE_MICROS));
+    async fn record(&self, from: IpAddr, target: &str, now: jiff::Timestamp) -> Result<(), OpsError> {
+        let (origin, number) = (origin(from), now.as_duration().as_mins());
         let (origin, next) = count(&mut self.minutes.lock(), origin, number);
         match next {
             Next::Nothing => Ok(()),

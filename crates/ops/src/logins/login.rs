@@ -150,7 +150,7 @@ impl Logins {
         }
         let code = without_spaces(code);
         let secret = decrypt_secret(&self.sealing, account, &factor.secret).await;
-        let now = self.storage.now_micros();
+        let now = self.storage.now();
         let step = secret
             .as_ref()
             .ok()
@@ -180,9 +180,7 @@ impl Logins {
             Ok((jid, _)) => jid.to_string(),
             Err(_) => "(not an address)".to_owned(),
         };
-        self.failed
-            .record_failure(from, &target, self.storage.now_micros())
-            .await;
+        self.failed.record_failure(from, &target, self.storage.now()).await;
     }
 
     async fn enter(&self, account: AccountId, from: IpAddr) -> Result<(Token, Actor), LoginError> {

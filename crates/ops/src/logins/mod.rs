@@ -41,7 +41,6 @@ pub use token::Token;
 use crate::{
     Actor, OpsError, Role,
     audit::{Audit, Entry},
-    time,
 };
 use sealing::Sealing;
 
@@ -209,10 +208,9 @@ impl Logins {
             return Ok(None);
         };
         let settings = self.settings.load();
-        let since_proof = self.storage.now_micros().saturating_sub(session.proven_at);
         Ok(Some(Login {
             actor,
-            is_proven: since_proof < micros(settings.proof_lasts),
+            is_proven: self.storage.now() < storage::later(session.proven_at, settings.proof_lasts),
             has_second_factor: session.has_second_factor,
             is_factor_required: settings.second_factor == SecondFactorRule::Required,
         }))
@@ -233,8 +231,8 @@ impl Logins {
         let info = |login: ConsoleLogin| LoginInfo {
             is_this: login.token_hash == hash,
             address: login.address,
-            created_at: time(login.created_at),
-            used_at: time(login.used_at),
+            created_at: login.created_at,
+            used_at: login.used_at,
         };
         Ok(logins.into_iter().map(info).collect())
     }
@@ -280,14 +278,10 @@ impl Logins {
 
     fn limits(&self) -> SessionLimits {
         SessionLimits {
-            idle_micros: micros(self.settings.load().idle_timeout),
-            absolute_micros: micros(LOGIN_MAX),
+            idle: self.settings.load().idle_timeout,
+            absolute: LOGIN_MAX,
         }
     }
-}
-
-fn micros(duration: Duration) -> i64 {
-    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
 }
 
 fn actor(session: &ConsoleSession, from: IpAddr) -> Option<Actor> {

@@ -12,11 +12,7 @@ pub(crate) fn parse_id(id: &str, field: &'static str) -> Result<i64, OpsError> {
     id.parse().map_err(|_| OpsError::Malformed { field, why: why() })
 }
 
-/// The time that is this number of microseconds after 1970, or the nearest one that exists.
-#[must_use]
-pub fn time(micros: i64) -> Timestamp {
-    Timestamp::from_microsecond(micros).unwrap_or(if micros < 0 { Timestamp::MIN } else { Timestamp::MAX })
-}
+pub use storage::time;
 
 /// A time of the system, or the nearest one that exists.
 #[must_use]

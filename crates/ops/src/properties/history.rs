@@ -139,7 +139,7 @@ impl PropertyChange {
         Self {
             label: known.map_or_else(|| Text::untranslated(&change.name), |known| known.label.into()),
             id: change.id.to_string(),
-            at: time(change.at),
+            at: change.at,
             actor: change.actor,
             node: match change.scope {
                 Scope::Cluster => None,

@@ -49,7 +49,7 @@ impl Operation for ListDestroyedRooms {
         let next = cut_page(&mut rooms, size).map(|(name, _)| name.clone());
         let rooms = rooms.into_iter().map(|(name, room)| DestroyedRoom {
             jid: format!("{name}@{domain}"),
-            destroyed_at: time(room.at),
+            destroyed_at: room.at,
             alternate: room.alternate,
         });
         Ok(DestroyedRoomPage {

@@ -238,8 +238,8 @@ async fn describe(cx: Call<'_>, found: Vec<Found>) -> Vec<Room> {
             is_public: room.room.is_public,
             is_persistent: room.room.is_persistent,
             has_owner: room.owners > 0,
-            created_at: time(room.room.created_at),
-            last_message_at: room.last_message.map(|id| time(id.timestamp())),
+            created_at: room.room.created_at,
+            last_message_at: room.last_message.map(storage::LogId::time),
             occupants: count.or(counted.is_complete.then_some(0)),
         }
     };

@@ -67,8 +67,8 @@ impl Operation for SearchVisits {
             jid: searched_address(&self.with)?
                 .map(|jid| jid.bare_str().to_owned())
                 .unwrap_or_default(),
-            since: self.since.map(Timestamp::as_microsecond),
-            until: self.until.map(Timestamp::as_microsecond),
+            since: self.since,
+            until: self.until,
             before: self.before.map(|id| parse_id(&id, "before")).transpose()?,
         };
         let mut stored = cx.storage.rooms().visits(found.number(), &filter, size + 1).await?;
@@ -76,8 +76,8 @@ impl Operation for SearchVisits {
         let visits = stored.into_iter().map(|visit| Visit {
             jid: visit.visitor.jid,
             nick: visit.visitor.nick,
-            entered_at: time(visit.entered_at),
-            left_at: visit.left_at.map(time),
+            entered_at: visit.entered_at,
+            left_at: visit.left_at,
         });
         Ok(VisitPage {
             visits: visits.collect(),

@@ -169,7 +169,7 @@ async fn new_password_ends_sessions_and_tokens() {
     let token = storage::NewToken {
         mechanism: "HT-SHA-256-NONE".into(),
         secret: vec![1; 32],
-        expires_at: i64::MAX,
+        expires_at: Timestamp::MAX,
         credentials_version: 0,
     };
     fixture

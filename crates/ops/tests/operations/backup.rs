@@ -52,7 +52,7 @@ impl World {
             media_type: "image/jpeg".into(),
             bytes: content.len() as u64,
             place: FilePlace::Directory,
-            expires_at: i64::MAX,
+            expires_at: jiff::Timestamp::MAX,
         };
         let quota = FileQuota {
             day_files: 10,
@@ -62,7 +62,7 @@ impl World {
         let files = self.fixture.storage.files();
         assert_eq!(files.begin(&new, &quota).await.unwrap(), FileBegun::Done);
         store(&self.uploads, id, content).await;
-        assert!(files.complete(id, i64::MAX).await.unwrap());
+        assert!(files.complete(id, jiff::Timestamp::MAX).await.unwrap());
     }
 
     async fn back_up(&self, with_files: bool) -> (NamedTempFile, BackupFile) {

@@ -22,7 +22,7 @@ async fn a_device_is_logged_out() {
         software: None,
         name: None,
         credentials_version,
-        at: 1,
+        at: storage::time(1),
     };
     let version = account.credentials_version;
     let uses = [("x", Some(version)), ("away", Some(version)), ("without access", None)];
@@ -49,7 +49,7 @@ async fn a_device_is_logged_out() {
             &local(),
             RevokeDevice {
                 jid: address.to_owned(),
-                device: listed[1].id.to_string(),
+                device: listed[1].id.clone(),
             },
         )
         .await
@@ -84,7 +84,7 @@ async fn a_phone_that_loses_its_access_gets_no_push_notifications() {
         software: None,
         name: None,
         credentials_version: None,
-        at: 1,
+        at: storage::time(1),
     };
     storage.devices().record(&[(account, used)]).await.unwrap();
     let id = fixture
@@ -118,7 +118,7 @@ async fn a_phone_that_loses_its_access_gets_no_push_notifications() {
                     &actor,
                     RevokeDevice {
                         jid: address.to_owned(),
-                        device: id.to_string(),
+                        device: id.clone(),
                     },
                 )
                 .await

@@ -88,7 +88,7 @@ async fn wrong_settings_are_refused_before_they_are_stored() {
         jid: "a@one.example".parse().unwrap(),
         role: Role::Owner,
         address: None,
-        ends_at: Some(i64::MAX),
+        ends_at: Some(jiff::Timestamp::MAX),
     };
     let refused = fixture.call(&token, set(&settings("one.example"), None)).await;
     assert!(matches!(refused, Err(OpsError::TokenExpires)), "{refused:?}");

@@ -29,7 +29,7 @@ async fn world() -> Fixture {
             media_type: "image/jpeg".into(),
             bytes,
             place: FilePlace::Database,
-            expires_at: i64::MAX,
+            expires_at: jiff::Timestamp::MAX,
         };
         let quota = FileQuota {
             day_files: 10,
@@ -38,7 +38,14 @@ async fn world() -> Fixture {
         };
         let begun = fixture.storage.files().begin(&new, &quota).await.unwrap();
         assert_eq!(begun, FileBegun::Done);
-        assert!(fixture.storage.files().complete(id, i64::MAX).await.unwrap());
+        assert!(
+            fixture
+                .storage
+                .files()
+                .complete(id, jiff::Timestamp::MAX)
+                .await
+                .unwrap()
+        );
     }
     fixture
 }

@@ -222,12 +222,7 @@ async fn only_administrators_of_the_host_make_and_revoke_invitations() {
         let refused = [
             world.call(&actor, new()).await.err(),
             world
-                .call(
-                    &actor,
-                    RevokeInvitation {
-                        id: links.id.to_string(),
-                    },
-                )
+                .call(&actor, RevokeInvitation { id: links.id.clone() })
                 .await
                 .err(),
             world
@@ -259,12 +254,7 @@ async fn only_administrators_of_the_host_make_and_revoke_invitations() {
         .unwrap();
     assert_eq!((&listed[0].id, listed[0].purpose), (&links.id, InvitationFor::Account));
     world
-        .call(
-            &chief,
-            RevokeInvitation {
-                id: links.id.to_string(),
-            },
-        )
+        .call(&chief, RevokeInvitation { id: links.id.clone() })
         .await
         .unwrap();
     let opened = world.invitations.open(&token(&links.page)).await;

@@ -113,7 +113,7 @@ async fn host_administrator_counts_only_failed_logins_at_the_own_host() {
         let host = fixture.storage.hosts().find(domain).await.unwrap().unwrap();
         let account = fixture.storage.accounts().find(host, "a").await.unwrap().unwrap();
         let last = FailedLogin {
-            at: fixture.storage.now_micros(),
+            at: fixture.storage.now(),
             reason: LoginFailure::WrongPassword,
             address: "192.0.2.1".to_owned(),
             client: None,

@@ -37,12 +37,12 @@ async fn expiring_token_cannot_map_a_certificate_to_an_account() {
     };
     let name = "sasl.certificate_accounts";
     let set = async |actor: &Actor| fixture.call(actor, SetProperty::of(name, "00=a@one.example")).await;
-    let refused = set(&token(Some(i64::MAX))).await;
+    let refused = set(&token(Some(jiff::Timestamp::MAX))).await;
     assert!(matches!(refused, Err(OpsError::TokenExpires)), "{refused:?}");
     let all = [(name.to_owned(), "00=a@one.example".to_owned())];
     assert!(
         fixture
-            .call(&token(Some(i64::MAX)), SetProperties::of(all))
+            .call(&token(Some(jiff::Timestamp::MAX)), SetProperties::of(all))
             .await
             .is_err()
     );
@@ -358,7 +358,7 @@ async fn owners_undo_a_property_change_once_but_not_for_secrets() {
         .call(
             &crate::permissions::of_one(),
             UndoPropertyChange {
-                change: second.id.to_string(),
+                change: second.id.clone(),
                 confirmed: true,
             },
         )
@@ -417,7 +417,7 @@ async fn no_property_change_can_lock_out_its_actor() {
         .call(
             &owner,
             UndoPropertyChange {
-                change: last[0].id.to_string(),
+                change: last[0].id.clone(),
                 confirmed: true,
             },
         )

@@ -40,7 +40,7 @@ async fn accounts_that_nobody_approves_and_old_addresses_expire() {
         invited_by: None,
         young_until: None,
         quota: None,
-        reserved_since: 0,
+        reserved_since: storage::time(0),
     };
     for (name, age, waits) in [
         ("old", 31, false),
@@ -93,9 +93,9 @@ async fn the_young_days_begin_when_an_account_that_waits_is_unlocked() {
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),
         invited_by: None,
-        young_until: Some(1),
+        young_until: Some(storage::time(1)),
         quota: None,
-        reserved_since: 0,
+        reserved_since: storage::time(0),
     };
     let new = NewAccount {
         lock: Some(&lock),

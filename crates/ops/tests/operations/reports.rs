@@ -46,7 +46,7 @@ async fn host_administrators_see_and_dismiss_only_the_reports_of_their_users() {
         .call(
             &reader(),
             DismissReport {
-                report: all[1].id.to_string(),
+                report: all[1].id.clone(),
             },
         )
         .await;
@@ -55,7 +55,7 @@ async fn host_administrators_see_and_dismiss_only_the_reports_of_their_users() {
         .call(
             &of_one(),
             DismissReport {
-                report: all[0].id.to_string(),
+                report: all[0].id.clone(),
             },
         )
         .await;
@@ -64,7 +64,7 @@ async fn host_administrators_see_and_dismiss_only_the_reports_of_their_users() {
         .call(
             &of_one(),
             DismissReport {
-                report: all[1].id.to_string(),
+                report: all[1].id.clone(),
             },
         )
         .await

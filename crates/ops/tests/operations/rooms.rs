@@ -627,7 +627,7 @@ async fn messages_are_read_by_owners_of_the_server_and_deleted_for_everybody() {
             &local(),
             RetractMessage {
                 room: PARK.to_owned(),
-                message: found[1].0.to_string(),
+                message: found[1].0.clone(),
                 reason: "Spam".to_owned(),
             },
         )

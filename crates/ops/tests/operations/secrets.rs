@@ -149,7 +149,7 @@ async fn secret_property_has_its_value_but_never_shows_it() {
         .call(
             &local(),
             UndoPropertyChange {
-                change: last[0].id.to_string(),
+                change: last[0].id.clone(),
                 confirmed: true,
             },
         )

@@ -268,7 +268,7 @@ async fn locked_account_is_never_unlocked_during_its_import() {
         .call(
             &local(),
             ImportAccounts {
-                records: records.to_vec(),
+                records: records.clone(),
                 ..ImportAccounts::default()
             },
         )

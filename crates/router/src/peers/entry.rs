@@ -3,7 +3,7 @@
 use protocol::Jid;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-/// PEP data of a session. Its presence stanza stays on its own node.
+/// Published data of a session. Its presence stanza stays on its own node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionEntry {
     /// Full JID.

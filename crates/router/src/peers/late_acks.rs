@@ -1,7 +1,7 @@
 //! Rows that are written after a client has acknowledged them.
 //!
 //! A message goes to the session's node and into the log at the same time. So its acknowledgement may come before the
-//! row is written. The node that writes the row is notified ([`MessageOutcome::Acknowledged`](super::frame::RowOutcome))
+//! row is written. The node that writes the row is notified ([`MessageOutcome::Acknowledged`](super::frame::MessageOutcome))
 //! and deletes it.
 //!
 //! That node may be cut off or declared dead, and still write the row because its database is slow. Then the row is

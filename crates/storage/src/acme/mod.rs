@@ -4,7 +4,9 @@
 mod orders;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
@@ -26,8 +28,8 @@ pub struct AcmeAccount {
     pub terms: String,
     /// The administrator who accepted them.
     pub agreed_by: String,
-    /// Time of the agreement, in microseconds since 1970.
-    pub agreed_at: i64,
+    /// Time of the agreement.
+    pub agreed_at: Timestamp,
     /// The account's credentials, encrypted; `None` if the account is not created yet.
     pub sealed_credentials: Option<Vec<u8>>,
 }
@@ -51,12 +53,15 @@ impl Acme {
         Ok(Some(AcmeAccount {
             terms: row.text(0)?,
             agreed_by: row.text(1)?,
-            agreed_at: row.int(2)?,
+            agreed_at: row.time(2)?,
             sealed_credentials: row.maybe_bytes(3)?,
         }))
     }
 
     /// Stores the agreement to an authority's terms. An existing account stays.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address of the directory is too long.
     #[crate::boxed]
     pub async fn agree(&self, directory: &str, terms: &str, by: &str) -> Result<(), StorageError> {
         const AGREE: Sql = Sql::differing(
@@ -74,8 +79,7 @@ impl Acme {
         )?;
         let mut tx = self.db.begin().await?;
         crate::certificates::announce_change(&mut tx).await?;
-        tx.execute(AGREE, args![directory, terms, by, self.clock.now_micros()])
-            .await?;
+        tx.execute(AGREE, args![directory, terms, by, self.clock.now()]).await?;
         tx.commit().await?;
         self.db.notify().await;
         Ok(())
@@ -107,12 +111,15 @@ impl Acme {
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Stores the response to an HTTP challenge (RFC 8555 §8.3) for `lasts_micros`. All nodes can then answer it.
+    /// Stores the response to an HTTP challenge (RFC 8555 §8.3) for `lasts`. All nodes can then answer it.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the token is too long, or 1,000 challenges are open.
     #[crate::boxed]
-    pub async fn put_challenge(&self, token: &str, answer: &str, lasts_micros: i64) -> Result<(), StorageError> {
+    pub async fn put_challenge(&self, token: &str, answer: &str, lasts: Duration) -> Result<(), StorageError> {
         const TOKEN_BYTES: usize = 255;
         let token = key(StaticText("a challenge's token, in bytes,"), token, TOKEN_BYTES)?;
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let mut tx = self.db.begin().await?;
         tx.execute("DELETE FROM acme_challenges WHERE expires_at <= ?", args![now])
             .await?;
@@ -127,7 +134,7 @@ impl Acme {
         }
         tx.execute(
             "INSERT INTO acme_challenges (token, answer, expires_at) VALUES (?, ?, ?)",
-            args![token, answer, now + lasts_micros],
+            args![token, answer, now + lasts],
         )
         .await?;
         tx.commit().await
@@ -137,7 +144,7 @@ impl Acme {
     #[crate::boxed]
     pub async fn challenge(&self, token: &str) -> Result<Option<String>, StorageError> {
         const GET: &str = "SELECT answer FROM acme_challenges WHERE token = ? AND expires_at > ?";
-        let row = self.db.row(GET, args![token, self.clock.now_micros()]).await?;
+        let row = self.db.row(GET, args![token, self.clock.now()]).await?;
         row.map(|row| row.text(0)).transpose()
     }
 

@@ -1,11 +1,14 @@
 //! State of the certificate order of each host. A claim ensures that only one node works on an order.
 
+use jiff::Timestamp;
+use std::time::Duration;
+
 use super::Acme;
 use crate::certificates::{self, announce_change};
 use crate::db::{Row, Sql, args, timed};
 use crate::{CertificateOrigin, HostId, StorageError};
 
-/// State of the order for a host. Times are microseconds since 1970.
+/// State of the order for a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeOrder {
     /// The host.
@@ -13,28 +16,28 @@ pub struct AcmeOrder {
     /// Number of failures since the last success.
     pub failures: u32,
     /// Time of the last failure.
-    pub failed_at: Option<i64>,
+    pub failed_at: Option<Timestamp>,
     /// Reason of the last failure.
     pub why: Option<String>,
     /// Time of the next attempt.
-    pub next_at: i64,
+    pub next_at: Timestamp,
     /// Earliest time that the authority allows. It applies even to an order requested by an administrator.
-    pub held_until: i64,
+    pub held_until: Timestamp,
     /// Time at which an administrator requested an order.
-    pub requested_at: Option<i64>,
+    pub requested_at: Option<Timestamp>,
     /// `true` if a node is working on the order.
     pub is_claimed: bool,
 }
 
-/// A failed order. Times are microseconds since 1970.
+/// A failed order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcmeFailure<'a> {
     /// The reason.
     pub why: &'a str,
     /// Time of the next attempt.
-    pub next_at: i64,
+    pub next_at: Timestamp,
     /// Earliest time that the authority allows, even for an order requested by an administrator.
-    pub held_until: i64,
+    pub held_until: Timestamp,
 }
 
 const MAKE: Sql = Sql::differing(
@@ -60,7 +63,7 @@ impl Acme {
         let mut tx = self.db.begin().await?;
         announce_change(&mut tx).await?;
         tx.execute(MAKE, args![host.get()]).await?;
-        tx.execute(REQUEST, args![self.clock.now_micros(), host.get()]).await?;
+        tx.execute(REQUEST, args![self.clock.now(), host.get()]).await?;
         tx.commit().await?;
         self.db.notify().await;
         Ok(())
@@ -69,7 +72,8 @@ impl Acme {
     /// Claims the order of a host for `lasts_millis` of the database's clock. Returns `false` if another claim is
     /// valid. `claim` is a unique text.
     #[crate::boxed]
-    pub async fn claim(&self, host: HostId, claim: &str, lasts_millis: i64) -> Result<bool, StorageError> {
+    pub async fn claim(&self, host: HostId, claim: &str, lasts: Duration) -> Result<bool, StorageError> {
+        let lasts_millis = i64::try_from(lasts.as_millis()).unwrap_or(i64::MAX);
         const CLAIM: Sql = timed!("UPDATE acme_orders SET claim = ?, claimed_until = " now " + ? \
                                    WHERE host_id = ? AND claimed_until <= " now "");
         self.db.execute(MAKE, args![host.get()]).await?;
@@ -93,7 +97,7 @@ impl Acme {
             next_at,
             held_until,
         } = *failure;
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         let values = args![now, why, next_at, held_until, host.get(), claim];
         Ok(self.db.execute(FAIL, values).await? > 0)
     }
@@ -116,7 +120,7 @@ impl Acme {
         if tx.execute(DONE, args![host.get(), claim]).await? == 0 {
             return Ok(false);
         }
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         certificates::put(&mut tx, host, chain, sealed_key, CertificateOrigin::Acme, now).await?;
         tx.commit().await?;
         self.db.notify().await;
@@ -128,11 +132,11 @@ fn read(row: &Row) -> Result<AcmeOrder, StorageError> {
     Ok(AcmeOrder {
         host: HostId::new(row.int(0)?),
         failures: u32::try_from(row.int(1)?).unwrap_or(u32::MAX),
-        failed_at: row.maybe_int(2)?,
+        failed_at: row.maybe_time(2)?,
         why: row.maybe_text(3)?,
-        next_at: row.int(4)?,
-        held_until: row.int(5)?,
-        requested_at: row.maybe_int(6)?,
+        next_at: row.time(4)?,
+        held_until: row.time(5)?,
+        requested_at: row.maybe_time(6)?,
         is_claimed: row.flag(7)?,
     })
 }

@@ -79,6 +79,10 @@ pub enum RestoreError {
 impl Restore {
     /// Prepares the database for the rows of a copy. Creates missing tables. With `replace`, the database may have
     /// accounts; all its data is deleted.
+    ///
+    /// # Errors
+    /// [`RestoreError::ServerRuns`] if a server uses the database. [`RestoreError::NotEmpty`] if it has accounts and
+    /// `replace` is not set.
     #[crate::boxed]
     pub async fn begin(options: &Options, info: &SnapshotInfo, replace: bool) -> Result<Self, RestoreError> {
         let (version, known) = (info.schema_version, migrate::newest_version());

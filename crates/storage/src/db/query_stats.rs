@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use parking_lot::Mutex;
 
 use crate::{Clock, SystemClock};
@@ -20,10 +21,10 @@ pub struct SlowStatement {
     pub statement: &'static str,
     /// Number of slow executions.
     pub count: u64,
-    /// The longest duration, the wait for a connection included, in microseconds.
+    /// The longest duration, the wait for a connection included.
     pub worst_micros: u64,
-    /// Time of the last slow execution, in microseconds since 1970.
-    pub last_at: i64,
+    /// Time of the last slow execution.
+    pub last_at: Timestamp,
 }
 
 /// Statistics of one connection pool.
@@ -84,11 +85,11 @@ impl QueryStats {
             statement,
             count: 0,
             worst_micros: 0,
-            last_at: 0,
+            last_at: Timestamp::UNIX_EPOCH,
         });
         entry.count += 1;
         entry.worst_micros = entry.worst_micros.max(micros);
-        entry.last_at = SystemClock.now_micros();
+        entry.last_at = SystemClock.now();
     }
 
     /// The slow statements, the longest duration first.

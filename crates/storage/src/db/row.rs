@@ -1,5 +1,6 @@
 //! A row of any of the three databases, read by column position.
 
+use jiff::Timestamp;
 use sqlx::mysql::MySqlRow;
 use sqlx::postgres::PgRow;
 use sqlx::sqlite::SqliteRow;
@@ -33,6 +34,14 @@ impl Row {
 
     pub(crate) fn maybe_int(&self, column: usize) -> Result<Option<i64>, StorageError> {
         self.get(column)
+    }
+
+    pub(crate) fn time(&self, column: usize) -> Result<Timestamp, StorageError> {
+        self.get(column).map(crate::time)
+    }
+
+    pub(crate) fn maybe_time(&self, column: usize) -> Result<Option<Timestamp>, StorageError> {
+        Ok(self.maybe_int(column)?.map(crate::time))
     }
 
     pub(crate) fn flag(&self, column: usize) -> Result<bool, StorageError> {

@@ -1,5 +1,6 @@
 //! Statement parameters: integers, texts and bytes, each of which may be NULL.
 
+use jiff::Timestamp;
 use text::StaticText;
 
 use crate::StorageError;
@@ -46,6 +47,19 @@ impl From<i64> for Value<'_> {
 impl From<Option<i64>> for Value<'_> {
     fn from(value: Option<i64>) -> Self {
         Self::Int(value)
+    }
+}
+
+/// Times are stored as microseconds since 1970.
+impl From<Timestamp> for Value<'_> {
+    fn from(time: Timestamp) -> Self {
+        Some(time).into()
+    }
+}
+
+impl From<Option<Timestamp>> for Value<'_> {
+    fn from(time: Option<Timestamp>) -> Self {
+        Self::Int(time.map(Timestamp::as_microsecond))
     }
 }
 

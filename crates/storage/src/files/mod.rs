@@ -11,6 +11,7 @@ mod quota;
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
 use text::StaticText;
 
@@ -46,8 +47,8 @@ pub struct NewFile {
     pub bytes: u64,
     /// Store that gets the content.
     pub place: FilePlace,
-    /// End of the time for the upload, in microseconds since 1970.
-    pub expires_at: i64,
+    /// End of the time for the upload.
+    pub expires_at: Timestamp,
 }
 
 /// Result of [`Files::begin`].
@@ -61,7 +62,7 @@ pub enum FileBegun {
     NoRoom(FileRoom),
 }
 
-/// A file. Times are microseconds since 1970.
+/// A file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredFile {
     /// Random id, part of the file's address. Whoever knows it can download the file.
@@ -81,9 +82,9 @@ pub struct StoredFile {
     /// Store that has the content.
     pub place: FilePlace,
     /// Time of the upload.
-    pub created_at: i64,
+    pub created_at: Timestamp,
     /// Time when it is deleted.
-    pub expires_at: i64,
+    pub expires_at: Timestamp,
 }
 
 /// Filter for a list of files, the largest first.
@@ -115,6 +116,9 @@ impl Files {
     }
 
     /// Adds a file whose upload begins, if there is room for it. Nobody can read it before [`Files::complete`].
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the file's id, name or type is too long.
     #[crate::boxed]
     pub async fn begin(&self, file: &NewFile, quota: &FileQuota) -> Result<FileBegun, StorageError> {
         const ADD: &str = "INSERT INTO files (id, account_id, name, media_type, bytes, place, is_complete, created_at, \
@@ -126,7 +130,7 @@ impl Files {
             &file.media_type,
             Self::MAX_TYPE_BYTES,
         )?;
-        let now = self.clock.now_micros();
+        let now = self.clock.now();
         // This reads all sizes, so it must not keep other changes waiting. A few uploads may exceed this limit
         // together.
         let total = self.db.row(quota::TOTAL, args![]).await?;
@@ -161,10 +165,10 @@ impl Files {
     /// Makes an uploaded file readable until `expires_at`. Returns `false` if it is gone: the upload took too long, or
     /// the account was deleted.
     #[crate::boxed]
-    pub async fn complete(&self, id: &str, expires_at: i64) -> Result<bool, StorageError> {
+    pub async fn complete(&self, id: &str, expires_at: Timestamp) -> Result<bool, StorageError> {
         const COMPLETE: &str = "UPDATE files SET is_complete = 1, expires_at = ? \
                                 WHERE id = ? AND account_id IS NOT NULL AND expires_at > ?";
-        let values = args![expires_at, id, self.clock.now_micros()];
+        let values = args![expires_at, id, self.clock.now()];
         Ok(self.db.execute(COMPLETE, values).await? > 0)
     }
 
@@ -172,7 +176,7 @@ impl Files {
     #[crate::boxed]
     pub async fn get(&self, id: &str) -> Result<Option<StoredFile>, StorageError> {
         const GET: &str = select!("WHERE f.id = ? AND f.is_complete = 1 AND f.expires_at > ?");
-        let row = self.db.row(GET, args![id, self.clock.now_micros()]).await?;
+        let row = self.db.row(GET, args![id, self.clock.now()]).await?;
         row.as_ref().map(StoredFile::read).transpose()
     }
 
@@ -206,7 +210,7 @@ impl Files {
             Some((bytes, id)) => (i64::try_from(*bytes).unwrap_or(i64::MAX), id.as_str()),
             None => (i64::MAX, ""),
         };
-        let (host, now, limit) = (host.get(), self.clock.now_micros(), i64::from(limit));
+        let (host, now, limit) = (host.get(), self.clock.now(), i64::from(limit));
         let rows = match filter.account {
             Some(account) => {
                 let values = args![host, now, bytes, bytes, id, account, limit];
@@ -220,7 +224,7 @@ impl Files {
     /// Makes a file unreadable. Nobody can upload a file with its id until `until`. Then the search for expired files
     /// finds it. Returns `false` if it does not exist.
     #[crate::boxed]
-    pub async fn expire(&self, id: &str, until: i64) -> Result<bool, StorageError> {
+    pub async fn expire(&self, id: &str, until: Timestamp) -> Result<bool, StorageError> {
         const EXPIRE: &str = "UPDATE files SET is_complete = 0, bytes = 0, expires_at = ? WHERE id = ?";
         Ok(self.db.execute(EXPIRE, args![until, id]).await? > 0)
     }
@@ -232,10 +236,7 @@ impl Files {
         const EXPIRED: &str = "SELECT id, place FROM files WHERE (expires_at <= ? OR account_id IS NULL) AND id > ? \
                                ORDER BY id LIMIT ?";
         let limit = i64::from(Self::EXPIRED_BATCH_SIZE);
-        let rows = self
-            .db
-            .rows(EXPIRED, args![self.clock.now_micros(), after, limit])
-            .await?;
+        let rows = self.db.rows(EXPIRED, args![self.clock.now(), after, limit]).await?;
         rows.iter()
             .map(|row| Ok((row.text(0)?, FilePlace::read(&row.text(1)?)?)))
             .collect()
@@ -278,8 +279,8 @@ impl StoredFile {
             media_type: row.text(4)?,
             bytes: unsigned(row.int(5)?)?,
             place: FilePlace::read(&row.text(6)?)?,
-            created_at: row.int(7)?,
-            expires_at: row.int(8)?,
+            created_at: row.time(7)?,
+            expires_at: row.time(8)?,
         })
     }
 }

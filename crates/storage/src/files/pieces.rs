@@ -13,6 +13,9 @@ pub const PIECE_BYTES: usize = 256 * 1024;
 
 impl Files {
     /// Stores a piece of a file's content; the first one has the number 0.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the piece is larger than the size of a piece.
     #[crate::boxed]
     pub async fn put_piece(&self, id: &str, number: u64, content: &[u8]) -> Result<(), StorageError> {
         const PUT: Sql = Sql::differing(

@@ -1,5 +1,9 @@
 //! Limits for uploads.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
+
 use super::{Files, unsigned};
 use crate::db::{Row, Sql, args};
 use crate::{AccountId, HostId, StorageError};
@@ -20,8 +24,8 @@ pub struct FileQuota {
 pub enum FileRoom {
     /// There is room.
     Enough,
-    /// The account has reached a limit of the day. Some room is free again at this time, in microseconds since 1970.
-    AccountFull(i64),
+    /// The account has reached a limit of the day. Some room is free again at this time.
+    AccountFull(Timestamp),
     /// The files of all accounts leave no room.
     Full,
 }
@@ -35,7 +39,7 @@ pub struct FileUsage {
     pub bytes: u64,
 }
 
-const DAY_MICROS: i64 = 86_400_000_000;
+const DAY: Duration = Duration::from_hours(24);
 
 /// Number, size and oldest upload of an account's files since a time.
 pub(super) const LAST_DAY: Sql = Sql::differing(
@@ -51,8 +55,8 @@ pub(super) const TOTAL: Sql = Sql::differing(
     "SELECT CAST(COALESCE(SUM(bytes), 0) AS SIGNED) FROM files",
 );
 
-pub(super) fn day_before(now: i64) -> i64 {
-    now - DAY_MICROS
+pub(super) fn day_before(now: Timestamp) -> Timestamp {
+    now - DAY
 }
 
 impl FileQuota {
@@ -67,7 +71,7 @@ impl FileQuota {
         let (last_day, total) = last_day.zip(total).ok_or_else(missing)?;
         let (files, day_bytes) = (unsigned(last_day.int(0)?)?, unsigned(last_day.int(1)?)?);
         if files >= self.day_files || day_bytes.saturating_add(bytes) > self.day_bytes {
-            return Ok(FileRoom::AccountFull(last_day.int(2)? + DAY_MICROS));
+            return Ok(FileRoom::AccountFull(last_day.time(2)? + DAY));
         }
         if unsigned(total.int(0)?)?.saturating_add(bytes) > self.total_bytes {
             return Ok(FileRoom::Full);
@@ -80,7 +84,7 @@ impl Files {
     /// Whether an account may upload a file of this size now. [`Files::begin`] checks it again.
     #[crate::boxed]
     pub async fn room(&self, account: AccountId, bytes: u64, quota: &FileQuota) -> Result<FileRoom, StorageError> {
-        let since = day_before(self.clock.now_micros());
+        let since = day_before(self.clock.now());
         let last_day = self.db.row(LAST_DAY, args![account, since]).await?;
         let total = self.db.row(TOTAL, args![]).await?;
         quota.room(bytes, last_day.as_ref(), total.as_ref())
@@ -95,7 +99,7 @@ impl Files {
             "SELECT COUNT(*), CAST(COALESCE(SUM(f.bytes), 0) AS SIGNED) FROM files f \
              JOIN accounts a ON a.id = f.account_id WHERE a.host_id = ? AND f.is_complete = 1 AND f.expires_at > ?",
         );
-        let values = args![host.get(), self.clock.now_micros()];
+        let values = args![host.get(), self.clock.now()];
         let Some(row) = self.db.row(USAGE, values).await? else {
             return Ok(FileUsage::default());
         };

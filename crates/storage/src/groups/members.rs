@@ -68,6 +68,9 @@ impl Groups {
 
     /// Adds accounts in one transaction. Returns the number of new members. A group can have at most
     /// [`Groups::MAX_MEMBERS`].
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the group would have more than [`Self::MAX_MEMBERS`] members.
     #[crate::boxed]
     pub async fn add_members(&self, group: GroupNumber, accounts: &[AccountId]) -> Result<usize, StorageError> {
         const HAS: &str = "SELECT is_admin FROM roster_group_members WHERE group_id = ? AND account_id = ?";

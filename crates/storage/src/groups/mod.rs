@@ -11,6 +11,7 @@ mod shared;
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 pub(crate) use members::{IS_MEMBER, MARK_GROUPS_CHANGED};
 use text::StaticText;
 
@@ -76,8 +77,8 @@ pub struct Group {
     pub config: GroupConfig,
     /// Number of members.
     pub members: u64,
-    /// Creation time, in microseconds since 1970.
-    pub created_at: i64,
+    /// Creation time.
+    pub created_at: Timestamp,
     /// Whether the group comes from the directory (LDAP) of the host.
     pub is_in_directory: bool,
 }
@@ -136,6 +137,9 @@ impl Groups {
     }
 
     /// Creates a group. Returns `false` if the host has a group with this name.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the name is too long, or the host has [`Self::MAX_PER_HOST`] groups.
     #[crate::boxed]
     pub async fn create(&self, host: HostId, name: &str, config: &GroupConfig) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO roster_groups (host_id, name, display_name, description, shown_to, version, \
@@ -164,7 +168,7 @@ impl Groups {
             config.description.as_str(),
             config.shown_to.word(),
             version,
-            self.clock.now_micros(),
+            self.clock.now(),
         ];
         tx.execute(ADD, values).await?;
         let row = tx.row(NUMBER, args![host.get(), name]).await?;
@@ -340,7 +344,7 @@ impl Group {
             number: GroupNumber(row.int(0)?),
             name: row.text(1)?,
             config,
-            created_at: row.int(5)?,
+            created_at: row.time(5)?,
             is_in_directory: row.flag(6)?,
             members: u64::try_from(row.int(7)?).unwrap_or(0),
         })

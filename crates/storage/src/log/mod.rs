@@ -119,8 +119,10 @@ impl Log {
         self.ids.observe(id);
     }
 
-    /// Queues a row for the writer. The returned future completes when the row is committed; it may be dropped. Fails
-    /// at once with [`StorageError::Full`] if the queue is full.
+    /// Queues a row for the writer. The returned future completes when the row is committed; it may be dropped.
+    ///
+    /// # Errors
+    /// [`StorageError::Full`] at once if the queue is full.
     pub fn append(&self, row: StoredMessage) -> Result<Appended, StorageError> {
         let (sender, receiver) = oneshot::channel();
         self.append_then(row, move |result| {
@@ -134,6 +136,9 @@ impl Log {
     /// so it must return quickly.
     ///
     /// While the database is unavailable, the writer retries and `then` is not called.
+    ///
+    /// # Errors
+    /// [`StorageError::Full`] if the queue is full. `then` is not called after an error.
     pub fn append_then(
         &self,
         row: StoredMessage,
@@ -152,8 +157,10 @@ impl Log {
         self.handle.queue.acknowledge(owner.into(), ids);
     }
 
-    /// Waits until everything queued before is written. Fails with [`StorageError::Unavailable`] as soon as the
-    /// database does not answer, while the writer retries.
+    /// Waits until everything queued before is written.
+    ///
+    /// # Errors
+    /// [`StorageError::Unavailable`] as soon as the database does not answer. The writer goes on trying.
     pub async fn flush(&self) -> Result<(), StorageError> {
         self.handle.queue.flush().await
     }

@@ -46,6 +46,9 @@ pub struct PubsubUsage {
 impl Pubsub {
     /// Starts a change of an owner's nodes. Nothing else should be waited for until it ends: it may hold the only
     /// connection that can write.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the owner's address is too long.
     #[crate::boxed]
     pub async fn change(&self, owner: &NodeOwner) -> Result<PubsubChange, StorageError> {
         key(
@@ -76,6 +79,9 @@ impl PubsubChange {
     }
 
     /// Creates a node; `None` if the owner has one of this name.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the name is too long.
     #[crate::boxed]
     pub async fn create(
         &mut self,
@@ -183,6 +189,9 @@ impl PubsubChange {
 /// Items.
 impl PubsubChange {
     /// Stores an item as the newest one of the node.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the item's id is too long.
     #[crate::boxed]
     pub async fn put(&mut self, node: &PubsubNode, item: &NewPubsubItem<'_>) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO pubsub_items (node_id, item_id, publisher, published_at, expires_at, size, \
@@ -294,6 +303,9 @@ impl PubsubChange {
     }
 
     /// Sets the affiliation of an entity, given by its bare JID; `None` removes it.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address is too long.
     #[crate::boxed]
     pub async fn affiliate(
         &mut self,
@@ -317,6 +329,9 @@ impl PubsubChange {
     }
 
     /// Stores a subscription. `subscriber` is the bare JID of `subscription.jid`.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address is too long.
     #[crate::boxed]
     pub async fn subscribe(
         &mut self,

@@ -86,6 +86,9 @@ impl Rooms {
     }
 
     /// Sets the affiliation of a group with a room; `None` removes it.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the room would have more than [`Self::MAX_GROUPS`] groups.
     #[crate::boxed]
     pub async fn set_group(
         &self,

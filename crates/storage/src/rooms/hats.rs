@@ -36,6 +36,9 @@ impl Rooms {
     }
 
     /// Replaces all hats of these users, given by their bare JIDs, in one transaction.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if an address is too long.
     #[crate::boxed]
     pub async fn set_hats(&self, room: RoomNumber, users: &[String], hats: &[RoomHat]) -> Result<(), StorageError> {
         const REMOVE: &str = "DELETE FROM room_hats WHERE room_id = ? AND jid = ?";

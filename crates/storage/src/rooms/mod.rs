@@ -29,6 +29,7 @@ mod visits;
 
 use std::sync::Arc;
 
+use jiff::Timestamp;
 use text::StaticText;
 
 pub use affiliations::RoomAffiliation;
@@ -89,8 +90,8 @@ pub struct StoredRoom {
     pub subject: Option<Vec<u8>>,
     /// The vCard with the avatar (XEP-0486), as XML.
     pub avatar: Option<Vec<u8>>,
-    /// Creation time, in microseconds since 1970.
-    pub created_at: i64,
+    /// Creation time.
+    pub created_at: Timestamp,
     /// Set if the room was destroyed.
     pub destroyed: Option<DestroyedRoom>,
 }
@@ -98,8 +99,8 @@ pub struct StoredRoom {
 /// Data that is kept of a destroyed room, so that nobody else can use its address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DestroyedRoom {
-    /// Time of the destruction, in microseconds since 1970.
-    pub at: i64,
+    /// Time of the destruction.
+    pub at: Timestamp,
     /// Address of the room that replaces it.
     pub alternate: Option<String>,
 }
@@ -132,8 +133,8 @@ pub struct ListedRoom {
     pub is_public: bool,
     /// Whether the room stays when its last occupant has left.
     pub is_persistent: bool,
-    /// Creation time, in microseconds since 1970.
-    pub created_at: i64,
+    /// Creation time.
+    pub created_at: Timestamp,
 }
 
 /// The rooms of all hosts.
@@ -156,12 +157,15 @@ impl Rooms {
                             created_at, destroyed_at, alternate FROM rooms WHERE host_id = ? AND name = ?";
         let row = self.db.row(FIND, args![host.get(), name]).await?;
         let room = row.as_ref().map(StoredRoom::read).transpose()?;
-        let keeps_address = |destroyed: &DestroyedRoom| destroyed.at != ADDRESS_IS_FREE;
+        let keeps_address = |destroyed: &DestroyedRoom| destroyed.at != crate::time(ADDRESS_IS_FREE);
         Ok(room.filter(|room| room.destroyed.as_ref().is_none_or(keeps_address)))
     }
 
     /// Creates a room with its first owner, a bare JID. Replaces the remains of a destroyed room. Returns `None` if the
     /// host has a room with this name.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the name or the owner's address is too long.
     #[crate::boxed]
     pub async fn create(
         &self,
@@ -197,7 +201,7 @@ impl Rooms {
             config.is_public,
             config.is_persistent,
             config.is_locked,
-            self.clock.now_micros(),
+            self.clock.now(),
         ];
         tx.execute(ADD, values).await?;
         let row = tx.row(NUMBER, args![host.get(), name]).await?;
@@ -352,8 +356,8 @@ impl StoredRoom {
             },
             subject: row.maybe_bytes(6)?,
             avatar: row.maybe_bytes(7)?,
-            created_at: row.int(8)?,
-            destroyed: destroyed_at.map(|at| DestroyedRoom { at, alternate }),
+            created_at: row.time(8)?,
+            destroyed: destroyed_at.map(crate::time).map(|at| DestroyedRoom { at, alternate }),
         })
     }
 }
@@ -366,7 +370,7 @@ impl ListedRoom {
             title: row.text(2)?,
             is_public: row.flag(3)?,
             is_persistent: row.flag(4)?,
-            created_at: row.int(5)?,
+            created_at: row.time(5)?,
         })
     }
 }

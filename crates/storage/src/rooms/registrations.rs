@@ -18,8 +18,11 @@ impl Rooms {
         rows.iter().map(|row| Ok((row.text(0)?, row.text(1)?))).collect()
     }
 
-    /// Stores the nickname with which an account has registered with a room; `None` removes the registration. Fails
-    /// with [`StorageError::TooLarge`] above [`Self::MAX_REGISTRATIONS`].
+    /// Stores the nickname with which an account has registered with a room; `None` removes the registration.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address or the nickname is too long, or the account would have more than
+    /// [`Self::MAX_REGISTRATIONS`].
     #[crate::boxed]
     pub async fn set_registration(
         &self,

@@ -4,6 +4,8 @@
 //! none. Its rooms do not count for the new account either. A room can lose its last owner in this way. It stays as it
 //! is, and [`RoomList::WithoutOwner`](super::RoomList) lists it.
 
+use jiff::Timestamp;
+
 use super::{DestroyedRoom, RoomNumber, Rooms};
 use crate::db::{Sql, Transaction, args};
 use crate::{HostId, Hosts, StorageError};
@@ -98,7 +100,7 @@ impl Rooms {
         let rows = self.db.rows(PAGE, values).await?;
         rows.iter()
             .map(|row| {
-                let (at, alternate) = (row.int(1)?, row.maybe_text(2)?);
+                let (at, alternate) = (row.time(1)?, row.maybe_text(2)?);
                 Ok((row.text(0)?, DestroyedRoom { at, alternate }))
             })
             .collect()
@@ -113,10 +115,10 @@ impl Rooms {
         Ok(self.db.execute(FREE, values).await? > 0)
     }
 
-    /// Deletes the remains of rooms that were destroyed before this time, in microseconds since 1970. Returns their
+    /// Deletes the remains of rooms that were destroyed before this time. Returns their
     /// number. May be cancelled.
     #[crate::boxed]
-    pub async fn delete_remains(&self, before: i64) -> Result<u64, StorageError> {
+    pub async fn delete_remains(&self, before: Timestamp) -> Result<u64, StorageError> {
         const SOME: &str = "SELECT id FROM rooms WHERE destroyed_at < ? LIMIT ?";
         let mut deleted = 0;
         loop {

@@ -2,6 +2,8 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use jiff::Timestamp;
+
 use super::{RoomNumber, Rooms, lock_existing};
 use crate::StorageError;
 use crate::db::{Row, Sql, Transaction, args};
@@ -23,8 +25,8 @@ pub struct RoomVisitor {
 pub struct VisitorsChange {
     /// The room.
     pub room: RoomNumber,
-    /// Time of the change, in microseconds since 1970.
-    pub at: i64,
+    /// Time of the change.
+    pub at: Timestamp,
     /// The people.
     pub users: RoomVisitors,
 }
@@ -40,7 +42,7 @@ pub enum RoomVisitors {
     Present(Vec<RoomVisitor>),
 }
 
-/// A visit. Times are microseconds since 1970.
+/// A visit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomVisit {
     /// ID; a greater one began later.
@@ -48,9 +50,9 @@ pub struct RoomVisit {
     /// The person.
     pub visitor: RoomVisitor,
     /// Beginning.
-    pub entered_at: i64,
+    pub entered_at: Timestamp,
     /// End; `None` while the person is there.
-    pub left_at: Option<i64>,
+    pub left_at: Option<Timestamp>,
 }
 
 /// Selection of a room's visits.
@@ -59,9 +61,9 @@ pub struct VisitFilter {
     /// Only visits of this bare JID; empty: of everybody.
     pub jid: String,
     /// Only visits that had not ended at this time.
-    pub since: Option<i64>,
+    pub since: Option<Timestamp>,
     /// Only visits that began before this time.
-    pub until: Option<i64>,
+    pub until: Option<Timestamp>,
     /// Only visits with a lower ID.
     pub before: Option<i64>,
 }
@@ -99,26 +101,26 @@ impl Rooms {
                             WHERE room_id = ? AND id < ? AND entered_at < ? \
                             AND (seen_at >= ? OR is_present = 1 AND seen_at >= ?) AND (? = '' OR jid = ?) \
                             ORDER BY id DESC LIMIT ?";
-        let (since, jid) = (filter.since.unwrap_or(i64::MIN), filter.jid.as_str());
+        let (since, jid) = (filter.since.unwrap_or(Timestamp::MIN), filter.jid.as_str());
         let values = args![
             room.get(),
             filter.before.unwrap_or(i64::MAX),
-            filter.until.unwrap_or(i64::MAX),
+            filter.until.unwrap_or(Timestamp::MAX),
             since,
-            since.saturating_sub(confirmation_micros()),
+            crate::earlier(since, CONFIRMATION_TIME),
             jid,
             jid,
             i64::from(limit),
         ];
         let rows = self.db.rows(PAGE, values).await?;
-        let confirmed_since = self.clock.now_micros() - confirmation_micros();
+        let confirmed_since = self.clock.now() - CONFIRMATION_TIME;
         rows.iter().map(|row| RoomVisit::read(row, confirmed_since)).collect()
     }
 
-    /// Deletes visits that ended before this time, in microseconds since 1970. Returns their number. Works in small
+    /// Deletes visits that ended before this time. Returns their number. Works in small
     /// steps, and may be cancelled between them.
     #[crate::boxed]
-    pub async fn delete_visits(&self, before: i64) -> Result<u64, StorageError> {
+    pub async fn delete_visits(&self, before: Timestamp) -> Result<u64, StorageError> {
         const SOME: Sql = Sql::differing(
             "DELETE FROM room_visits WHERE id IN (SELECT id FROM room_visits WHERE seen_at < ? LIMIT ?)",
             "DELETE FROM room_visits WHERE seen_at < ? LIMIT ?",
@@ -134,12 +136,15 @@ impl Rooms {
 }
 
 /// Time for which a confirmation counts: one may be late.
-fn confirmation_micros() -> i64 {
-    i64::try_from(2 * Rooms::VISIT_INTERVAL.as_micros()).unwrap_or(i64::MAX)
-}
+const CONFIRMATION_TIME: Duration = Rooms::VISIT_INTERVAL.saturating_mul(2);
 
 /// Begins a visit. An earlier one has ended, even if that was not stored.
-async fn enter(tx: &mut Transaction, room: RoomNumber, at: i64, visitor: &RoomVisitor) -> Result<(), StorageError> {
+async fn enter(
+    tx: &mut Transaction,
+    room: RoomNumber,
+    at: Timestamp,
+    visitor: &RoomVisitor,
+) -> Result<(), StorageError> {
     const END: &str = "UPDATE room_visits SET is_present = 0 \
                        WHERE room_id = ? AND is_present = 1 AND jid = ? AND nick = ?";
     const ENTER: &str = "INSERT INTO room_visits (room_id, jid, nick, entered_at, seen_at, is_present) \
@@ -150,7 +155,12 @@ async fn enter(tx: &mut Transaction, room: RoomNumber, at: i64, visitor: &RoomVi
     tx.execute(ENTER, values).await.map(|_| ())
 }
 
-async fn leave(tx: &mut Transaction, room: RoomNumber, at: i64, visitor: &RoomVisitor) -> Result<(), StorageError> {
+async fn leave(
+    tx: &mut Transaction,
+    room: RoomNumber,
+    at: Timestamp,
+    visitor: &RoomVisitor,
+) -> Result<(), StorageError> {
     const LEAVE: &str = "UPDATE room_visits SET seen_at = ?, is_present = 0 \
                          WHERE room_id = ? AND is_present = 1 AND jid = ? AND nick = ?";
     let values = args![at, room.get(), visitor.jid.as_str(), visitor.nick.as_str()];
@@ -162,7 +172,7 @@ async fn leave(tx: &mut Transaction, room: RoomNumber, at: i64, visitor: &RoomVi
 async fn confirm(
     tx: &mut Transaction,
     room: RoomNumber,
-    at: i64,
+    at: Timestamp,
     visitors: &[RoomVisitor],
 ) -> Result<(), StorageError> {
     const PRESENT: &str = "SELECT id, jid, nick FROM room_visits WHERE room_id = ? AND is_present = 1";
@@ -189,15 +199,15 @@ async fn confirm(
 
 impl RoomVisit {
     /// Reads a row. A visit that was not confirmed since this time has ended.
-    fn read(row: &Row, confirmed_since: i64) -> Result<Self, StorageError> {
-        let (seen_at, is_present) = (row.int(4)?, row.int(5)? != 0);
+    fn read(row: &Row, confirmed_since: Timestamp) -> Result<Self, StorageError> {
+        let (seen_at, is_present) = (row.time(4)?, row.int(5)? != 0);
         Ok(Self {
             id: row.int(0)?,
             visitor: RoomVisitor {
                 jid: row.text(1)?,
                 nick: row.text(2)?,
             },
-            entered_at: row.int(3)?,
+            entered_at: row.time(3)?,
             left_at: (!is_present || seen_at < confirmed_since).then_some(seen_at),
         })
     }

@@ -134,9 +134,9 @@ impl Harness {
         let registration = storage::NewRegistration {
             address: Ipv4Addr::LOCALHOST.into(),
             invited_by: None,
-            young_until: Some(i64::MAX),
+            young_until: Some(jiff::Timestamp::MAX),
             quota: None,
-            reserved_since: 0,
+            reserved_since: storage::time(0),
         };
         let new = storage::NewAccount {
             source: storage::AccountSource::OpenRegistration,

@@ -53,7 +53,7 @@ async fn an_account_is_found_at_its_host_and_only_there(g: Fixture) {
     let found = accounts.find(g.host, "juliet").await.unwrap().unwrap();
     assert_eq!(
         (found.id, found.host, found.localpart.as_str(), found.created_at),
-        (id, g.host, "juliet", START)
+        (id, g.host, "juliet", storage::time(START))
     );
     assert_eq!(accounts.get(id).await.unwrap().unwrap(), found);
     assert_eq!(accounts.find(other, "juliet").await.unwrap(), None);
@@ -235,14 +235,14 @@ async fn a_lock_holds_until_its_end(g: Fixture) {
     let until = START + 10 * SECOND;
     let lock = Lock {
         reason: Some("duelling ⚔".to_owned()),
-        until: Some(until),
+        until: Some(storage::time(until)),
     };
     assert!(accounts.set_lock(id, Some(&lock)).await.unwrap());
     let account = accounts.get(id).await.unwrap().unwrap();
     assert_eq!(account.lock, Some(lock));
-    assert!(account.is_locked(until - 1) && !account.is_locked(until));
+    assert!(account.is_locked(storage::time(until - 1)) && !account.is_locked(storage::time(until)));
     assert!(accounts.set_lock(id, Some(&Lock::default())).await.unwrap());
-    assert!(accounts.get(id).await.unwrap().unwrap().is_locked(i64::MAX));
+    assert!(accounts.get(id).await.unwrap().unwrap().is_locked(jiff::Timestamp::MAX));
     assert!(accounts.set_lock(id, None).await.unwrap());
     assert_eq!(accounts.get(id).await.unwrap().unwrap().lock, None);
 }
@@ -252,7 +252,10 @@ async fn locked_accounts_are_listed_until_their_lock_ends(g: Fixture) {
     g.account("free").await;
     for (name, until) in [("tybalt", None), ("romeo", Some(START + 10 * SECOND))] {
         let id = g.account(name).await;
-        let lock = Lock { reason: None, until };
+        let lock = Lock {
+            reason: None,
+            until: until.map(storage::time),
+        };
         assert!(accounts.set_lock(id, Some(&lock)).await.unwrap());
     }
     assert_eq!(accounts.locked(g.host, 10).await.unwrap(), ["romeo", "tybalt"]);
@@ -402,7 +405,7 @@ async fn a_recreated_account_inherits_nothing(g: Fixture) {
     let token = NewToken {
         mechanism: "HT-SHA-256-EXPR".to_owned(),
         secret: vec![1],
-        expires_at: i64::MAX,
+        expires_at: jiff::Timestamp::MAX,
         credentials_version: 0,
     };
     s.tokens().issue(old, "phone", &token, None).await.unwrap();
@@ -470,7 +473,10 @@ async fn logins_and_logouts_are_recorded(g: Fixture) {
     let account = accounts.get(id).await.unwrap().unwrap();
     assert_eq!(
         (account.last_login, account.last_logout),
-        (Some(START + 2 * SECOND), Some(START + SECOND))
+        (
+            Some(storage::time(START + 2 * SECOND)),
+            Some(storage::time(START + SECOND))
+        )
     );
     assert_eq!(account.last_status.as_deref(), Some("gone to the balcony"));
 }

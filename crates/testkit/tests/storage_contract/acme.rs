@@ -1,5 +1,7 @@
 //! Certificates shared by all servers, and ACME orders.
 
+use std::time::Duration;
+
 use storage::{AcmeFailure, CertificateOrigin};
 
 use crate::Fixture;
@@ -14,7 +16,7 @@ on_every_database!(
     deleting_a_host_deletes_its_certificate_and_order,
 );
 
-const MINUTE: i64 = 60_000_000;
+const MINUTE: Duration = Duration::from_mins(1);
 
 async fn a_certificate_replaces_the_previous_one_and_all_servers_are_notified(g: Fixture) {
     let (kept, mut changes) = (g.storage.stored_certificates(), g.storage.cluster().changes());
@@ -41,7 +43,7 @@ async fn a_certificate_replaces_the_previous_one_and_all_servers_are_notified(g:
 async fn one_of_two_concurrent_claims_gets_an_order(g: Fixture) {
     let acme = g.storage.acme();
     let host = g.storage.hosts().add("race.test").await.unwrap();
-    let (one, other) = tokio::join!(acme.claim(host, "one", 60_000), acme.claim(host, "other", 60_000));
+    let (one, other) = tokio::join!(acme.claim(host, "one", MINUTE), acme.claim(host, "other", MINUTE));
     let (one, other) = (one.unwrap(), other.unwrap());
     assert!(one != other, "one of two concurrent claims succeeds");
     let order = acme.orders().await.unwrap().pop().unwrap();
@@ -49,20 +51,20 @@ async fn one_of_two_concurrent_claims_gets_an_order(g: Fixture) {
     let (mine, theirs) = if one { ("one", "other") } else { ("other", "one") };
     acme.give_up(host, theirs).await.unwrap();
     assert!(
-        !acme.claim(host, theirs, 60_000).await.unwrap(),
+        !acme.claim(host, theirs, MINUTE).await.unwrap(),
         "a claim can only be released by its owner"
     );
     assert!(!acme.succeed(host, theirs, "chain", b"key").await.unwrap());
     assert!(g.storage.stored_certificates().list().await.unwrap().is_empty());
     acme.give_up(host, mine).await.unwrap();
-    assert!(acme.claim(host, theirs, 60_000).await.unwrap());
+    assert!(acme.claim(host, theirs, MINUTE).await.unwrap());
 }
 
 async fn an_expired_claim_is_invalid(g: Fixture) {
     let acme = g.storage.acme();
     let host = g.storage.hosts().add("late.test").await.unwrap();
-    assert!(acme.claim(host, "dead", 0).await.unwrap());
-    assert!(acme.claim(host, "next", 60_000).await.unwrap());
+    assert!(acme.claim(host, "dead", Duration::ZERO).await.unwrap());
+    assert!(acme.claim(host, "next", MINUTE).await.unwrap());
     assert!(!acme.succeed(host, "dead", "chain", b"key").await.unwrap());
     assert!(acme.succeed(host, "next", "chain", b"key").await.unwrap());
     assert_eq!(
@@ -77,20 +79,23 @@ async fn a_failure_is_stored_until_an_order_succeeds(g: Fixture) {
     acme.request_order(host).await.unwrap();
     assert!(acme.orders().await.unwrap()[0].requested_at.is_some());
     for failures in 1..=2 {
-        assert!(acme.claim(host, "it", 60_000).await.unwrap());
+        assert!(acme.claim(host, "it", MINUTE).await.unwrap());
         let failure = AcmeFailure {
             why: "no such name",
-            next_at: 70,
-            held_until: 60,
+            next_at: storage::time(70),
+            held_until: storage::time(60),
         };
         assert!(acme.fail(host, "it", &failure).await.unwrap());
         assert!(!acme.fail(host, "it", &failure).await.unwrap(), "one failure per claim");
         let order = acme.orders().await.unwrap().pop().unwrap();
-        assert_eq!((order.failures, order.next_at, order.held_until), (failures, 70, 60));
+        assert_eq!(
+            (order.failures, order.next_at, order.held_until),
+            (failures, storage::time(70), storage::time(60))
+        );
         assert_eq!(order.why.as_deref(), Some("no such name"));
         assert!(order.failed_at.is_some() && order.requested_at.is_none() && !order.is_claimed);
     }
-    assert!(acme.claim(host, "it", 60_000).await.unwrap());
+    assert!(acme.claim(host, "it", MINUTE).await.unwrap());
     assert!(acme.succeed(host, "it", "chain", b"key").await.unwrap());
     let order = acme.orders().await.unwrap().pop().unwrap();
     assert_eq!((order.failures, order.failed_at, order.why), (0, None, None));
@@ -100,7 +105,7 @@ async fn a_challenge_is_available_until_it_expires(g: Fixture) {
     let acme = g.storage.acme();
     acme.put_challenge("token", "before", MINUTE).await.unwrap();
     acme.put_challenge("token", "token.print", MINUTE).await.unwrap();
-    acme.put_challenge("late", "late.print", -1).await.unwrap();
+    acme.put_challenge("late", "late.print", Duration::ZERO).await.unwrap();
     assert_eq!(acme.challenge("token").await.unwrap().as_deref(), Some("token.print"));
     for other in ["late", "TOKEN", "toke", "token ", ""] {
         assert_eq!(acme.challenge(other).await.unwrap(), None, "{other:?}");
@@ -139,7 +144,7 @@ async fn deleting_a_host_deletes_its_certificate_and_order(g: Fixture) {
     let acme = g.storage.acme();
     let _stays = g.storage.hosts().add("stays.test").await.unwrap();
     let host = g.storage.hosts().add("goes.test").await.unwrap();
-    assert!(acme.claim(host, "it", 60_000).await.unwrap());
+    assert!(acme.claim(host, "it", MINUTE).await.unwrap());
     assert!(acme.succeed(host, "it", "chain", b"key").await.unwrap());
     g.storage.hosts().delete("goes.test").await.unwrap();
     assert!(acme.orders().await.unwrap().is_empty());

@@ -1,5 +1,7 @@
 //! Administrators, their console sessions, and the audit log.
 
+use std::time::Duration;
+
 use storage::{AuditFilter, Credentials, NewAuditEntry, Role, RoleChange, SessionLimits};
 
 use crate::{Fixture, fixture::SECOND};
@@ -14,8 +16,8 @@ on_every_database!(
 );
 
 const LIMITS: SessionLimits = SessionLimits {
-    idle_micros: 900_000_000,
-    absolute_micros: 43_200_000_000,
+    idle: Duration::from_mins(15),
+    absolute: Duration::from_hours(12),
 };
 
 async fn the_last_owner_cannot_be_removed(g: Fixture) {
@@ -87,7 +89,7 @@ async fn a_login_ends_with_the_role_the_password_or_the_account(g: Fixture) {
     sessions.remove(&[4; 32]).await.unwrap();
     assert!(sessions.find(&[4; 32], LIMITS).await.unwrap().is_none());
     sessions.add(&[5; 32], a, "::1", LIMITS).await.unwrap();
-    g.time.advance(LIMITS.idle_micros);
+    g.time.pass(LIMITS.idle);
     assert!(sessions.find(&[5; 32], LIMITS).await.unwrap().is_some());
     g.time.advance(1);
     assert!(

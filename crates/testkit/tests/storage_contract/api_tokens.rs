@@ -1,5 +1,7 @@
 //! API tokens.
 
+use std::time::Duration;
+
 use storage::{ApiTokenAdded, Lock, NewApiToken, Role, RoleChange};
 
 use crate::{Fixture, fixture::SECOND};
@@ -24,7 +26,7 @@ async fn a_token_is_found_by_its_hash_until_it_is_revoked(g: Fixture) {
     let a = g.account("a").await;
     let it = g.storage.api_tokens();
     let ends = NewApiToken {
-        expires_at: Some(i64::MAX),
+        expires_at: Some(jiff::Timestamp::MAX),
         ..token("b", a, Role::Host(g.host))
     };
     assert_eq!(
@@ -36,7 +38,12 @@ async fn a_token_is_found_by_its_hash_until_it_is_revoked(g: Fixture) {
     let found = it.find(&[2; 32]).await.unwrap().unwrap();
     assert_eq!(
         (found.name.as_str(), found.role, found.expires_at, found.used_at),
-        ("b", Role::Host(g.host), Some(i64::MAX), None)
+        (
+            "b",
+            Role::Host(g.host),
+            Some(storage::time(jiff::Timestamp::MAX.as_microsecond())),
+            None
+        )
     );
     assert_eq!(found.host.as_deref(), Some(found.domain.as_str()));
     assert!(!found.has_expired && !found.is_locked);
@@ -81,7 +88,7 @@ async fn a_use_is_recorded_once_a_minute(g: Fixture) {
         g.time.advance(31 * SECOND);
     }
     assert_eq!(recorded[0], recorded[1]);
-    assert_eq!(recorded[2], recorded[0] + 62 * SECOND);
+    assert_eq!(recorded[2], recorded[0] + Duration::from_secs(62));
 }
 
 async fn names_are_unique_and_case_sensitive(g: Fixture) {

@@ -1,5 +1,7 @@
 //! Audit log: an action and its entry are committed together, or neither is.
 
+use std::time::Duration;
+
 use std::pin::Pin;
 
 use storage::{
@@ -22,8 +24,8 @@ on_every_database!(
 );
 
 const LIMITS: SessionLimits = SessionLimits {
-    idle_micros: 900_000_000,
-    absolute_micros: 43_200_000_000,
+    idle: Duration::from_mins(15),
+    absolute: Duration::from_hours(12),
 };
 
 fn entry(operation: &str) -> NewAuditEntry {
@@ -267,9 +269,13 @@ async fn old_entries_are_pruned_in_batches(g: Fixture) {
     g.time.advance(SECOND);
     let limit = g.storage.now_micros();
     let young = audit.begin(&entry("young")).await.unwrap();
-    assert_eq!(audit.delete_batch_before(limit).await.unwrap(), step, "one batch");
-    assert_eq!(audit.delete_batch_before(limit).await.unwrap(), 3);
-    assert_eq!(audit.delete_batch_before(limit).await.unwrap(), 0);
+    assert_eq!(
+        audit.delete_batch_before(storage::time(limit)).await.unwrap(),
+        step,
+        "one batch"
+    );
+    assert_eq!(audit.delete_batch_before(storage::time(limit)).await.unwrap(), 3);
+    assert_eq!(audit.delete_batch_before(storage::time(limit)).await.unwrap(), 0);
     let left = audit.list(&AuditFilter::default(), 10).await.unwrap();
     assert_eq!(left.iter().map(|entry| entry.id).collect::<Vec<_>>(), [young]);
 }

@@ -80,7 +80,7 @@ async fn fill(g: &Fixture) {
         media_type: "image/jpeg".to_owned(),
         bytes: 16 * PIECE_BYTES as u64,
         place: FilePlace::Database,
-        expires_at: START * 2,
+        expires_at: storage::time(START * 2),
     };
     let quota = FileQuota {
         day_files: 10,
@@ -92,7 +92,7 @@ async fn fill(g: &Fixture) {
         let piece = vec![0xe0 + number; PIECE_BYTES];
         storage.files().put_piece("cat", number.into(), &piece).await.unwrap();
     }
-    assert!(storage.files().complete("cat", START * 2).await.unwrap());
+    assert!(storage.files().complete("cat", storage::time(START * 2)).await.unwrap());
 }
 
 async fn set_property(storage: &Storage, value: &str) {

@@ -65,15 +65,24 @@ async fn a_shared_list_has_a_bounded_set_of_entries(g: Fixture) {
 
     let failed = SharedListState::Failed;
     blocklist
-        .set_shared_state(id, SharedListState::Current, "", Some(5), 6)
+        .set_shared_state(
+            id,
+            SharedListState::Current,
+            "",
+            Some(storage::time(5)),
+            storage::time(6),
+        )
         .await
         .unwrap();
-    blocklist.set_shared_state(id, failed, "why", None, 7).await.unwrap();
+    blocklist
+        .set_shared_state(id, failed, "why", None, storage::time(7))
+        .await
+        .unwrap();
     blocklist.add_hits(&[], &[(id, 2)]).await.unwrap();
     let list = blocklist.shared_lists().await.unwrap().remove(0);
     assert_eq!(
         (list.entries, list.hits, list.state, list.fetched_at, list.due_at),
-        (3, 2, failed, Some(5), 7)
+        (3, 2, failed, Some(storage::time(5)), storage::time(7))
     );
 
     blocklist.unfollow(id).await.unwrap();

@@ -21,7 +21,7 @@ fn used(client: &str, at: i64) -> DeviceUse {
         software: None,
         name: None,
         credentials_version: None,
-        at,
+        at: storage::time(at),
     }
 }
 
@@ -38,7 +38,7 @@ async fn issue(g: &Fixture, account: AccountId, client: &str) {
     let token = NewToken {
         mechanism: "HT-SHA-256-EXPR".to_owned(),
         secret: vec![1; 32],
-        expires_at: START + SECOND,
+        expires_at: storage::time(START + SECOND),
         credentials_version: 0,
     };
     let tokens = g.storage.tokens();
@@ -72,8 +72,8 @@ async fn a_device_keeps_its_place_and_what_is_known(g: Fixture) {
         name: first.name,
         knows_password: true,
         has_token: false,
-        first_seen: START,
-        last_seen: START + 2,
+        first_seen: storage::time(START),
+        last_seen: storage::time(START + 2),
     };
     assert_eq!(found[0], expected);
     assert_eq!(devices.get(juliet, expected.id).await.unwrap(), Some(expected.clone()));
@@ -152,8 +152,8 @@ async fn old_devices_are_deleted(g: Fixture) {
     for (client, at) in [("old", START), ("new", START + 1)] {
         devices.record(&[(juliet, used(client, at))]).await.unwrap();
     }
-    assert_eq!(devices.delete_unused(START).await.unwrap(), 0);
-    assert_eq!(devices.delete_unused(START + 1).await.unwrap(), 1);
+    assert_eq!(devices.delete_unused(storage::time(START)).await.unwrap(), 0);
+    assert_eq!(devices.delete_unused(storage::time(START + 1)).await.unwrap(), 1);
     assert_eq!(clients(&g, juliet).await, ["new"]);
 }
 

@@ -29,7 +29,7 @@ async fn tokens_end_when_the_directory_refuses_an_account(g: Fixture) {
     let token = NewToken {
         mechanism: "HT-SHA-256-EXPR".to_owned(),
         secret: vec![1; 32],
-        expires_at: START + SECOND,
+        expires_at: storage::time(START + SECOND),
         credentials_version: 0,
     };
     for name in ["alice", "bob"] {

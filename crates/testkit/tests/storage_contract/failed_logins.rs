@@ -18,7 +18,7 @@ const MINUTE: i64 = 60 * SECOND;
 
 fn failure(minute: i64, reason: LoginFailure) -> FailedLogin {
     FailedLogin {
-        at: START + minute * MINUTE,
+        at: storage::time(START + minute * MINUTE),
         reason,
         address: format!("192.0.2.{minute}"),
         client: (minute % 2 == 0).then(|| "Gajim".to_owned()),
@@ -28,7 +28,12 @@ fn failure(minute: i64, reason: LoginFailure) -> FailedLogin {
 async fn the_last_failure_and_those_of_the_last_hour_are_kept(g: Fixture) {
     let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
     let logins = g.storage.failed_logins();
-    let last = async |account: AccountId, minute: i64| logins.last(account, START + minute * MINUTE).await.unwrap();
+    let last = async |account: AccountId, minute: i64| {
+        logins
+            .last(account, storage::time(START + minute * MINUTE))
+            .await
+            .unwrap()
+    };
     assert_eq!(last(juliet, 0).await, None);
     let reasons = [
         LoginFailure::WrongPassword,
@@ -68,7 +73,12 @@ async fn failures_of_the_last_hour_are_counted_for_all_accounts_or_one_host(g: F
     let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
     let other = g.storage.hosts().add("montague.example").await.unwrap();
     let logins = g.storage.failed_logins();
-    let count = async |host, minute: i64| logins.count_last_hour(host, START + minute * MINUTE).await.unwrap();
+    let count = async |host, minute: i64| {
+        logins
+            .count_last_hour(host, storage::time(START + minute * MINUTE))
+            .await
+            .unwrap()
+    };
     assert_eq!(count(None, 0).await, 0);
     logins.add(juliet, &failure(1, LoginFailure::Locked), 2).await.unwrap();
     logins

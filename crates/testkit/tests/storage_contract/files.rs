@@ -32,7 +32,7 @@ fn file(id: &str, account: AccountId, bytes: u64) -> NewFile {
         media_type: "image/jpeg".to_owned(),
         bytes,
         place: FilePlace::Database,
-        expires_at: START + 60 * SECOND,
+        expires_at: storage::time(START + 60 * SECOND),
     }
 }
 
@@ -44,7 +44,13 @@ async fn upload(g: &Fixture, id: &str, account: AccountId, bytes: u64) -> FileBe
         .await
         .unwrap();
     if begun == FileBegun::Done {
-        assert!(g.storage.files().complete(id, START + 30 * DAY).await.unwrap());
+        assert!(
+            g.storage
+                .files()
+                .complete(id, storage::time(START + 30 * DAY))
+                .await
+                .unwrap()
+        );
     }
     begun
 }
@@ -60,7 +66,7 @@ async fn a_file_can_be_read_after_its_upload_and_until_it_expires(g: Fixture) {
     assert_eq!(files.begin(&new, &QUOTA).await.unwrap(), FileBegun::Done);
     assert_eq!(files.get("a").await.unwrap(), None, "the upload is not complete");
     assert_eq!(files.begin(&new, &QUOTA).await.unwrap(), FileBegun::Exists);
-    assert!(files.complete("a", START + DAY).await.unwrap());
+    assert!(files.complete("a", storage::time(START + DAY)).await.unwrap());
     assert_eq!(files.begin(&new, &QUOTA).await.unwrap(), FileBegun::Exists);
     let stored = files.get("a").await.unwrap().unwrap();
     assert_eq!((stored.name.as_str(), stored.bytes), ("très cool.jpg", 5));
@@ -68,7 +74,10 @@ async fn a_file_can_be_read_after_its_upload_and_until_it_expires(g: Fixture) {
         (stored.localpart.as_str(), stored.domain.as_str()),
         ("juliet", "capulet.example")
     );
-    assert_eq!((stored.place, stored.expires_at), (FilePlace::Database, START + DAY));
+    assert_eq!(
+        (stored.place, stored.expires_at),
+        (FilePlace::Database, storage::time(START + DAY))
+    );
     assert_eq!(files.id_of(&stored.handle).await.unwrap().as_deref(), Some("a"));
     assert_eq!(files.get("A").await.unwrap(), None, "ids are case-sensitive");
 
@@ -80,7 +89,10 @@ async fn a_file_can_be_read_after_its_upload_and_until_it_expires(g: Fixture) {
     assert!(expired(&g).await.is_empty());
     g.time.advance(61 * SECOND);
     assert_eq!(expired(&g).await, ["b"]);
-    assert!(!files.complete("b", START + DAY).await.unwrap(), "it took too long");
+    assert!(
+        !files.complete("b", storage::time(START + DAY)).await.unwrap(),
+        "it took too long"
+    );
     g.time.advance(DAY);
     assert_eq!(files.get("a").await.unwrap(), None);
     assert_eq!(expired(&g).await, ["a", "b"]);
@@ -94,7 +106,7 @@ async fn a_file_can_be_read_after_its_upload_and_until_it_expires(g: Fixture) {
 
 async fn uploads_end_at_the_limits_of_the_account_and_of_the_server(g: Fixture) {
     let (juliet, romeo) = (g.account("juliet").await, g.account("romeo").await);
-    let account_full = FileBegun::NoRoom(FileRoom::AccountFull(START + DAY));
+    let account_full = FileBegun::NoRoom(FileRoom::AccountFull(storage::time(START + DAY)));
     assert_eq!(upload(&g, "a", juliet, 600).await, FileBegun::Done);
     g.time.advance(SECOND);
     assert_eq!(upload(&g, "b", juliet, 401).await, account_full);
@@ -107,7 +119,7 @@ async fn uploads_end_at_the_limits_of_the_account_and_of_the_server(g: Fixture) 
     let room = files.room(romeo, 1, &QUOTA).await.unwrap();
     assert_eq!(
         room,
-        FileRoom::AccountFull(START + SECOND + DAY),
+        FileRoom::AccountFull(storage::time(START + SECOND + DAY)),
         "three files in a day"
     );
     g.time.advance(DAY);
@@ -123,7 +135,7 @@ async fn files_of_a_deleted_account_are_unreadable_and_wait_for_their_deletion(g
     g.storage.accounts().delete(juliet).await.unwrap();
     assert_eq!(files.get("a").await.unwrap(), None);
     assert!(
-        !files.complete("c", START + DAY).await.unwrap(),
+        !files.complete("c", storage::time(START + DAY)).await.unwrap(),
         "the account was deleted during the upload"
     );
     assert_eq!(expired(&g).await, ["a", "c"]);
@@ -136,8 +148,8 @@ async fn a_deleted_file_keeps_its_id_for_a_while(g: Fixture) {
     let (files, juliet) = (g.storage.files(), g.account("juliet").await);
     upload(&g, "a", juliet, 1).await;
     files.put_piece("a", 0, b"x").await.unwrap();
-    assert!(files.expire("a", START + SECOND).await.unwrap());
-    assert!(!files.expire("nothing", START + SECOND).await.unwrap());
+    assert!(files.expire("a", storage::time(START + SECOND)).await.unwrap());
+    assert!(!files.expire("nothing", storage::time(START + SECOND)).await.unwrap());
     files.remove_pieces("a").await.unwrap();
     assert_eq!(files.piece("a", 0, 0..1).await.unwrap(), None);
     assert_eq!(files.get("a").await.unwrap(), None);

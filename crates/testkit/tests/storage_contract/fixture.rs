@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use storage::{AccountId, Clock, Credentials, HostId, LogOwner, Options, ScramKeys, Storage, StoredMessage};
 use testkit::databases::{Kind, TestDatabase, fresh};
@@ -24,6 +25,10 @@ pub(crate) struct Time(AtomicI64);
 impl Time {
     pub(crate) fn advance(&self, micros: i64) {
         self.0.fetch_add(micros, Ordering::SeqCst);
+    }
+
+    pub(crate) fn pass(&self, time: Duration) {
+        self.advance(time.as_micros().try_into().unwrap());
     }
 }
 

@@ -40,7 +40,10 @@ async fn a_group_is_stored_as_it_was_created(g: Fixture) {
     create_group(&g, "a", ShownTo::Groups, &["b", "nowhere"]).await;
     let group = groups.get(g.host, "a").await.unwrap().unwrap();
     assert_eq!(group.config, config(ShownTo::Groups, &["b"]));
-    assert_eq!((group.members, group.created_at), (0, crate::fixture::START));
+    assert_eq!(
+        (group.members, group.created_at),
+        (0, storage::time(crate::fixture::START))
+    );
     let names: Vec<String> = groups
         .list(g.host)
         .await

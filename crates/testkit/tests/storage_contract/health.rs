@@ -71,7 +71,7 @@ async fn slow_statements_are_listed_without_their_values(g: Fixture) {
         .find(|it| it.statement == "SELECT id FROM hosts WHERE domain = ?");
     let found = found.unwrap();
     assert!(
-        found.count >= 3 && found.worst_micros > 0 && found.last_at > 0,
+        found.count >= 3 && found.worst_micros > 0 && found.last_at > storage::time(0),
         "{found:?}"
     );
     let in_a_transaction = health

@@ -1,5 +1,7 @@
 //! Policies for strangers, and held messages.
 
+use std::time::Duration;
+
 use storage::{AccountId, HELD_DAYS, HeldFrom, HeldMessage, LogId, StrangerPolicy};
 
 use crate::{Fixture, fixture::SECOND};
@@ -95,7 +97,13 @@ async fn only_one_release_gets_a_message(g: Fixture) {
 
 async fn a_notice_is_due_for_new_messages_after_a_pause(g: Fixture) {
     let juliet = g.account("juliet").await;
-    let is_due = async || g.storage.held().take_notice(juliet, 60 * SECOND).await.unwrap();
+    let is_due = async || {
+        g.storage
+            .held()
+            .take_notice(juliet, Duration::from_mins(1))
+            .await
+            .unwrap()
+    };
     assert!(!is_due().await);
     hold(&g, juliet, "a@x", 1).await;
     assert!(is_due().await);

@@ -32,7 +32,7 @@ fn new(g: &Fixture, token: u8) -> NewInvitation {
         account: None,
         groups: Vec::new(),
         uses: 1,
-        expires_at: START + HOUR,
+        expires_at: storage::time(START + HOUR),
     }
 }
 

@@ -45,12 +45,12 @@ async fn every_change_of_an_account_applies_to_the_next_login(g: Fixture) {
 
     let lock = Lock {
         reason: Some("spam".to_owned()),
-        until: Some(9),
+        until: Some(storage::time(9)),
     };
     assert!(accounts.set_lock(id, Some(&lock)).await.unwrap());
     let locked = now().await.unwrap();
     assert_eq!(locked.lock, Some(lock));
-    assert!(locked.is_locked(8) && !locked.is_locked(9));
+    assert!(locked.is_locked(storage::time(8)) && !locked.is_locked(storage::time(9)));
     assert!(accounts.set_lock(id, None).await.unwrap());
     assert_eq!(now().await.unwrap().lock, None);
 

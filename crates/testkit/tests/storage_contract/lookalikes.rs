@@ -130,7 +130,7 @@ async fn the_look_alike_index_covers_existing_accounts(g: Fixture) {
 async fn an_account_can_be_created_locked(g: Fixture) {
     let lock = Lock {
         reason: Some("spam".to_owned()),
-        until: Some(7),
+        until: Some(storage::time(7)),
     };
     let no_keys = Credentials::default();
     let new = NewAccount {

@@ -13,7 +13,7 @@ on_every_database!(
 
 fn sample(at_micros: i64) -> NodeSample {
     NodeSample {
-        at_micros,
+        at: storage::time(at_micros),
         memory_bytes: 1 << 40,
         cpu_permille: 2,
         tasks: 3,
@@ -33,9 +33,12 @@ async fn samples_are_read_in_order_and_of_one_server(g: Fixture) {
     for (key, at) in [("a", 3), ("a", 1), ("A", 2), ("b", 4), ("a", 2)] {
         history.add(key, &sample(at)).await.unwrap();
     }
-    assert_eq!(history.since("a", 2).await.unwrap(), [sample(2), sample(3)]);
-    assert_eq!(history.since("A", 0).await.unwrap(), [sample(2)]);
-    assert_eq!(history.since("' OR ''='", 0).await.unwrap(), []);
+    assert_eq!(
+        history.since("a", storage::time(2)).await.unwrap(),
+        [sample(2), sample(3)]
+    );
+    assert_eq!(history.since("A", storage::time(0)).await.unwrap(), [sample(2)]);
+    assert_eq!(history.since("' OR ''='", storage::time(0)).await.unwrap(), []);
 }
 
 async fn a_sample_added_twice_is_stored_once(g: Fixture) {
@@ -43,7 +46,7 @@ async fn a_sample_added_twice_is_stored_once(g: Fixture) {
     history.add("a", &sample(1)).await.unwrap();
     let other = NodeSample { tasks: 99, ..sample(1) };
     history.add("a", &other).await.unwrap();
-    assert_eq!(history.since("a", 0).await.unwrap(), [sample(1)]);
+    assert_eq!(history.since("a", storage::time(0)).await.unwrap(), [sample(1)]);
 }
 
 async fn old_samples_of_all_servers_are_pruned(g: Fixture) {
@@ -51,9 +54,9 @@ async fn old_samples_of_all_servers_are_pruned(g: Fixture) {
     for (key, at) in [("a", 1), ("a", 10), ("b", 2), ("b", 11)] {
         history.add(key, &sample(at)).await.unwrap();
     }
-    assert_eq!(history.prune(10).await.unwrap(), 2);
-    assert_eq!(history.since("a", 0).await.unwrap(), [sample(10)]);
-    assert_eq!(history.since("b", 0).await.unwrap(), [sample(11)]);
+    assert_eq!(history.prune(storage::time(10)).await.unwrap(), 2);
+    assert_eq!(history.since("a", storage::time(0)).await.unwrap(), [sample(10)]);
+    assert_eq!(history.since("b", storage::time(0)).await.unwrap(), [sample(11)]);
 }
 
 async fn samples_of_all_servers_are_added_up_for_each_five_minutes(g: Fixture) {
@@ -73,12 +76,16 @@ async fn samples_of_all_servers_are_added_up_for_each_five_minutes(g: Fixture) {
     ] {
         history.add(key, &at(minute, sessions)).await.unwrap();
     }
-    let totals = history.totals(0, 12 * MINUTE).await.unwrap();
+    let between = async |from: i64, until: i64| {
+        let (from, until) = (storage::time(from * MINUTE), storage::time(until * MINUTE));
+        history.totals(from, until).await.unwrap()
+    };
+    let totals = between(0, 12).await;
     let shown: Vec<_> = totals
         .iter()
         .map(|total| {
             (
-                total.at_micros / MINUTE,
+                total.at.as_microsecond() / MINUTE,
                 total.sessions,
                 total.stanzas_in,
                 total.memory_bytes,
@@ -86,6 +93,6 @@ async fn samples_of_all_servers_are_added_up_for_each_five_minutes(g: Fixture) {
         })
         .collect();
     assert_eq!(shown, [(0, 115, 16, 2 << 40), (5, 7, 8, 1 << 40)]);
-    assert_eq!(history.totals(0, 15 * MINUTE).await.unwrap().len(), 3);
-    assert_eq!(history.totals(10 * MINUTE, 15 * MINUTE).await.unwrap().len(), 1);
+    assert_eq!(between(0, 15).await.len(), 3);
+    assert_eq!(between(10, 15).await.len(), 1);
 }

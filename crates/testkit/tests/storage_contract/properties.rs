@@ -93,7 +93,10 @@ async fn every_change_is_recorded_with_its_actor(g: Fixture) {
         ("nurse", "a", None, Some("1")),
     ];
     assert_eq!(recorded, expected);
-    assert_eq!((history[1].scope.clone(), history[1].at), (node("one"), START));
+    assert_eq!(
+        (history[1].scope.clone(), history[1].at),
+        (node("one"), storage::time(START))
+    );
     let earlier = properties.history(None, Some(history[1].id), 1).await.unwrap();
     assert_eq!(earlier, history[2..3]);
 }

@@ -1,5 +1,7 @@
 //! Push services (XEP-0357).
 
+use std::time::Duration;
+
 use storage::{AccountId, Credentials, DeviceUse, PushDevice, PushService, PushServices, StorageError};
 
 use crate::Fixture;
@@ -99,13 +101,14 @@ async fn a_registration_ends_after_many_refusals_or_a_week_of_failures(g: Fixtur
     };
     let max = PushServices::FAILURES_MAX;
     assert!(fail(max, false).await.unwrap().is_failing);
-    g.time.advance(PushServices::FAILING_MAX_MICROS - 1);
+    g.time
+        .pass(PushServices::FAILING_MAX.saturating_sub(Duration::from_micros(1)));
     services.succeeded(fail(max - 1, true).await.unwrap().id).await.unwrap();
     assert!(!list(&g, juliet).await[0].is_failing);
     // The counts and the week begin again.
     g.time.advance(1);
     assert!(fail(1, true).await.is_some());
-    g.time.advance(PushServices::FAILING_MAX_MICROS);
+    g.time.pass(PushServices::FAILING_MAX);
     assert!(fail(max - 2, false).await.is_some());
     assert_eq!(fail(1, false).await, None);
     services
@@ -160,7 +163,7 @@ async fn registrations_end_with_the_access_of_their_device(g: Fixture) {
             software: None,
             name: None,
             credentials_version: None,
-            at: 1,
+            at: storage::time(1),
         };
         devices.record(&[(juliet, used)]).await.unwrap();
         let id = devices.list(juliet).await.unwrap()[0].id;

@@ -1,5 +1,7 @@
 //! Registrations: their quota, their record and their approval; names of deleted accounts; quotas of young accounts.
 
+use std::time::Duration;
+
 use std::net::IpAddr;
 
 use storage::{
@@ -32,9 +34,9 @@ fn from(address: &str) -> NewRegistration<'static> {
     NewRegistration {
         address: address.parse().unwrap(),
         invited_by: None,
-        young_until: Some(START + HOUR),
+        young_until: Some(storage::time(START + HOUR)),
         quota: Some(QUOTA),
-        reserved_since: 0,
+        reserved_since: storage::time(0),
     }
 }
 
@@ -87,7 +89,11 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
             // A deletion makes no room for the next one.
             None => assert!(g.storage.accounts().delete(made(&creation)).await.unwrap()),
         }
-        g.storage.accounts().forget_registrations(0).await.unwrap();
+        g.storage
+            .accounts()
+            .forget_registrations(storage::time(0))
+            .await
+            .unwrap();
     }
     let invited = NewRegistration {
         quota: None,
@@ -99,7 +105,14 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
     }
     g.time.advance(2 * SECOND);
     made(&register(&g, "later", "192.0.2.1").await);
-    assert_eq!(g.storage.accounts().forget_registrations(0).await.unwrap(), 8);
+    assert_eq!(
+        g.storage
+            .accounts()
+            .forget_registrations(storage::time(0))
+            .await
+            .unwrap(),
+        8
+    );
 }
 
 #[tokio::test]
@@ -198,7 +211,13 @@ async fn the_address_of_a_registration_is_found_until_it_is_forgotten(g: Fixture
     let address = accounts.registration(juliet).await.unwrap().map(|it| it.address);
     assert_eq!(address, Some(IpAddr::from([192, 0, 2, 1])));
 
-    assert_eq!(accounts.forget_registrations(START + SECOND).await.unwrap(), 2);
+    assert_eq!(
+        accounts
+            .forget_registrations(storage::time(START + SECOND))
+            .await
+            .unwrap(),
+        2
+    );
     assert_eq!(accounts.registration(juliet).await.unwrap(), None);
     let origin = accounts.origin(juliet).await.unwrap().unwrap();
     assert_eq!(origin.source, AccountSource::OpenRegistration, "the rest stays");
@@ -210,7 +229,7 @@ async fn the_address_of_a_registration_is_found_until_it_is_forgotten(g: Fixture
             .unwrap()
             .young_until
     };
-    assert_eq!(young_until().await, Some(START + HOUR));
+    assert_eq!(young_until().await, Some(storage::time(START + HOUR)));
     accounts.end_young_limits(juliet).await.unwrap();
     assert_eq!(young_until().await, None);
 }
@@ -229,15 +248,24 @@ async fn accounts_wait_for_approval_and_one_network_cannot_fill_the_list(g: Fixt
     assert_eq!(accounts.take_newly_waiting().await.unwrap().len(), ids.len() + 1);
     assert_eq!(accounts.take_newly_waiting().await.unwrap(), []);
 
-    assert!(accounts.approve(juliet, 77).await.unwrap());
-    assert!(!accounts.approve(juliet, 99).await.unwrap(), "she waits no longer");
+    assert!(accounts.approve(juliet, storage::time(77)).await.unwrap());
+    assert!(
+        !accounts.approve(juliet, storage::time(99)).await.unwrap(),
+        "she waits no longer"
+    );
     assert_eq!(accounts.get(juliet).await.unwrap().unwrap().lock, None);
-    assert_eq!(accounts.origin(juliet).await.unwrap().unwrap().young_until, Some(77));
+    assert_eq!(
+        accounts.origin(juliet).await.unwrap().unwrap().young_until,
+        Some(storage::time(77))
+    );
     accounts.set_lock(ids[0], Some(&Lock::default())).await.unwrap();
-    assert!(!accounts.approve(ids[0], 0).await.unwrap(), "it has another lock");
+    assert!(
+        !accounts.approve(ids[0], storage::time(0)).await.unwrap(),
+        "it has another lock"
+    );
 
-    accounts.forget_registrations(i64::MAX).await.unwrap();
-    let old = accounts.waiting_since(START + 2 * HOUR).await.unwrap();
+    accounts.forget_registrations(jiff::Timestamp::MAX).await.unwrap();
+    let old = accounts.waiting_since(storage::time(START + 2 * HOUR)).await.unwrap();
     assert_eq!(old.iter().map(|it| it.account).collect::<Vec<_>>(), [ids[1]]);
     let waiting = RegistrationFilter {
         is_waiting: true,
@@ -257,7 +285,7 @@ async fn the_name_of_a_deleted_account_cannot_be_registered(g: Fixture) {
         assert_eq!(register(&g, name, "192.0.2.1").await, Creation::Reserved, "{name}");
     }
     let again = g.account("juliet").await;
-    let deleted = accounts.deleted(g.host, 0, "", 10).await.unwrap();
+    let deleted = accounts.deleted(g.host, storage::time(0), "", 10).await.unwrap();
     assert_eq!(deleted, [("nurse".to_owned(), START), ("romeo".to_owned(), START)]);
     assert!(accounts.release_name(g.host, "romeo").await.unwrap());
     made(&register(&g, "romeo", "192.0.2.1").await);
@@ -265,11 +293,11 @@ async fn the_name_of_a_deleted_account_cannot_be_registered(g: Fixture) {
     g.time.advance(HOUR);
     accounts.delete(again).await.unwrap();
     let later = NewRegistration {
-        reserved_since: START,
+        reserved_since: storage::time(START),
         ..from("192.0.2.1")
     };
     made(&add(&g.storage, g.host, "nurse", &later, None).await);
-    assert_eq!(accounts.forget_deleted(START + SECOND).await.unwrap(), 1);
+    assert_eq!(accounts.forget_deleted(storage::time(START + SECOND)).await.unwrap(), 1);
     assert_eq!(
         add(&g.storage, g.host, "juliet", &later, None).await,
         Creation::Reserved
@@ -284,7 +312,7 @@ async fn a_young_account_pays_once_for_each_target(g: Fixture) {
             target,
             amount,
             max: 5,
-            period_micros: HOUR,
+            period: Duration::from_hours(1),
         };
         accounts.count_young_use(&used).await.unwrap()
     };

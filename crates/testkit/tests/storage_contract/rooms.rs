@@ -86,7 +86,7 @@ async fn a_room_is_read_as_it_was_written(g: Fixture) {
     let stored = rooms.find(g.host, "hall").await.unwrap().unwrap();
     assert_eq!(
         (stored.number, stored.config, stored.created_at),
-        (number, config("hall"), START)
+        (number, config("hall"), storage::time(START))
     );
     assert_eq!((stored.subject, stored.avatar, stored.destroyed), (None, None, None));
 
@@ -473,7 +473,7 @@ async fn a_destroyed_room_keeps_its_address_for_a_while(g: Fixture) {
     let remains = rooms.find(g.host, "hall").await.unwrap().unwrap().destroyed.unwrap();
     assert_eq!(
         (remains.at, remains.alternate.as_deref()),
-        (START + SECOND, Some("garden@rooms.example"))
+        (storage::time(START + SECOND), Some("garden@rooms.example"))
     );
     let owner = RoomAffiliation::new("juliet@capulet.example", "owner");
     assert_eq!(rooms.affiliations(hall).await.unwrap(), [owner]);
@@ -484,8 +484,11 @@ async fn a_destroyed_room_keeps_its_address_for_a_while(g: Fixture) {
 
     let reserved = rooms.destroyed(g.host, "", 9).await.unwrap();
     assert_eq!(reserved, [("hall".to_owned(), remains)]);
-    assert_eq!(rooms.delete_remains(START + SECOND).await.unwrap(), 0);
-    assert_eq!(rooms.delete_remains(START + 2 * SECOND).await.unwrap(), 1);
+    assert_eq!(rooms.delete_remains(storage::time(START + SECOND)).await.unwrap(), 0);
+    assert_eq!(
+        rooms.delete_remains(storage::time(START + 2 * SECOND)).await.unwrap(),
+        1
+    );
     assert_eq!(rooms.find(g.host, "hall").await.unwrap(), None);
     let many = (0..250).map(|number| RoomAffiliation::new(&format!("user{number}@capulet.example"), "member"));
     let many: Vec<_> = many.collect();
@@ -498,7 +501,7 @@ async fn a_destroyed_room_keeps_its_address_for_a_while(g: Fixture) {
     assert!(texts(&g, garden, 9).await.is_empty());
     assert_eq!(rooms.affiliations(garden).await.unwrap(), []);
     rooms.destroy(next, false, None).await.unwrap();
-    assert_eq!(rooms.delete_remains(START).await.unwrap(), 1);
+    assert_eq!(rooms.delete_remains(storage::time(START)).await.unwrap(), 1);
 }
 
 fn hat(jid: &str, uri: &str) -> RoomHat {
@@ -610,7 +613,7 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
     let record = async |second: i64, users| {
         let change = VisitorsChange {
             room: hall,
-            at: START + second * SECOND,
+            at: storage::time(START + second * SECOND),
             users,
         };
         rooms.record_visits(&[change]).await.unwrap();
@@ -618,7 +621,7 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
     // Seconds at which users entered and left.
     let visits = async |filter: VisitFilter| {
         let found = rooms.visits(hall, &filter, 10).await.unwrap();
-        let second = |at: i64| (at - START) / SECOND;
+        let second = |at: jiff::Timestamp| (at.as_microsecond() - START) / SECOND;
         let visits = found
             .into_iter()
             .map(|visit| (visit.visitor.nick, second(visit.entered_at), visit.left_at.map(second)));
@@ -644,17 +647,17 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
     };
     assert_eq!(visits(of_juliet).await, [second.clone(), first.clone()]);
     let later = VisitFilter {
-        since: Some(START + 3 * SECOND),
+        since: Some(storage::time(START + 3 * SECOND)),
         ..VisitFilter::default()
     };
     assert_eq!(visits(later).await, [second, first.clone()]);
     let earlier = VisitFilter {
-        until: Some(START + 2 * SECOND),
+        until: Some(storage::time(START + 2 * SECOND)),
         ..VisitFilter::default()
     };
     assert_eq!(visits(earlier).await, [first]);
 
-    assert_eq!(rooms.delete_visits(START + 3 * SECOND).await.unwrap(), 1);
+    assert_eq!(rooms.delete_visits(storage::time(START + 3 * SECOND)).await.unwrap(), 1);
     rooms.destroy(hall, false, None).await.unwrap();
     rooms.clear(hall).await.unwrap();
     record(6, RoomVisitors::Entered(person("nurse"))).await;
@@ -675,12 +678,13 @@ async fn a_visit_whose_end_was_not_stored_ends_before_the_next(g: Fixture) {
     ];
     let changes = changes.map(|(second, users)| VisitorsChange {
         room: hall,
-        at: at(second),
+        at: storage::time(at(second)),
         users,
     });
     rooms.record_visits(&changes).await.unwrap();
     let visits = rooms.visits(hall, &VisitFilter::default(), 10).await.unwrap();
     let times: Vec<_> = visits.iter().map(|visit| (visit.entered_at, visit.left_at)).collect();
+    let at = |n| storage::time(at(n));
     assert_eq!(times, [(at(3), Some(at(4))), (at(1), Some(at(1)))]);
 }
 
@@ -696,7 +700,7 @@ async fn a_room_is_deleted_while_its_visits_are_recorded(g: Fixture) {
         let hall = room(&g, "hall").await;
         let change = |users| VisitorsChange {
             room: hall,
-            at: START,
+            at: storage::time(START),
             users,
         };
         let present = change(RoomVisitors::Present(users.clone()));

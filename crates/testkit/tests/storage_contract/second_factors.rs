@@ -1,5 +1,7 @@
 //! Second factors of administrators, and logins that wait for a code.
 
+use std::time::Duration;
+
 use storage::{Role, SecondFactors, SessionLimits};
 
 use crate::{Fixture, fixture::SECOND};
@@ -15,8 +17,8 @@ on_every_database!(
 );
 
 const LIMITS: SessionLimits = SessionLimits {
-    idle_micros: 900_000_000,
-    absolute_micros: 43_200_000_000,
+    idle: Duration::from_mins(15),
+    absolute: Duration::from_hours(12),
 };
 
 async fn a_secret_is_used_only_after_its_confirmation(g: Fixture) {
@@ -82,10 +84,10 @@ async fn attempts_are_rate_limited(g: Fixture) {
         assert!(it.attempt(a).await.unwrap());
     }
     assert!(!it.attempt(a).await.unwrap());
-    g.time.advance(SecondFactors::WAIT_MICROS);
+    g.time.pass(SecondFactors::WAIT_TIME);
     assert!(it.attempt(a).await.unwrap(), "one attempt after the wait");
     assert!(!it.attempt(a).await.unwrap(), "only one attempt");
-    g.time.advance(SecondFactors::WAIT_MICROS);
+    g.time.pass(SecondFactors::WAIT_TIME);
     assert!(it.attempt(a).await.unwrap());
     assert!(it.use_step(a, 20).await.unwrap());
     for _ in 0..SecondFactors::ATTEMPTS {
@@ -129,7 +131,10 @@ async fn a_password_confirmation_applies_to_one_login(g: Fixture) {
     let begun = proven(1).await;
     g.time.advance(60 * SECOND);
     sessions.prove(&[1; 32]).await.unwrap();
-    assert_eq!((proven(1).await, proven(2).await), (begun + 60 * SECOND, begun));
+    assert_eq!(
+        (proven(1).await, proven(2).await),
+        (begun + Duration::from_mins(1), begun)
+    );
     let list = sessions.list(a, LIMITS).await.unwrap();
     assert_eq!(list.len(), 2);
     sessions.remove(&[1; 32]).await.unwrap();

@@ -17,7 +17,7 @@ fn token(secret: u8, expires_at: i64) -> NewToken {
     NewToken {
         mechanism: "HT-SHA-256-EXPR".to_owned(),
         secret: vec![secret; 32],
-        expires_at,
+        expires_at: storage::time(expires_at),
         credentials_version: 0,
     }
 }

@@ -72,6 +72,9 @@ impl Listener {
     /// Binds the socket and starts to listen; connections wait in the backlog. Needs a tokio runtime.
     ///
     /// An IPv6 address accepts IPv6 only, so that `0.0.0.0` and `[::]` can be listed side by side.
+    ///
+    /// # Errors
+    /// The address is in use, privileged or not one of this machine: see [`BindError`].
     pub fn bind(
         address: SocketAddr,
         settings: ListenerSettings,
@@ -89,6 +92,9 @@ impl Listener {
     }
 
     /// Changes the settings. Call it before [`Listener::serve`], if they were not known yet when the address was bound.
+    ///
+    /// # Errors
+    /// The operating system refuses the size of the backlog. The settings stay as they were.
     pub fn configure(&mut self, settings: ListenerSettings) -> io::Result<()> {
         // Linux allows this on a listening socket: it changes the size of the backlog.
         SockRef::from(&self.socket).listen(i32::from(settings.backlog))?;

@@ -28,6 +28,10 @@ struct Table {
 
 impl Certificates {
     /// Creates the set. The first certificate is the default: for clients that request no name or an unknown one.
+    ///
+    /// # Errors
+    /// [`CertificateError::None`] if `pairs` is empty. [`CertificateError::Generate`] if no key for tickets can be
+    /// made.
     pub fn new(pairs: Vec<CertificateAndKey>) -> Result<Arc<Self>, CertificateError> {
         let tickets = Tickets::new().map_err(|error| no_tickets(&error))?;
         Ok(Arc::new(Self {
@@ -37,6 +41,9 @@ impl Certificates {
     }
 
     /// Reads certificates from files. An expired one is used with a warning: some clients prefer to decide themselves.
+    ///
+    /// # Errors
+    /// Those of [`CertificateFiles::read`] and of [`Self::new`].
     pub fn read(files: &[CertificateFiles]) -> Result<Arc<Self>, CertificateError> {
         let pairs = read_all(files)?;
         for pair in &pairs {
@@ -51,6 +58,10 @@ impl Certificates {
     ///
     /// On any error nothing changes. A new certificate that is out of date is an error; one already in use may expire
     /// without blocking the others.
+    ///
+    /// # Errors
+    /// Those of [`Self::read`]. [`CertificateError::Expired`] or [`CertificateError::NotYetValid`] for a new
+    /// certificate that is out of date.
     pub fn reload(&self, files: &[CertificateFiles]) -> Result<(), CertificateError> {
         let (pairs, current) = (read_all(files)?, self.pairs());
         let is_new = |pair: &&CertificateAndKey| !current.iter().any(|known| known.chain() == pair.chain());
@@ -62,6 +73,9 @@ impl Certificates {
     }
 
     /// Replaces all certificates, without checking their dates.
+    ///
+    /// # Errors
+    /// Those of [`Self::new`]. The certificates stay as they were.
     pub fn replace(&self, pairs: Vec<CertificateAndKey>) -> Result<(), CertificateError> {
         let table = Table::new(pairs)?;
         self.tickets.renew().map_err(|error| no_tickets(&error))?;

@@ -175,6 +175,9 @@ impl CertificateFiles {
     }
 
     /// Reads both files and checks that they match. Dates are checked separately by [`CertificateAndKey::check_dates`].
+    ///
+    /// # Errors
+    /// A file cannot be read, is not PEM, or its key does not match its certificate. The error names the file.
     pub fn read(&self) -> Result<CertificateAndKey, CertificateError> {
         self.parse(&read(&self.chain)?, &read(&self.key)?)
     }
@@ -233,6 +236,9 @@ impl CertificateAndKey {
     }
 
     /// Checks that the certificate is valid at `now`.
+    ///
+    /// # Errors
+    /// [`CertificateError::NotYetValid`] or [`CertificateError::Expired`].
     pub fn check_dates(&self, now: SystemTime) -> Result<(), CertificateError> {
         if now < self.info.not_before {
             return Err(CertificateError::NotYetValid(self.chain_file.clone()));

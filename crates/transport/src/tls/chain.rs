@@ -61,6 +61,9 @@ impl Translatable for ChainError {
 text::impl_display!(ChainError);
 
 /// Checks that each certificate is followed by its issuer's.
+///
+/// # Errors
+/// [`ChainError`] says which certificate is unreadable, out of order or not signed by the next.
 pub fn check_chain(chain: &[CertificateDer<'_>]) -> Result<(), ChainError> {
     let names = chain.iter().enumerate().map(|(place, certificate)| {
         let parsed = X509Certificate::from_der(certificate);

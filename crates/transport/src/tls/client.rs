@@ -71,6 +71,9 @@ pub struct TlsConnected {
 
 impl TlsClient {
     /// Creates a TLS client that trusts these authorities. `handshake_timeout` is for the whole handshake.
+    ///
+    /// # Errors
+    /// rustls does not accept the settings.
     pub fn new(
         anchors: TrustAnchors,
         invalid_certificate: InvalidCertificate,
@@ -98,6 +101,10 @@ impl TlsClient {
     }
 
     /// Direct TLS (XEP-0368) on a new socket.
+    ///
+    /// # Errors
+    /// The handshake fails or takes too long: see [`TlsError`]. [`TlsError::Protocol`] also if the target's domain is
+    /// no DNS name.
     pub async fn connect(&self, socket: TcpStream, target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
         let name = ServerName::try_from(ascii(target.domain))
             .map_err(|_| TlsError::Protocol(rustls::Error::General("the server's name is not a domain".to_owned())))?;
@@ -123,6 +130,10 @@ impl TlsClient {
 
     /// STARTTLS. Call it after `<proceed/>` was received. `unread` has the bytes that were read after it; there must be
     /// none (see [`TlsServer::start_tls`](super::TlsServer::start_tls)).
+    ///
+    /// # Errors
+    /// [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::Twice`] if `io` uses TLS, and those of
+    /// [`Self::connect`].
     pub async fn start_tls(&self, io: Io, unread: &[u8], target: TlsTarget<'_>) -> Result<TlsConnected, TlsError> {
         self.connect(plain_socket(io, unread)?, target).await
     }

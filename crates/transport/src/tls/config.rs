@@ -15,6 +15,9 @@ use crate::settings::{TlsSettings, TlsVersion};
 /// Creates the configuration of a TLS server: TLS 1.2 and 1.3, resumption by ticket, no 0-RTT, no renegotiation.
 /// rustls has only ciphers with forward secrecy and authenticated encryption. Clients are asked for a certificate if
 /// there is a `client_verifier`.
+///
+/// # Errors
+/// rustls does not accept the settings.
 pub fn tls_server_config(
     certificates: &Arc<Certificates>,
     settings: &TlsSettings,
@@ -40,6 +43,9 @@ pub fn tls_server_config(
 }
 
 /// Creates the configuration of a TLS client (1.2 and 1.3) that trusts these authorities. `None` if there are none.
+///
+/// # Errors
+/// rustls does not accept the settings.
 pub fn tls_client_config(anchors: &TrustAnchors) -> Result<Option<Arc<ClientConfig>>, rustls::Error> {
     let Some(roots) = &anchors.roots else {
         return Ok(None);

@@ -39,7 +39,10 @@ pub struct CertificateDetails {
 }
 
 impl CertificateDetails {
-    /// Parses a certificate; the error is the parser's text.
+    /// Parses a certificate.
+    ///
+    /// # Errors
+    /// The parser's text, if this is no X.509 certificate.
     pub fn parse(certificate: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|error| error.to_string())?;
         let info = CertificateInfo::parse(certificate)?;

@@ -48,6 +48,9 @@ impl CertificateFolder {
 
     /// Returns the installed certificate for `domain`, otherwise a self-signed one. Generates that if it is missing,
     /// unreadable or out of date.
+    ///
+    /// # Errors
+    /// A new certificate cannot be generated or written. An installed one that is unusable is logged and passed over.
     pub fn ensure(&self, domain: &str) -> Result<CertificateFiles, CertificateError> {
         if let Some(files) = self.installed(domain) {
             match files.read() {
@@ -79,6 +82,9 @@ impl CertificateFolder {
     }
 
     /// Installs a chain and its key for `domain`. Keeps a copy of the replaced certificate.
+    ///
+    /// # Errors
+    /// [`CertificateError::Write`] if the folder cannot be written. The texts are not checked: see [`parse_pair`].
     pub fn install(&self, domain: &str, chain: &str, key: &str) -> Result<CertificateFiles, CertificateError> {
         let file = self.file(domain, "pem");
         let previous = self.file(domain, "previous.pem");
@@ -93,6 +99,9 @@ impl CertificateFolder {
     }
 
     /// Installs the cluster-wide certificate for `domain`, and stores the mark of its version.
+    ///
+    /// # Errors
+    /// [`CertificateError::Write`] if the folder cannot be written.
     pub fn install_shared(&self, domain: &str, chain: &str, key: &str, mark: &str) -> Result<(), CertificateError> {
         let is_installed = fs::read_to_string(self.file(domain, "pem"))
             .is_ok_and(|text| certificates_in(&text) == certificates_in(chain));
@@ -109,12 +118,19 @@ impl CertificateFolder {
     }
 
     /// Generates and installs a new self-signed certificate for `domain`.
+    ///
+    /// # Errors
+    /// [`CertificateError::Generate`] or [`CertificateError::Write`].
     pub fn install_self_signed(&self, domain: &str) -> Result<CertificateFiles, CertificateError> {
         let Generated { public, key } = generate::self_signed(domain)?;
         self.install(domain, &public, &key)
     }
 
     /// Creates a signing request for these domains and stores it for the first one. Replaces an older request.
+    ///
+    /// # Errors
+    /// [`CertificateError::None`] without a domain. [`CertificateError::Generate`] if a name does not fit into a
+    /// request. [`CertificateError::Write`] if the folder cannot be written.
     pub fn create_request(
         &self,
         domains: &[String],
@@ -200,11 +216,17 @@ impl CertificateFolder {
 }
 
 /// Parses a submitted chain and key (PEM) and checks that they match. Errors call them "the chain" and "the key".
+///
+/// # Errors
+/// A text is not PEM, the key is of an unsupported type, or it does not match the certificate.
 pub fn parse_pair(chain: &str, key: &str) -> Result<CertificateAndKey, CertificateError> {
     CertificateFiles::new(SUBMITTED_CHAIN, SUBMITTED_KEY).parse(chain.as_bytes(), key.as_bytes())
 }
 
 /// Contents of each certificate in a submitted chain (PEM). Errors call it "the chain".
+///
+/// # Errors
+/// The text contains no certificate, or one that cannot be parsed.
 pub fn read_chain(chain: &str) -> Result<Vec<CertificateDetails>, CertificateError> {
     let chain = parse_chain(Path::new(SUBMITTED_CHAIN), chain.as_bytes())?;
     let unreadable = |why| CertificateError::Unreadable(SUBMITTED_CHAIN.into(), why);

@@ -80,6 +80,9 @@ pub struct TlsServer {
 
 impl TlsServer {
     /// Creates a TLS server. Certificates and trust anchors can be replaced later, the settings cannot.
+    ///
+    /// # Errors
+    /// rustls does not accept the settings.
     pub fn new(
         certificates: &Arc<Certificates>,
         anchors: TrustAnchors,
@@ -106,6 +109,9 @@ impl TlsServer {
     }
 
     /// Direct TLS (XEP-0368): the client speaks TLS from the first byte.
+    ///
+    /// # Errors
+    /// The handshake fails or takes too long: see [`TlsError`].
     pub async fn accept(&self, socket: TcpStream) -> Result<(Io, TlsInfo), TlsError> {
         counted(self.handshake(socket, None).await)
     }
@@ -116,6 +122,10 @@ impl TlsServer {
     /// from
     /// an attacker, and would be taken for the client's (CVE-2011-0411). `host` is the stream's `to`, for clients that
     /// send no SNI.
+    ///
+    /// # Errors
+    /// [`TlsError::Pipelined`] if `unread` is not empty, [`TlsError::Twice`] if `io` uses TLS, and those of
+    /// [`Self::accept`].
     pub async fn start_tls(&self, io: Io, unread: &[u8], host: Option<&str>) -> Result<(Io, TlsInfo), TlsError> {
         match plain_socket(io, unread) {
             Ok(socket) => counted(self.handshake(socket, host).await),

@@ -25,6 +25,9 @@ pub struct TrustAnchors {
 
 impl TrustAnchors {
     /// Reads the roots from `files`, and the system's if `system` is set.
+    ///
+    /// # Errors
+    /// One of `files` cannot be read, or has a certificate that cannot be a root. The error names it.
     pub fn read(files: &[PathBuf], system: bool) -> Result<Self, CertificateError> {
         let mut roots = RootCertStore::empty();
         if system && let Some(bundle) = SYSTEM_BUNDLES.iter().map(Path::new).find(|file| file.exists()) {

@@ -314,7 +314,7 @@ impl Creator<'_> {
             return Ok(());
         };
         // The same messages get the same IDs again if the import is interrupted.
-        let times = account.created_at - BEFORE_CREATION..;
+        let times = account.created_at.as_microsecond() - BEFORE_CREATION..;
         let rows = times.zip(messages).map(|(at, (peer, stanza))| {
             let message_id = portable::id_at(at, id);
             StoredMessage::received(id, message_id, &peer, stanza)

@@ -72,7 +72,7 @@ impl Acme {
             return Ok(Vec::new());
         }
         let found = self.found().await?;
-        let now = self.storage.now_micros();
+        let now = self.storage.now();
         let hosts = found.hosts.iter().map(|host| self.host(&found, host, now));
         Ok(hosts
             .filter(|host| matches!(host.state, AcmeState::Failed | AcmeState::NoConsent))
@@ -80,10 +80,10 @@ impl Acme {
     }
 
     /// State of a host.
-    fn host(&self, found: &Found, host: &Host, now: i64) -> OrderedHost {
+    fn host(&self, found: &Found, host: &Host, now: Timestamp) -> OrderedHost {
         let (kept, order) = (found.kept(host), found.order(host));
         let present = kept.and_then(present).filter(|present| present.until > now);
-        let failed_at = order.and_then(|order| order.failed_at).map(time);
+        let failed_at = order.and_then(|order| order.failed_at);
         let failed = order.filter(|_| failed_at.is_some());
         let is_requested = order.is_some_and(|order| order.requested_at.is_some());
         let next_at = plan::next_order_at(present, order);
@@ -102,9 +102,9 @@ impl Acme {
             state,
             severity: Severity::Good,
             description: Text::default(),
-            valid_until: present.map(|present| time(present.until)),
+            valid_until: present.map(|present| present.until),
             is_ordered: kept.is_some_and(|kept| kept.source == CertificateOrigin::Acme),
-            next_at: matches!(state, AcmeState::Failed | AcmeState::Valid).then(|| time(next_at)),
+            next_at: matches!(state, AcmeState::Failed | AcmeState::Valid).then(|| next_at),
             failed_at,
             why: failed.map(|order| order.why.clone().unwrap_or_default()),
             failures: failed.map_or(0, |order| order.failures),
@@ -127,7 +127,7 @@ impl Acme {
             consent: account.map(|account| Consent {
                 terms: account.terms,
                 by: account.agreed_by,
-                at: time(account.agreed_at),
+                at: account.agreed_at,
             }),
             hosts,
             orders: self.storage.acme().orders().await?,

@@ -16,7 +16,7 @@ impl Operation for ShowAcme {
     type Output = AcmeOverview;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeOverview, OpsError> {
-        let (found, now) = (cx.acme.found().await?, cx.storage.now_micros());
+        let (found, now) = (cx.acme.found().await?, cx.storage.now());
         Ok(AcmeOverview {
             hosts: found.hosts.iter().map(|host| cx.acme.host(&found, host, now)).collect(),
             enabled: found.settings.is_enabled,
@@ -158,7 +158,7 @@ impl Operation for OrderCertificate {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (found, now) = (cx.acme.found().await?, cx.storage.now_micros());
+        let (found, now) = (cx.acme.found().await?, cx.storage.now());
         let Some(known) = found.hosts.iter().find(|known| known.domain == self.host) else {
             return Err(OpsError::no_host(
                 &self.host,

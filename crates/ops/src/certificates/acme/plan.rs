@@ -1,61 +1,65 @@
-//! Schedule of certificate orders. Times are microseconds since 1970.
+//! Schedule of certificate orders.
 
+use std::time::Duration;
+
+use jiff::Timestamp;
 use storage::AcmeOrder;
 
 /// Validity of the present certificate, and the time when it was stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Present {
-    pub(super) from: i64,
-    pub(super) until: i64,
-    pub(super) stored_at: i64,
+    pub(super) from: Timestamp,
+    pub(super) until: Timestamp,
+    pub(super) stored_at: Timestamp,
 }
 
-const MINUTE: i64 = 60_000_000;
-const DAY: i64 = 24 * 60 * MINUTE;
+const DAY: Duration = storage::days(1);
 /// Pause after the first failure. It is short, because a new server may order before its load balancer is up.
-const FIRST_RETRY_DELAY: i64 = 2 * MINUTE;
+const FIRST_RETRY_DELAY: Duration = Duration::from_mins(2);
 /// Pause after the second failure; each further failure doubles it. No authority then counts more than four failures in
 /// an hour.
-const SECOND_RETRY_DELAY: i64 = 10 * MINUTE;
-const MAX_RETRY_DELAY: i64 = DAY;
+const SECOND_RETRY_DELAY: Duration = Duration::from_mins(10);
+const MAX_RETRY_DELAY: Duration = DAY;
 
 /// Time of the next order; in the past if it is due now. A request by an operator waits only for a pause that the
 /// authority demanded.
-pub(super) fn next_order_at(present: Option<Present>, order: Option<&AcmeOrder>) -> i64 {
-    let held = order.map_or(0, |order| order.held_until);
-    if order.is_some_and(|order| order.requested_at.is_some()) {
-        return held;
+pub(super) fn next_order_at(present: Option<Present>, order: Option<&AcmeOrder>) -> Timestamp {
+    match order {
+        None => renewal_at(present),
+        Some(order) if order.requested_at.is_some() => order.held_until,
+        Some(order) => renewal_at(present).max(order.next_at).max(order.held_until),
     }
-    let retry_at = order.map_or(0, |order| order.next_at);
-    renewal_at(present).max(retry_at).max(held)
 }
 
 /// Regular renewal: when a third of the lifetime is left, and up to a thirtieth earlier, so that not all hosts order at
 /// once.
-fn renewal_at(present: Option<Present>) -> i64 {
+fn renewal_at(present: Option<Present>) -> Timestamp {
     let Some(Present { from, until, stored_at }) = present else {
-        return 0;
+        return Timestamp::UNIX_EPOCH;
     };
-    let lifetime = until.saturating_sub(from).max(0);
-    let spread = (lifetime / 30).min(DAY);
-    let sooner = if spread > 0 { stored_at.rem_euclid(spread) } else { 0 };
-    until - lifetime / 3 - sooner
+    let lifetime = Duration::try_from(until.duration_since(from)).unwrap_or_default();
+    let spread = u64::try_from((lifetime / 30).min(DAY).as_micros()).unwrap_or(0);
+    let sooner = stored_at.as_microsecond().unsigned_abs().checked_rem(spread);
+    until - lifetime / 3 - Duration::from_micros(sooner.unwrap_or(0))
 }
 
 /// Pause after this number of failures. `chance`, from 0 to 999, adds up to a tenth.
-pub(super) fn retry_delay(failures: u32, chance: i64) -> i64 {
+pub(super) fn retry_delay(failures: u32, chance: u32) -> Duration {
     let delay = match failures.checked_sub(2) {
-        Some(doublings) => (SECOND_RETRY_DELAY << doublings.min(20)).min(MAX_RETRY_DELAY),
+        Some(doublings) => (SECOND_RETRY_DELAY * (1 << doublings.min(20))).min(MAX_RETRY_DELAY),
         None => FIRST_RETRY_DELAY,
     };
-    delay + delay / 10 * chance.clamp(0, 999) / 1000
+    delay + delay / 10 * chance.min(999) / 1000
 }
 
 #[cfg(test)]
 mod tests {
-    use storage::HostId;
+    use storage::{HostId, time};
 
     use super::*;
+
+    const DAY: i64 = 86_400_000_000;
+    const MINUTE: Duration = Duration::from_mins(1);
 
     fn order(next_at: i64, held_until: i64, requested_at: Option<i64>) -> AcmeOrder {
         AcmeOrder {
@@ -63,20 +67,20 @@ mod tests {
             failures: 0,
             failed_at: None,
             why: None,
-            next_at,
-            held_until,
-            requested_at,
+            next_at: time(next_at),
+            held_until: time(held_until),
+            requested_at: requested_at.map(time),
             is_claimed: false,
         }
     }
 
     fn check(present: Option<(i64, i64)>, order: Option<&AcmeOrder>, expected: i64) {
         let present = present.map(|(from, until)| Present {
-            from,
-            until,
-            stored_at: 0,
+            from: time(from),
+            until: time(until),
+            stored_at: time(0),
         });
-        assert_eq!(next_order_at(present, order), expected, "{present:?} {order:?}");
+        assert_eq!(next_order_at(present, order), time(expected), "{present:?} {order:?}");
     }
 
     #[test]
@@ -97,19 +101,22 @@ mod tests {
     fn renewals_are_spread_but_never_late() {
         for stored_at in [0, 1, 7 * DAY + 12_345, i64::MAX] {
             let at = renewal_at(Some(Present {
-                from: 0,
-                until: 90 * DAY,
-                stored_at,
+                from: time(0),
+                until: time(90 * DAY),
+                stored_at: time(stored_at),
             }));
-            assert!((59 * DAY..=60 * DAY).contains(&at), "{stored_at}: {at}");
+            assert!(
+                (59 * DAY..=60 * DAY).contains(&at.as_microsecond()),
+                "{stored_at}: {at}"
+            );
         }
         let twenty = Present {
-            from: 0,
-            until: 20_000_000,
-            stored_at: 123_456_789,
+            from: time(0),
+            until: time(20_000_000),
+            stored_at: time(123_456_789),
         };
         assert!(
-            (12_600_000..=13_333_334).contains(&renewal_at(Some(twenty))),
+            (12_600_000..=13_333_334).contains(&renewal_at(Some(twenty)).as_microsecond()),
             "and short ones too"
         );
     }

@@ -36,8 +36,8 @@ pub struct AcmeRefusal {
     pub retry_after: Option<Duration>,
 }
 
-/// Timeout for an order, in milliseconds. After it, another server may take the order over.
-const CLAIM_MILLIS: i64 = 6 * 60 * 1000;
+/// Timeout for an order. After it, another server may take the order over.
+const CLAIM_TIMEOUT: Duration = Duration::from_mins(6);
 
 impl Acme {
     /// Returns the orders that are due now.
@@ -47,8 +47,8 @@ impl Acme {
     #[crate::boxed]
     pub async fn work(&self) -> Result<AcmeWork, OpsError> {
         let found = Box::pin(self.found()).await?;
-        let now = self.storage.now_micros();
-        let (mut due, mut next_at) = (Vec::new(), None::<i64>);
+        let now = self.storage.now();
+        let (mut due, mut next_at) = (Vec::new(), None::<Timestamp>);
         let wanted = |host: &&Host| found.settings.wants(&host.domain) && !self.here.is_configured(&host.domain);
         for host in found.hosts.iter().filter(wanted).filter(|_| found.consent.is_some()) {
             let order = found.order(host);
@@ -64,7 +64,7 @@ impl Acme {
         Ok(AcmeWork {
             settings: found.settings,
             due,
-            next_at: next_at.map(crate::time),
+            next_at,
         })
     }
 
@@ -75,13 +75,13 @@ impl Acme {
     /// If the database fails.
     #[crate::boxed]
     pub async fn claim(&self, host: &Host, claim: &str) -> Result<bool, OpsError> {
-        if !self.storage.acme().claim(host.id, claim, CLAIM_MILLIS).await? {
+        if !self.storage.acme().claim(host.id, claim, CLAIM_TIMEOUT).await? {
             return Ok(false);
         }
         // Another server may have finished the order since the caller's check.
         let found = Box::pin(self.found()).await?;
         let order = found.order(host);
-        if plan::next_order_at(found.kept(host).and_then(present), order) <= self.storage.now_micros() {
+        if plan::next_order_at(found.kept(host).and_then(present), order) <= self.storage.now() {
             return Ok(true);
         }
         self.give_up(host, claim).await?;
@@ -97,18 +97,19 @@ impl Acme {
         Ok(self.storage.acme().give_up(host.id, claim).await?)
     }
 
-    /// Records a failed order. Returns the time of the next attempt, in microseconds since 1970.
+    /// Records a failed order. Returns the time of the next attempt.
     ///
     /// # Errors
     /// If the database fails.
     #[crate::boxed]
-    pub async fn failed(&self, wanted: &DueHost, claim: &str, refusal: &AcmeRefusal) -> Result<i64, OpsError> {
-        let now = self.storage.now_micros();
-        let held_until = refusal
-            .retry_after
-            .and_then(|pause| crate::time(now).checked_add(pause).ok());
-        let held_until = held_until.map_or(0, Timestamp::as_microsecond);
-        let pause = plan::retry_delay(wanted.failures.saturating_add(1), now / 1000 % 1000);
+    pub async fn failed(&self, wanted: &DueHost, claim: &str, refusal: &AcmeRefusal) -> Result<Timestamp, OpsError> {
+        let now = self.storage.now();
+        let held_until = refusal.retry_after.and_then(|pause| now.checked_add(pause).ok());
+        let held_until = held_until.unwrap_or_default();
+        let pause = plan::retry_delay(
+            wanted.failures.saturating_add(1),
+            now.subsec_millisecond().unsigned_abs(),
+        );
         let next_at = held_until.max(now + pause);
         let failure = AcmeFailure {
             why: &refusal.why,
@@ -126,7 +127,7 @@ impl Acme {
     #[crate::boxed]
     pub async fn put_challenge(&self, token: &str, answer: &str) -> Result<(), OpsError> {
         let acme = self.storage.acme();
-        Ok(acme.put_challenge(token, answer, CLAIM_MILLIS * 1000).await?)
+        Ok(acme.put_challenge(token, answer, CLAIM_TIMEOUT).await?)
     }
 
     /// Deletes the answer to a challenge.
@@ -153,13 +154,8 @@ pub(super) fn present(kept: &StoredCertificate) -> Option<plan::Present> {
     let chain = transport::read_chain(&kept.chain).ok()?;
     let leaf = chain.first()?;
     Some(plan::Present {
-        from: micros(leaf.not_before),
-        until: micros(leaf.not_after),
+        from: leaf.not_before.try_into().unwrap_or_default(),
+        until: leaf.not_after.try_into().unwrap_or(Timestamp::MAX),
         stored_at: kept.stored_at,
     })
-}
-
-fn micros(time: std::time::SystemTime) -> i64 {
-    let since = time.duration_since(std::time::SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
 }
