@@ -164,13 +164,13 @@ impl ListAccounts {
 fn format_cursor(cursor: &Cursor) -> String {
     match cursor {
         Cursor::Name(name) => name.clone(),
-        Cursor::Time(time, id) => format!("{time}.{}", id.get()),
+        Cursor::Time(time, id) => format!("{}.{}", time.as_microsecond(), id.get()),
     }
 }
 
 fn parse_cursor(text: &str) -> Option<Cursor> {
     let (time, id) = text.split_once('.')?;
-    Some(Cursor::Time(time.parse().ok()?, AccountId::new(id.parse().ok()?)))
+    Some(Cursor::Time(storage::time(time.parse().ok()?), AccountId::new(id.parse().ok()?)))
 }
 
 /// Find accounts by a part of their address, real name or email address, on all hosts.
