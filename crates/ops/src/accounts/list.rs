@@ -170,7 +170,10 @@ fn format_cursor(cursor: &Cursor) -> String {
 
 fn parse_cursor(text: &str) -> Option<Cursor> {
     let (time, id) = text.split_once('.')?;
-    Some(Cursor::Time(storage::time(time.parse().ok()?), AccountId::new(id.parse().ok()?)))
+    Some(Cursor::Time(
+        storage::time(time.parse().ok()?),
+        AccountId::new(id.parse().ok()?),
+    ))
 }
 
 /// Find accounts by a part of their address, real name or email address, on all hosts.
