@@ -11,17 +11,20 @@
 //! These environment variables set sizes: `HEARTH_CLUSTER_TOGGLES` (10), `HEARTH_CLUSTER_PAUSE_SECS` (20),
 //! `HEARTH_CLUSTER_BINDS` (200), `HEARTH_CLUSTER_MESSAGES` (5000), `HEARTH_CLUSTER_AWAY_SECS` (15),
 //! `HEARTH_CLUSTER_STARTS` (3), `HEARTH_CLUSTER_FLAP_SECS` (15), `HEARTH_CLUSTER_CUT_SECS` (15),
-//! `HEARTH_CLUSTER_WATCH_SECS` (5). `rooms.rs` and `room_acts.rs` have more. `HEARTH_CLUSTER_LOG` is the log level of the
+//! `HEARTH_CLUSTER_WATCH_SECS` (5), `HEARTH_CLUSTER_FAILOVERS` (2).
+//! `rooms.rs` and `room_acts.rs` have more. `HEARTH_CLUSTER_LOG` is the log level of the
 //! servers (info). A failed test prints where their logs are.
 
 mod acked_messages;
 mod allowed;
 mod bosh;
+mod connections;
 mod copied_database;
 mod crowd;
 mod cut_off;
 mod database;
 mod discovery;
+mod failover;
 mod faults;
 mod flap;
 mod fleet;
@@ -35,6 +38,7 @@ mod network_fleet;
 mod nodes;
 mod one_way;
 mod order;
+mod outage_logins;
 mod partition;
 mod pause;
 mod person;

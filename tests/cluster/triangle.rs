@@ -23,6 +23,8 @@ async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
     let mut names = NAMES[..3].to_vec();
     names.push(LATE);
     let mut fleet = Fleet::start_cluster_on_network(3, &names).await?;
+    // Only the knowledge that it is left out makes a server send its clients away.
+    fleet.run(1, &["property", "set", "cluster.fence_grace_secs", "600"])?;
     let (mut people, everybody) = fleet.log_in_contacts(&NAMES[..3]).await?;
     let senior = fleet.senior()?;
     let juniors: Vec<_> = fleet.active().filter(|it| *it != senior).collect();
@@ -36,6 +38,11 @@ async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
     let fenced = began.elapsed();
     fleet.exclude(expelled);
     let mut lost = people.remove(expelled - 1);
+    lost.expect_end(TIMEOUT).await?;
+    let sent_away = began.elapsed();
+    let refused = fleet.go_online(expelled, LATE).await.err();
+    let refused = format!("{:#}", refused.context("the expelled server takes new clients")?);
+    ensure!(refused.contains("cut off from its cluster"), "{refused}");
     fleet.wait_members(2, TIMEOUT).await?;
     let agreed = began.elapsed();
     let survivor = fleet.active().find(|it| *it != senior).context("one junior goes on")?;
@@ -61,14 +68,12 @@ async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
     fleet.include(expelled);
     fleet.wait_members(3, TIMEOUT).await?;
     println!(
-        "two of three do not hear each other: one stops after {fenced:.1?}, the rest agrees after {agreed:.1?}, a login there \
+        "two of three do not hear each other: one stops after {fenced:.1?}, its clients are sent away after {sent_away:.1?}, \
+         the rest agrees after {agreed:.1?}, a login there \
          took {login:.1?}, a message {longest:.1?} at most; healed, all are members after {:.1?}",
         healed.elapsed()
     );
-    if lost.has_ended() || lost.expect_connected().await.is_err() {
-        lost = fleet.go_online_with_retries(expelled, NAMES[expelled - 1]).await?.0;
-    }
-    people.push(lost);
+    people.push(fleet.go_online_with_retries(expelled, NAMES[expelled - 1]).await?.0);
     all_see_available(&mut people, &everybody).await?;
     all_exchange_messages(&mut people).await?;
     late.leave().await?;

@@ -84,7 +84,7 @@ async fn reads(storage: &Storage, host: HostId) -> Duration {
     let names: Vec<_> = (0..LOGINS).map(|login| format!("user{}", login % 1_000)).collect();
     let start = cpu_time();
     for name in &names {
-        let found = storage.accounts().find_with_credentials(host, name).await;
+        let found = storage.accounts().for_login(host, name, false).await;
         assert!(found.is_ok_and(|found| found.is_some()));
     }
     cpu_time() - start

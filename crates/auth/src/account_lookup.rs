@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use protocol::Jid;
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
-use storage::{Lock, Login, LoginFailure, StorageError, within_login_timeout};
+use storage::{Lock, Login, LoginFailure, StorageError, Token, within_login_timeout};
 
 use crate::authenticator::unavailable;
 use crate::exchange::Exchange;
@@ -32,18 +32,28 @@ impl Exchange {
     /// The login cache is used only for an address that has logged in to the account before. For all others, the lookup
     /// takes the same time whether the account exists or not.
     pub(crate) async fn look_up_account(&self, username: &str) -> Result<AccountLookup, Failure> {
+        Ok(self.look_up_with_tokens(username, None).await?.0)
+    }
+
+    /// Like [`Self::look_up_account`]. With a `client`, the same query reads its tokens, the newest first.
+    pub(crate) async fn look_up_with_tokens(
+        &self,
+        username: &str,
+        client: Option<&str>,
+    ) -> Result<(AccountLookup, Vec<Token>), Failure> {
         let jid = Jid::from_parts(Some(username), &self.connection.host, None);
         let name = jid.as_ref().ok().and_then(Jid::local).unwrap_or(username).to_owned();
         let target = self.inner.lockout.target(&self.connection.host, &name);
         let found = match jid {
             Ok(jid) => {
                 let is_known_address = self.is_known_address(target);
-                let found = self.find(&name, jid, is_known_address).await;
+                let found = self.find(&name, jid, client, is_known_address).await;
                 found.map_err(|error| unavailable(&error))?
             }
             Err(_) => None,
         };
-        Ok(AccountLookup { name, target, found })
+        let (found, tokens) = found.unzip();
+        Ok((AccountLookup { name, target, found }, tokens.unwrap_or_default()))
     }
 
     fn is_known_address(&self, target: Target) -> bool {
@@ -53,13 +63,24 @@ impl Exchange {
             .is_known_address(target, self.connection.address, now)
     }
 
-    async fn find(&self, localpart: &str, jid: Jid, use_cache: bool) -> Result<Option<FoundAccount>, StorageError> {
+    async fn find(
+        &self,
+        localpart: &str,
+        jid: Jid,
+        client: Option<&str>,
+        use_cache: bool,
+    ) -> Result<Option<(FoundAccount, Vec<Token>)>, StorageError> {
         let Some(host) = within_login_timeout(self.inner.host(&self.connection.host)).await? else {
             return Ok(None);
         };
         let accounts = self.inner.storage.accounts();
-        let found = within_login_timeout(accounts.for_login(host, localpart, use_cache)).await?;
-        Ok(found.map(|login| FoundAccount { jid, login }))
+        let found = match client {
+            Some(client) => within_login_timeout(accounts.for_token_login(host, localpart, client)).await?,
+            None => within_login_timeout(accounts.for_login(host, localpart, use_cache))
+                .await?
+                .map(|login| (login, Vec::new())),
+        };
+        Ok(found.map(|(login, tokens)| (FoundAccount { jid, login }, tokens)))
     }
 
     /// Finishes a login after the proof was correct. `found` is the account of `lookup`. Fails if the account is locked,

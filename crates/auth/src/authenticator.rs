@@ -70,6 +70,9 @@ impl Authenticator {
         let make_secret = || random::bytes::<32>(&*random).to_vec();
         let secret = storage.secrets().get_or_create("auth.decoys", make_secret).await?;
         let token_secret = storage.secrets().get_or_create("auth.tokens", make_secret).await?;
+        // Now, so that logins need no database for them later.
+        let hosts = storage.hosts().list().await?.into_iter();
+        let hosts = hosts.map(|host| (host.domain, host.id)).collect();
         let inner = Inner {
             storage,
             settings: ArcSwap::from_pointee(settings),
@@ -84,7 +87,7 @@ impl Authenticator {
             token_secret,
             token_pepper,
             key_derivation: KeyDerivationPool::new(),
-            hosts: RwLock::default(),
+            hosts: RwLock::new(hosts),
         };
         Ok(Self { inner: Arc::new(inner) })
     }

@@ -143,15 +143,9 @@ impl Exchange {
             let text = "this server cannot check tokens now; log in with your password";
             Failure::new(FailureCondition::TemporaryAuthFailure, text)
         })?;
-        let lookup = self.look_up_account(message.authcid).await?;
-        // No account has the id 0. The query runs even for a missing account, so that both take the same time.
-        let account = lookup
-            .found
-            .as_ref()
-            .map_or(AccountId::new(0), |found| found.login.account);
-        let tokens = self.inner.storage.tokens();
-        let stored = within_login_timeout(tokens.find(account, &client)).await;
-        let stored = stored.map_err(|error| unavailable(&error))?;
+        let (lookup, stored) = self.look_up_with_tokens(message.authcid, Some(&client)).await?;
+        let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
+        let (account, tokens) = (found.login.account, self.inner.storage.tokens());
         let is_match = |stored: &Token| {
             stored.mechanism == self.mechanism.as_str()
                 && message.proves(&token_key.token(account, self.mechanism, &stored.secret), channel)
@@ -161,14 +155,14 @@ impl Exchange {
         if let Some(counter) = counter {
             self.check_counter(account, used.id, counter).await?;
         }
-        let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
         let password_changed_at = self.require_in_directory(&lookup).await?;
         if password_changed_at.is_some_and(|changed_at| used.created_at < changed_at) {
             return Err(self.end_outdated_logins(account).await);
         }
         let authenticated = self.authorize(&lookup, found, None)?;
         // XEP-0484 §3.5: using a token invalidates those issued before it.
-        if position == 0 && stored.len() > 1 {
+        // During an outage, that is left to the next login.
+        if position == 0 && stored.len() > 1 && !self.inner.storage.is_away() {
             within_login_timeout(tokens.confirm(account, &client, used.id))
                 .await
                 .map_err(|error| unavailable(&error))?;
@@ -225,7 +219,11 @@ impl Authenticator {
                 .await
                 .map_err(|error| unavailable(&error))?;
         }
-        let Some((client, mechanism)) = self.token_to_issue(used, request) else {
+        // During an outage, the client logs in without getting one.
+        let Some((client, mechanism)) = self
+            .token_to_issue(used, request)
+            .filter(|_| !self.inner.storage.is_away())
+        else {
             return Ok(None);
         };
         let still_valid = used

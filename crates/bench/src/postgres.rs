@@ -18,7 +18,7 @@ pub(crate) struct Postgres {
     address: SocketAddr,
     programs: PathBuf,
     // Dropped in this order: the server, then its files.
-    _child: Child,
+    child: Child,
     directory: TempDir,
 }
 
@@ -43,7 +43,7 @@ impl Postgres {
         server
             .arg("-D")
             .arg(&data)
-            .args(["-c", "listen_addresses=127.0.0.1", "-c", "max_connections=200"])
+            .args(["-c", "listen_addresses=127.0.0.1"])
             .arg("-p")
             .arg(address.port().to_string())
             .arg("-k")
@@ -56,9 +56,14 @@ impl Postgres {
         Ok(Self {
             address,
             programs,
-            _child: child,
+            child,
             directory,
         })
+    }
+
+    /// ID of the process that starts all others.
+    pub(crate) fn pid(&self) -> i32 {
+        self.child.pid()
     }
 
     /// URL of the default database.

@@ -10,16 +10,40 @@ use std::time::Duration;
 pub struct Server {
     /// Process IDs; empty if the server's usage cannot be measured.
     pub pids: Vec<i32>,
+    /// First process of its PostgreSQL, if that is measured, too.
+    pub database: Option<i32>,
 }
 
 impl Server {
     /// User and system time of all threads, including ended ones. The kernel's CPU clock of a process is the sum of
     /// `utime` and `stime` in /proc, but in nanoseconds instead of hundredths of a second.
     pub fn cpu(&self) -> anyhow::Result<Option<Duration>> {
-        self.sum(|pid| {
-            let clock = clock_getcpuclockid(Pid::from_raw(pid))?;
-            Ok(Duration::from(clock_gettime(clock)?))
-        })
+        self.sum(cpu)
+    }
+
+    /// The same for each process.
+    pub fn cpu_of_each(&self) -> anyhow::Result<Vec<Duration>> {
+        self.pids.iter().map(|pid| cpu(*pid)).collect()
+    }
+
+    /// CPU time of all processes of the database, including ended ones.
+    pub fn database_cpu(&self) -> anyhow::Result<Option<Duration>> {
+        let Some(pid) = self.database else { return Ok(None) };
+        let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"))?;
+        // A process may end meanwhile.
+        let running = children
+            .split_whitespace()
+            .filter_map(|child| cpu(child.parse().ok()?).ok());
+        let running: Duration = running.sum();
+        // Fields 16 and 17 are the times of ended children, in hundredths of a second. Field 2 ends with a parenthesis.
+        let statistics = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        let fields = statistics.rsplit(')').next().unwrap_or_default().split_whitespace();
+        let ended: u64 = fields
+            .skip(13)
+            .take(2)
+            .filter_map(|field| field.parse::<u64>().ok())
+            .sum();
+        Ok(Some(cpu(pid)? + running + Duration::from_millis(10 * ended)))
     }
 
     /// `RssAnon` in bytes: resident memory without pages of the program file, which the kernel loads and drops
@@ -73,6 +97,10 @@ impl Server {
     }
 }
 
+fn cpu(pid: i32) -> anyhow::Result<Duration> {
+    Ok(clock_gettime(clock_getcpuclockid(Pid::from_raw(pid))?)?.into())
+}
+
 /// CPU time of this process.
 pub fn own_cpu() -> anyhow::Result<Duration> {
     Ok(clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID)?.into())
@@ -101,7 +129,10 @@ mod tests {
     #[test]
     fn own_cpu_time_and_memory_are_measured() {
         let own = i32::try_from(std::process::id()).expect("process numbers are small");
-        let server = Server { pids: vec![own] };
+        let server = Server {
+            pids: vec![own],
+            database: None,
+        };
         let before = server.cpu().expect("own clock").expect("one process");
         let mut sum = 0_u64;
         while own_cpu().expect("own clock") < before + Duration::from_millis(5) {
@@ -117,7 +148,10 @@ mod tests {
     #[test]
     fn own_wake_ups_are_counted() {
         let own = i32::try_from(std::process::id()).expect("process numbers are small");
-        let server = Server { pids: vec![own] };
+        let server = Server {
+            pids: vec![own],
+            database: None,
+        };
         (0..20).for_each(|_| std::thread::sleep(Duration::from_millis(1)));
         assert!(server.wake_ups().expect("own threads") >= Some(20));
     }

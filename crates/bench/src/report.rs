@@ -23,6 +23,10 @@ pub struct Report {
     pub elapsed: Duration,
     /// CPU time of the server within the measured time.
     pub cpu: Option<Duration>,
+    /// The same of the process that has used most.
+    pub busiest_cpu: Option<Duration>,
+    /// The same of the database.
+    pub database_cpu: Option<Duration>,
     /// Wake-ups of server threads within the measured time.
     pub wake_ups: Option<u64>,
     /// CPU time of the load generator within the measured time.
@@ -33,6 +37,8 @@ pub struct Report {
     pub binds: Histogram,
     /// Time from the kill of a server until no other server listed its sessions.
     pub gone: Option<Duration>,
+    /// Time from the kill of a server until all its clients were online again.
+    pub back: Option<Duration>,
     /// Open sessions at the end.
     pub sessions: u64,
     /// Resident memory of the server before the first session and with all sessions.
@@ -84,7 +90,14 @@ impl Report {
     /// Server CPU per unit, in microseconds.
     #[must_use]
     pub fn cpu_each(&self) -> Option<f64> {
-        (self.count > 0).then(|| self.cpu.map(|cpu| micros(cpu) / self.count as f64))?
+        self.micros_each(self.cpu)
+    }
+
+    /// One of the CPU times per unit, in microseconds.
+    #[must_use]
+    pub fn micros_each(&self, cpu: Option<Duration>) -> Option<f64> {
+        cpu.filter(|_| self.count > 0)
+            .map(|cpu| micros(cpu) / self.count as f64)
     }
 
     /// Wake-ups of server threads per unit. Work after a wake-up costs more, because the CPU caches are cold.

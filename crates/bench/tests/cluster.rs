@@ -30,6 +30,7 @@ const PARTS: &[(&str, &[(&str, usize)])] = &[
     ),
     ("kill -9 of a junior", KILLED),
     ("kill -9 of the senior", KILLED),
+    ("10 clients of a killed node", &[("all back ms", 1), ("p99 µs", 1)]),
 ];
 const CHAT: &[(&str, usize)] = &[
     ("CPU µs each", 2),
@@ -67,6 +68,8 @@ fn every_figure_of_a_cluster_is_printed_and_no_message_is_lost() {
         "20",
         "--ghosts",
         "10",
+        "--herd",
+        "10",
         "--logins",
         "3",
         "--contacts",
@@ -91,7 +94,58 @@ fn every_figure_of_a_cluster_is_printed_and_no_message_is_lost() {
             assert_eq!(values(&lines, figure), *count, "{part}: {figure}\n{table}");
         }
         for fates in lines.iter().filter_map(|line| line.trim().strip_prefix("lost")) {
-            assert_eq!(fates.matches("0/0/0").count(), 2, "{part}\n{table}");
+            let columns = figures.iter().map(|(_, count)| *count).max();
+            assert_eq!(Some(fates.matches("0/0/0").count()), columns, "{part}\n{table}");
         }
     }
+}
+
+/// The benchmark fails if a client stays out, or if the others lose a message.
+#[test]
+fn all_clients_of_a_killed_node_come_back_at_once_while_others_chat() {
+    let herd = std::env::var("HEARTH_CLUSTER_HERD").unwrap_or_else(|_| "300".to_owned());
+    let table = run(&["cluster", "--only", "come back", "--herd", &herd]);
+    assert_eq!(
+        values(&lines_of(&table, &format!("{herd} clients")), "all back ms"),
+        1,
+        "{table}"
+    );
+}
+
+#[test]
+fn growth_has_every_figure_for_every_size() {
+    let table = run(&[
+        "growth",
+        "--nodes",
+        "1,2",
+        "--seconds",
+        "0.5",
+        "--accounts",
+        "8",
+        "--idle",
+        "20",
+    ]);
+    let rows: Vec<_> = table.lines().filter(|line| line.starts_with("| ")).skip(1).collect();
+    assert_eq!(rows.len(), 10, "{table}");
+    for row in rows {
+        let figures = row.split('|').filter(|cell| cell.trim().parse::<f64>().is_ok());
+        assert_eq!(figures.count(), 2, "{row}");
+    }
+}
+
+/// Runs the benchmark, and returns its table.
+fn run(arguments: &[&str]) -> String {
+    let output = Command::new(BENCH)
+        .args(arguments)
+        .arg("--server-bin")
+        .arg(server())
+        .output()
+        .unwrap();
+    let (table, errors) = (
+        String::from_utf8(output.stdout).unwrap(),
+        String::from_utf8(output.stderr).unwrap(),
+    );
+    println!("{errors}{table}");
+    assert!(output.status.success() && !table.contains("failed"));
+    table
 }

@@ -41,7 +41,10 @@ fn run_scenario(target: &Target, scenario: &Scenario) -> anyhow::Result<Report> 
     let pid = i32::try_from(std::process::id()).unwrap();
     scenario.run(&mut RunContext {
         target,
-        server: &Server { pids: vec![pid] },
+        server: &Server {
+            pids: vec![pid],
+            database: None,
+        },
         keys: &mut KeyCache::default(),
     })
 }

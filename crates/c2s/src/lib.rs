@@ -5,6 +5,7 @@
 //! |---|---|
 //! | steps before a resource is bound | `negotiation/`, one file for each step |
 //! | limit on streams without a login | `pending_logins` |
+//! | turns for logins when many clients come at once | `admission` |
 //! | the task of a bound stream | `session` |
 //! | state that outlives a connection, and the end of a session | `bound_stream` |
 //! | resumption (XEP-0198) | `stream_management`, `resume` |
@@ -14,6 +15,7 @@
 //! | pause while the node is fenced | `fence` |
 //! | shutdown of the server | `shutdown` |
 
+mod admission;
 mod bound_stream;
 mod client_state;
 mod fence;
@@ -49,7 +51,7 @@ use pending_logins::PendingLogins;
 use resume::Resumptions;
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&session::BYTES, &pending_logins::PENDING];
+pub const LIMITS: &[&limits::Limit] = &[&session::BYTES, &pending_logins::PENDING, &admission::LOGIN_STEPS];
 
 /// XEPs about client streams.
 pub const XEPS: &[Xep] = &[
@@ -81,6 +83,7 @@ pub struct Server {
     /// Byte rates of accounts whose connections have ended. A client that connects again gets no new burst.
     account_rates: KeyedRate<storage::AccountId>,
     pending_logins: Arc<PendingLogins>,
+    admission: Arc<admission::Admission>,
     streams: TaskTracker,
     stopping: CancellationToken,
     /// Whether clients are to resume their streams on other nodes; see `shutdown`.
@@ -105,6 +108,7 @@ impl Server {
             resumptions: Resumptions::default(),
             account_rates: KeyedRate::new(&session::BYTES),
             pending_logins: Arc::default(),
+            admission: Arc::default(),
             streams: TaskTracker::new(),
             stopping: CancellationToken::new(),
             is_handing_over: AtomicBool::new(false),

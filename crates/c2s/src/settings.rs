@@ -79,9 +79,9 @@ pub struct Settings {
     #[default(72 * 60 * 60)]
     pub sleep_secs: u32,
     /// Time that a draining server keeps sessions, so that their clients can resume them on another server of the
-    /// cluster; 0 closes them at once.
+    /// cluster. It counts from the last client that has done so; 0 closes them at once.
     #[property("sm.hand_over_secs", "Time to change to another server", range = 0..=15)]
-    #[default(10)]
+    #[default(3)]
     pub hand_over_secs: u32,
     /// Stanzas that a client may leave unacknowledged.
     #[property("sm.max_unacked", "Maximum number of unacknowledged stanzas", range = 10..=100_000)]

@@ -35,8 +35,10 @@ impl Server {
         // Those that sleep already will not resume their streams soon.
         let _ = timeout_at(deadline, self.router.send_sleepers_away()).await;
         if hand_over_secs > 0 {
-            let deadline = deadline.min(Instant::now() + Duration::from_secs(hand_over_secs.into()));
-            self.hand_over_sessions(deadline).await;
+            // The rest of the time is for the sessions that stay.
+            let deadline = deadline - timeout / 4;
+            self.hand_over_sessions(Duration::from_secs(hand_over_secs.into()), deadline)
+                .await;
         }
         let _ = timeout_at(deadline, self.router.send_sleepers_away()).await;
         // Stanzas for the moved sessions may still be on their way.
@@ -54,15 +56,23 @@ impl Server {
         }
     }
 
-    /// Disconnects all clients, and waits until those with resumable streams have resumed them on other nodes.
-    async fn hand_over_sessions(&self, deadline: Instant) {
+    /// Disconnects all clients, and waits until those with resumable streams have resumed them on other nodes. It
+    /// gives up when none has come for `patience`: the others look online, but are not.
+    async fn hand_over_sessions(&self, patience: Duration, deadline: Instant) {
         for batch in self.router.directory().all().chunks(BATCH_SIZE) {
             batch.iter().for_each(|session| session.inbox.notify());
             sleep(BATCH_INTERVAL).await;
         }
         self.streams.close();
-        if timeout_at(deadline, self.streams.wait()).await.is_err() {
-            tracing::info!(target: "c2s", streams = self.streams.len(), "some clients did not resume on another server");
+        let (mut left, mut changed_at) = (self.streams.len(), Instant::now());
+        while left > 0 && Instant::now() < deadline.min(changed_at + patience) {
+            sleep(BATCH_INTERVAL).await;
+            if self.streams.len() != left {
+                (left, changed_at) = (self.streams.len(), Instant::now());
+            }
+        }
+        if left > 0 {
+            tracing::info!(target: "c2s", streams = left, "some clients did not resume on another server");
         }
     }
 

@@ -48,9 +48,7 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
     if let Some(path) = config.database.missing_file() {
         return only(will_be_created(SUBJECT, path));
     }
-    if let Some(place) = config.database.host_and_port()
-        && let Some(why) = unreachable(&place).await
-    {
+    if let Some(why) = unreachable(config).await {
         let advice =
             text!("check the address, whether the database runs there, and whether it listens for other machines");
         return only(Finding::error(SUBJECT, why, advice));
@@ -104,9 +102,10 @@ pub async fn opened<T>(config: &Config, result: Result<T, StorageError>) -> anyh
         Err(StorageError::Schema(why)) => return Err(anyhow::Error::new(why).context("the database cannot be opened")),
         Err(error) => error,
     };
-    let unreachable = match config.database.host_and_port() {
-        Some(place) if error.is_transient() => unreachable(&place).await,
-        _ => None,
+    let unreachable = if error.is_transient() {
+        unreachable(config).await
+    } else {
+        None
     };
     let why = unreachable.unwrap_or_else(|| error.text());
     Err(anyhow::anyhow!("the database cannot be opened: {why}"))
@@ -116,13 +115,12 @@ pub async fn opened<T>(config: &Config, result: Result<T, StorageError>) -> anyh
 /// that remains.
 pub async fn wait_for_database(config: &Config) {
     const RETRY_DELAY: Duration = Duration::from_secs(1);
-    let place = config.database.host_and_port();
-    let Some(place) = place.filter(|_| !config.database.wait.is_zero()) else {
+    if config.database.addresses().is_empty() || config.database.wait.is_zero() {
         return;
-    };
+    }
     let waiting = async {
         let mut logged = String::new();
-        while let Some(why) = unavailable(config, &place).await {
+        while let Some(why) = unavailable(config).await {
             if why != logged {
                 tracing::warn!("waiting for the database: {why}");
                 logged = why;
@@ -134,23 +132,25 @@ pub async fn wait_for_database(config: &Config) {
 }
 
 /// Reason if the database cannot be used now, but may be later.
-async fn unavailable(config: &Config, place: &str) -> Option<String> {
-    if let Some(why) = unreachable(place).await {
+async fn unavailable(config: &Config) -> Option<String> {
+    if let Some(why) = unreachable(config).await {
         return Some(why.to_string());
     }
     let error = Storage::inspect(&config.storage_options()).await.err()?;
     error.is_transient().then(|| error.to_string())
 }
 
-/// Reason if nothing accepts TCP connections at the database's address. Checked separately, because a connection pool
-/// retries until its timeout and then reports only that.
-async fn unreachable(place: &str) -> Option<Text> {
-    let why = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(place)).await {
+/// Reason if nothing accepts TCP connections at any address of the database.
+async fn unreachable(config: &Config) -> Option<Text> {
+    let addresses = config.database.addresses();
+    let connecting = addresses.iter().map(|address| Box::pin(TcpStream::connect(address)));
+    let any = futures_util::future::select_ok(Some(connecting).filter(|_| !addresses.is_empty())?);
+    let why = match tokio::time::timeout(CONNECT_TIMEOUT, any).await {
         Ok(Ok(_)) => return None,
         Ok(Err(error)) => Text::untranslated(error),
         Err(_) => text!("no answer for {secs} s", secs = CONNECT_TIMEOUT.as_secs()),
     };
-    Some(text!("nothing answers at {place}: {why}"))
+    Some(text!("nothing answers at {place}: {why}", place = addresses.join(", ")))
 }
 
 fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Found {

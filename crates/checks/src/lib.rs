@@ -196,6 +196,19 @@ pub(crate) fn separate_servers() -> Finding {
     )
 }
 
+/// Finding for a failover of the database that has lost commits.
+pub(crate) fn lost_commits(at: jiff::Timestamp) -> Finding {
+    Finding::error(
+        StaticText("database"),
+        text!(
+            "the database has lost changes shortly before {time}, probably in a failover: messages, accounts and settings \
+             of that time may be missing",
+            time = ops::time_text(at)
+        ),
+        text!("repeat the changes of that time, and make the replication to the standby synchronous"),
+    )
+}
+
 /// Finding for addresses that cannot log in.
 pub(crate) fn blocked_addresses() -> Finding {
     Finding::warning(

@@ -35,6 +35,9 @@ const LIMITS_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Duration of the warning about refused connections.
 const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(3600);
 
+/// Days for which the warning about lost commits is shown.
+const LOSS_SHOWN_DAYS: u32 = 7;
+
 /// Latest warnings. Clones share them.
 #[derive(Clone)]
 pub struct HealthMonitor {
@@ -263,7 +266,7 @@ impl Checked {
 }
 
 impl StoredState {
-    /// Findings for certificate orders, missing backups, and servers without a cluster.
+    /// Findings for certificate orders, missing backups, servers without a cluster, and lost commits.
     async fn findings(&self) -> Vec<Finding> {
         let mut findings = certificate_orders(&self.acme).await;
         let makes_backups = self.backup_settings.load().every_days > 0;
@@ -274,6 +277,9 @@ impl StoredState {
         if self.has_separate_servers().await.unwrap_or_default() {
             findings.push(crate::separate_servers());
         }
+        let lost_at = self.storage.diagnostics().lost_commits_at().await.unwrap_or_default();
+        let lost_at = lost_at.filter(|at| *at > self.storage.days_ago(LOSS_SHOWN_DAYS));
+        findings.extend(lost_at.map(crate::lost_commits));
         findings
     }
 

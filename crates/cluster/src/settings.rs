@@ -47,4 +47,12 @@ pub struct Settings {
     #[property("cluster.fence_grace_secs", "Time that a cut off server keeps its clients", range = 0..=600)]
     #[default(10)]
     pub fence_grace_secs: u32,
+    /// Whether a server sends its clients away before that time is over, as soon as it knows that the cluster goes on
+    /// without it and that it cannot join again.
+    #[property(
+        "cluster.send_clients_away",
+        "A server that is left out sends its clients away at once"
+    )]
+    #[default(true)]
+    pub sends_clients_away: bool,
 }

@@ -111,6 +111,7 @@ pub(crate) static KEYS: &[Key] = &[
             "The database: sqlite:<file>, postgres://<user>:<password>@<host>/<database> or mysql://…. A server on \
              another machine needs a certificate of a known authority, or of the one in ?sslrootcert=<file> \
              (MySQL: ?ssl-ca=<file>); ?sslmode=disable (?ssl-mode=DISABLED) turns encryption off. \
+             Of several hosts with commas between them, the one that accepts writes is used. \
              Default: SQLite, in the file hearth.db of the data directory.",
             Kind::Text(DATABASE),
             |config| &mut config.database.url,
@@ -118,8 +119,8 @@ pub(crate) static KEYS: &[Key] = &[
     },
     key(
         "database.max_connections",
-        "Maximum number of connections to PostgreSQL or MySQL. SQLite has a fixed number.",
-        Kind::Int { min: 2, max: 1000 },
+        "Maximum number of all connections of this server to PostgreSQL or MySQL. SQLite has a fixed number.",
+        Kind::Int { min: 5, max: 1000 },
         |config| &mut config.database.max_connections,
     ),
     key(

@@ -168,31 +168,9 @@ impl Database {
 }
 
 impl Database {
-    /// Host and port of a database server; `None` for a file or a Unix socket.
-    pub fn host_and_port(&self) -> Option<String> {
-        let (scheme, rest) = self.url.split_once("://")?;
-        let default_port = match scheme {
-            "postgres" | "postgresql" => 5432,
-            "mysql" | "mariadb" => 3306,
-            _ => return None,
-        };
-        if rest.contains("host=") || rest.contains("socket=") {
-            return None;
-        }
-        let credentials_end = rest.rfind('@').map_or(0, |at| at + 1);
-        let rest = &rest[credentials_end..];
-        let host = &rest[..rest.find(['/', '?', '#']).unwrap_or(rest.len())];
-        if host.is_empty() || host.contains('%') {
-            return None;
-        }
-        let has_port = host
-            .rsplit_once(':')
-            .is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        Some(if has_port {
-            host.to_owned()
-        } else {
-            format!("{host}:{default_port}")
-        })
+    /// `host:port` of each database server; none for a file or a Unix socket.
+    pub fn addresses(&self) -> Vec<String> {
+        storage::Options::new(&self.url).addresses()
     }
 }
 
@@ -242,7 +220,7 @@ impl Default for Config {
             // `complete` sets it, because it depends on `data_dir`.
             database: Database {
                 url: String::new(),
-                max_connections: 10,
+                max_connections: storage::Options::CONNECTIONS,
                 wait: Duration::ZERO,
             },
             tls: Tls::default(),

@@ -256,15 +256,15 @@ fn errors_name_the_origin_the_key_the_value_and_the_allowed_values() {
         (fixture("zzz = 1", &[], &[]), "test.toml:1: there is no key zzz; `hearth config sample` shows all keys".to_owned()),
         (
             fixture("", &[("HEARTH_DATABASE__MAX_CONNECTIONS", "x")], &[]),
-            "HEARTH_DATABASE__MAX_CONNECTIONS: database.max_connections = \"x\" is not allowed: allowed are whole numbers from 2 to 1000".to_owned(),
+            "HEARTH_DATABASE__MAX_CONNECTIONS: database.max_connections = \"x\" is not allowed: allowed are whole numbers from 5 to 1000".to_owned(),
         ),
         (
             fixture("[database]\nmax_connections = 0", &[], &[]),
-            "test.toml:2: database.max_connections = 0 is not allowed: allowed are whole numbers from 2 to 1000".to_owned(),
+            "test.toml:2: database.max_connections = 0 is not allowed: allowed are whole numbers from 5 to 1000".to_owned(),
         ),
         (
             fixture("", &[], &[("database.max_connections", "many")]),
-            "--database-max-connections: database.max_connections = \"many\" is not allowed: allowed are whole numbers from 2 to 1000".to_owned(),
+            "--database-max-connections: database.max_connections = \"many\" is not allowed: allowed are whole numbers from 5 to 1000".to_owned(),
         ),
         (
             fixture("[c2s]\nlisten = [\n  \"localhost:5222\"\n]", &[], &[]),
@@ -607,27 +607,6 @@ fn a_database_that_cannot_be_looked_for_is_not_missing() {
             ..Config::default().database
         };
         assert_eq!(database.missing_file().is_some(), is_missing, "{}", path.display());
-    }
-}
-
-#[test]
-fn only_a_database_server_has_a_host_and_port() {
-    for (url, place) in [
-        ("sqlite:data/hearth.db", None),
-        ("postgres://h:p@db/hearth", Some("db:5432")),
-        ("postgres://h:p:@x@db:5433/hearth?sslmode=require", Some("db:5433")),
-        ("mysql://h@192.0.2.7/x", Some("192.0.2.7:3306")),
-        ("postgres://h@[2001:db8::1]/x", Some("[2001:db8::1]:5432")),
-        ("postgres://h@[2001:db8::1]:9/x", Some("[2001:db8::1]:9")),
-        ("postgres://h@localhost/x?host=/run/postgresql", None),
-        ("mysql://h@localhost/x?socket=/run/x.sock", None),
-        ("postgres:///x", None),
-    ] {
-        let database = Database {
-            url: url.to_owned(),
-            ..Config::default().database
-        };
-        assert_eq!(database.host_and_port().as_deref(), place, "{url}");
     }
 }
 

@@ -2,21 +2,31 @@
 
 use std::{os::unix::fs::PermissionsExt, path::Path};
 
-use super::{Configuration, environment, mask_url};
+use super::{Configuration, Origin, environment, mask_url};
 
 /// Warnings that do not prevent the start.
 pub fn warnings(configuration: &Configuration) -> Vec<String> {
     let config = &configuration.config;
     let has_password = mask_url(&config.database.url) != config.database.url;
     let secrets = [
-        (has_password, "the database password"),
-        (config.cluster.secret.is_some(), "the cluster's secret"),
-        (config.secret.key.is_some(), "the key for secrets"),
-        (config.first_admin.password.is_some(), "an administrator's password"),
+        ("database.url", has_password, "the database password"),
+        (
+            "cluster.secret",
+            config.cluster.secret.is_some(),
+            "the cluster's secret",
+        ),
+        ("secret_key", config.secret.key.is_some(), "the key for secrets"),
+        (
+            "first_admin.password",
+            config.first_admin.password.is_some(),
+            "an administrator's password",
+        ),
     ];
     let file = configuration.file.as_deref();
-    let in_file = secrets.into_iter().filter(|(is_set, _)| *is_set);
-    let in_file = in_file.filter_map(|(_, what)| Some((file?, what)));
+    let in_file = secrets
+        .into_iter()
+        .filter(|(name, is_set, _)| *is_set && matches!(configuration.origin(name), Origin::File { .. }));
+    let in_file = in_file.filter_map(|(_, _, what)| Some((file?, what)));
     let key = config.tls.key.as_deref().map(|path| (path, "the private key"));
     let in_data_dir = config.data_dir.join("secret.key");
     let secret_key = config.secret.file.as_deref().unwrap_or(&in_data_dir);

@@ -15,9 +15,7 @@ use crate::{LiveSettings, errors};
 /// Interval between writes. The logins meanwhile are written together.
 const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of logins and logouts that wait for a write. Further ones are not stored.
-const UNWRITTEN_MAX: usize = 10_000;
-/// Number of them in one transaction.
-const BATCH: usize = 100;
+const UNWRITTEN_MAX: usize = 30_000;
 /// Maximum length of the URL of a client's software, in characters.
 const SOFTWARE_MAX_CHARS: usize = 200;
 
@@ -85,7 +83,7 @@ impl Feature for Devices {
         }
     }
 
-    async fn session_bound(&self, cx: &Context, session: &Arc<Session>) {
+    async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
         self.note(cx, session);
     }
 
@@ -115,12 +113,10 @@ impl Devices {
 
 async fn write(batches: Batches<(AccountId, DeviceUse)>, cx: Context) {
     for uses in batches {
-        for batch in uses.chunks(BATCH) {
-            match cx.storage().devices().record(batch).await {
-                Ok(()) => {}
-                Err(StorageError::Closed) => return,
-                Err(error) => tracing::warn!(target: "devices", %error, "could not store the logins of devices"),
-            }
+        match cx.storage().devices().record(&uses).await {
+            Ok(()) => {}
+            Err(StorageError::Closed) => return,
+            Err(error) => tracing::warn!(target: "devices", %error, "could not store the logins of devices"),
         }
         tokio::time::sleep(WRITE_INTERVAL).await;
     }

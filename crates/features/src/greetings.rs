@@ -45,8 +45,14 @@ impl Feature for Greetings {
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
         let settings = self.settings.load_full();
-        welcome(cx, &session.account, &settings.greetings.welcome_message).await;
-        send_of_the_day(cx, &session.account, &settings.greetings.message_of_the_day).await;
+        let (greetings, account) = (&settings.greetings, &session.account);
+        if session.may_be_new() {
+            welcome(cx, account, &greetings.welcome_message).await;
+        }
+        let text = &greetings.message_of_the_day;
+        if !text.is_empty() && !session.has_greeting(number_of(text)) {
+            send_of_the_day(cx, account, text).await;
+        }
     }
 
     async fn settings_changed(&self, cx: &Context) {

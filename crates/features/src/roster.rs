@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns};
-use router::{Account, Answer, Context, Feature, Features, IqPayload, Request, Session, Share, To, Xep, async_trait};
+use router::{
+    Account, Answer, Contacts, Context, Feature, Features, IqPayload, Request, Session, Share, To, Xep, async_trait,
+};
 use storage::{RosterEdit, RosterEdited, RosterItem, RosterSince};
 
 use crate::{
@@ -74,6 +76,7 @@ async fn get(request: &Request, session: &Session) -> Answer {
     let account = &session.account;
     // Later changes are pushed after this answer.
     let mut pushed = account.push_lock().await;
+    let is_first = !session.is_interested();
     session.set_interested();
     if account.is_anonymous {
         return Ok(Some(Element::new("query", ns::ROSTER)));
@@ -82,9 +85,15 @@ async fn get(request: &Request, session: &Session) -> Answer {
     let unavailable = |error| request.cx.unavailable("reading a roster", &error);
     let roster = request.cx.storage().roster();
     let fingerprint = account.shared_fingerprint();
+    let in_memory = in_memory(&request.cx, session, is_first).await;
+    let since = async |version| match &in_memory {
+        Some(contacts) if contacts.version() == version => Ok(RosterSince::Changes(Vec::new())),
+        Some(_) if request.cx.storage().is_away() => Ok(RosterSince::Whole),
+        _ => roster.since(account.id, version).await,
+    };
     if let Some((version, known_fingerprint)) = known.and_then(push::read_version)
         && known_fingerprint == fingerprint
-        && let RosterSince::Changes(changes) = roster.since(account.id, version).await.map_err(unavailable)?
+        && let RosterSince::Changes(changes) = since(version).await.map_err(unavailable)?
         && changes.len() <= MAX_PUSHES
     {
         let newest = changes.last().map_or(version, |(version, _)| *version);
@@ -100,7 +109,14 @@ async fn get(request: &Request, session: &Session) -> Answer {
         }
         return Ok(None);
     }
-    let (items, version) = roster.load(account.id).await.map_err(unavailable)?;
+    let (items, version) = match &in_memory {
+        Some(contacts) => {
+            let mut items: Vec<RosterItem> = contacts.iter().map(|(_, item)| RosterItem::clone(item)).collect();
+            items.sort_unstable_by(|one, other| one.jid.cmp(&other.jid));
+            (items, contacts.version())
+        }
+        None => roster.load(account.id).await.map_err(unavailable)?,
+    };
     push_order::begin(&request.cx, session, &mut pushed, version);
     request.keep(pushed);
     let mut view = account.shared_view();
@@ -118,6 +134,20 @@ async fn get(request: &Request, session: &Session) -> Answer {
         .maybe_attr("ver", known.map(|_| version))
         .children_from(own.into_iter().chain(shared));
     Ok(Some(query))
+}
+
+/// The roster in memory, if it can answer a request: the first one of a login, which has just compared it with the
+/// database, and any while the database is away.
+async fn in_memory(cx: &Context, session: &Session, is_first: bool) -> Option<Arc<Contacts>> {
+    let (stored, is_away) = (
+        session.recent_roster_version().filter(|_| is_first),
+        cx.storage().is_away(),
+    );
+    if stored.is_none() && !is_away {
+        return None;
+    }
+    let contacts = Arc::clone(&session.account.profile(cx.storage()).await.ok()?.contacts());
+    (is_away || contacts.is_complete() && Some(contacts.version()) >= stored).then_some(contacts)
 }
 
 /// §2.3, §2.4: adds or changes a contact. Its subscription stays.

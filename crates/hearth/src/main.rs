@@ -28,6 +28,7 @@ mod lifecycle;
 mod limit_list;
 mod links;
 mod listeners;
+mod lost_commits;
 mod maintenance;
 mod node_metrics;
 mod process;

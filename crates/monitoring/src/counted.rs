@@ -161,6 +161,11 @@ declare! {
 
     /// Time until the queued messages are written and a simple query is answered: median of the last 18 seconds.
     DATABASE_WAIT: Gauge = Gauge "hearth_database_wait_seconds";
+    /// Times that this server has changed to another host of `database.url`.
+    DATABASE_FAILOVERS: Counter = Counter "hearth_database_failovers_total";
+    /// Times that the database was found to lack changes which it had confirmed, as after a failover to a standby that
+    /// was behind.
+    DATABASE_COMMITS_LOST: Counter = Counter "hearth_database_lost_commits_total";
     /// Database errors while stanzas were handled.
     DATABASE_ERRORS: Counter = Counter "hearth_database_errors_total";
     /// Duration of the commits that store messages.

@@ -24,8 +24,8 @@ pub(crate) struct FanOut<'a> {
     pub(crate) sequence: i64,
     /// Recent messages to everybody, for nodes that did not know the room before.
     pub(crate) messages: &'a VecDeque<Origin>,
-    /// The message that the request has sent to everybody.
-    pub(crate) message: Option<Origin>,
+    /// The messages that the change has sent to everybody.
+    pub(crate) new_messages: &'a [Origin],
     /// Node for addresses that are not in the room.
     pub(crate) node: u64,
 }
@@ -94,7 +94,7 @@ impl FanOut<'_> {
     /// Changes by the request, for a node that knows the room. `changed` has the occupants that are not as they were.
     fn changes_for(&self, node: u64, changed: &[Change<'_>]) -> Knowledge {
         let mut changes = Knowledge {
-            messages: self.message.into_iter().collect(),
+            messages: self.new_messages.to_vec(),
             last_sequence: self.sequence,
             ..Knowledge::default()
         };

@@ -4,7 +4,9 @@ use std::{collections::VecDeque, sync::Arc};
 
 use protocol::{Jid, ns, stream::tree, xep::muc::Affiliation};
 use router::{Context, Trust};
-use storage::{ArchiveFilter, DestroyedRoom, HostId, PageEnd, RoomConfig, RoomNumber, Storage, StorageError};
+use storage::{
+    ArchiveFilter, DestroyedRoom, HostId, PageEnd, RoomConfig, RoomNumber, Storage, StorageError, StoredMessage,
+};
 
 use crate::{
     affiliations::Affiliations,
@@ -12,6 +14,7 @@ use crate::{
     config::Config,
     hats::Hats,
     logged::{Logged, Origin},
+    notification::Recipients,
     room_request::Output,
     settings::Settings,
     state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
@@ -117,8 +120,23 @@ pub(crate) fn stored_config(state: &RoomState) -> RoomConfig {
 
 /// Whether a request has changed anything that must be stored.
 pub(crate) fn is_change(before: &RoomState, after: &RoomState, output: &Output) -> bool {
-    output.message.is_some()
-        || output.replaced.is_some()
+    output.message.is_some() || has_other_changes(before, after, output)
+}
+
+/// Whether a request has done nothing but send a message to everybody.
+pub(crate) fn is_only_message(before: &RoomState, after: &RoomState, output: &Output) -> bool {
+    let subject = |state: &RoomState| state.subject.as_ref().map(|subject| subject.id);
+    output
+        .notifications
+        .iter()
+        .all(|notification| matches!(notification.to, Recipients::Everybody))
+        && Arc::ptr_eq(&before.occupants, &after.occupants)
+        && subject(before) == subject(after)
+        && !has_other_changes(before, after, output)
+}
+
+fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> bool {
+    output.replaced.is_some()
         || output.vcard.is_some()
         || output.destroyed.is_some()
         || before.is_locked != after.is_locked
@@ -174,13 +192,28 @@ pub(crate) async fn save(
             .await?;
     }
     let Some(message) = &output.message else { return Ok(()) };
-    let mut row = message.to_row(room, expiry(after, settings, message));
-    row.stranger = stranger.map(str::to_owned);
-    storage.log().append(row)?.await?;
+    storage
+        .log()
+        .append(row(room, after, message, settings, stranger))?
+        .await?;
     if after.subject.as_ref().is_some_and(|subject| subject.id == message.id) {
         rooms.set_subject(room, &message.to_subject(&after.address)).await?;
     }
     Ok(())
+}
+
+/// The row of a new message. `stranger`: see [`stranger`].
+pub(crate) fn row(
+    room: RoomNumber,
+    state: &RoomState,
+    message: &Logged,
+    settings: &Settings,
+    stranger: Option<&str>,
+) -> StoredMessage {
+    StoredMessage {
+        stranger: stranger.map(str::to_owned),
+        ..message.to_row(room, expiry(state, settings, message))
+    }
 }
 
 /// Whether a change of a room changes the bookmarks that the members of its groups have.

@@ -440,8 +440,9 @@ impl Relay {
         self.slow_readers.update(&update);
         self.record.apply(update.knowledge);
         self.reading_time.begin(&update.deliveries, Instant::now());
-        for delivery in update.deliveries {
-            self.deliver_one(delivery).await;
+        let is_plain = |delivery: &Delivery| delivery.to.is_empty() && delivery.initiator.is_none();
+        for together in update.deliveries.chunk_by(|one, next| is_plain(one) && is_plain(next)) {
+            self.deliver_together(together).await;
         }
         let is_done = |waiting: &Waiting| Some(waiting.request.origin.number) <= update.done;
         while self.waiting.front().is_some_and(is_done) {
@@ -451,39 +452,52 @@ impl Relay {
         }
     }
 
-    async fn deliver_one(&mut self, Delivery { stanza, to, initiator }: Delivery) {
-        let on_behalf = initiator.as_ref().map(|user| self.cx.on_behalf_of(user));
-        let stranger = initiator.filter(|user| counts_by_domain(&self.cx, user) && !should_store(&stanza));
-        let to = match to.is_empty() {
-            true => self.record.sessions.keys().cloned().collect(),
-            false => to,
+    /// Delivers stanzas with the same recipients and the same initiator. Each client gets all of them before the next one
+    /// gets any, so that they leave in one write.
+    async fn deliver_together(&mut self, deliveries: &[Delivery]) {
+        let Some(Delivery { to, initiator, .. }) = deliveries.first() else {
+            return;
         };
-        let is_checked = self.slow_readers.count(&stanza);
+        let cx = initiator
+            .as_ref()
+            .map_or_else(|| self.cx.clone(), |user| self.cx.on_behalf_of(user));
+        let stranger = initiator.as_ref().filter(|user| counts_by_domain(&self.cx, user));
+        let to: Vec<Jid> = match to.is_empty() {
+            true => self.record.sessions.keys().cloned().collect(),
+            false => to.clone(),
+        };
+        let checks: Vec<bool> = deliveries
+            .iter()
+            .map(|delivery| self.slow_readers.count(&delivery.stanza))
+            .collect();
         for recipient in to {
-            if self.slow_readers.contains(&recipient) || self.arrivals.keep(&recipient, &stanza) {
-                continue;
+            for (Delivery { stanza, .. }, is_checked) in deliveries.iter().zip(&checks) {
+                if self.slow_readers.contains(&recipient) || self.arrivals.keep(&recipient, stanza) {
+                    continue;
+                }
+                self.reading_time.wait_for(&self.cx, &recipient).await;
+                if *is_checked
+                    && self.record.sessions.contains_key(&recipient)
+                    && slow_readers::is_slow(&self.cx, &recipient)
+                {
+                    self.remove_slow_reader(recipient.clone()).await;
+                    continue;
+                }
+                let stranger = stranger.filter(|_| !should_store(stanza));
+                self.send_to_client(&cx, stranger, stanza.clone().to(recipient.clone()))
+                    .await;
             }
-            self.reading_time.wait_for(&self.cx, &recipient).await;
-            if is_checked
-                && self.record.sessions.contains_key(&recipient)
-                && slow_readers::is_slow(&self.cx, &recipient)
-            {
-                self.remove_slow_reader(recipient).await;
-                continue;
-            }
-            let cx = on_behalf.as_ref().unwrap_or(&self.cx);
-            let stanza = stanza.clone().to(recipient);
-            match stranger
-                .as_ref()
-                .map_or(FilterResult::Continue, |stranger| admit(cx, stranger, &stanza))
-            {
-                FilterResult::Continue => cx.send(stanza).await,
-                FilterResult::Drop => {}
-                FilterResult::Refuse(error) => {
-                    self.cx.trace_refusal(&stanza, &error);
-                    if let Some(answer) = stanza.bounce(&error) {
-                        self.cx.send(answer).await;
-                    }
+        }
+    }
+
+    async fn send_to_client(&self, cx: &Context, stranger: Option<&Jid>, stanza: Stanza) {
+        match stranger.map_or(FilterResult::Continue, |stranger| admit(cx, stranger, &stanza)) {
+            FilterResult::Continue => cx.send(stanza).await,
+            FilterResult::Drop => {}
+            FilterResult::Refuse(error) => {
+                self.cx.trace_refusal(&stanza, &error);
+                if let Some(answer) = stanza.bounce(&error) {
+                    self.cx.send(answer).await;
                 }
             }
         }

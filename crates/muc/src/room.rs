@@ -2,12 +2,14 @@
 //!
 //! Stanzas are handled one after another: each is decoded, checked and applied to a copy of the state. Then its changes
 //! are stored. Only after that, others are notified. So everything that somebody has seen is in the database, too.
+//! Only plain messages do not wait for the commit of the one before.
 //!
 //! | part | file |
 //! |---|---|
 //! | life of the task | here |
 //! | one request | `requests` |
 //! | storing and distributing the effects | `changes` |
+//! | messages that wait for their commit | `pending` |
 //! | messages in memory | `memory` |
 //! | groups whose members have an affiliation | `groups` |
 //! | users on the block list of the server | `blocked` |
@@ -18,6 +20,7 @@ mod blocked;
 mod changes;
 mod groups;
 mod memory;
+mod pending;
 mod requests;
 mod staying;
 mod takeover;
@@ -54,6 +57,7 @@ use crate::{
     visits::Visits,
     wire::{Content, Delivery},
 };
+use pending::Pending;
 use staying::Missed;
 use takeover::Takeover;
 
@@ -109,6 +113,7 @@ pub(crate) struct Room {
     lagging_nodes: Vec<u64>,
     /// Recent messages to everybody, so that none is sent twice.
     messages: VecDeque<Origin>,
+    pending: Pending,
     /// Number of occupants, for administrators.
     occupant_count: OccupantCount,
     /// Memory for the messages in the state.
@@ -159,6 +164,7 @@ impl Room {
             up_to_date_nodes: BTreeSet::new(),
             lagging_nodes: Vec::new(),
             messages: VecDeque::new(),
+            pending: Pending::default(),
             occupant_count: shared.counts.entry(address),
             memory: shared.messages.add_room(),
             visits: Visits::new(&shared.visits),
@@ -201,7 +207,7 @@ impl Room {
                         self.store_occupants();
                     }
                 }
-                queued = self.events.recv() => {
+                queued = self.events.recv(), if !self.pending.is_full() => {
                     let Some(queued) = queued else { break };
                     let work = queued.work;
                     Box::pin(self.handle(queued.event)).await;
@@ -209,8 +215,10 @@ impl Room {
                         return Box::pin(self.end(Some(work))).await;
                     }
                 }
+                () = self.pending.ready() => self.send_finished(),
             }
         }
+        Box::pin(self.settle()).await;
         Box::pin(self.end(None)).await;
     }
 
@@ -253,6 +261,15 @@ impl Room {
     }
 
     async fn handle(&mut self, event: RoomEvent) {
+        if !matches!(
+            event,
+            RoomEvent::Packet {
+                content: Content::Request(_),
+                ..
+            }
+        ) {
+            self.settle().await;
+        }
         match event {
             RoomEvent::Packet { node, content } => match content {
                 Content::Request(request) => match &mut self.takeover {
@@ -309,6 +326,7 @@ impl Room {
     }
 
     async fn tick(&mut self) {
+        self.settle().await;
         self.ask_again().await;
         self.remove_overdue().await;
         self.refresh_groups().await;

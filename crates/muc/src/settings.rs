@@ -54,7 +54,7 @@ pub struct Settings {
     #[default(300)]
     pub unload_after_secs: u32,
     /// Messages and changes that one user may send to one room.
-    #[property("muc.user_rate_per_second", "Maximum messages of one user", range = 1..=1000)]
+    #[property("muc.user_rate_per_second", "Maximum messages of one user", range = 1..=100_000)]
     #[default(10)]
     pub user_rate: u32,
     /// Bytes that one user may send to one room.

@@ -150,6 +150,12 @@ impl Messages {
         }
     }
 
+    /// Removes a message that could not be stored.
+    pub(crate) fn remove(&mut self, id: LogId) {
+        self.queue.retain(|message| message.id != id);
+        self.bytes = self.queue.iter().map(|message| message.stanza.size()).sum();
+    }
+
     /// Removes the messages before this one, which were deleted.
     pub(crate) fn forget(&mut self, before: LogId) {
         self.queue.retain(|message| message.id >= before);

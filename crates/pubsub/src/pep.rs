@@ -390,13 +390,13 @@ impl Feature for Pubsub {
         FilterResult::Drop
     }
 
-    async fn session_bound(&self, cx: &Context, session: &Arc<Session>) {
-        if session.account.is_anonymous {
-            return;
-        }
+    async fn session_bound(&self, cx: &Context, session: &Arc<Session>, data: Option<&storage::SessionData>) {
+        let Some(data) = data else { return };
         let prepared = timeout(PREPARE_TIMEOUT, async {
-            let prepared = legacy::prepare(&self.engine, cx, &session.account).await;
-            group_bookmarks::update(&self.engine, cx, &session.account).await;
+            let prepared = legacy::prepare(&self.engine, cx, &session.account, data).await;
+            if data.has_group_rooms {
+                group_bookmarks::update(&self.engine, cx, &session.account).await;
+            }
             prepared
         });
         if !matches!(prepared.await, Ok(Ok(()))) {

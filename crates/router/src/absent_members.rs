@@ -47,11 +47,6 @@ pub(crate) struct RegisteredRooms {
 }
 
 impl RegisteredRooms {
-    pub(crate) async fn load(&self, storage: &Storage, account: AccountId) -> Result<(), StorageError> {
-        self.set(storage.rooms().registrations(account).await?);
-        Ok(())
-    }
-
     pub(crate) fn set(&self, rooms: Vec<(String, String)>) {
         self.nicks.store(Arc::new(rooms.into_iter().collect()));
     }

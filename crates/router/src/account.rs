@@ -6,7 +6,7 @@ use std::{
     collections::HashMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -59,6 +59,8 @@ pub struct Account {
     last_waiting: AtomicI64,
     /// Whether the log may have messages that are not in flight.
     has_waiting: AtomicBool,
+    /// Number of times that the log may have got such a message, here or on another node.
+    waiting_events: AtomicU32,
     /// Whether the stored messages will be replayed later, because another node did not answer in time.
     replay_scheduled: AtomicBool,
     /// Informs other nodes of changes; `None` for guests.
@@ -97,6 +99,7 @@ impl Account {
             in_flight: Arc::default(),
             last_waiting: AtomicI64::new(0),
             has_waiting: AtomicBool::new(true),
+            waiting_events: AtomicU32::new(0),
             replay_scheduled: AtomicBool::new(false),
             cluster_state: None,
             sharing: None,
@@ -423,6 +426,18 @@ impl Account {
 
     pub(crate) fn set_has_waiting(&self, has_waiting: bool) {
         self.has_waiting.store(has_waiting, Ordering::Release);
+        if has_waiting {
+            self.note_waiting_event();
+        }
+    }
+
+    pub(crate) fn note_waiting_event(&self) {
+        self.waiting_events.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Number that changes whenever the log may have got a message that no session has.
+    pub(crate) fn waiting_events(&self) -> u32 {
+        self.waiting_events.load(Ordering::Acquire)
     }
 
     /// The last row passed to [`Self::mark_waiting`], even if it was delivered since.

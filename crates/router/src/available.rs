@@ -80,7 +80,9 @@ impl Router {
         priority: i8,
     ) {
         let _lock = session.account.delivery_lock().await;
-        self.replay(session).await;
+        if !session.has_empty_log() {
+            self.replay(session).await;
+        }
         session.set_available(presence, priority);
     }
 
@@ -155,6 +157,7 @@ impl Router {
     /// Sends the stored messages to the account's session with the highest priority, and if that has just ended, to the
     /// next. Those without a connection come last. The caller holds the account's delivery lock.
     pub async fn replay_to_any(self: &Arc<Self>, account: &Account) {
+        account.note_waiting_event();
         let mut sessions = self.directory().sessions(account.jid.as_str());
         sessions.retain(|session| session.takes_messages());
         sessions.sort_by_key(|session| Reverse((session.stats.is_connected(), session.priority())));

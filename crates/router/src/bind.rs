@@ -4,7 +4,7 @@ use setting::{Slot, Value};
 use std::{sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
-use storage::{StorageError, within_login_timeout};
+use storage::{SessionData, SessionStart, StorageError, within_login_timeout};
 
 use crate::{Account, ClientInfo, Inbox, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone};
 
@@ -87,7 +87,9 @@ impl Router {
                 }
             };
             // Nobody may close a session with a password that is no longer valid.
-            self.check_login(&binding.session).await?;
+            if !std::mem::take(&mut binding.is_checked) {
+                self.check_login(&binding.session).await?;
+            }
             // After it closed a session, an attempt always follows, so that one of the competing clients gets the
             // resource.
             if attempts_left == 0 || binding.session.inbox.is_closed() {
@@ -114,7 +116,7 @@ impl Router {
     pub(crate) async fn bind_adopted(self: &Arc<Self>, session: &Arc<Session>) -> Result<(), StanzaError> {
         let mut binding = Binding::new(self, session.clone());
         match binding.reserve(usize::MAX).await {
-            Ok(()) => binding.is_bound = true,
+            Ok(_) => binding.is_bound = true,
             Err(BindFailure::Refused(error)) => return Err(error),
             Err(BindFailure::Holder(_) | BindFailure::TooMany) => return Err(Condition::Conflict.into()),
         }
@@ -128,11 +130,56 @@ impl Router {
             .await
         {
             Ok(true) => Ok(()),
-            Ok(false) => Err(StanzaError::with_text(
-                Condition::NotAuthorized,
-                "the account has changed since the login; log in again",
-            )),
+            Ok(false) => Err(outdated_login()),
             Err(error) => Err(self.unavailable("binding a resource", &error)),
+        }
+    }
+
+    /// Like [`Self::check_login`]. The same query reads what the session needs; `None` for a guest, and during an outage
+    /// of the database.
+    async fn start_session(&self, session: &Session) -> Result<Option<SessionData>, StanzaError> {
+        let account = &session.account;
+        let Some(host) = self.hosts().id(account.jid.domain()).filter(|_| !account.is_anonymous) else {
+            return Ok(None);
+        };
+        let (accounts, waiting_events) = (self.storage().accounts(), account.waiting_events());
+        let start = accounts.start_session(host, account.jid.as_str(), account.id, session.credentials_version());
+        match within_login_timeout(start).await {
+            Ok(SessionStart::Valid(data)) => {
+                session.set_start(&data, waiting_events);
+                if account
+                    .loaded()
+                    .is_some_and(|profile| profile.contacts().version() < data.roster_version)
+                {
+                    account.invalidate_profile();
+                }
+                Ok(Some(data))
+            }
+            Ok(SessionStart::WithoutDatabase) => Ok(None),
+            Ok(SessionStart::Refused) => Err(outdated_login()),
+            Err(error) => Err(self.unavailable("binding a resource", &error)),
+        }
+    }
+
+    /// Handles that a failover of the database has lost commits. Accounts in memory are read again, and sessions end if
+    /// the database does not know their login: a new account could get the number of a lost one.
+    pub async fn on_commits_lost(&self) {
+        for account in self.accounts().all() {
+            account.invalidate_profile();
+            if !self.directory().has(account.jid.as_str()) && account.in_flight().is_idle() {
+                self.accounts().forget(&account.jid);
+            }
+        }
+        for session in self.directory().all() {
+            if matches!(
+                self.is_login_valid(&session.account, session.credentials_version())
+                    .await,
+                Ok(false)
+            ) {
+                let text = "the server has lost a recent change of this account; log in again";
+                session.close(StreamError::with_text(StreamCondition::NotAuthorized, text));
+                self.accounts().forget(&session.account.jid);
+            }
         }
     }
 
@@ -158,6 +205,8 @@ struct Binding<'a> {
     session: Arc<Session>,
     is_reserved: bool,
     is_bound: bool,
+    /// Whether the last attempt has found the login valid.
+    is_checked: bool,
     /// Sessions of other nodes that have ended for this one. The cluster may report that a little later.
     displaced: Vec<SessionEntry>,
 }
@@ -183,6 +232,7 @@ impl<'a> Binding<'a> {
             session,
             is_reserved: false,
             is_bound: false,
+            is_checked: false,
             displaced: Vec::new(),
         }
     }
@@ -201,16 +251,16 @@ impl<'a> Binding<'a> {
     /// Reserves the resource, and informs the features.
     async fn attempt(&mut self) -> Result<(), BindFailure> {
         let max = self.router.settings().sessions_per_account;
-        self.reserve(max.saturating_sub(self.count_elsewhere())).await?;
+        let data = self.reserve(max.saturating_sub(self.count_elsewhere())).await?;
         let cx = self.router.context();
         for feature in self.router.features().iter() {
-            feature.session_bound(&cx, &self.session).await;
+            feature.session_bound(&cx, &self.session, data.as_ref()).await;
         }
         Ok(())
     }
 
     /// Reserves the resource on this node, then on all nodes. The account may have `max` sessions on this node.
-    async fn reserve(&mut self, max: usize) -> Result<(), BindFailure> {
+    async fn reserve(&mut self, max: usize) -> Result<Option<SessionData>, BindFailure> {
         let (router, session) = (self.router, &self.session);
         match router.directory().insert(session, max) {
             Ok(()) => self.is_reserved = true,
@@ -218,15 +268,16 @@ impl<'a> Binding<'a> {
             Err(InsertError::Conflict(other)) => return Err(BindFailure::Holder(Holder::Local(other))),
         }
         // A change after this finds the session in the directory, and closes it.
-        if let Err(refusal) = router.check_login(session).await {
+        let data = router.start_session(session).await.map_err(|refusal| {
             router.directory().remove(session);
             self.is_reserved = false;
             // The account may have been deleted. Then messages for its name must not find it in memory.
-            if !router.directory().has(session.account.jid.as_str()) {
+            if refusal.condition == Condition::NotAuthorized && !router.directory().has(session.account.jid.as_str()) {
                 router.accounts().forget(&session.account.jid);
             }
-            return Err(BindFailure::Refused(refusal));
-        }
+            BindFailure::Refused(refusal)
+        })?;
+        self.is_checked = true;
         if let Err(obstacle) = router.publish(session).await {
             router.directory().remove(session);
             self.is_reserved = false;
@@ -240,7 +291,7 @@ impl<'a> Binding<'a> {
                 Err(error) => BindFailure::Refused(error),
             });
         }
-        Ok(())
+        Ok(data)
     }
 
     fn finish(mut self) -> Arc<Session> {
@@ -305,6 +356,13 @@ pub(crate) fn cluster_unavailable() -> StanzaError {
     StanzaError::with_text(
         Condition::ResourceConstraint,
         "the cluster does not answer; try again later",
+    )
+}
+
+fn outdated_login() -> StanzaError {
+    StanzaError::with_text(
+        Condition::NotAuthorized,
+        "the account has changed since the login; log in again",
     )
 }
 

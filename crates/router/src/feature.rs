@@ -5,6 +5,7 @@ use std::{any::Any, sync::Arc};
 
 use async_trait::async_trait;
 use protocol::{Condition, Element, Jid, Stanza, StanzaError, xep::Xep, xep::disco::Item};
+use storage::SessionData;
 
 use crate::{
     Account, Context, Features, FilterResult, Flow, Phase, Ports, Request, Session, SessionEntry, SharingChange, Side,
@@ -76,8 +77,10 @@ pub trait Feature: Any + Send + Sync {
         FilterResult::Continue
     }
 
-    /// A session has its resource. Its first stanza has not been handled yet.
-    async fn session_bound(&self, _cx: &Context, _session: &Arc<Session>) {}
+    /// A session has its resource. Its first stanza has not been handled yet. Every login comes this way, so a feature
+    /// should need no query here: `data` has what was read for all. It is `None` for a guest, and during an outage of
+    /// the database.
+    async fn session_bound(&self, _cx: &Context, _session: &Arc<Session>, _data: Option<&SessionData>) {}
 
     /// A session has sent its initial presence (RFC 6121 §4.2).
     async fn session_available(&self, _cx: &Context, _session: &Arc<Session>) {}

@@ -2,6 +2,7 @@
 //! `c2s`.
 
 mod presence;
+mod start;
 
 use std::{
     borrow::Cow,
@@ -57,6 +58,7 @@ pub struct Session {
     pub stats: SessionStats,
     /// Recording of the session's stanzas, while an administrator inspects it.
     pub capture: StanzaCapture,
+    start: std::sync::OnceLock<start::Start>,
     credentials_version: AtomicI64,
     priority: AtomicI16,
     presence: Mutex<Option<Arc<Stanza>>>,
@@ -141,6 +143,7 @@ impl Session {
             generation,
             jid,
             account,
+            start: std::sync::OnceLock::new(),
             credentials_version: AtomicI64::new(client.credentials_version),
             address: Mutex::new(client.address),
             client,

@@ -1,20 +1,19 @@
 //! Accounts: name, host, lock and times of use.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 
 use crate::accounts_by_time::{self, NameRange};
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
 use crate::login_cache::LoginCache;
-use crate::{
-    AccountOrigin, Clock, Credentials, HostId, Log, StorageError, audit_erasure, deleted_accounts, pubsub, rooms,
-};
+use crate::{AskNodes, Clock, HostId, Log, StorageError, audit_erasure, deleted_accounts, pubsub, rooms};
 
 /// The id of an account. Ids are never reused: a new account with the name of a deleted one gets a new id, and so
 /// inherits no data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AccountId(i64);
 
 impl AccountId {
@@ -68,7 +67,7 @@ impl Account {
 }
 
 /// A lock of an account.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Lock {
     /// A note for administrators.
     pub reason: Option<String>,
@@ -135,13 +134,20 @@ impl AccountFilter {
 pub struct Accounts {
     pub(crate) db: Db,
     pub(crate) clock: Arc<dyn Clock>,
-    log: Log,
+    pub(crate) log: Log,
     pub(crate) logins: LoginCache,
+    pub(crate) ask_nodes: Arc<OnceLock<AskNodes>>,
 }
 
 impl Accounts {
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, log: Log, logins: LoginCache) -> Self {
-        Self { db, clock, log, logins }
+        Self {
+            db,
+            clock,
+            log,
+            logins,
+            ask_nodes: Arc::default(),
+        }
     }
 
     /// Finds an account by name.
@@ -150,25 +156,6 @@ impl Accounts {
         const FIND: &str = select!("", "WHERE host_id = ? AND localpart = ?");
         let row = self.db.row(FIND, args![host.get(), localpart]).await?;
         row.as_ref().map(Account::read).transpose()
-    }
-
-    /// Finds an account by name, with its credentials and its origin. One query reads everything that a login needs.
-    #[crate::boxed]
-    pub async fn find_with_credentials(
-        &self,
-        host: HostId,
-        localpart: &str,
-    ) -> Result<Option<(Account, Credentials, Option<AccountOrigin>)>, StorageError> {
-        const FIND: &str = select!(
-            ", sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, \
-             sha256_salt, sha256_iterations, sha256_stored_key, sha256_server_key, source, invited_by, young_until",
-            "LEFT JOIN account_origins ON account_id = id WHERE host_id = ? AND localpart = ?"
-        );
-        let Some(row) = self.db.row(FIND, args![host.get(), localpart]).await? else {
-            return Ok(None);
-        };
-        let origin = AccountOrigin::read(&row, COLUMNS + 8)?;
-        Ok(Some((Account::read(&row)?, Credentials::read(&row, COLUMNS)?, origin)))
     }
 
     /// Finds an account by id.
@@ -306,10 +293,10 @@ impl Accounts {
 }
 
 /// Number of columns that [`Account::read`] reads.
-const COLUMNS: usize = 13;
+pub(crate) const COLUMNS: usize = 13;
 
 macro_rules! select {
-    ($more:literal, $rest:literal) => {
+    ($more:expr, $rest:expr) => {
         concat!(
             "SELECT id, host_id, localpart, created_at, locked, lock_reason, locked_until, last_login, \
              last_logout, last_status, credentials_version, in_directory, COALESCE(sha256_iterations, sha1_iterations)",

@@ -132,12 +132,7 @@ impl Archives {
         }
         let mut preferences = ArchivePreferences::default();
         for row in &rows {
-            let (jid, rule) = (row.text(0)?, ArchiveRule::parse(&row.text(1)?)?);
-            match rule {
-                rule if jid.is_empty() => preferences.default = rule,
-                ArchiveRule::Never => _ = preferences.never.insert(jid),
-                ArchiveRule::Always | ArchiveRule::Roster => _ = preferences.always.insert(jid),
-            }
+            preferences.add_rule(row)?;
         }
         Ok(Some(preferences))
     }
@@ -251,5 +246,18 @@ mod tests {
         ] {
             assert_eq!(preferences.listed(full, bare), expected, "{full}");
         }
+    }
+}
+
+impl ArchivePreferences {
+    /// Adds a row of `archive_rules`: an address and its rule.
+    pub(crate) fn add_rule(&mut self, row: &Row) -> Result<(), StorageError> {
+        let (jid, rule) = (row.text(0)?, ArchiveRule::parse(&row.text(1)?)?);
+        match rule {
+            rule if jid.is_empty() => self.default = rule,
+            ArchiveRule::Never => _ = self.never.insert(jid),
+            ArchiveRule::Always | ArchiveRule::Roster => _ = self.always.insert(jid),
+        }
+        Ok(())
     }
 }

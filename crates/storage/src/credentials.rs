@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use crate::db::{Row, Sql, Transaction, Value, args};
 use crate::{AccountId, Accounts, PushDevice, StorageError};
 
 /// The SCRAM keys of an account, one set per hash function.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Credentials {
     /// Keys for SCRAM-SHA-1 and SCRAM-SHA-1-PLUS.
     pub sha1: Option<ScramKeys>,
@@ -15,7 +17,7 @@ pub struct Credentials {
 }
 
 /// RFC 5802 §3: salt, iteration count, `StoredKey` and `ServerKey`.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScramKeys {
     /// The salt.
     pub salt: Vec<u8>,
@@ -189,11 +191,14 @@ impl Accounts {
         if self.db.row(FIND, args![account, account]).await?.is_none() {
             return Ok(());
         }
-        let mut tx = self.db.begin().await?;
-        if tx.lock_credentials(account).await?.is_some() {
-            tx.end_logins(account).await?;
-        }
-        tx.commit().await
+        let change = async {
+            let mut tx = self.db.begin().await?;
+            if tx.lock_credentials(account).await?.is_some() {
+                tx.end_logins(account).await?;
+            }
+            tx.commit().await
+        };
+        self.logins.changing(Some(account), change).await
     }
 
     /// Replaces credentials by stronger ones for the same password. Returns `false` and changes nothing if they are no

@@ -1,11 +1,13 @@
 //! Devices: the clients that have logged in to an account (XEP-0494).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use text::StaticText;
 
-use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
+use crate::db::{AT_ONCE, Db, MAX_PART_BYTES, Row, Sql, Value, args, key, many, padded};
+use crate::login_cache::LoginCache;
 use crate::{AccountId, Clock, StorageError};
 
 /// ID of a device.
@@ -71,29 +73,65 @@ pub struct DeviceUse {
 pub struct Devices {
     db: Db,
     clock: Arc<dyn Clock>,
+    logins: LoginCache,
 }
 
 impl Devices {
     /// Maximum number of devices per account. Above it, those that were not used for the longest time are deleted.
     pub const MAX_PER_ACCOUNT: i64 = 64;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
-        Self { db, clock }
+    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, logins: LoginCache) -> Self {
+        Self { db, clock, logins }
     }
 
     /// Stores uses of devices, and the devices that are new. Those of deleted accounts are left out.
     #[crate::boxed]
     pub async fn record(&self, uses: &[(AccountId, DeviceUse)]) -> Result<(), StorageError> {
-        // Every transaction locks accounts in the same order, so that two never wait for each other.
-        let mut uses: Vec<_> = uses.iter().collect();
-        uses.sort_by_key(|(account, _)| *account);
-        let mut tx = self.db.begin().await?;
+        // Sorted, so that all servers lock rows in the same order.
+        let mut latest: BTreeMap<(AccountId, &str), [Value<'_>; 7]> = BTreeMap::new();
         for (account, used) in uses {
-            if tx.lock_credentials(*account).await?.is_some() {
-                record(&mut tx, *account, used).await?;
+            let client = key(StaticText("the client's id, in bytes,"), &used.client, MAX_PART_BYTES)?;
+            let values = used.values(*account);
+            let known = latest.entry((*account, client)).or_insert(values);
+            for (before, value) in known.iter_mut().zip(values).filter(|(_, value)| !value.is_null()) {
+                *before = value;
             }
         }
-        tx.commit().await
+        let rows: Vec<_> = latest.into_values().collect();
+        for rows in rows.chunks(AT_ONCE) {
+            let values = padded(rows);
+            match self.db.execute(RECORD, &values).await {
+                // An account was deleted during the statement.
+                Err(StorageError::Conflict(_)) => self.db.execute(RECORD, &values).await?,
+                result => result?,
+            };
+            let accounts: Vec<_> = rows.iter().map(|row| [row[0]]).collect();
+            self.delete_surplus(&accounts).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the devices of these accounts beyond [`Self::MAX_PER_ACCOUNT`].
+    async fn delete_surplus(&self, accounts: &[[Value<'_>; 1]]) -> Result<(), StorageError> {
+        const FULL: &str = concat!(
+            "SELECT account_id FROM devices WHERE account_id IN (",
+            many!("?"),
+            ") GROUP BY account_id HAVING COUNT(*) > ?"
+        );
+        const SURPLUS: &str = "SELECT id FROM devices WHERE account_id = ? ORDER BY last_seen DESC, id DESC \
+                               LIMIT 100 OFFSET ?";
+        let mut values = padded(accounts);
+        values.push(Self::MAX_PER_ACCOUNT.into());
+        for full in self.db.rows(FULL, &values).await? {
+            for row in self
+                .db
+                .rows(SURPLUS, args![full.account(0)?, Self::MAX_PER_ACCOUNT])
+                .await?
+            {
+                self.db.execute(DELETE, args![row.int(0)?]).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Reads the account's devices, the last used first. Some may have no access any more.
@@ -115,6 +153,10 @@ impl Devices {
     /// list, because it can log in again. Returns the device as it was; `None` if the account has no such device.
     #[crate::boxed]
     pub async fn revoke(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
+        self.logins.changing(Some(account), self.end_access(account, id)).await
+    }
+
+    async fn end_access(&self, account: AccountId, id: DeviceId) -> Result<Option<Device>, StorageError> {
         const DELETE_TOKENS: &str = "DELETE FROM tokens WHERE account_id = ? AND client = ?";
         // Clients without an id differ only in their resources.
         const DELETE_PUSH: &str = "DELETE FROM push_services \
@@ -144,38 +186,45 @@ impl Devices {
     }
 }
 
-async fn record(tx: &mut Transaction, account: AccountId, used: &DeviceUse) -> Result<(), StorageError> {
-    const RECORD: Sql = Sql::differing(
-        "INSERT INTO devices (account_id, client, resource, software, name, credentials_version, first_seen, \
-         last_seen) VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON CONFLICT (account_id, client) DO UPDATE SET \
-         resource = excluded.resource, software = COALESCE(excluded.software, devices.software), \
-         name = COALESCE(excluded.name, devices.name), \
+/// Stores `many!` uses. A use may be there twice.
+const RECORD: Sql = Sql::differing(
+    concat!(
+        "WITH used (account, client, resource, software, name, version, seen) AS (VALUES ",
+        many!("(?, ?, ?, ?, ?, ?, ?)"),
+        ") INSERT INTO devices (account_id, client, resource, software, name, credentials_version, first_seen, last_seen) \
+         SELECT DISTINCT used.*, seen FROM used WHERE (SELECT id FROM accounts WHERE id = account) IS NOT NULL ORDER BY 1, 2 \
+         ON CONFLICT (account_id, client) DO UPDATE SET resource = excluded.resource, \
+         software = COALESCE(excluded.software, devices.software), name = COALESCE(excluded.name, devices.name), \
          credentials_version = COALESCE(excluded.credentials_version, devices.credentials_version), \
-         last_seen = excluded.last_seen",
-        "INSERT INTO devices (account_id, client, resource, software, name, credentials_version, first_seen, \
-         last_seen) VALUES (?, ?, ?, ?, ?, ?, ?, ?) ON DUPLICATE KEY UPDATE resource = VALUES(resource), \
+         last_seen = excluded.last_seen"
+    ),
+    concat!(
+        "INSERT INTO devices (account_id, client, resource, software, name, credentials_version, first_seen, last_seen) \
+         SELECT a, b, c, d, e, f, g, g FROM (",
+        many!(
+            "SELECT ? AS a, ? AS b, ? AS c, ? AS d, ? AS e, ? AS f, ? AS g",
+            " UNION ALL "
+        ),
+        ") used WHERE (SELECT id FROM accounts WHERE id = a) IS NOT NULL ON DUPLICATE KEY UPDATE resource = VALUES(resource), \
          software = COALESCE(VALUES(software), software), name = COALESCE(VALUES(name), name), \
          credentials_version = COALESCE(VALUES(credentials_version), credentials_version), \
-         last_seen = VALUES(last_seen)",
-    );
-    const SURPLUS: &str = "SELECT id FROM devices WHERE account_id = ? ORDER BY last_seen DESC, id DESC \
-                           LIMIT 100 OFFSET ?";
-    let client = key(StaticText("the client's id, in bytes,"), &used.client, MAX_PART_BYTES)?;
-    let values = args![
-        account,
-        client,
-        used.resource.as_str(),
-        used.software.as_deref(),
-        used.name.as_deref(),
-        used.credentials_version,
-        used.at,
-        used.at,
-    ];
-    tx.execute(RECORD, values).await?;
-    for row in tx.rows(SURPLUS, args![account, Devices::MAX_PER_ACCOUNT]).await? {
-        tx.execute(DELETE, args![row.int(0)?]).await?;
+         last_seen = VALUES(last_seen)"
+    ),
+);
+
+impl DeviceUse {
+    /// Parameters of [`RECORD`].
+    fn values(&self, account: AccountId) -> [Value<'_>; 7] {
+        [
+            account.into(),
+            self.client.as_str().into(),
+            self.resource.as_str().into(),
+            self.software.as_deref().into(),
+            self.name.as_deref().into(),
+            self.credentials_version.into(),
+            self.at.into(),
+        ]
     }
-    Ok(())
 }
 
 const DELETE: &str = "DELETE FROM devices WHERE id = ?";

@@ -104,15 +104,32 @@ impl StorageError {
         matches!(self, Self::Unavailable(_) | Self::Full)
     }
 
-    /// Returns `true` if the connection is broken, so that a retry on another connection makes sense. Returns `false`
-    /// if the pool had no connection, or if the database did not answer for a long time.
+    /// The message of the database or the driver, without words of this program around it.
+    pub(crate) fn reason(&self) -> String {
+        match self {
+            Self::Unavailable(cause) | Self::Database(cause) | Self::NoDatabase(cause) => reason(cause),
+            other => other.to_string(),
+        }
+    }
+
+    /// Returns `true` if a statement has failed in a way that a retry on another connection makes sense. Returns
+    /// `false` if the database did not answer for a long time.
     pub(crate) fn is_broken_connection(&self) -> bool {
-        let Self::Unavailable(cause) = self else {
-            return false;
-        };
-        cause
-            .downcast_ref::<sqlx::Error>()
-            .is_some_and(|error| !matches!(error, sqlx::Error::PoolTimedOut))
+        matches!(self, Self::Unavailable(cause) if cause.is::<sqlx::Error>())
+    }
+
+    /// Returns `true` if a statement has failed because of another transaction. Its connection works.
+    pub(crate) fn is_contention(&self) -> bool {
+        self.is_collision() || self.is_lock_timeout()
+    }
+
+    /// Returns `true` if a database server refuses a statement because it is a standby, or outside of its Galera cluster.
+    pub(crate) fn is_not_primary(&self) -> bool {
+        self.temporary_cause()
+            .is_some_and(|error| match error.try_downcast_ref::<MySqlDatabaseError>() {
+                Some(error) => matches!(error.number(), 1047 | 1290 | 1836),
+                None => error.code().as_deref() == Some("25006"),
+            })
     }
 
     /// Returns `true` if the database rolled back the transaction because of a concurrent one (deadlock or
@@ -150,10 +167,15 @@ impl StorageError {
         Self::Conflict(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(what)))
     }
 
+    /// Error for a database that cannot be used now.
+    pub(crate) fn unavailable(why: String) -> Self {
+        Self::Unavailable(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(why)))
+    }
+
     /// Error for a database that did not answer in time.
     #[must_use]
     pub fn timed_out(what: &'static str) -> Self {
-        Self::Unavailable(Arc::from(Box::<dyn std::error::Error + Send + Sync>::from(what)))
+        Self::unavailable(what.to_owned())
     }
 }
 
@@ -219,13 +241,16 @@ fn classify(code: &str, mysql_number: Option<u16>) -> ErrorClass {
 fn classify_mysql(number: u16) -> ErrorClass {
     match number {
         // Too many connections, shutdown, disk full, lock timeout, deadlock, read-only, query killed, connection lost.
+        // Galera: not in the cluster (1047), commit interrupted (1180).
         1021
         | 1040
+        | 1047
         | 1053
         | 1077
         | 1129
         | 1152
         | 1158..=1161
+        | 1180
         | 1203
         | 1205
         | 1213

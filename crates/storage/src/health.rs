@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use text::StaticText;
 
-use crate::db::{Db, Pools, SlowStatement, Sql, args, timed};
+use crate::db::{Counts, Db, Pool, SlowStatement, Sql, args, timed};
 use crate::log::{Log, QueueUsage};
 use crate::migrate::{self, Applied};
 use crate::tables::TABLES;
-use crate::{Clock, Options, StorageError, SystemClock};
+use crate::{Clock, DatabaseKind, Options, StorageError, SystemClock};
 
 /// Timeout for each query.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -75,6 +75,8 @@ pub struct TableUsage {
 /// Facts about a database that nodes can share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shared {
+    /// Address of the host in use, if the URL has several.
+    pub primary: Option<String>,
     /// Maximum number of connections that the database accepts from all clients.
     pub connections_max: Known<u64>,
     /// Open connections, as far as the database user may see them.
@@ -103,16 +105,14 @@ impl Diagnostics {
             db,
             reserved,
             log,
-            max_connections: options.max_connections.max(2),
+            max_connections: options.max_connections.max(Options::CONNECTIONS_MIN),
             file: options.file(),
         }
     }
 
     /// Sets the duration from which a statement counts as slow.
     pub fn set_slow_millis(&self, millis: u64) {
-        for db in [&self.db, &self.reserved] {
-            db.stats.set_slow_millis(millis);
-        }
+        self.db.stats.set_slow_millis(millis);
     }
 
     /// Reads the current state.
@@ -134,19 +134,9 @@ impl Diagnostics {
             tables,
             migrations,
             slow_millis: self.db.stats.slow_millis(),
-            slow: self.slow(),
+            slow: self.db.stats.slow(),
             shared,
         }
-    }
-
-    fn slow(&self) -> Vec<SlowStatement> {
-        let mut slow = self.db.stats.slow();
-        // SQLite has no separate connections for the cluster.
-        if !matches!(self.db.pools, Pools::Sqlite { .. }) {
-            slow.extend(self.reserved.stats.slow());
-            slow.sort_by(|a, b| (b.worst_micros, a.statement).cmp(&(a.worst_micros, b.statement)));
-        }
-        slow
     }
 
     /// State of the queue of the message log. Does not ask the database.
@@ -158,41 +148,38 @@ impl Diagnostics {
     /// Usage of the general pool, then of the one for the cluster, which SQLite does not have. Does not ask the database.
     #[must_use]
     pub fn pools(&self) -> Vec<PoolUsage> {
-        let usage = |purpose, db: &Db, (open, idle): (usize, usize), max: u64| PoolUsage {
-            purpose,
-            open: open as u64,
-            idle: idle as u64,
-            waiting: db.stats.waiting() as u64,
-            max,
-        };
-        let counts = |db: &Db| match &db.pools {
-            Pools::Sqlite { writer, readers } => {
-                let readers = readers.as_ref().map_or((0, 0), crate::db::Readers::counts);
-                (writer.size() as usize + readers.0, writer.num_idle() + readers.1)
+        let usage = |purpose, db: &Db| {
+            let counts: Vec<Counts> = db.readers.iter().chain([&db.pool]).map(Pool::counts).collect();
+            let sum = |count: fn(&Counts) -> usize| counts.iter().map(count).sum::<usize>() as u64;
+            PoolUsage {
+                purpose,
+                open: sum(|it| it.open),
+                idle: sum(|it| it.idle),
+                waiting: sum(|it| it.waiting),
+                max: sum(|it| it.max),
             }
-            Pools::Postgres(pool) => (pool.size() as usize, pool.num_idle()),
-            Pools::Mysql(pool) => (pool.size() as usize, pool.num_idle()),
         };
-        match &self.db.pools {
-            Pools::Sqlite { readers, .. } => {
-                let max = 1 + readers.as_ref().map_or(0, |_| Options::SQLITE_READERS as u64);
-                vec![usage(StaticText("everything"), &self.db, counts(&self.db), max)]
-            }
+        match self.db.kind() {
+            DatabaseKind::Sqlite => vec![usage(StaticText("everything"), &self.db)],
             _ => vec![
-                usage(
-                    StaticText("everything but the cluster"),
-                    &self.db,
-                    counts(&self.db),
-                    self.max_connections.into(),
-                ),
-                usage(
-                    StaticText("the cluster"),
-                    &self.reserved,
-                    counts(&self.reserved),
-                    crate::db::RESERVED_CONNECTIONS.into(),
-                ),
+                usage(StaticText("everything but the cluster"), &self.db),
+                usage(StaticText("the cluster"), &self.reserved),
             ],
         }
+    }
+
+    /// Time at which a server has last found that the database had lost commits in a failover.
+    #[crate::boxed]
+    pub async fn lost_commits_at(&self) -> Result<Option<jiff::Timestamp>, StorageError> {
+        let row = self
+            .db
+            .row(
+                "SELECT value FROM counters WHERE name = 'lost_commits' AND value > 0",
+                args![],
+            )
+            .await?;
+        row.map(|row| Ok(crate::time(row.int(0)?.saturating_mul(1000))))
+            .transpose()
     }
 
     async fn version(&self) -> Result<String, StorageError> {
@@ -226,10 +213,10 @@ impl Diagnostics {
         const MYSQL: &str = "SELECT table_name, CAST(COALESCE(table_rows, 0) AS SIGNED), \
                              CAST(COALESCE(data_length + index_length, 0) AS SIGNED) FROM information_schema.tables \
                              WHERE table_schema = DATABASE() ORDER BY table_name";
-        let sql = match &self.db.pools {
-            Pools::Sqlite { .. } => return self.count_tables().await,
-            Pools::Postgres(_) => POSTGRES,
-            Pools::Mysql(_) => MYSQL,
+        let sql = match self.db.kind() {
+            DatabaseKind::Sqlite => return self.count_tables().await,
+            DatabaseKind::Postgres => POSTGRES,
+            DatabaseKind::Mysql => MYSQL,
         };
         let rows = self.db.rows(sql, args![]).await?;
         rows.iter()
@@ -274,21 +261,18 @@ impl Diagnostics {
             "SELECT CAST(@@global.read_only AS SIGNED)",
         );
         const CLOCK: Sql = timed!("SELECT " now "");
-        if matches!(self.db.pools, Pools::Sqlite { .. }) {
-            return None;
-        }
+        let primary = self.db.primary()?;
         let (max, open, read_only, clock) = tokio::join!(
             with_timeout(self.number(MAX)),
             with_timeout(self.number(OPEN)),
             with_timeout(self.number(READ_ONLY)),
             with_timeout(self.number(CLOCK)),
         );
-        // The message log has one connection, in addition to the two pools.
-        let ours = u64::from(self.max_connections) + u64::from(crate::db::RESERVED_CONNECTIONS) + 1;
         Some(Shared {
+            primary: primary.chosen(),
             connections_max: max.map(count),
             connections: open.map(count),
-            connections_ours: ours,
+            connections_ours: self.max_connections.into(),
             is_read_only: read_only.map(|flag| flag != 0),
             clock_ahead_millis: clock.map(|millis| millis - SystemClock.now_micros() / 1000),
         })

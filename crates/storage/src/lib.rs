@@ -10,7 +10,7 @@
 //! |---|---|
 //! | message log: offline messages, and the rows of the archive | `log/` |
 //! | nodes of accounts and services, and their items (publish-subscribe) | `pubsub/` |
-//! | common interface to the three databases | `db/` |
+//! | common interface to the three databases; pools, and the search for the primary | `db/` |
 //! | registry of servers, cluster lease, notifications of changes | `cluster/` |
 //! | tables | `/migrations/{sqlite,postgres,mysql}/`, run by `migrate`; listed in `tables` |
 //! | copies of the whole database, for backups | `backup/` |
@@ -20,7 +20,7 @@
 //! | removal of deleted accounts from the audit log | `audit_erasure` |
 //! | removal of deleted accounts from the rosters of others | `contact_removal` |
 //! | removal of what blocked senders have left | `waiting` |
-//! | in-memory cache of credentials, for SQLite only | `login_cache` |
+//! | queries of a login, also during an outage of the database | `logins`, `login_cache`, `session_data` |
 //! | timeout for logins while the database hangs | `login_timeout` |
 //! | all other data | the module with its name |
 
@@ -65,6 +65,7 @@ mod log;
 mod log_id;
 mod login_cache;
 mod login_timeout;
+mod logins;
 mod lookalikes;
 mod migrate;
 mod new_account;
@@ -84,6 +85,7 @@ mod roster;
 mod roster_row;
 mod second_factors;
 mod secrets;
+mod session_data;
 mod shared_blocklists;
 mod sleeping;
 mod statistics;
@@ -136,12 +138,12 @@ pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitation
 pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{
-    Appended, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogUsage, PageEnd,
-    QueueUsage, SearchedWords, StoredMessage, TextOf,
+    Appended, ArchiveEnds, ArchiveFilter, Conversation, LOG_PAGE_BYTES, Log, LogDirection, LogOwner, LogPage, LogUsage,
+    PageEnd, QueueUsage, SearchedWords, StoredMessage, TextOf,
 };
 pub use log_id::{BadLogId, LogClock, LogId};
-pub use login_cache::Login;
 pub use login_timeout::within_login_timeout;
+pub use logins::{AskNodes, Login, LoginAnswer, LoginQuery, LoginWithTokens};
 pub use lookalikes::skeleton;
 pub use migrate::{Applied, Inspection, SchemaError};
 pub use new_account::{Creation, Lookalikes, NewAccount};
@@ -166,6 +168,7 @@ pub use rooms::{
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};
 pub use secrets::Secrets;
+pub use session_data::{SessionData, SessionStart, StoredProfile};
 pub use shared_blocklists::{JidHash, SharedBlocklist, SharedListState};
 pub use sleeping::{SleepChange, Sleeping, SleepingSession, WakeProgress};
 pub use statistics::{DayStatistics, Statistics};

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use sqlx::ConnectOptions as _;
 use sqlx::mysql::MySqlConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 use text::{Text, quoted, text};
 
-use crate::db::encryption;
+use crate::db::{Endpoint, encryption};
 use crate::{Clock, StorageError, SystemClock};
 
 /// Options for [`crate::Storage::open`].
@@ -17,8 +18,9 @@ use crate::{Clock, StorageError, SystemClock};
 pub struct Options {
     /// Database URL: `sqlite:data/hearth.db`, `sqlite::memory:`, `postgres://…` or `mysql://…`. A database server
     /// on another machine must have a trusted certificate, unless `sslmode` or `ssl-mode` in the URL says otherwise.
+    /// It may have several hosts, separated by commas: the one that accepts writes is used.
     pub url: String,
-    /// Maximum number of connections to PostgreSQL or MySQL. The message log has one more, and the cluster up to four.
+    /// Maximum number of all connections to PostgreSQL or MySQL; at least [`Options::CONNECTIONS_MIN`].
     /// SQLite always has one writer and [`Options::SQLITE_READERS`] readers.
     pub max_connections: u32,
     /// Maximum number of messages that wait to be written. Above it, new messages are refused for a while.
@@ -38,17 +40,32 @@ impl Options {
     /// Number of SQLite connections that only read.
     pub const SQLITE_READERS: usize = 4;
 
+    /// Smallest number of connections to a database server: two for the cluster, one for messages, two for the rest.
+    pub const CONNECTIONS_MIN: u32 = 5;
+    /// Usual number of them. Twelve servers fit into the 100 connections that PostgreSQL allows by default.
+    pub const CONNECTIONS: u32 = 8;
+
     /// Default options for the database at `url`.
     pub fn new(url: impl Into<String>) -> Self {
         Self {
             url: url.into(),
-            max_connections: 10,
+            max_connections: Self::CONNECTIONS,
             log_queue_rows: 50_000,
             log_queue_bytes: crate::log::QUEUE_BYTES,
             node: 0,
             cache_logins: false,
             clock: Arc::new(SystemClock),
         }
+    }
+
+    /// `host:port` of each database server in the URL. Empty for a file, a Unix socket or a URL that is not valid.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        let Ok(Target::Servers(endpoints)) = self.url.parse() else {
+            return Vec::new();
+        };
+        let by_network = endpoints.iter().filter(|endpoint| !endpoint.is_socket());
+        by_network.map(Endpoint::address).collect()
     }
 
     /// SQLite's file; `None` for other databases and for an in-memory one.
@@ -116,8 +133,8 @@ impl DatabaseKind {
 pub(crate) enum Target {
     SqliteFile(PathBuf),
     SqliteMemory,
-    Postgres(Box<PgConnectOptions>),
-    Mysql(Box<MySqlConnectOptions>),
+    /// The hosts of a database server, at least one.
+    Servers(Vec<Endpoint>),
 }
 
 impl FromStr for Target {
@@ -127,15 +144,15 @@ impl FromStr for Target {
         let (scheme, rest) = url.split_once(':').ok_or_else(|| bad(&text!("it has no scheme")))?;
         match DatabaseKind::of(url) {
             Some(DatabaseKind::Sqlite) => sqlite(rest),
-            Some(DatabaseKind::Postgres) => {
+            Some(kind) => {
                 named_database(rest)?;
-                let options = url.parse().map_err(|error| bad(&Text::untranslated(error)))?;
-                Ok(Self::Postgres(Box::new(encryption::postgres(url, options))))
-            }
-            Some(DatabaseKind::Mysql) => {
-                named_database(rest)?;
-                let options = url.parse().map_err(|error| bad(&Text::untranslated(error)))?;
-                Ok(Self::Mysql(Box::new(encryption::mysql(url, options))))
+                let endpoint = if kind == DatabaseKind::Postgres {
+                    postgres
+                } else {
+                    mysql
+                };
+                let endpoints = url_of_each_host(url)?.into_iter().map(|url| endpoint(&url));
+                endpoints.collect::<Result<_, _>>().map(Self::Servers)
             }
             None => Err(bad(&text!(
                 "{scheme} is not a supported database",
@@ -143,6 +160,51 @@ impl FromStr for Target {
             ))),
         }
     }
+}
+
+/// Splits a URL with several hosts, as libpq has them: `postgres://user@one:5432,other:5432/database`.
+fn url_of_each_host(url: &str) -> Result<Vec<String>, StorageError> {
+    let begin = url.find("//").map_or(0, |slashes| slashes + 2);
+    let end = url[begin..].find(['/', '?', '#']).map_or(url.len(), |end| begin + end);
+    let begin = url[begin..end].rfind('@').map_or(begin, |at| begin + at + 1);
+    let hosts: Vec<&str> = url[begin..end].split(',').collect();
+    if hosts.len() > 1 && hosts.contains(&"") {
+        return Err(bad(&text!("one of its hosts is empty")));
+    }
+    Ok(hosts
+        .iter()
+        .map(|host| [&url[..begin], host, &url[end..]].concat())
+        .collect())
+}
+
+fn postgres(url: &str) -> Result<Endpoint, StorageError> {
+    let (address, parameters) = url.split_once('?').unwrap_or((url, ""));
+    // The driver does not know these. Hearth always looks for the host that accepts writes.
+    let is_ours =
+        |parameter: &&str| parameter.starts_with("pooling=") || parameter.starts_with("target_session_attrs=");
+    let (ours, others): (Vec<&str>, Vec<&str>) = parameters.split('&').partition(is_ours);
+    if ours
+        .iter()
+        .any(|parameter| parameter.starts_with("pooling=") && *parameter != "pooling=session")
+    {
+        return Err(bad(&text!("the only value of its parameter pooling is session")));
+    }
+    let url = format!("{address}?{}", others.join("&"));
+    let options: PgConnectOptions = url.parse().map_err(|error| bad(&Text::untranslated(error)))?;
+    // PgBouncer refuses a client that sets `extra_float_digits`. No column has a floating-point number.
+    let options = options.application_name("hearth").extra_float_digits(None);
+    Ok(Endpoint::Postgres {
+        options: Box::new(encryption::postgres(&url, options.disable_statement_logging())),
+        keeps_session: ours.contains(&"pooling=session"),
+    })
+}
+
+fn mysql(url: &str) -> Result<Endpoint, StorageError> {
+    let options: MySqlConnectOptions = url.parse().map_err(|error| bad(&Text::untranslated(error)))?;
+    Ok(Endpoint::Mysql(Box::new(encryption::mysql(
+        url,
+        options.disable_statement_logging(),
+    ))))
 }
 
 fn sqlite(rest: &str) -> Result<Target, StorageError> {
@@ -187,13 +249,37 @@ mod tests {
             ("sqlite:/var/lib/hearth.db", "SqliteFile(\"/var/lib/hearth.db\")"),
             ("sqlite:///var/lib/hearth.db", "SqliteFile(\"/var/lib/hearth.db\")"),
             ("sqlite::memory:", "SqliteMemory"),
-            ("postgres://hearth:secret@db/hearth", "Postgres("),
-            ("postgresql://db/hearth?sslmode=require", "Postgres("),
-            ("mysql://hearth:secret@db:3306/hearth", "Mysql("),
-            ("mariadb://db/hearth", "Mysql("),
+            ("postgres://hearth:secret@db/hearth", "Servers([Postgres"),
+            ("postgresql://db/hearth?sslmode=require", "Servers([Postgres"),
+            ("mysql://hearth:secret@db:3306/hearth", "Servers([Mysql"),
+            ("mariadb://db/hearth", "Servers([Mysql"),
         ] {
             let target = format!("{:?}", url.parse::<Target>().unwrap());
             assert!(target.starts_with(expected), "{url}: {target}");
+        }
+    }
+
+    #[test]
+    fn each_host_of_a_url_has_an_address() {
+        for (url, expected) in [
+            (
+                "postgres://hearth:a%40b@db.example:6432/hearth",
+                &["db.example:6432"][..],
+            ),
+            (
+                "postgres://hearth:a,b@one,two:5433/x?target_session_attrs=read-write",
+                &["one:5432", "two:5433"],
+            ),
+            (
+                "mysql://root@one,[fd00::7],three:1/hearth",
+                &["one:3306", "[fd00::7]:3306", "three:1"],
+            ),
+            ("postgres:///hearth?host=/run/postgresql", &[]),
+            ("postgres://%2Frun%2Fpostgresql/hearth", &[]),
+            ("mysql://root@localhost/x?socket=/run/x", &[]),
+            ("sqlite:data/hearth.db", &[]),
+        ] {
+            assert_eq!(Options::new(url).addresses(), expected, "{url}");
         }
     }
 
@@ -209,6 +295,9 @@ mod tests {
             "postgres://hearth:secret@db",
             "postgres://hearth:secret@db/",
             "mysql://hearth:secret@db:port/x",
+            "postgres://hearth:secret@one,/x",
+            "postgres://hearth:secret@one,two:port/x",
+            "postgres://hearth:secret@db/x?pooling=yes",
         ] {
             let text = url.parse::<Target>().unwrap_err().to_string();
             assert!(

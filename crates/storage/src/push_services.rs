@@ -199,14 +199,20 @@ const DISABLE_NODE: &str = "DELETE FROM push_services WHERE account_id = ? AND s
 
 impl PushService {
     fn read(row: &Row) -> Result<Self, StorageError> {
+        Self::read_columns(row, [0, 1, 2, 3, 4, 5, 6])
+    }
+
+    /// Reads a registration from the columns with these positions.
+    pub(crate) fn read_columns(row: &Row, columns: [usize; 7]) -> Result<Self, StorageError> {
+        let [id, service, node, resource, options, failing_since, client] = columns;
         Ok(Self {
-            id: PushServiceId(row.int(0)?),
-            service: row.text(1)?,
-            node: row.text(2)?,
-            resource: row.text(3)?,
-            client: row.text(6)?,
-            options: row.maybe_bytes(4)?,
-            is_failing: row.maybe_int(5)?.is_some(),
+            id: PushServiceId(row.int(id)?),
+            service: row.text(service)?,
+            node: row.text(node)?,
+            resource: row.text(resource)?,
+            client: row.text(client)?,
+            options: row.maybe_bytes(options)?,
+            is_failing: row.maybe_int(failing_since)?.is_some(),
         })
     }
 }

@@ -85,9 +85,11 @@ impl Storage {
         let ids = Arc::new(LogClock::new(Arc::clone(&clock), options.node));
         log::observe_last(&db, &ids, clock.now_micros()).await?;
         let log = log::start(db.clone(), Arc::clone(&ids), options);
-        let reserved = db.reserved(options)?;
-        let is_sqlite = db.kind() == DatabaseKind::Sqlite;
-        let logins = LoginCache::new(options.cache_logins && is_sqlite);
+        let reserved = db.for_cluster();
+        let logins = match db.kind().is_shared() {
+            true => LoginCache::for_outages(db.clone()),
+            false => LoginCache::new(options.cache_logins),
+        };
         let inner = Inner {
             backups: Backups::new(db.clone(), options.clone()),
             hosts: Hosts::new(db.clone(), Arc::clone(&clock), log.clone(), logins.clone()),
@@ -105,8 +107,8 @@ impl Storage {
             acme: Acme::new(db.clone(), Arc::clone(&clock)),
             stored_certificates: StoredCertificates::new(db.clone(), Arc::clone(&clock)),
             audit: AuditLog::new(db.clone(), Arc::clone(&clock), ids),
-            tokens: Tokens::new(db.clone(), Arc::clone(&clock)),
-            devices: Devices::new(db.clone(), Arc::clone(&clock)),
+            tokens: Tokens::new(db.clone(), Arc::clone(&clock), logins.clone()),
+            devices: Devices::new(db.clone(), Arc::clone(&clock), logins.clone()),
             roster: Roster::new(db.clone()),
             archives: Archives::new(db.clone()),
             vcards: Vcards::new(db.clone()),
@@ -129,7 +131,7 @@ impl Storage {
             node_history: NodeHistory::new(db.clone()),
             statistics: Statistics::new(db.clone()),
             diagnostics: Diagnostics::new(db.clone(), reserved.clone(), log.clone(), options),
-            cluster: Cluster::new(reserved),
+            cluster: Cluster::new(reserved, logins),
             log,
             db,
         };
@@ -140,6 +142,12 @@ impl Storage {
     #[must_use]
     pub fn kind(&self) -> DatabaseKind {
         self.inner.db.kind()
+    }
+
+    /// Whether a database server has answered nothing for some seconds, although it was asked.
+    #[must_use]
+    pub fn is_away(&self) -> bool {
+        self.inner.db.is_away()
     }
 
     /// Runs a trivial query, to check that the database answers.

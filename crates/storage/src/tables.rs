@@ -44,6 +44,7 @@ pub(crate) const TABLES: &[Table] = tables![
     "young_uses": Volatile,
     "host_statistics": Lasting,
     "tokens": Lasting,
+    "login_changes": Volatile,
     "devices": Lasting,
     "failed_logins": Lasting,
     "rosters": Lasting,

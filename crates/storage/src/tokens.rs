@@ -8,13 +8,15 @@ use std::fmt;
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, args, key};
+use crate::login_cache::LoginCache;
 use crate::{AccountId, Clock, StorageError};
 
 /// The id of a token.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct TokenId(i64);
 
 /// A token to be stored.
@@ -31,7 +33,7 @@ pub struct NewToken {
 }
 
 /// A stored token.
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Token {
     /// The id.
     pub id: TokenId,
@@ -70,14 +72,15 @@ impl fmt::Debug for NewToken {
 pub struct Tokens {
     db: Db,
     clock: Arc<dyn Clock>,
+    logins: LoginCache,
 }
 
 impl Tokens {
     /// Maximum number of tokens per account. Above it, the oldest ones are deleted.
     pub const MAX_PER_ACCOUNT: i64 = 64;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
-        Self { db, clock }
+    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, logins: LoginCache) -> Self {
+        Self { db, clock, logins }
     }
 
     /// Stores a new token for a client. Deletes the client's other tokens, except `used`, with which it has just logged
@@ -122,6 +125,13 @@ impl Tokens {
             .await?;
         }
         tx.commit().await?;
+        // The client's next login may come during an outage.
+        let generation = self.logins.generation();
+        if self.logins.is_for_outages()
+            && let Ok(tokens) = self.find(account, client).await
+        {
+            self.logins.insert_tokens(generation, account, client, &tokens);
+        }
         Ok(true)
     }
 
@@ -131,7 +141,7 @@ impl Tokens {
         const FIND: &str = "SELECT id, mechanism, secret, expires_at, counter, created_at FROM tokens \
                             WHERE account_id = ? AND client = ? AND expires_at > ? ORDER BY id DESC";
         let rows = self.db.rows(FIND, args![account, client, self.clock.now()]).await?;
-        rows.iter().map(Token::read).collect()
+        rows.iter().filter_map(|row| Token::read(row, 0).transpose()).collect()
     }
 
     /// Deletes all other tokens of a client, after it has logged in with `used`.
@@ -148,20 +158,20 @@ impl Tokens {
     #[crate::boxed]
     pub async fn advance(&self, account: AccountId, token: TokenId, counter: i64) -> Result<bool, StorageError> {
         const ADVANCE: &str = "UPDATE tokens SET counter = ? WHERE id = ? AND account_id = ? AND counter < ?";
-        let mut tx = self.db.begin().await?;
-        let advanced = tx.execute(ADVANCE, args![counter, token.0, account, counter]).await? > 0;
-        tx.commit().await?;
-        Ok(advanced)
+        Ok(self
+            .db
+            .execute_once(ADVANCE, args![counter, token.0, account, counter])
+            .await?
+            > 0)
     }
 
     /// Revokes the tokens of one client.
     #[crate::boxed]
     pub async fn revoke(&self, account: AccountId, client: &str) -> Result<(), StorageError> {
-        self.db
-            .execute(
-                "DELETE FROM tokens WHERE account_id = ? AND client = ?",
-                args![account, client],
-            )
+        const REVOKE: &str = "DELETE FROM tokens WHERE account_id = ? AND client = ?";
+        let values = args![account, client];
+        self.logins
+            .changing(Some(account), self.db.execute(REVOKE, values))
             .await
             .map(|_| ())
     }
@@ -179,14 +189,18 @@ const DELETE_OTHERS: &str = "DELETE FROM tokens WHERE account_id = ? AND client 
 const SURPLUS: &str = "SELECT id FROM tokens WHERE account_id = ? ORDER BY id DESC LIMIT 1 OFFSET ?";
 
 impl Token {
-    fn read(row: &Row) -> Result<Self, StorageError> {
-        Ok(Self {
-            id: TokenId(row.int(0)?),
-            mechanism: row.text(1)?,
-            secret: row.bytes(2)?,
-            expires_at: row.time(3)?,
-            counter: row.int(4)?,
-            created_at: row.time(5)?,
-        })
+    /// Reads the token whose columns start at `first`; `None` if they are NULL.
+    pub(crate) fn read(row: &Row, first: usize) -> Result<Option<Self>, StorageError> {
+        let Some(id) = row.maybe_int(first)? else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            id: TokenId(id),
+            mechanism: row.text(first + 1)?,
+            secret: row.bytes(first + 2)?,
+            expires_at: row.time(first + 3)?,
+            counter: row.int(first + 4)?,
+            created_at: row.time(first + 5)?,
+        }))
     }
 }

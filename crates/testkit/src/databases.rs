@@ -9,12 +9,14 @@
 mod fresh;
 mod mariadb;
 mod postgres;
+mod replicated;
 mod server;
 
 use std::fmt;
 
 pub use fresh::{AccountsLock, TestDatabase, fresh};
 pub use postgres::copy_postgres;
+pub use replicated::{Galera, PostgresPair, start_pgbouncer};
 pub use server::{Durability, Network, Server};
 
 /// A kind of database.

@@ -5,7 +5,8 @@ use crate::hearth::DOMAIN;
 use anyhow::Context as _;
 use futures_util::future::try_join_all;
 use protocol::xep::full_text::searchable_text;
-use storage::{AccountId, Clock as _, Log, LogId, Options, Storage, StoredMessage, SystemClock};
+use std::time::Instant;
+use storage::{AccountId, ArchiveLimits, Clock as _, Log, LogId, Options, Storage, StoredMessage, SystemClock};
 
 /// Time between the first and the last message, in microseconds: half a year.
 const PERIOD_MICROS: i64 = 183 * 24 * 60 * 60 * 1_000_000;
@@ -49,18 +50,21 @@ impl Messages {
     }
 
     /// Writes all messages to the archive of the first account. If they should be found by their words, too, those are
-    /// added to the index.
-    pub(super) fn write(&self, url: &str, has_words: bool) -> anyhow::Result<()> {
+    /// added to the index. Returns the rows that were written each second.
+    pub(super) fn write(&self, url: &str, has_words: bool) -> anyhow::Result<f64> {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
         runtime.block_on(async {
             let storage = Storage::open(&Options::new(url)).await?;
+            let began = Instant::now();
             self.append(storage.log(), first_account(&storage).await?).await?;
+            let rate = f64::from(self.count) / began.elapsed().as_secs_f64();
             if has_words {
                 eprintln!("adding their words to the index");
                 let indexers = (0..INDEXERS).map(|_| storage.log().index_words(searchable_text, u64::MAX));
                 try_join_all(indexers).await?;
             }
-            Ok(storage.close().await?)
+            storage.close().await?;
+            Ok(rate)
         })
     }
 
@@ -89,6 +93,23 @@ impl Messages {
             ..StoredMessage::received(account, self.id(number), &peer, stanza)
         }
     }
+}
+
+/// Applies an age limit of one day, as the server's job does. Returns the rows that were deleted each second.
+pub(super) fn delete_old(url: &str) -> anyhow::Result<f64> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    runtime.block_on(async {
+        let storage = Storage::open(&Options::new(url)).await?;
+        let began = Instant::now();
+        let limits = ArchiveLimits {
+            max_days: 1,
+            max_messages: 0,
+        };
+        let deleted = u32::try_from(storage.log().apply_archive_limits(limits).await?)?;
+        let rate = f64::from(deleted) / began.elapsed().as_secs_f64();
+        storage.close().await?;
+        Ok(rate)
+    })
 }
 
 /// Bare JID of the contact who has sent a message.

@@ -26,12 +26,11 @@ One client reads one page after another, with 50 messages at most. 'last one' is
 The CPU time of PostgreSQL is not counted.
 ";
 
-/// Properties for an archive of any size that can be searched, and for a client that is not slowed down.
-const PROPERTIES: [(&str, &str); 4] = [
+/// Properties for an archive of any size that can be searched.
+const PROPERTIES: [(&str, &str); 3] = [
     ("archive.max_messages", "0"),
     ("archive.keep_days", "0"),
     ("archive.full_text", "true"),
-    ("c2s.bytes_per_second", "0"),
 ];
 
 /// Options of `bench archive`.
@@ -86,7 +85,8 @@ impl Archive {
         }
         eprintln!("{name}: writing {} messages", self.rows);
         let has_words = queries.iter().any(|query| query.has_words);
-        messages.write(&url.unwrap_or_else(|| setup.sqlite_url()), has_words)?;
+        let url = url.unwrap_or_else(|| setup.sqlite_url());
+        let written = messages.write(&url, has_words)?;
         if let Some(postgres) = postgres {
             postgres.analyze()?;
         }
@@ -96,6 +96,10 @@ impl Archive {
         })?;
         let lines: Vec<Line<'_>> = queries.iter().map(Query::line).collect();
         print!("{}", table::render(&lines, &[name], name, &results));
+        let deleted = messages::delete_old(&url)?;
+        println!(
+            "retention deletes {deleted:.0} rows a second; the log's writer alone has written {written:.0} a second\n"
+        );
         Ok(())
     }
 }

@@ -29,6 +29,7 @@ pub(super) fn read_pages(
     let child = setup.start()?;
     let server = Server {
         pids: vec![child.pid()],
+        database: None,
     };
     let target = target(vec![setup.address(Security::Direct)], Security::Direct);
     let mut keys = KeyCache::default();

@@ -4,10 +4,14 @@
 mod contacts;
 mod directory;
 mod group;
+mod growth;
+mod herd;
 mod killed;
 mod parts;
 mod servers;
 mod watch;
+
+pub use growth::Growth;
 
 use crate::compare::results::Results;
 use crate::compare::table::{self, Line};
@@ -36,6 +40,8 @@ logins with contacts: accounts log in as fast as possible. 'last one' is the tim
 kill -9: 'directories' is the time until no survivor lists a session of the killed node, polled every 10 ms over the
   control socket; 'last one' is the time until every client on a survivor has got the unavailable presence of its
   account's lost session; p50 is of those clients.
+come back: the senior is killed, and its clients connect to the others at once. 'all back' is the time until the last one is
+    online. The other figures are of 100 people who chat meanwhile.
 ";
 
 /// Number of servers without clustering.
@@ -68,6 +74,9 @@ pub struct Cluster {
     /// Number of sessions on the server that is killed.
     #[arg(long, default_value_t = 1_000)]
     ghosts: usize,
+    /// Number of clients of a killed server that come back at once.
+    #[arg(long, default_value_t = 5_000)]
+    herd: usize,
     /// Number of accounts with many contacts that log in.
     #[arg(long, default_value_t = 500)]
     logins: usize,
@@ -83,7 +92,12 @@ impl Cluster {
     /// Runs every part, first on the standalone server and then on the cluster, and prints the table.
     pub fn execute(&self) -> anyhow::Result<()> {
         ensure!(self.nodes >= 2, "a cluster has two servers at least");
-        let most = self.sessions.max(self.entries).max(2 * self.ghosts).max(self.logins);
+        let most = self
+            .sessions
+            .max(self.entries)
+            .max(2 * self.ghosts)
+            .max(self.logins)
+            .max(self.herd + 200);
         descriptors::require_room(most)?;
         let parts = self.parts();
         let postgres = Postgres::start()?;
@@ -121,6 +135,7 @@ impl Cluster {
             .sessions
             .max(self.entries)
             .max(self.ghosts)
+            .max(self.herd)
             .max(parts::LOGIN_ACCOUNTS);
         Servers::build(&program, count, database, accounts)
     }

@@ -2,7 +2,7 @@
 
 use super::contacts::Contacts;
 use super::servers::Servers;
-use super::{ALONE, Cluster, directory, group, killed};
+use super::{ALONE, Cluster, directory, group, herd, killed};
 use crate::compare::measure::{Measure, Row, Target};
 use crate::compare::table::Line;
 use crate::report::Report;
@@ -40,6 +40,8 @@ enum Workload {
     RemoteSessions(usize),
     /// Clients with many contacts, spread over all servers.
     Contacts(Contacts),
+    /// A server is killed, and this number of its clients come back.
+    Herd(usize),
     /// A server is killed.
     Killed { sessions: usize, is_senior: bool },
 }
@@ -64,6 +66,12 @@ pub(super) fn all(sizes: &Cluster) -> Vec<Part> {
         with_contacts(sizes),
         part(format!("kill -9 of a junior with {ghosts} sessions"), died(false)).killed(),
         part(format!("kill -9 of the senior with {ghosts} sessions"), died(true)).killed(),
+        part(
+            format!("{} clients of a killed node come back", sizes.herd),
+            Workload::Herd(sizes.herd),
+        )
+        .row(Measure::AllBack, Target::None)
+        .latency(),
     ]);
     parts
 }
@@ -234,7 +242,8 @@ impl Part {
             Workload::Clients(scenario) => run_scenario(scenario, 1, servers, keys).map(Some),
             Workload::Pairs(scenario) => run_scenario(scenario, 2, servers, keys).map(Some),
             Workload::Log { in_flight, seconds } => group::run(servers.count(), *in_flight, *seconds).map(Some),
-            Workload::RemoteSessions(_) | Workload::Killed { .. } if is_standalone => Ok(None),
+            Workload::RemoteSessions(_) | Workload::Killed { .. } | Workload::Herd(_) if is_standalone => Ok(None),
+            Workload::Herd(sessions) => herd::run(servers, *sessions, keys).map(Some),
             Workload::RemoteSessions(sessions) => directory::run(servers, *sessions, keys).map(Some),
             Workload::Contacts(contacts) => contacts.run(servers, keys).map(Some),
             Workload::Killed { sessions, is_senior } => killed::run(servers, *sessions, *is_senior, keys).map(Some),

@@ -39,6 +39,11 @@ impl Servers {
         })
     }
 
+    /// The setup of the first server, for commands.
+    pub(super) fn first(&self) -> &ServerSetup {
+        &self.setups[0]
+    }
+
     /// URL of the database.
     pub(super) fn database(&self) -> &str {
         &self.database
@@ -107,14 +112,20 @@ pub(super) struct Running {
 impl Running {
     /// Target with the addresses of these servers, which clients use in turn.
     pub(super) fn target_at(&self, numbers: &[usize]) -> Target {
-        let address = |number: &usize| self.setups[*number].address(SECURITY);
-        target(numbers.iter().map(address).collect(), SECURITY)
+        self.target_with(numbers, SECURITY)
+    }
+
+    /// Like `target_at`, with another encryption.
+    pub(super) fn target_with(&self, numbers: &[usize], security: Security) -> Target {
+        let address = |number: &usize| self.setups[*number].address(security);
+        target(numbers.iter().map(address).collect(), security)
     }
 
     /// Processes of all servers.
     pub(super) fn processes(&self) -> Server {
         Server {
             pids: self.children.iter().map(Child::pid).collect(),
+            database: None,
         }
     }
 
@@ -122,6 +133,7 @@ impl Running {
     pub(super) fn process(&self, number: usize) -> Server {
         Server {
             pids: vec![self.children[number].pid()],
+            database: None,
         }
     }
 

@@ -5,7 +5,7 @@ mod run;
 mod under;
 
 use crate::archive::Archive;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Growth};
 use crate::compare::Compare;
 use crate::console::Console;
 use crate::sleep::Sleep;
@@ -32,6 +32,8 @@ enum Subcommands {
     Compare(Compare),
     /// Compare one server and a cluster under the same load, in one table.
     Cluster(Cluster),
+    /// Measure the cost of logins, chat and rooms on 1, 3, 6 and 12 nodes, in one table.
+    Growth(Growth),
     /// Measure the cost of pages from a large archive.
     Archive(Archive),
     /// Measure response times of the console with many accounts and sessions.
@@ -50,6 +52,7 @@ impl Command {
             Subcommands::Run(run) => run.execute(),
             Subcommands::Compare(compare) => compare.execute(),
             Subcommands::Cluster(cluster) => cluster.execute(),
+            Subcommands::Growth(growth) => growth.execute(),
             Subcommands::Archive(archive) => archive.execute(),
             Subcommands::Console(console) => console.execute(),
             Subcommands::Sleep(sleep) => sleep.execute(),

@@ -52,7 +52,10 @@ impl Run {
         let accounts = self.scenario.accounts();
         descriptors::require_room(self.scenario.sessions())?;
         let target = self.target()?;
-        let server = Server { pids: self.pid.clone() };
+        let server = Server {
+            pids: self.pid.clone(),
+            database: None,
+        };
         let mut context = RunContext {
             target: &target,
             server: &server,

@@ -63,6 +63,7 @@ impl Candidate for Baseline {
             },
             server: Server {
                 pids: vec![self.nginx.as_ref().map_or(child.pid(), Nginx::pid)],
+                database: None,
             },
             _child: Some(child),
         }))

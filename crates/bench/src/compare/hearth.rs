@@ -92,6 +92,7 @@ impl Candidate for Hearth {
             target: target(vec![setup.address(trial.security)], trial.security),
             server: Server {
                 pids: vec![child.pid()],
+                database: None,
             },
             _child: Some(child),
         }))

@@ -37,6 +37,8 @@ pub(crate) enum Measure {
     Last,
     /// Milliseconds until no server listed a session of the killed one.
     Gone,
+    /// Milliseconds until all clients of the killed server were online again.
+    AllBack,
     /// Milliseconds until everybody had entered a chat room.
     AllJoined,
     /// Median of the milliseconds from sending a message to a chat room until the last occupant has it.
@@ -87,6 +89,7 @@ impl Measure {
             Self::BindP99 => "bind p99 µs",
             Self::Last => "last one ms",
             Self::Gone => "directories ms",
+            Self::AllBack => "all back ms",
             Self::AllJoined => "all joined ms",
             Self::LastRecipient => "last recipient ms",
             Self::OneJoin => "one join ms",
@@ -117,6 +120,7 @@ impl Measure {
             Self::BindP99 => report.binds.micros_at(990),
             Self::Last => report.latency.millis_at(1000),
             Self::Gone => Some(report.gone?.as_secs_f64() * 1000.0),
+            Self::AllBack => Some(report.back?.as_secs_f64() * 1000.0),
             Self::AllJoined => report.room.as_ref().map(RoomTimes::filled_millis),
             Self::LastRecipient => report.room.as_ref()?.last_recipients.millis_at(500),
             Self::OneJoin => report.room.as_ref()?.joins.millis_at(500),

@@ -71,7 +71,10 @@ impl Candidate for Other {
             accounts: Accounts::default(),
             sources: SOURCES,
         };
-        let server = Server { pids: vec![self.pid] };
+        let server = Server {
+            pids: vec![self.pid],
+            database: None,
+        };
         let wanted = trial.scenario.accounts();
         if self.register.is_some_and(|registered| registered < wanted) {
             let mut context = RunContext {

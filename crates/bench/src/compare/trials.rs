@@ -98,6 +98,14 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
             .on(Database::Postgres)
             .row(Measure::Cpu, Target::AtMost(40.0))
             .row(Measure::P99, Target::None),
+        trial(
+            "login over TLS, with roster and presence",
+            Scenario::Login(Login {
+                available: true,
+                ..login.clone()
+            }),
+        )
+        .row(Measure::Cpu, Target::Times(3.0)),
         trial("login over TLS", Scenario::Login(login))
             .row(Measure::Cpu, Target::Times(1.5))
             .row(Measure::P99, Target::None),

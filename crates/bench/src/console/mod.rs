@@ -99,6 +99,7 @@ impl Console {
         let child = setup.start()?;
         let server = Server {
             pids: vec![child.pid()],
+            database: None,
         };
         let target = target(vec![setup.address(Security::Starttls)], Security::Starttls);
         std::thread::scope(|scope| {

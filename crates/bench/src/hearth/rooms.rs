@@ -6,10 +6,11 @@ use std::process::Command;
 
 /// Properties for many people who write as fast as they can. The defaults protect people from each other.
 pub(super) const ROOM_LIMITS: &str = "\
+c2s.bytes_per_second = 0
 muc.max_occupants = 100000
 muc.room_rate_per_second = 100000
 muc.room_bytes_per_second = 100000000
-muc.user_rate_per_second = 1000
+muc.user_rate_per_second = 100000
 muc.user_bytes_per_second = 10000000
 ";
 

@@ -2,8 +2,8 @@
 
 use super::RunContext;
 use super::login_cycles::{Continue, LoginCycles};
+use super::meter::Meter;
 use crate::client::Goal;
-use crate::process::own_cpu;
 use crate::report::Report;
 use std::time::{Duration, Instant};
 
@@ -19,6 +19,9 @@ pub struct Login {
     /// Maximum logins per second. Default: as many as possible.
     #[arg(long)]
     pub rate: Option<u32>,
+    /// Also send presence and read the roster.
+    #[arg(long)]
+    pub available: bool,
     /// Seconds to measure.
     #[arg(long, default_value_t = Self::default().seconds)]
     pub seconds: f64,
@@ -30,6 +33,7 @@ impl Default for Login {
             accounts: 100,
             in_flight: 8,
             rate: None,
+            available: false,
             seconds: 5.0,
         }
     }
@@ -39,13 +43,20 @@ impl Login {
     /// Every account logs in once as a warm-up, then the measurement starts.
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
         let server = context.server;
-        let mut cycles = LoginCycles::new(context, self.accounts, Goal::Bind)?;
+        let goal = if self.available {
+            Goal::Available {
+                stream_management: false,
+            }
+        } else {
+            Goal::Bind
+        };
+        let mut cycles = LoginCycles::new(context, self.accounts, goal)?;
         cycles.run(self.in_flight, |started| Continue::until(started, self.accounts))?;
         cycles.fleet.traffic.latency.clear();
         cycles.fleet.binds.clear();
         let reached = cycles.fleet.reached;
 
-        let (cpu, own) = (server.cpu()?, own_cpu()?);
+        let meter = Meter::start(server)?;
         let start = Instant::now();
         let end = start + Duration::from_secs_f64(self.seconds);
         cycles.run(self.in_flight, |started| {
@@ -57,18 +68,15 @@ impl Login {
                 Continue::NotYet
             }
         })?;
-        let elapsed = start.elapsed();
-        let cpu_after = server.cpu()?;
+
         Ok(Report {
             scenario: "login".to_owned(),
             unit: Some("login"),
             count: (cycles.fleet.reached - reached) as u64,
-            elapsed,
-            cpu: cpu_after.zip(cpu).map(|(after, before)| after - before),
-            own_cpu: own_cpu()? - own,
+
             latency: cycles.fleet.traffic.latency.clone(),
             binds: cycles.fleet.binds.clone(),
-            ..Report::default()
+            ..meter.stop()?
         })
     }
 

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub(super) struct Meter<'a> {
     server: &'a Server,
-    cpu: Option<Duration>,
+    cpu: Vec<Duration>,
+    database_cpu: Option<Duration>,
     wake_ups: Option<u64>,
     own_cpu: Duration,
     began: Instant,
@@ -18,7 +19,8 @@ impl<'a> Meter<'a> {
     pub(super) fn start(server: &'a Server) -> anyhow::Result<Self> {
         Ok(Self {
             server,
-            cpu: server.cpu()?,
+            cpu: server.cpu_of_each()?,
+            database_cpu: server.database_cpu()?,
             wake_ups: server.wake_ups()?,
             own_cpu: own_cpu()?,
             began: Instant::now(),
@@ -28,11 +30,15 @@ impl<'a> Meter<'a> {
     /// Ends the measurement. The report has no other figures yet.
     pub(super) fn stop(&self) -> anyhow::Result<Report> {
         let elapsed = self.began.elapsed();
-        let cpu = self.server.cpu()?.zip(self.cpu);
+        let each = self.server.cpu_of_each()?.into_iter().zip(&self.cpu);
+        let each: Vec<Duration> = each.map(|(after, before)| after - *before).collect();
+        let database_cpu = self.server.database_cpu()?.zip(self.database_cpu);
         let wake_ups = self.server.wake_ups()?.zip(self.wake_ups);
         Ok(Report {
             elapsed,
-            cpu: cpu.map(|(after, before)| after - before),
+            cpu: (!each.is_empty()).then(|| each.iter().sum()),
+            busiest_cpu: each.iter().max().copied(),
+            database_cpu: database_cpu.map(|(after, before)| after.saturating_sub(before)),
             wake_ups: wake_ups.map(|(after, before)| after.saturating_sub(before)),
             own_cpu: own_cpu()? - self.own_cpu,
             ..Report::default()

@@ -96,6 +96,7 @@ impl Sleep {
         Ok(Run {
             server: Server {
                 pids: vec![child.pid()],
+                database: None,
             },
             target: target(vec![setup.address(Security::Direct)], Security::Direct),
             keys: KeyCache::default(),

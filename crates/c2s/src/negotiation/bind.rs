@@ -8,7 +8,7 @@ use router::{ClientInfo, Session};
 use storage::{Clock, SystemClock};
 use stream::{ConnectionError, random_id};
 
-use super::{Negotiation, Step, not_authorized};
+use super::{LoginStep, Negotiation, Step, not_authorized};
 use crate::{
     bound_stream::BoundStream,
     resume::{ResumeError, Resumed, outdated_login, take_over, unacked},
@@ -53,7 +53,8 @@ impl Negotiation {
         };
         let client = self.client_info(authenticated);
         let policy = self.settings.conflict_policy;
-        match self.server.router.bind(&account, full, client, policy).await {
+        let binding = self.server.router.bind(&account, full, client, policy);
+        match self.in_turn(LoginStep::Bind, binding).await {
             Err(error) if error.condition == Condition::NotAuthorized => Err(outdated_login().into()),
             Ok(session) if requested.is_none() => {
                 session.set_flag(router::UNGUESSABLE_RESOURCE);
@@ -90,7 +91,9 @@ impl Negotiation {
         let server = self.server.clone();
         let account = self.find_account(authenticated);
         let client = self.client_info(authenticated);
-        async move { take_over(&server, &account, client, request).await }
+        self.in_turn(LoginStep::Resume, async move {
+            take_over(&server, &account, client, request).await
+        })
     }
 
     /// Handles `<resume/>`, which replaces the binding of a resource.

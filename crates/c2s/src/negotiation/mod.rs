@@ -30,8 +30,8 @@ use tokio::time::timeout;
 use transport::client_network;
 
 use crate::{
-    Begin, Peer, PendingLogin, Server, Settings, bound_stream::BoundStream, close, resume::outdated_login,
-    shutdown::shutting_down,
+    Begin, Peer, PendingLogin, Server, Settings, admission::LoginStep, bound_stream::BoundStream, close,
+    resume::outdated_login, shutdown::shutting_down,
 };
 use invitation::Invited;
 use time_limit::TimeLimit;
@@ -258,6 +258,11 @@ impl Negotiation {
             close(connection, None).await;
         }
         ConnectionError::Lost(io::ErrorKind::ConnectionAborted.into())
+    }
+
+    /// Runs an expensive step when it is its turn.
+    fn in_turn<T, F: Future<Output = T>>(&self, step: LoginStep, work: F) -> impl Future<Output = T> + use<T, F> {
+        Arc::clone(&self.server.admission).run(step, Box::pin(work))
     }
 
     fn connection(&mut self) -> &mut dyn Connection {

@@ -8,7 +8,7 @@ use protocol::{
 use stream::{ConnectionError, sasl::challenge};
 use transport::{ClientCertificate, TlsVersion, Verdict};
 
-use super::{Negotiation, Step};
+use super::{LoginStep, Negotiation, Step};
 
 impl Negotiation {
     /// Mechanisms and channel bindings (XEP-0440) for this connection. Others are not accepted.
@@ -39,12 +39,11 @@ impl Negotiation {
         };
         let mechanism = auth.get("mechanism").unwrap_or_default();
         let connection = self.connection_info();
-        let first = self
+        let start = self
             .server
             .authenticator
-            .clone()
-            .start(&connection, mechanism, initial.as_deref())
-            .await;
+            .start(&connection, mechanism, initial.as_deref());
+        let first = self.in_turn(LoginStep::Authenticate, start).await;
         match self.exchange(first, ns::SASL).await? {
             Ok(authenticated) => {
                 let data = authenticated.additional_data.as_deref().map(payload::encode);

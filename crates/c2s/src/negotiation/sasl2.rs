@@ -10,7 +10,7 @@ use protocol::{
 };
 use stream::ConnectionError;
 
-use super::{Negotiation, Step, user_agent::UserAgent};
+use super::{LoginStep, Negotiation, Step, user_agent::UserAgent};
 use crate::{
     bound_stream::BoundStream,
     resume::{ResumeError, unacked},
@@ -118,14 +118,22 @@ impl Negotiation {
         let authenticator = self.server.authenticator.clone();
         let mechanism = authenticate.get("mechanism").unwrap_or_default();
         let initial = request.initial.as_deref();
-        let first = match request.token_use() {
-            Some(token) => {
-                authenticator
-                    .start_with_token(&connection, mechanism, initial, token)
-                    .await
+        let start = async {
+            match request.token_use() {
+                Some(token) => {
+                    authenticator
+                        .start_with_token(&connection, mechanism, initial, token)
+                        .await
+                }
+                None => authenticator.start(&connection, mechanism, initial).await,
             }
-            None => authenticator.start(&connection, mechanism, initial).await,
         };
+        let step = if request.resume.is_some() {
+            LoginStep::Resume
+        } else {
+            LoginStep::Authenticate
+        };
+        let first = self.in_turn(step, start).await;
         let mut authenticated = match self.exchange(first, ns::SASL2).await? {
             Ok(authenticated) => authenticated,
             Err(failure) => return self.sasl2_failed(&failure),

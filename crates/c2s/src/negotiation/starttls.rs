@@ -5,7 +5,7 @@ use std::io;
 use protocol::{Element, Jid, ns};
 use stream::{Connection, ConnectionError, starttls};
 
-use super::{Negotiation, Step};
+use super::{LoginStep, Negotiation, Step};
 use crate::Encryption;
 
 impl Negotiation {
@@ -27,12 +27,11 @@ impl Negotiation {
         let connection = self.connection.take().ok_or(io::ErrorKind::NotConnected);
         let connection = connection.map_err(io::Error::from)?;
         let host = self.host.as_ref().map(Jid::domain);
-        let (connection, info) = starttls::encrypt(connection, &self.server.tls, host, ns::CLIENT)
-            .await
-            .map_err(|error| {
-                tracing::debug!(target: "c2s", %error, "TLS handshake failed");
-                io::Error::from(io::ErrorKind::ConnectionAborted)
-            })?;
+        let handshake = starttls::encrypt(connection, &self.server.tls, host, ns::CLIENT);
+        let (connection, info) = self.in_turn(LoginStep::Handshake, handshake).await.map_err(|error| {
+            tracing::debug!(target: "c2s", %error, "TLS handshake failed");
+            io::Error::from(io::ErrorKind::ConnectionAborted)
+        })?;
         self.peer.encryption = Encryption::Tls(Box::new(info));
         self.connection = Some(connection);
         Ok(())

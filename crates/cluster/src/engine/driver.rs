@@ -16,6 +16,7 @@ use super::heartbeat::Registered;
 use super::incarnation::Incarnation;
 use super::input::{Attempts, Input};
 use super::keys::SharedKeys;
+use super::left_out::LeftOut;
 use super::registry_view::{RegistryView, row, server_id};
 use crate::events::Events;
 use crate::lease::{Lease, Message, Micros, NEVER, SECOND, ServerId, Settings as LeaseSettings};
@@ -64,6 +65,7 @@ pub(super) struct Driver {
     pub(super) last_election_at: Micros,
     pub(super) last_expiry_at: Micros,
     pub(super) was_active: bool,
+    pub(super) left_out: LeftOut,
     /// `true` if the rest of the server treats this node as a member, even if only of a group that it was cut off from.
     pub(super) is_entered: bool,
     pub(super) stop: Option<oneshot::Sender<()>>,
@@ -160,6 +162,7 @@ impl Driver {
             last_election_at: NEVER,
             last_expiry_at: NEVER,
             was_active: false,
+            left_out: LeftOut::default(),
             is_entered: false,
             stop: None,
         };
@@ -207,6 +210,7 @@ impl Driver {
         let me = self.incarnation.as_ref().map(|incarnation| incarnation.me);
         match input {
             Input::LeaseMessage(incarnation, from, message) if me == Some(incarnation) => {
+                self.left_out.is_declared_dead |= matches!(message, Message::Gone { .. });
                 self.lease.on_message(from, message, now);
             }
             Input::RaftRequest(incarnation, group) if me == Some(incarnation) => self.on_raft_request(group, now).await,
@@ -292,6 +296,7 @@ impl Driver {
                 // A node that considers this one dead cannot tell it over a link. While leaving, this node knows it
                 // already.
                 if let Some(group) = self.lease.group().filter(|_| !self.attempts.is_leaving) {
+                    self.left_out.is_declared_dead = true;
                     self.lease.on_message(*node, Message::Gone { group }, now);
                 }
             }

@@ -3,7 +3,7 @@
 //! A *membership* is the time in which this node belongs to a cluster under one node id. Its callbacks come in this order:
 //!
 //! 1. `on_joined`, then `publish`.
-//! 2. Any number of `on_state_changed`, `on_node_lost`, `on_message`, `on_request` and `on_fenced`.
+//! 2. Any number of `on_state_changed`, `on_node_lost`, `on_message`, `on_request`, `on_fenced` and `on_left_out`.
 //! 3. `on_left` if the node leaves. If the others have declared it dead, it joins again with a new node id instead.
 //!
 //! A node is *fenced* while it cannot be sure that it is still a member. It must not serve clients then. Each node has an
@@ -56,6 +56,9 @@ pub trait ClusterHandler: Send + Sync + 'static {
 
     /// This node is fenced. It must not serve clients until its [`Fence`] opens again.
     fn on_fenced(&self);
+
+    /// This node is fenced, the cluster goes on without it, and it cannot join because it does not reach all members.
+    fn on_left_out(&self) {}
 
     /// This node has left the cluster. It may act as a standalone server while the fence is open. The fence may be
     /// closed if the node is to join a cluster again.

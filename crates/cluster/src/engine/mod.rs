@@ -27,6 +27,7 @@ mod incarnation;
 mod input;
 mod keys;
 mod leave;
+mod left_out;
 mod link_handler;
 mod membership;
 mod proposer;

@@ -33,11 +33,15 @@ impl Driver {
                 if let Some(heard) = incarnation.links.heard(node) {
                     let ago = Micros::try_from(heard.elapsed().as_micros()).unwrap_or(Micros::MAX / 4);
                     self.lease.on_heard(node, now - ago);
+                    if let Some(server) = self.registry_view.server(node) {
+                        self.left_out.record_heard(server, now - ago);
+                    }
                 }
             }
         }
         self.update_raft_view(now);
         self.lease.tick(now);
+        self.check_left_out(now);
         self.elect_if_due(now);
         self.expire_if_due(now);
     }

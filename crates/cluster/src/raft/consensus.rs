@@ -7,7 +7,6 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::error::{ClientWriteError, RaftError};
 use openraft::metrics::WaitError;
 use openraft::{Config, EmptyNode, RaftMetrics, SnapshotPolicy};
 use tokio::sync::watch;
@@ -17,6 +16,7 @@ use super::Raft;
 use super::answer::{IncomingSnapshot, answer};
 use super::log::Log;
 use super::network::Network;
+use super::proposals::Proposals;
 use super::rounds::Rounds;
 use super::store::{Applier, Store, Watcher};
 use super::transport::RaftTransport;
@@ -54,6 +54,7 @@ pub(crate) struct Consensus {
     pub(super) raft: Raft,
     pub(super) store: Arc<Store>,
     pub(super) rounds: Arc<Rounds>,
+    proposals: Proposals,
     incoming: IncomingSnapshot,
     pub(super) is_changing: AtomicBool,
     /// Ends together with this value.
@@ -83,6 +84,7 @@ impl Consensus {
         Ok(Arc::new(Self {
             me,
             group,
+            proposals: Proposals::start(raft.clone()),
             raft,
             store,
             rounds,
@@ -152,13 +154,7 @@ impl Consensus {
     /// Proposes a batch. On the leader. Returns the index of its log entry and the outcomes. May hang while there is no
     /// majority, and the batch may still be applied later.
     pub(crate) async fn propose(&self, batch: Batch) -> Result<(u64, Vec<Outcome>), NotProposed> {
-        match self.raft.client_write(batch).await {
-            Ok(written) => Ok((written.log_id.index, written.data)),
-            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(NotProposed::NotLeader),
-            Err(RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) | RaftError::Fatal(_)) => {
-                Err(NotProposed::Ended)
-            }
-        }
+        self.proposals.propose(batch).await
     }
 
     /// Starts an election at once.

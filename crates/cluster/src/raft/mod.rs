@@ -18,6 +18,7 @@ mod consensus;
 mod log;
 mod message;
 mod network;
+mod proposals;
 mod reconcile;
 mod rounds;
 #[cfg(test)]

@@ -123,7 +123,11 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
                 t("no: it is a standby, or read-only. Set database.url to the primary").to_owned(),
             )
         } else {
-            ("good", t("yes").to_owned())
+            let primary = shared.primary.as_ref();
+            (
+                "good",
+                primary.map_or_else(|| t("yes").to_owned(), |address| t1("yes, the primary is {0}", address)),
+            )
         }
     });
     let connections = match (&shared.connections_max, &shared.connections) {
@@ -198,6 +202,7 @@ mod tests {
             connections_max: Ok(100),
             connections: Ok(7),
             connections_ours: 15,
+            primary: None,
             is_read_only: Ok(false),
             clock_ahead_millis: Ok(-20),
         };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::query::Archive;
 use protocol::{Element, ns};
 use router::{Context, Session};
-use storage::{LogId, StorageError};
+use storage::{ArchiveEnds, LogId, StorageError};
 use tokio::time::timeout;
 
 use super::archive_of;
@@ -40,16 +40,17 @@ async fn ends(
     cx: &Context,
     session: &Session,
     request: &Element,
-) -> Result<Option<[LogId; 2]>, StorageError> {
+) -> Result<Option<ArchiveEnds>, StorageError> {
     let account = &session.account;
     let ends = archive_of(settings, account.id.into(), &|_| None).ends(cx).await?;
-    if let Some([_, last]) = ends
+    if let Some(ArchiveEnds {
+        last, last_delivered, ..
+    }) = ends
         && request.find("enable", ns::CARBONS).is_some()
     {
         // It asks for what came after the last message that it knows. Earlier ones, which no client has acknowledged,
         // it would never get.
-        let known = cx.storage().log().last_delivered(account.id.into()).await?;
-        let first = known.map_or(0, |known| known.raw() + 1);
+        let first = last_delivered.map_or(0, |known| known.raw() + 1);
         session.leave_to_archive(LogId::from_raw(first)..=last);
     }
     Ok(ends)

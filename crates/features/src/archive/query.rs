@@ -168,14 +168,14 @@ impl Archive<'_> {
     ///
     /// # Errors
     /// If the database does not answer.
-    pub(super) async fn ends(&self, cx: &Context) -> Result<Option<[LogId; 2]>, StorageError> {
+    pub(super) async fn ends(&self, cx: &Context) -> Result<Option<storage::ArchiveEnds>, StorageError> {
         cx.complete_log().await?;
         cx.storage().log().archive_ends(self.owner).await
     }
 
     /// `<metadata/>`, from [`Self::ends`].
-    pub(super) fn metadata(ends: Option<[LogId; 2]>) -> Element {
-        let ends = ends.map(|ends| ends.map(|id| (id.to_string(), id.timestamp())));
+    pub(super) fn metadata(ends: Option<storage::ArchiveEnds>) -> Element {
+        let ends = ends.map(|ends| [ends.first, ends.last].map(|id| (id.to_string(), id.timestamp())));
         let ends = ends
             .as_ref()
             .map(|ends| ends.each_ref().map(|(id, at)| (id.as_str(), *at)));

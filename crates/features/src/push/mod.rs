@@ -97,7 +97,7 @@ impl Feature for Push {
         Ok(None)
     }
 
-    async fn session_bound(&self, cx: &Context, session: &Arc<Session>) {
+    async fn session_bound(&self, cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
         find_registrations(cx, session).await;
     }
 

@@ -235,6 +235,13 @@ impl ClusterHandler for ClusterHost {
         });
     }
 
+    fn on_left_out(&self) {
+        if self.settings.borrow().sends_clients_away {
+            let router = Arc::clone(&self.router);
+            self.runtime.spawn(async move { router.send_clients_away().await });
+        }
+    }
+
     fn on_left(&self, fence: Arc<Fence>) -> Boxed<()> {
         self.current.store(None);
         let router = Arc::clone(&self.router);

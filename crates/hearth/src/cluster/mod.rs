@@ -8,6 +8,7 @@
 //! | format of a session in the cluster's session table | `entry` |
 //! | cluster operations for administrators, on this and other nodes | `operations`, `tasks`, `drain` |
 //! | failed logins, shared by all nodes | `failed_logins` |
+//! | logins while the database is away | `outage_logins` |
 //! | start options of the cluster | `options` |
 
 mod bosh;
@@ -17,6 +18,7 @@ mod failed_logins;
 mod host;
 mod operations;
 mod options;
+pub(crate) mod outage_logins;
 mod peers;
 mod session_updates;
 mod tasks;

@@ -62,10 +62,12 @@ impl Node {
         let jobs = jobs::Runner::default();
         cluster::register_jobs(&services.tasks, jobs.clone());
         let bosh = BoshForwarding::register(&services.tasks, &xmpp.bosh);
+        cluster::outage_logins::register(&services.tasks, store.storage.accounts());
         let registry = store.storage.cluster().clone();
         let cluster = Arc::new(Cluster::start(options, current_settings, registry, services).await?);
         store.key.join(&cluster);
         bosh.join(&cluster);
+        cluster::outage_logins::join(&cluster, store.storage.accounts());
         store.storage.log().set_node(cluster.status().node.0);
         cluster::set_standalone(&xmpp.router, cluster.fence()).await;
         Ok(Self {

@@ -402,6 +402,7 @@ impl Startup<'_> {
         background.spawn_until_stopped(Arc::clone(logs).reset_expired_levels());
         background.spawn(|stop| maintenance::watch_cluster(node.cluster.watch(), readiness(), stop));
         if store.storage.kind().is_shared() {
+            background.spawn_until_stopped(crate::lost_commits::follow(Arc::clone(&xmpp.router)));
             background.spawn(|stop| log_failed_servers(services.clustering.clone(), stop));
         }
         background.spawn(systemd::feed_watchdog);

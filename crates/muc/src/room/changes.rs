@@ -33,13 +33,7 @@ impl Room {
         let settings = self.shared.settings.load_full();
         let (storage, stranger) = (self.cx.storage(), persist::stranger(&self.cx, &after, &output));
         let saved = persist::save(storage, number, (&self.state, &after), &output, &settings, stranger).await;
-        saved.map_err(|error| match error {
-            StorageError::Full | StorageError::Closed => StanzaError::with_text(
-                Condition::ResourceConstraint,
-                "the server's database is too slow at the moment; try again later",
-            ),
-            error => self.cx.unavailable("storing a change of a room", &error),
-        })?;
+        saved.map_err(|error| self.not_stored(error))?;
         if let Some((archive, message)) = self.shared.archive.get().zip(output.message.as_ref()) {
             archive.message_archived(&self.cx, number, message.stanza.size(), stranger.is_some());
         }
@@ -49,8 +43,33 @@ impl Room {
             self.clear(number);
         }
         (self.absent).send(&self.cx, &self.shared.absent, &self.state, &output.notifications);
-        self.publish(&before, sequence, output.notifications, output.public, request);
+        self.publish(
+            &before,
+            sequence,
+            output.notifications,
+            output.public.as_slice(),
+            request.as_slice(),
+        );
         Ok(())
+    }
+
+    /// The error for the sender of a change that could not be stored.
+    pub(super) fn not_stored(&self, error: StorageError) -> StanzaError {
+        match error {
+            StorageError::Full | StorageError::Closed => StanzaError::with_text(
+                Condition::ResourceConstraint,
+                "the server's database is too slow at the moment; try again later",
+            ),
+            error => self.cx.unavailable("storing a change of a room", &error),
+        }
+    }
+
+    /// Answers a request with an error.
+    pub(super) fn refuse(&mut self, stanza: &Stanza, error: &StanzaError, request: (u64, i64)) {
+        self.cx.trace_refusal(stanza, error);
+        let answer = stanza.bounce(error).zip(stanza.from.clone());
+        let notifications = answer.map(|(answer, sender)| Notification::to_these(answer, vec![sender]));
+        self.answer(notifications.into_iter().collect(), request);
     }
 
     /// Deletes the messages of the destroyed room. There may be millions, so nobody waits for it.
@@ -69,32 +88,32 @@ impl Room {
     /// Answers a request that has changed nothing.
     pub(super) fn answer(&mut self, notifications: Vec<Notification>, request: (u64, i64)) {
         let (before, room_request) = (self.state.clone(), self.cx.storage().log().next_id());
-        self.publish(&before, room_request, notifications, None, Some(request));
+        self.publish(&before, room_request, notifications, &[], &[request]);
     }
 
-    /// Sends the effects of a change to the nodes. `message` is the message that everybody gets, `done` the request that
-    /// caused the change, with its node.
+    /// Sends the effects of a change to the nodes. `new_messages` are those that everybody gets, `done` the requests that
+    /// caused the change, with their nodes.
     pub(super) fn publish(
         &mut self,
         before: &RoomState,
         sequence: LogId,
         notifications: Vec<Notification>,
-        message: Option<Origin>,
-        done: Option<(u64, i64)>,
+        new_messages: &[Origin],
+        done: &[(u64, i64)],
     ) {
-        if let Some(message) = message {
-            note(&mut self.messages, message);
+        for message in new_messages {
+            note(&mut self.messages, *message);
         }
         let fan_out = FanOut {
             before,
             after: &self.state,
             sequence: sequence.raw(),
             messages: &self.messages,
-            message,
-            node: done.map_or_else(|| self.cx.node(), |(node, _)| node),
+            new_messages,
+            node: done.first().map_or_else(|| self.cx.node(), |(node, _)| *node),
         };
         let mut updates = fan_out.updates(notifications);
-        if let Some((node, number)) = done {
+        for (node, number) in done.iter().copied() {
             let updates = updates.entry(node).or_insert_with(|| vec![Update::default()]);
             if let Some(last) = updates.last_mut() {
                 last.done = Some(number);

@@ -16,9 +16,10 @@ use crate::{
     list_quota,
     logged::Origin,
     lookups,
-    notification::{Notification, Recipients},
+    notification::Recipients,
+    persist,
     rates::{Traffic, Way},
-    request::{IqRequest, PresenceRequest, Request},
+    request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room_request::{Output, RoomRequest},
     standing::Standing,
     unloaded::is_join,
@@ -29,9 +30,13 @@ impl Room {
     /// Handles a stanza, unless it was handled before. In both cases, informs the sender's node.
     pub(super) async fn handle_request(&mut self, node: u64, request: wire::Request) {
         let wire::Request { origin, stanza } = request;
+        if !self.may_follow_pending(node, origin, &stanza) {
+            self.settle().await;
+        }
         let is_repeated = self.last_requests.get(&node).is_some_and(|last| origin.number <= *last);
         let sender = stanza.from.clone();
         let Some(sender) = sender.filter(|_| !is_repeated && !self.messages.contains(&origin)) else {
+            self.settle().await;
             return self.send_done(node, origin.number);
         };
         if is_departure(&stanza) {
@@ -55,12 +60,10 @@ impl Room {
         }
         // Without an answer after a panic, the relay of the node would send the stanza to the next owner.
         if let Err(error) = catch_panic(self.try_handle(node, origin, &sender, &stanza)).await {
+            self.settle().await;
             // The sender may try again at once, and must not find a room that was not created.
             self.delete_if_abandoned().await;
-            self.cx.trace_refusal(&stanza, &error);
-            let answer = stanza.bounce(&error);
-            let notifications = answer.map(|answer| Notification::to_these(answer, vec![sender]));
-            self.answer(notifications.into_iter().collect(), (node, origin.number));
+            self.refuse(&stanza, &error, (node, origin.number));
         }
         self.refresh_groups().await;
         self.delete_if_abandoned().await;
@@ -91,6 +94,10 @@ impl Room {
             shared.rates.of_sending(&traffic).pay(&cx, sender)?;
         }
         let request = request?;
+        let may_wait = matches!(request, Request::Message(MessageRequest::Speak)) && !self.must_read_groups;
+        if !may_wait {
+            self.settle().await;
+        }
         // The costs are paid after the rights are checked. Until then, this saves work that would be thrown away.
         let costs = shared.rates.of_passing_on(&traffic, &request);
         costs.check(&cx, sender)?;
@@ -170,6 +177,10 @@ impl Room {
             self.answer(output.notifications, (node, origin.number));
             return Ok(());
         };
+        if may_wait && output.public.is_some() && persist::is_only_message(&self.state, &after, &output) {
+            return self.add_pending(number, (after, output), (stanza, sequence), (node, origin.number));
+        }
+        self.settle().await;
         let _quota = match is_from_service {
             true => None,
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,

@@ -116,6 +116,7 @@ impl Room {
             }
             self.handle_request(node, request).await;
         }
+        self.settle().await;
     }
 
     /// A node reports that was not asked, or was asked because it has missed something.
@@ -136,7 +137,7 @@ impl Room {
                 Arc::make_mut(&mut self.state.occupants).set_node(session, node);
             }
             let notifications = new_occupants(&before, &self.state);
-            self.publish(&before, self.cx.storage().log().next_id(), notifications, None, None);
+            self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
         }
         self.synchronize(node, &record);
     }
@@ -166,7 +167,7 @@ impl Room {
             after: &self.state,
             sequence: self.cx.storage().log().next_id().raw(),
             messages: &self.messages,
-            message: None,
+            new_messages: &[],
             node,
         };
         let updates = full_updates(&fan_out.record_of(node), deliveries.collect());
@@ -203,13 +204,7 @@ impl Room {
             }
         }
         if !missed.is_empty() {
-            self.publish(
-                &self.state.clone(),
-                self.cx.storage().log().next_id(),
-                missed,
-                None,
-                None,
-            );
+            self.publish(&self.state.clone(), self.cx.storage().log().next_id(), missed, &[], &[]);
         }
         self.remove_sessions(&lost).await;
     }
@@ -242,6 +237,6 @@ impl Room {
         }
         let before = self.state.clone();
         Arc::make_mut(&mut self.state.occupants).set_node(session, node);
-        self.publish(&before, self.cx.storage().log().next_id(), Vec::new(), None, None);
+        self.publish(&before, self.cx.storage().log().next_id(), Vec::new(), &[], &[]);
     }
 }

@@ -53,8 +53,8 @@ impl Operation for ShowArchive {
         let id = cx.account(&self.jid).await?.account.id;
         let ends = cx.storage.log().archive_ends(id.into()).await?;
         Ok(Archive {
-            first_at: ends.map(|[first, _]| first.time()),
-            last_at: ends.map(|[_, last]| last.time()),
+            first_at: ends.map(|ends| ends.first.time()),
+            last_at: ends.map(|ends| ends.last.time()),
             limits: ArchiveLimits::of(cx.storage.archives().account_limits(id).await?),
         })
     }

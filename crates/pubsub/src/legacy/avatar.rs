@@ -7,7 +7,7 @@ use protocol::{
     Element, Jid, Stanza, StanzaError, ns,
     xep::{
         avatar::{self, Avatar},
-        pubsub::{AccessModel, Event},
+        pubsub::{AccessModel, Event, NodeConfig},
     },
 };
 use router::{Account, Context};
@@ -27,6 +27,14 @@ impl Avatars {
         }
     }
 
+    /// Sets the id from the stored configuration and the last item of the account's node, if everybody who sees its
+    /// presence may know it.
+    pub(super) fn set_stored(&self, account: &Jid, config: &str, metadata: Option<&Element>) {
+        let config = NodeConfig::of_stored(config, crate::node::base_config(account.as_str()));
+        let is_shown = config.is_some_and(|config| is_for_presence(config.access));
+        self.set(account, metadata.and_then(avatar::id_in).filter(|_| is_shown));
+    }
+
     /// Sets the id. Returns whether it is another one than before.
     fn set(&self, account: &Jid, id: Option<&str>) -> bool {
         let mut ids = self.0.lock();
@@ -43,19 +51,15 @@ impl Avatars {
     }
 }
 
-/// Reads the id of the account's picture.
-pub(super) async fn read_id(engine: &Engine, call: &Call<'_>) -> Result<(), StanzaError> {
-    let metadata = last_payload(call, ns::AVATAR_METADATA).await?;
-    let id = metadata.as_ref().and_then(avatar::id_in);
-    engine.avatars.set(&call.owner.jid, for_presence(call, id).await);
-    Ok(())
-}
-
 /// The id of the account's picture, if everybody who sees its presence may know it.
 async fn for_presence<'a>(call: &Call<'_>, id: Option<&'a str>) -> Option<&'a str> {
     let id = id?;
     let node = find(call, ns::AVATAR_METADATA).await.ok()??;
-    matches!(node.config.access, AccessModel::Open | AccessModel::Presence).then_some(id)
+    is_for_presence(node.config.access).then_some(id)
+}
+
+fn is_for_presence(access: AccessModel) -> bool {
+    matches!(access, AccessModel::Open | AccessModel::Presence)
 }
 
 /// Updates the vCard and presence after a change of the nodes. A picture at an address elsewhere is not copied.

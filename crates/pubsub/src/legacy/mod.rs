@@ -18,13 +18,14 @@ use protocol::{
     Condition, Element, StanzaError, ns,
     stream::tree,
     xep::{
-        avatar::with_photo,
+        avatar::{Avatar, with_photo},
         data_forms::{Field, FieldKind, Form, FormKind},
         pubsub::{AccessModel, Affiliation, Limit, NewItem, NodeRequest},
+        vcard4,
     },
 };
 use router::{Account, Context};
-use storage::ItemStart;
+use storage::{ItemStart, SessionData};
 
 pub(crate) use avatar::{Avatars, on_notification};
 pub(crate) use bookmarks::last_item as last_bookmarks;
@@ -136,27 +137,38 @@ pub(crate) async fn set_bookmarks(call: &Call<'_>, storage: &Element) -> Result<
 
 /// Prepares an account whose client logs in: makes nodes of data that it only has in the old form, such as imported data,
 /// and reads the hash of its picture.
-pub(crate) async fn prepare(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Result<(), StanzaError> {
+pub(crate) async fn prepare(
+    engine: &Engine,
+    cx: &Context,
+    account: &Arc<Account>,
+    data: &SessionData,
+) -> Result<(), StanzaError> {
+    if let Some(config) = &data.avatar_config {
+        let metadata = data.avatar_metadata.as_ref().and_then(|xml| tree::parse(xml, "").ok());
+        engine.avatars.set_stored(&account.jid, config, metadata.as_ref());
+    }
+    let card = data
+        .unconverted_vcard
+        .as_ref()
+        .and_then(|xml| tree::parse(xml, "").ok());
+    let must_convert_card = card.is_some_and(|card| {
+        let lacks_picture = data.avatar_config.is_none() && Avatar::of_vcard(&card).is_some();
+        lacks_picture || !data.has_vcard_node && !vcard4::to_new(&card, None).nodes.is_empty()
+    });
+    if !must_convert_card && !data.has_only_old_bookmarks {
+        return Ok(());
+    }
     let owner = Owner::account(account);
     let call = engine.call(cx, &owner, itself(account), None).await?;
-    let names = [ns::BOOKMARKS, ns::AVATAR_METADATA, ns::VCARD4_NODE];
-    let existing = call.stored(cx.storage().pubsub().existing(&owner.stored.jid, names).await)?;
-    let is_missing = |name: &str| existing.iter().all(|existing| existing != name);
     // The old data is read again with the lock: another client of the account may just have changed it.
-    if is_missing(ns::BOOKMARKS) && bookmarks::stored(&call).await?.is_some() {
-        let _lock = engine.lock(&owner).await;
-        if let Some(storage) = bookmarks::stored(&call).await? {
-            bookmarks::set(&call, &storage).await?;
-        }
+    let _lock = engine.lock(&owner).await;
+    if data.has_only_old_bookmarks
+        && let Some(storage) = bookmarks::stored(&call).await?
+    {
+        bookmarks::set(&call, &storage).await?;
     }
-    if (is_missing(ns::AVATAR_METADATA) || is_missing(ns::VCARD4_NODE)) && card::stored(&call).await?.is_some() {
-        let _lock = engine.lock(&owner).await;
-        if let Some(card) = card::stored(&call).await? {
-            set_card(engine, &call, &card, false).await?;
-        }
-    }
-    if !is_missing(ns::AVATAR_METADATA) {
-        avatar::read_id(engine, &call).await?;
+    if must_convert_card && let Some(card) = card::stored(&call).await? {
+        set_card(engine, &call, &card, false).await?;
     }
     Ok(())
 }

@@ -27,6 +27,8 @@ pub struct Contacts {
     pub(super) items: HashMap<Jid, Arc<RosterItem>>,
     /// Version of the roster in the database, or an earlier one; 0 if unknown.
     pub(super) version: i64,
+    /// Whether the database has further items, whose addresses the present rules refuse or change.
+    has_others: bool,
 }
 
 /// The block list (XEP-0191).
@@ -39,18 +41,12 @@ pub struct Blocked {
 
 impl Profile {
     pub(crate) async fn load(account: &Account, storage: &Storage) -> Result<Self, StorageError> {
-        let id = account.id;
-        account
-            .correspondents
-            .add_stored(&storage.correspondents().list(id).await?);
-        account.registered_rooms.load(storage, id).await?;
-        let (items, version) = storage.roster().load(id).await?;
-        let blocked = storage.blocking().list(id).await?;
-        let archive = storage.archives().preferences(id).await?;
-        let strangers = storage.stranger_policies().of_account(id).await?;
-        let push = storage.push_services().list(id).await?;
-        let profile = Self::of(items, version, &blocked, archive).with_strangers(strangers);
-        profile.set_push(push);
+        let stored = storage.accounts().profile(account.id).await?;
+        account.correspondents.add_stored(&stored.correspondents);
+        account.registered_rooms.set(stored.rooms);
+        let profile = Self::of(stored.contacts, stored.roster_version, &stored.blocked, stored.archive)
+            .with_strangers(stored.strangers);
+        profile.set_push(stored.push);
         Ok(profile)
     }
 
@@ -60,12 +56,15 @@ impl Profile {
         blocked: &[String],
         archive: Option<ArchivePreferences>,
     ) -> Self {
+        let count = items.len();
+        let items = items
+            .into_iter()
+            .filter_map(|item| Some((item.jid.parse().ok()?, Arc::new(item))));
+        let items: HashMap<_, _> = items.collect();
         let contacts = Contacts {
             version,
-            items: items
-                .into_iter()
-                .filter_map(|item| Some((item.jid.parse().ok()?, Arc::new(item))))
-                .collect(),
+            has_others: items.len() < count,
+            items,
         };
         Self {
             contacts: ArcSwap::from_pointee(contacts),
@@ -133,6 +132,12 @@ impl Contacts {
     #[must_use]
     pub fn version(&self) -> i64 {
         self.version
+    }
+
+    /// Whether the database has no further items. Some old ones cannot be kept in memory.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        !self.has_others
     }
 
     /// All items with their normalised bare JIDs, in no order.

@@ -5,7 +5,7 @@ use std::{
     future::Future,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -49,6 +49,8 @@ pub(crate) struct ClusterState {
     pub(super) log_completion: LogCompletion,
     /// Frames to send after the next commit of the message log. Bounded by the rows in flight: each row is named once.
     after_commit: Mutex<Vec<DelayedFrame>>,
+    /// Whether this node has sent its clients away, because it is fenced.
+    pub(super) is_cut_off: AtomicBool,
     busy: AtomicUsize,
     idle: Notify,
 }
@@ -74,6 +76,7 @@ impl ClusterState {
             storage,
             log_completion: LogCompletion::default(),
             after_commit: Mutex::default(),
+            is_cut_off: AtomicBool::new(false),
             busy: AtomicUsize::new(0),
             idle: Notify::new(),
         })
@@ -199,7 +202,7 @@ impl ClusterState {
     async fn flush_and_send(&self) {
         // The list is empty now, so the next frame starts a new task.
         let mut unsent = std::mem::take(&mut *self.after_commit.lock());
-        if let Err(error) = self.storage.log().flush().await {
+        if let Err(error) = self.storage.log().flush_messages().await {
             // The other node reads the log again when the next session of the account becomes available.
             tracing::warn!(target: "router", %error, "could not flush the message log before notifying other nodes");
         }

@@ -33,7 +33,7 @@ impl Router {
     /// If the database does not answer, or a live node does not.
     pub async fn complete_log(&self) -> Result<(), StorageError> {
         let (cluster_state, log) = (self.cluster_state(), self.storage().log());
-        log.flush().await?;
+        log.flush_messages().await?;
         if cluster_state.is_standalone() {
             return Ok(());
         }

@@ -53,7 +53,7 @@ impl Router {
     /// Flushes this node's part of the log, within the time that another node waits for the answer.
     pub(super) async fn flush_with_deadline(&self) -> FlushStatus {
         let log = self.storage().log();
-        match tokio::time::timeout(FLUSH_TIMEOUT, log.flush()).await {
+        match tokio::time::timeout(FLUSH_TIMEOUT, log.flush_messages()).await {
             Ok(Ok(())) => FlushStatus::All,
             _ if log.is_progressing() => FlushStatus::Soon,
             _ => FlushStatus::Stuck,

@@ -57,7 +57,7 @@ impl ClusterState {
                 log.acknowledge(row.account, [row.row]);
             }
             // An error needs no handling: while the database is down, nobody can read the rows either.
-            let _ = log.flush().await;
+            let _ = log.flush_messages().await;
             rows.iter().for_each(|row| row.in_flight.unblock(row.row));
         });
     }

@@ -2,13 +2,13 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
-use protocol::Jid;
+use protocol::{Jid, StreamCondition, StreamError};
 use storage::{LogId, StorageError};
 
 use super::{
@@ -55,11 +55,30 @@ impl Router {
     /// Handles that this node is fenced. If it is not active again within `grace`, all streams are closed, so that
     /// clients connect to other nodes.
     pub async fn on_fenced(&self, grace: Duration) {
+        self.storage().accounts().distrust_logins();
         if tokio::time::timeout(grace, self.until_active()).await.is_err() {
-            self.close_all(&protocol::StreamError::with_text(
-                protocol::StreamCondition::SystemShutdown,
-                "the server is cut off from its cluster",
-            ));
+            self.send_clients_away().await;
+        }
+    }
+
+    /// Closes all streams of this fenced node, and refuses new ones until it is active again. Returns then.
+    pub async fn send_clients_away(&self) {
+        self.cluster_state().is_cut_off.store(true, Ordering::Release);
+        if !self.is_active() {
+            self.close_all(&cut_off());
+        }
+        self.until_active().await;
+        self.cluster_state().is_cut_off.store(false, Ordering::Release);
+    }
+
+    /// Checks that this node takes new clients.
+    ///
+    /// # Errors
+    /// `system-shutdown` if it is fenced, and has sent its own clients away.
+    pub fn check_not_cut_off(&self) -> Result<(), StreamError> {
+        match self.cluster_state().is_cut_off.load(Ordering::Acquire) && !self.is_active() {
+            true => Err(cut_off()),
+            false => Ok(()),
         }
     }
 
@@ -67,6 +86,8 @@ impl Router {
     /// ended. Unacknowledged messages go to other sessions, or stay in the log. `undelivered` are the frames that the
     /// node did not get: see [`Router::on_undelivered`].
     pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>) {
+        // The node may have changed a password without telling the others.
+        self.storage().accounts().distrust_logins();
         self.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
         // Services get their messages back before they learn of the loss, so that they can keep their order.
@@ -265,6 +286,13 @@ impl Router {
     pub fn is_settled(&self) -> bool {
         !self.cluster_state().is_busy()
     }
+}
+
+fn cut_off() -> StreamError {
+    StreamError::with_text(
+        StreamCondition::SystemShutdown,
+        "the server is cut off from its cluster",
+    )
 }
 
 /// Whether the first session was bound later. At the same time the higher node ID decides, so that both nodes agree.

@@ -65,7 +65,11 @@ async fn ask_nodes(account: &Account, cluster_state: &ClusterState) -> Option<Pr
         account: account.jid.as_str(),
         account_id: account.id.get(),
     });
-    let nodes = cluster_state.nodes_of(&account.jid);
+    let mut nodes = cluster_state.nodes_of(&account.jid);
+    if nodes.is_empty() && cluster_state.storage.is_away() {
+        // One of them may have had a session lately.
+        nodes = cluster_state.peers().nodes();
+    }
     let answers = cluster_state.peers().ask(nodes, request, REQUEST_TIMEOUT).await;
     answers.into_iter().find_map(|(node, answer)| {
         let answer = answer.ok()?;

@@ -239,6 +239,7 @@ impl Router {
         let Some(session) = self.directory().sessions(account).into_iter().next() else {
             return;
         };
+        session.account.note_waiting_event();
         let router = self.clone();
         self.cluster_state().spawn(async move {
             let _lock = session.account.delivery_lock().await;
@@ -257,6 +258,10 @@ impl Router {
             text: (!text.is_empty()).then(|| Cow::Owned(text.to_owned())),
             ..StreamError::new(condition)
         };
+        // The reason may be a new password, or a device that was logged out.
+        if let Some((host, localpart)) = self.hosts().id(account.domain()).zip(account.local()) {
+            self.storage().accounts().forget_login(host, localpart);
+        }
         self.close_here(&account, &reason, None);
         if is_removed {
             self.accounts().forget(&account);

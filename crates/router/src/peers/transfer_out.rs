@@ -170,7 +170,7 @@ impl Router {
         // Started before anything waits, so that the session also ends if this answer is cancelled.
         tokio::spawn(self.clone().watch_transfer(session));
         // If this node fails next, the log must not send again what the client has acknowledged.
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.storage().log().flush()).await;
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, self.storage().log().flush_messages()).await;
         Some(answer)
     }
 

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use sqlx::{AssertSqlSafe, Executor, MySqlConnection, MySqlPool};
+use sqlx::{AssertSqlSafe, Executor, MySqlConnection};
 
 use super::SnapshotInfo;
 use super::columns::{self, ColumnValue, TableColumns};
-use crate::db::{Access, Db, LongTransaction, Pools, args};
+use crate::db::{Access, Connection, Db, LongTransaction, args};
 use crate::tables::Content;
 use crate::{DatabaseKind, Options, StorageError, migrate};
 
@@ -103,9 +103,7 @@ impl Restore {
             // New connections: there is only one, so all others that the database knows belong to other programs.
             db.close().await;
             db = Db::connect(options).await?;
-        }
-        if let Pools::Mysql(pool) = &db.pools {
-            set_next_ids(pool, last_ids(&tables, info)).await?;
+            set_next_ids(&db, last_ids(&tables, info)).await?;
         }
         let mut tx = LongTransaction::begin(&db, options, Access::Write).await?;
         migrate::exclude_starts(&mut tx, db.kind()).await?;
@@ -204,10 +202,14 @@ impl Restore {
 /// Sets the next id of each table in MySQL. In a transaction, such a statement would commit it. A last id never becomes
 /// smaller this way.
 async fn set_next_ids<'a>(
-    pool: &MySqlPool,
+    db: &Db,
     last_ids: impl Iterator<Item = (&'static str, &'a str, i64)>,
 ) -> Result<(), RestoreError> {
-    let mut connection = pool.acquire().await.map_err(StorageError::from)?;
+    let mut pooled = db.pool.acquire().await?;
+    pooled.use_once();
+    let Connection::Mysql(connection) = pooled.connection() else {
+        return Ok(());
+    };
     let set_timeout = format!("SET SESSION lock_wait_timeout = {TABLE_TIMEOUT_SECS}");
     let set_next = last_ids.map(|(table, _, last)| {
         let next = last.saturating_add(1);
@@ -217,7 +219,7 @@ async fn set_next_ids<'a>(
         match connection.execute(AssertSqlSafe(sql)).await.map_err(StorageError::from) {
             Ok(_) => {}
             Err(error) if error.is_lock_timeout() => {
-                return Err(RestoreError::InUse(other_connections(&mut connection).await?));
+                return Err(RestoreError::InUse(other_connections(connection).await?));
             }
             Err(error) => return Err(error.into()),
         }

@@ -2,9 +2,12 @@
 //!
 //! One task reads a few version numbers every second. It also reads them at once after a change by this process, or
 //! after a notification from the database. A lost notification delays a change by one second at most.
+//!
+//! Version numbers only grow. If one has become smaller, or a write of this process is missing (`db/commit_marks`), a
+//! failover has lost commits. The task then reports that to all nodes.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::{Stream, stream};
 use parking_lot::Mutex;
@@ -13,10 +16,14 @@ use tokio::time::MissedTickBehavior;
 
 use super::{Cluster, with_timeout};
 use crate::StorageError;
-use crate::db::{Db, args};
+use crate::db::{Db, Sql, args, timed};
+use crate::login_cache::LoginCache;
 
 /// Interval between polls. It is also the longest delay of a change without a notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Node ids that are left out after commits were lost. Running nodes may have got some of them.
+const SKIPPED_NODE_IDS: i64 = 100;
 
 /// Version numbers. Each grows with every change on any node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +38,26 @@ pub struct Versions {
     pub certificates: i64,
     /// Version of the block list of the server.
     pub blocklist: i64,
+    /// Grows whenever a node finds that a failover has lost commits. Anything in memory may then differ from the
+    /// database.
+    pub lost_commits: i64,
+}
+
+impl Versions {
+    /// The versions that are in the table `counters`, with their names there.
+    fn counters(self) -> [(&'static str, i64); 4] {
+        [
+            ("properties", self.properties),
+            ("groups", self.groups),
+            ("certificates", self.certificates),
+            ("blocklist", self.blocklist),
+        ]
+    }
+
+    fn is_behind(self, other: Self) -> bool {
+        let mut pairs = self.counters().into_iter().zip(other.counters());
+        self.cluster < other.cluster || pairs.any(|((_, own), (_, other))| own < other)
+    }
 }
 
 /// A subscription to changes.
@@ -70,15 +97,17 @@ impl Cluster {
 #[derive(Clone)]
 pub(super) struct Watchers {
     db: Db,
+    logins: LoginCache,
     sender: Arc<Mutex<Option<Sender>>>,
 }
 
 type Sender = watch::Sender<Option<Versions>>;
 
 impl Watchers {
-    pub(super) fn new(db: Db) -> Self {
+    pub(super) fn new(db: Db, logins: LoginCache) -> Self {
         Self {
             db,
+            logins,
             sender: Arc::default(),
         }
     }
@@ -98,7 +127,7 @@ impl Watchers {
     async fn run(self, sender: Sender) {
         tokio::select! {
             () = self.poll(&sender) => {}
-            never = self.db.listen() => match never {},
+            never = self.db.follow() => match never {},
         }
     }
 
@@ -110,7 +139,8 @@ impl Watchers {
                 _ = ticks.tick() => {}
                 () = self.db.notified() => {}
             }
-            match self.versions().await {
+            let known = *sender.borrow();
+            match with_timeout(&self.db, self.check(known)).await {
                 Ok(versions) => {
                     sender.send_if_modified(|last| last.replace(versions) != Some(versions));
                 }
@@ -130,19 +160,67 @@ impl Watchers {
         }
     }
 
+    /// Reads the versions, and reports lost commits.
+    async fn check(&self, known: Option<Versions>) -> Result<Versions, StorageError> {
+        let versions = self.versions().await?;
+        let Some(marks) = self.db.primary().map(|primary| &primary.marks) else {
+            return Ok(versions);
+        };
+        let known = known.unwrap_or(versions);
+        if versions.lost_commits != known.lost_commits {
+            self.logins.clear();
+        }
+        if !marks.has_lost() && !versions.is_behind(known) {
+            return Ok(versions);
+        }
+        self.logins.clear();
+        self.report_loss(known).await?;
+        marks.set_reported();
+        self.versions().await
+    }
+
+    /// Notes that commits were lost, and makes all versions greater than any that a node has seen.
+    async fn report_loss(&self, known: Versions) -> Result<(), StorageError> {
+        const CLUSTER: &str = "UPDATE cluster SET version = CASE WHEN version > ? THEN version ELSE ? END + 1, \
+                               next_node_id = next_node_id + ? WHERE id = 1";
+        const COUNTER: &str =
+            "UPDATE counters SET value = CASE WHEN value > ? THEN value ELSE ? END + 1 WHERE name = ?";
+        const NOTE: Sql = timed!("UPDATE counters SET value = " now " WHERE name = 'lost_commits'");
+        self.db
+            .execute(CLUSTER, args![known.cluster, known.cluster, SKIPPED_NODE_IDS])
+            .await?;
+        for (name, value) in known.counters() {
+            self.db.execute(COUNTER, args![value, value, name]).await?;
+        }
+        self.db.execute(NOTE, args![]).await.map(|_| ())
+    }
+
     async fn versions(&self) -> Result<Versions, StorageError> {
-        const VERSIONS: &str = "SELECT (SELECT value FROM counters WHERE name = 'properties'), version, \
+        // The last column counts the running servers without clustering. They tell no other server of their changes.
+        const VERSIONS: Sql = timed!("SELECT (SELECT value FROM counters WHERE name = 'properties'), version, \
              (SELECT value FROM counters WHERE name = 'groups'), \
              (SELECT value FROM counters WHERE name = 'certificates'), \
-             (SELECT value FROM counters WHERE name = 'blocklist') FROM cluster WHERE id = 1";
-        let row = with_timeout(&self.db, self.db.row(VERSIONS, args![])).await?;
+             (SELECT value FROM counters WHERE name = 'blocklist'), \
+             (SELECT value FROM counters WHERE name = 'lost_commits'), " now ", \
+             (SELECT MAX(changed_at) FROM login_changes), \
+             (SELECT COUNT(*) FROM cluster_node WHERE status = 0 AND heartbeat_at > " now " - 10000) \
+             FROM cluster WHERE id = 1");
+        let asked_at = Instant::now();
+        let row = self.db.row(VERSIONS, args![]).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("the cluster's row is missing"))?;
+        self.logins
+            .catch_up(&self.db, asked_at, row.int(6)?, row.maybe_int(7)?)
+            .await?;
+        if row.int(8)? > 1 {
+            self.logins.note_gap();
+        }
         Ok(Versions {
             properties: row.int(0)?,
             cluster: row.int(1)?,
             groups: row.int(2)?,
             certificates: row.int(3)?,
             blocklist: row.maybe_int(4)?.unwrap_or(0),
+            lost_commits: row.maybe_int(5)?.unwrap_or(0),
         })
     }
 }

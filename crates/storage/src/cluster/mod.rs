@@ -16,6 +16,8 @@ mod row;
 mod servers;
 
 use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 pub use changes::{Changes, Versions};
@@ -24,6 +26,7 @@ pub use servers::{NewServer, NodeStatus, Server, ServerState, SlowCause, Slownes
 
 use crate::StorageError;
 use crate::db::{Db, Row, Transaction, args};
+use crate::login_cache::LoginCache;
 use changes::Watchers;
 
 /// Timeout for every operation. It is shorter than a lease, so that an answer is still valid when it arrives, and an
@@ -39,12 +42,18 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 pub struct Cluster {
     db: Db,
     watchers: Watchers,
+    /// Allows one renewal at a time. Those that wait for a lock of the row must leave a connection for reads.
+    renewing: Arc<tokio::sync::Mutex<()>>,
+    /// Id of the process that has sent a heartbeat through this handle; 0 if none has.
+    own_id: Arc<AtomicU64>,
 }
 
 impl Cluster {
-    pub(crate) fn new(db: Db) -> Self {
+    pub(crate) fn new(db: Db, logins: LoginCache) -> Self {
         Self {
-            watchers: Watchers::new(db.clone()),
+            watchers: Watchers::new(db.clone(), logins),
+            renewing: Arc::default(),
+            own_id: Arc::default(),
             db,
         }
     }

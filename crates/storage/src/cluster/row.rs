@@ -86,7 +86,11 @@ impl Cluster {
                                   " + ? WHERE id = 1 AND epoch = ? AND group_id = ?");
         let id = group.id.to_be_bytes();
         let values = args![i64::from(lease_millis), column(group.epoch), id.as_slice()];
-        Ok(with_timeout(&self.db, self.db.execute(RENEW, values)).await? > 0)
+        with_timeout(&self.db, async {
+            let _one_at_a_time = self.renewing.lock().await;
+            Ok(self.db.execute(RENEW, values).await? > 0)
+        })
+        .await
     }
 
     /// Renews the lease, and in the same transaction adds the members in `list` and removes those in `unlist`.
@@ -101,6 +105,7 @@ impl Cluster {
         const RENEW: Sql = timed!("UPDATE cluster SET lease_seq = lease_seq + 1, lease_until = " now
                                   " + ?, members = ? WHERE id = 1");
         with_timeout(&self.db, async {
+            let _one_at_a_time = self.renewing.lock().await;
             let mut tx = self.db.begin().await?;
             let row = lock(&mut tx).await?;
             if row.group != group {

@@ -1,5 +1,7 @@
 //! Registry of all servers that share this database, with or without clustering.
 
+use std::sync::atomic::Ordering;
+
 use text::StaticText;
 
 use super::{Cluster, column, number, with_timeout};
@@ -197,6 +199,7 @@ impl Cluster {
         const UNCHANGED: Sql = timed!("UPDATE cluster_node SET heartbeat_at = " now
                                       " WHERE id = ? AND status = ? AND addresses = ?");
         let (node_status, addresses) = (state.node_status.column(), state.text()?);
+        self.own_id.store(id, Ordering::Relaxed);
         with_timeout(&self.db, async {
             let values = args![column(id), node_status, addresses.as_str()];
             if self.db.execute(UNCHANGED, values).await? > 0 {
@@ -234,9 +237,14 @@ impl Cluster {
     #[crate::boxed]
     pub async fn servers(&self) -> Result<Vec<Server>, StorageError> {
         const ALL: Sql = timed!("SELECT id, server_key, name, addresses, version, protocol_min, protocol_max, status, "
-                                now " - registered_at, " now " - heartbeat_at, link_key, slow_cause, slow_since \
+                                now " - registered_at, " now " - heartbeat_at, link_key, slow_cause, slow_since, heartbeat_at \
                                  FROM cluster_node ORDER BY id");
         let rows = with_timeout(&self.db, self.db.rows(ALL, args![])).await?;
+        let own_id = column(self.own_id.load(Ordering::Relaxed));
+        let own = rows.iter().find(|row| row.int(0).is_ok_and(|id| id == own_id));
+        if let Some((own, primary)) = own.zip(self.db.primary()) {
+            primary.marks.set_heartbeat(own_id, own.int(13)?);
+        }
         rows.iter().map(Server::read).collect()
     }
 

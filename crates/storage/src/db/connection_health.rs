@@ -13,9 +13,9 @@ use crate::StorageError;
 
 /// Idle time after which a connection is tested before use. A firewall may have closed it.
 const TRUSTED_IDLE_MAX: Duration = Duration::from_secs(10);
-/// Time after a failure during which every returned connection is tested.
-const RECENT_FAILURE_MAX: Duration = Duration::from_secs(60);
-/// Timeout for a statement, the wait for a connection included.
+/// Time after a timeout for which the database counts as away, unless it answers. A server asks it more often than that.
+const AWAY_MAX: Duration = Duration::from_secs(5);
+/// Timeout for a statement.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time after which a statement is also watched for an outage that ended meanwhile.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
@@ -31,6 +31,10 @@ pub(super) struct ConnectionHealth {
     started: Instant,
     /// Time of the last failure: milliseconds since `started`, plus one; 0 for never.
     failed: AtomicU64,
+    /// Time of the first failure after an answer, in the same way.
+    first_failed: AtomicU64,
+    /// Time of the last timeout without an answer, in milliseconds since `started`.
+    timed_out: AtomicU64,
     /// Time of the last answer, in milliseconds since `started`.
     answered: AtomicU64,
     /// `true` after a timeout during which no other statement was answered.
@@ -44,6 +48,8 @@ impl Default for ConnectionHealth {
         Self {
             started: Instant::now(),
             failed: AtomicU64::new(0),
+            first_failed: AtomicU64::new(0),
+            timed_out: AtomicU64::new(0),
             answered: AtomicU64::new(0),
             is_unreachable: AtomicBool::new(false),
             recoveries: watch::Sender::new(0),
@@ -54,13 +60,17 @@ impl Default for ConnectionHealth {
 impl ConnectionHealth {
     /// Records a failed connection.
     pub(super) fn record_failure(&self) {
-        self.failed.store(self.millis(Instant::now()) + 1, Ordering::Release);
+        let now = self.millis(Instant::now()) + 1;
+        if self.failed.swap(now, Ordering::AcqRel) <= self.answered.load(Ordering::Acquire) {
+            self.first_failed.store(now, Ordering::Release);
+        }
     }
 
     /// Records a timeout of a statement that started at `since`.
     pub(super) fn record_timeout(&self, since: Instant) {
         self.record_failure();
         if self.answered.load(Ordering::Acquire) <= self.millis(since) {
+            self.timed_out.store(self.millis(Instant::now()), Ordering::Release);
             self.is_unreachable.store(true, Ordering::Release);
         }
     }
@@ -69,9 +79,14 @@ impl ConnectionHealth {
     fn record_answer(&self) {
         self.answered.store(self.millis(Instant::now()), Ordering::Release);
         if self.is_unreachable.load(Ordering::Acquire) && self.is_unreachable.swap(false, Ordering::AcqRel) {
-            self.record_failure();
-            self.recoveries.send_modify(|recoveries| *recoveries += 1);
+            self.record_recovery();
         }
+    }
+
+    /// Records that the database can be reached again, perhaps on another host.
+    pub(super) fn record_recovery(&self) {
+        self.failed.store(self.millis(Instant::now()) + 1, Ordering::Release);
+        self.recoveries.send_modify(|recoveries| *recoveries += 1);
     }
 
     /// Returns `true` if a connection with this idle time should be tested before use.
@@ -81,11 +96,15 @@ impl ConnectionHealth {
         idle > TRUSTED_IDLE_MAX || (failed > 0 && self.millis(idle_since) <= failed)
     }
 
-    /// Returns `true` if there was a failure within the last minute.
-    pub(super) fn is_recent(&self) -> bool {
-        let failed = self.failed.load(Ordering::Acquire);
-        let recent = Instant::now().checked_sub(RECENT_FAILURE_MAX).unwrap_or(self.started);
-        failed > 0 && self.millis(recent) <= failed
+    /// Returns `true` if the database has answered nothing for seconds, although it was asked.
+    pub(super) fn is_away(&self) -> bool {
+        self.is_unreachable.load(Ordering::Acquire)
+            && self.started.elapsed() < Duration::from_millis(self.timed_out.load(Ordering::Acquire)) + AWAY_MAX
+    }
+
+    /// Returns `true` if the last series of failures began in this period.
+    pub(super) fn has_failed_within(&self, from: Instant, period: Duration) -> bool {
+        (self.millis(from) + 1..=self.millis(from + period)).contains(&self.first_failed.load(Ordering::Acquire))
     }
 
     /// Runs a database operation with a timeout. The operation is boxed to keep the outer futures small.

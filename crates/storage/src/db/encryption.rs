@@ -122,14 +122,17 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::TcpListener;
 
+    use crate::db::Endpoint;
     use crate::options::Target;
     use crate::{Options, Storage};
 
     fn mode(url: &str) -> String {
-        match url.parse::<Target>().unwrap() {
-            Target::Postgres(options) => format!("{:?}", options.get_ssl_mode()),
-            Target::Mysql(options) => format!("{:?}", options.get_ssl_mode()),
-            other => panic!("{other:?}"),
+        let Target::Servers(endpoints) = url.parse().unwrap() else {
+            panic!("{url} is a file")
+        };
+        match endpoints.last().unwrap() {
+            Endpoint::Postgres { options, .. } => format!("{:?}", options.get_ssl_mode()),
+            Endpoint::Mysql(options) => format!("{:?}", options.get_ssl_mode()),
         }
     }
 
@@ -138,6 +141,7 @@ mod tests {
         for (url, expected) in [
             ("postgres://h:p@db.example/x", "VerifyFull"),
             ("postgres://h:p@192.0.2.7:6432/x?application_name=a", "VerifyFull"),
+            ("postgres://h@localhost,db.example/x", "VerifyFull"),
             ("postgres://h@[2001:db8::7]/x", "VerifyFull"),
             ("postgres://h@localhost/x?host=db.example", "VerifyFull"),
             ("postgres://h@db.example/x?sslrootcert=/ca.pem", "VerifyFull"),

@@ -4,7 +4,7 @@ use super::{Row, Sql, Transaction, Value};
 use crate::StorageError;
 
 /// Number of rows, or names, in one statement. The macro `many!` repeats as many.
-const AT_ONCE: usize = 25;
+pub(crate) const AT_ONCE: usize = 25;
 
 /// Statements that add rows to a table; see `insert_rows!`.
 #[derive(Clone, Copy, Debug)]
@@ -40,11 +40,7 @@ impl Transaction {
         rows: &[[Value<'_>; COLUMNS]],
     ) -> Result<(), StorageError> {
         for some in rows.chunks(AT_ONCE) {
-            let mut values = Vec::with_capacity(AT_ONCE * COLUMNS);
-            for index in 0..AT_ONCE {
-                values.extend_from_slice(&some[index.min(some.len() - 1)]);
-            }
-            self.execute(statement, &values).await?;
+            self.execute(statement, &padded(some)).await?;
         }
         Ok(())
     }
@@ -68,13 +64,21 @@ impl Transaction {
     }
 }
 
-/// Repeats a part of a statement 25 times, with commas between.
+/// The parameters of `many!` rows. If there are fewer, the last one is repeated.
+pub(crate) fn padded<'a, const COLUMNS: usize>(rows: &[[Value<'a>; COLUMNS]]) -> Vec<Value<'a>> {
+    (0..AT_ONCE).flat_map(|index| rows[index.min(rows.len() - 1)]).collect()
+}
+
+/// Repeats a part of a statement 25 times, with commas or another text between.
 macro_rules! many {
-    (@five $part:expr) => {
-        concat!($part, ", ", $part, ", ", $part, ", ", $part, ", ", $part)
+    (@five $part:expr, $between:literal) => {
+        concat!($part, $between, $part, $between, $part, $between, $part, $between, $part)
+    };
+    ($part:expr, $between:literal) => {
+        $crate::db::many!(@five $crate::db::many!(@five $part, $between), $between)
     };
     ($part:expr) => {
-        $crate::db::many!(@five $crate::db::many!(@five $part))
+        $crate::db::many!($part, ", ")
     };
 }
 

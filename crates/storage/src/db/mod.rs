@@ -5,14 +5,17 @@
 //! can use special features of each database.
 
 pub(crate) mod audit_scope;
+mod commit_marks;
 mod connect;
+mod connection;
 mod connection_health;
 pub(crate) mod encryption;
 mod long_transaction;
 mod many_rows;
 mod notify;
+mod pool;
+mod primary;
 mod query_stats;
-mod readers;
 mod row;
 mod sql;
 mod transaction;
@@ -20,108 +23,77 @@ mod value;
 
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-use sqlx::{MySqlPool, PgPool, SqlitePool};
 use tokio::sync::Notify;
 
-pub(crate) use connect::RESERVED_CONNECTIONS;
+pub(crate) use connection::Connection;
 pub(crate) use long_transaction::{Access, LongTransaction};
-pub(crate) use many_rows::{InsertRows, insert_missing, insert_rows, many};
+pub(crate) use many_rows::{AT_ONCE, InsertRows, insert_missing, insert_rows, many, padded};
+pub(crate) use pool::{Counts, Pool};
+pub(crate) use primary::{Endpoint, Primary};
 pub(crate) use query_stats::QueryStats;
 pub use query_stats::SlowStatement;
 pub(crate) use row::Row;
 pub(crate) use sql::{Sql, timed};
-pub(crate) use transaction::{Begun, Reader, Transaction};
+pub(crate) use transaction::{Reader, Transaction};
 pub(crate) use value::{MAX_JID_BYTES, MAX_PART_BYTES, Value, args, bind_all, check_texts, key};
 
 use crate::{DatabaseKind, StorageError};
+use connect::Division;
+use connection::{Answer, Wanted};
 use connection_health::ConnectionHealth;
-pub(crate) use readers::Readers;
+use pool::Source;
 
-/// An open database.
-#[derive(Clone, Debug)]
+/// Interval for checking whether the database is away.
+const AWAY_POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// An open database. Clones share it.
+#[derive(Clone)]
 pub(crate) struct Db {
-    pub(crate) pools: Pools,
+    kind: DatabaseKind,
+    /// With SQLite, the one connection that writes.
+    pub(crate) pool: Pool,
+    /// Connections that read SQLite's file while the other one writes (WAL).
+    pub(crate) readers: Option<Pool>,
+    division: Division,
     health: Arc<ConnectionHealth>,
     pub(crate) stats: Arc<QueryStats>,
     /// Signals that this process or another one has changed data that others watch.
     changed: Arc<Notify>,
 }
 
-/// Connection pools.
-#[derive(Clone, Debug)]
-pub(crate) enum Pools {
-    /// One connection writes, and the others read at the same time (WAL). An in-memory database has one connection.
-    Sqlite {
-        writer: SqlitePool,
-        readers: Option<Readers>,
-    },
-    Postgres(PgPool),
-    Mysql(MySqlPool),
-}
-
-/// Runs the work again on another connection if the first one turns out to be broken, as idle connections sometimes
-/// are. (It is a macro because the compiler cannot prove that a closure's future is `Send`.)
-macro_rules! retry_once {
-    ($db:ident, $work:expr) => {
-        match $db.within($work).await {
-            Err(error) if error.is_broken_connection() => {
-                $db.health.record_failure();
-                $db.within($work).await
-            }
-            result => result,
-        }
-    };
-}
-
-/// Takes a connection from a pool and counts the wait for it. (It is a macro for the same reason.)
-macro_rules! acquire {
-    ($db:ident, $pool:ident) => {{
-        let _waits = $db.stats.waits();
-        // Boxed to keep the outer futures small, as the driver does for statements that run on a pool.
-        Box::pin($pool.acquire()).await?
-    }};
-}
-
 impl Db {
     /// The kind of database.
     pub(crate) fn kind(&self) -> DatabaseKind {
-        match self.pools {
-            Pools::Sqlite { .. } => DatabaseKind::Sqlite,
-            Pools::Postgres(_) => DatabaseKind::Postgres,
-            Pools::Mysql(_) => DatabaseKind::Mysql,
+        self.kind
+    }
+
+    /// The hosts of a database server; `None` for SQLite.
+    pub(crate) fn primary(&self) -> Option<&Primary> {
+        match self.pool.source() {
+            Source::Sqlite(_) => None,
+            Source::Server(primary) => Some(primary),
         }
     }
 
     /// Runs a statement and returns the number of affected rows. It runs again if the connection breaks, so it must be
-    /// idempotent. All other statements need a [`Transaction`].
+    /// idempotent. All other statements need [`Db::execute_once`] or a [`Transaction`].
     pub(crate) async fn execute(&self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<u64, StorageError> {
-        check_texts(args)?;
-        let sql = sql.into();
         if audit_scope::needs_mark() {
             // Boxed because this rare case is large and would make every future larger.
-            return Box::pin(self.execute_with_audit_mark(sql, args)).await;
+            return Box::pin(self.execute_with_audit_mark(sql.into(), args)).await;
         }
-        let started = Instant::now();
-        let result = retry_once!(self, async {
-            Ok(match &self.pools {
-                Pools::Sqlite { writer, .. } => bind_all!(sqlx::query(sql.sqlite()), args)
-                    .execute(&mut *acquire!(self, writer))
-                    .await?
-                    .rows_affected(),
-                Pools::Postgres(pool) => bind_all!(sqlx::query(sql.postgres()), args)
-                    .execute(&mut *acquire!(self, pool))
-                    .await?
-                    .rows_affected(),
-                Pools::Mysql(pool) => bind_all!(sqlx::query(sql.mysql()), args)
-                    .execute(&mut *acquire!(self, pool))
-                    .await?
-                    .rows_affected(),
-            })
-        });
-        self.stats.took(sql.sqlite(), started);
-        result
+        Ok(self.query(&self.pool, sql.into(), args, Wanted::Count).await?.count)
+    }
+
+    /// Runs a statement that must not be repeated. It belongs to no administrative action.
+    pub(crate) async fn execute_once(&self, sql: &'static str, args: &[Value<'_>]) -> Result<u64, StorageError> {
+        check_texts(args)?;
+        let (mut connection, started) = (self.pool.acquire().await?, Instant::now());
+        let result = query_alone(&mut connection, sql.into(), args, Wanted::Count).await;
+        self.stats.took(sql, started);
+        Ok(result?.count)
     }
 
     /// Runs a statement, and in the same transaction marks the audit entry as "changed the database".
@@ -136,35 +108,8 @@ impl Db {
 
     /// Reads all rows. Callers limit their number with `LIMIT`, or by the number of rows that can be stored.
     pub(crate) async fn rows(&self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<Vec<Row>, StorageError> {
-        check_texts(args)?;
-        let sql = sql.into();
-        let started = Instant::now();
-        let result = retry_once!(self, async {
-            Ok(match &self.pools {
-                Pools::Sqlite { writer, readers } => {
-                    let query = bind_all!(sqlx::query(sql.sqlite()), args);
-                    let rows = match readers {
-                        Some(readers) => readers.fetch_all(query, &self.stats).await?,
-                        None => query.fetch_all(&mut *acquire!(self, writer)).await?,
-                    };
-                    rows.into_iter().map(Row::Sqlite).collect()
-                }
-                Pools::Postgres(pool) => {
-                    let mut connection = acquire!(self, pool);
-                    let query = bind_all!(sqlx::query(sql.postgres()), args);
-                    let rows = query.fetch_all(&mut *connection).await?;
-                    rows.into_iter().map(Row::Postgres).collect()
-                }
-                Pools::Mysql(pool) => {
-                    let mut connection = acquire!(self, pool);
-                    let query = bind_all!(sqlx::query(sql.mysql()), args);
-                    let rows = query.fetch_all(&mut *connection).await?;
-                    rows.into_iter().map(Row::Mysql).collect()
-                }
-            })
-        });
-        self.stats.took(sql.sqlite(), started);
-        result
+        let pool = self.readers.as_ref().unwrap_or(&self.pool);
+        Ok(self.query(pool, sql.into(), args, Wanted::Rows).await?.rows)
     }
 
     /// Reads the first row, if any.
@@ -172,28 +117,41 @@ impl Db {
         Ok(self.rows(sql, args).await?.into_iter().next())
     }
 
+    /// Runs a statement. It runs again on another connection if the first one turns out to be broken, as idle
+    /// connections sometimes are.
+    #[crate::boxed]
+    async fn query(&self, pool: &Pool, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, StorageError> {
+        check_texts(args)?;
+        let (started, mut may_retry) = (Instant::now(), true);
+        let result = loop {
+            let mut connection = match pool.acquire().await {
+                Ok(connection) => connection,
+                Err(error) => break Err(error),
+            };
+            match query_alone(&mut connection, sql, args, wanted).await {
+                Err(error) if error.is_broken_connection() && may_retry => may_retry = false,
+                result => break result,
+            }
+        };
+        self.stats.took(sql.sqlite(), started);
+        result
+    }
+
     /// Starts a transaction. If it is dropped without [`Transaction::commit`], it is rolled back.
+    #[crate::boxed]
     pub(crate) async fn begin(&self) -> Result<Transaction, StorageError> {
-        let started = Instant::now();
-        let result = retry_once!(self, async {
-            Ok(match &self.pools {
-                // IMMEDIATE waits for the write lock now; otherwise the first write could fail.
-                Pools::Sqlite { writer, .. } => Begun::Sqlite({
-                    let _waits = self.stats.waits();
-                    writer.begin_with("BEGIN IMMEDIATE").await?
-                }),
-                Pools::Postgres(pool) => Begun::Postgres({
-                    let _waits = self.stats.waits();
-                    pool.begin().await?
-                }),
-                Pools::Mysql(pool) => Begun::Mysql({
-                    let _waits = self.stats.waits();
-                    pool.begin().await?
-                }),
-            })
-        });
-        self.stats.took("BEGIN", started);
-        Ok(Transaction::new(result?, self))
+        let (started, mut may_retry) = (Instant::now(), true);
+        loop {
+            let mut connection = self.pool.acquire().await?;
+            let script = connection.connection().begin_script();
+            match connection.begin(script).await {
+                Err(error) if error.is_broken_connection() && may_retry => may_retry = false,
+                result => {
+                    self.stats.took("BEGIN", started);
+                    return result.map(|()| Transaction::new(connection, self));
+                }
+            }
+        }
     }
 
     /// Runs a database operation with a timeout.
@@ -207,24 +165,64 @@ impl Db {
     /// Reports a query that was started at `since` and timed out. Idle connections are then tested before reuse.
     /// Queries still open from the outage are cancelled once the database answers again.
     pub(crate) fn record_timeout(&self, since: Instant) {
-        match &self.pools {
-            // SQLite runs in this process, so it is never unreachable. A slow statement only delays the others.
-            Pools::Sqlite { .. } => self.health.record_failure(),
-            Pools::Postgres(_) | Pools::Mysql(_) => self.health.record_timeout(since),
+        // SQLite runs in this process, so it is never unreachable. A slow statement only delays the others.
+        if self.kind.is_shared() {
+            self.health.record_timeout(since);
+        }
+    }
+
+    /// Whether a database server has answered nothing for seconds.
+    pub(crate) fn is_away(&self) -> bool {
+        self.health.is_away()
+    }
+
+    /// Waits until the database is away, but at least a moment.
+    pub(crate) async fn until_away(&self) {
+        loop {
+            tokio::time::sleep(AWAY_POLL_INTERVAL).await;
+            if self.is_away() {
+                return;
+            }
         }
     }
 
     /// Closes every connection.
     pub(crate) async fn close(&self) {
-        match &self.pools {
-            Pools::Sqlite { writer, readers } => {
-                if let Some(readers) = readers {
-                    readers.close().await;
-                }
-                writer.close().await;
-            }
-            Pools::Postgres(pool) => pool.close().await,
-            Pools::Mysql(pool) => pool.close().await,
+        if let Some(readers) = &self.readers {
+            readers.close().await;
         }
+        self.pool.close().await;
     }
+
+    /// The steps of SQLite's plan for a statement.
+    #[cfg(test)]
+    pub(crate) async fn plan(&self, sql: &str) -> Vec<String> {
+        let mut pooled = self.pool.acquire().await.expect("the database is open");
+        let Connection::Sqlite(connection) = pooled.connection() else {
+            unreachable!("tests here use SQLite")
+        };
+        let plan = sqlx::query(sqlx::AssertSqlSafe(format!("EXPLAIN QUERY PLAN {sql}")));
+        let rows = plan.fetch_all(connection).await.expect("the statement is valid");
+        rows.into_iter()
+            .map(|row| Row::Sqlite(row).text(3).expect("a step has a text"))
+            .collect()
+    }
+}
+
+/// Runs a statement that is in no transaction. Behind a pooler it gets one: the driver sends it in two parts, which
+/// must reach the same connection.
+async fn query_alone(
+    connection: &mut pool::Pooled,
+    sql: Sql,
+    args: &[Value<'_>],
+    wanted: Wanted,
+) -> Result<Answer, StorageError> {
+    if !connection.has_pooler() {
+        return connection.query(sql, args, wanted).await;
+    }
+    let script = connection.connection().begin_script();
+    connection.begin(script).await?;
+    let answer = connection.query(sql, args, wanted).await?;
+    connection.commit().await?;
+    Ok(answer)
 }

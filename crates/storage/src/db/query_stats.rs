@@ -1,7 +1,7 @@
-//! Statistics: slow statements, and the number of statements that wait for a connection.
+//! Statistics of slow statements.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
@@ -27,21 +27,11 @@ pub struct SlowStatement {
     pub last_at: Timestamp,
 }
 
-/// Statistics of one connection pool.
+/// Statistics of one process.
 #[derive(Debug)]
 pub(crate) struct QueryStats {
     slow: Mutex<HashMap<&'static str, SlowStatement>>,
     slow_millis: AtomicU64,
-    waiting: AtomicUsize,
-}
-
-/// Guard that counts a wait for a connection until it is dropped.
-pub(crate) struct Waits<'a>(&'a AtomicUsize);
-
-impl Drop for Waits<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
 }
 
 impl Default for QueryStats {
@@ -49,7 +39,6 @@ impl Default for QueryStats {
         Self {
             slow: Mutex::default(),
             slow_millis: AtomicU64::new(SLOW_MILLIS),
-            waiting: AtomicUsize::new(0),
         }
     }
 }
@@ -98,17 +87,6 @@ impl QueryStats {
         slow.sort_by(|a, b| (b.worst_micros, a.statement).cmp(&(a.worst_micros, b.statement)));
         slow
     }
-
-    /// Counts a wait for a connection until the guard is dropped.
-    pub(crate) fn waits(&self) -> Waits<'_> {
-        self.waiting.fetch_add(1, Ordering::Relaxed);
-        Waits(&self.waiting)
-    }
-
-    /// Number of statements that wait for a connection.
-    pub(crate) fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Relaxed)
-    }
 }
 
 #[cfg(test)]
@@ -151,14 +129,5 @@ mod tests {
             stats.record_slow(statement, Duration::from_secs(1));
         }
         assert_eq!(stats.slow().len(), SLOW_MAX);
-    }
-
-    #[test]
-    fn a_dropped_guard_ends_the_wait() {
-        let stats = QueryStats::default();
-        let waits = (stats.waits(), stats.waits());
-        assert_eq!(stats.waiting(), 2);
-        drop(waits);
-        assert_eq!(stats.waiting(), 0);
     }
 }

@@ -3,25 +3,16 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use sqlx::{MySql, Postgres, Sqlite};
-
-use super::connection_health::ConnectionHealth;
-use super::{Db, QueryStats, Row, Sql, Value, audit_scope, bind_all, check_texts};
+use super::connection::{Answer, Wanted};
+use super::pool::Pooled;
+use super::{Db, QueryStats, Row, Sql, Value, audit_scope, check_texts};
 use crate::StorageError;
 
 /// A transaction on any of the three databases. PostgreSQL and MySQL use READ COMMITTED. To keep others from changing a
 /// row until the commit, read it with [`Sql::locking`].
 pub(crate) struct Transaction {
-    pub(crate) begun: Begun,
-    health: Arc<ConnectionHealth>,
+    pub(crate) connection: Pooled,
     stats: Arc<QueryStats>,
-}
-
-/// The driver's transaction.
-pub(crate) enum Begun {
-    Sqlite(sqlx::Transaction<'static, Sqlite>),
-    Postgres(sqlx::Transaction<'static, Postgres>),
-    Mysql(sqlx::Transaction<'static, MySql>),
 }
 
 /// The place where a check reads: outside a transaction for an early answer, and inside one for the decision.
@@ -41,68 +32,28 @@ impl Reader<'_> {
 }
 
 impl Transaction {
-    pub(super) fn new(begun: Begun, db: &Db) -> Self {
+    pub(super) fn new(connection: Pooled, db: &Db) -> Self {
         Self {
-            begun,
-            health: Arc::clone(&db.health),
+            connection,
             stats: Arc::clone(&db.stats),
         }
     }
 
     /// Runs a statement and returns the number of affected rows.
     pub(crate) async fn execute(&mut self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<u64, StorageError> {
-        check_texts(args)?;
-        let sql = sql.into();
-        let (begun, started) = (&mut self.begun, Instant::now());
-        let result = self
-            .health
-            .within(async {
-                Ok(match begun {
-                    Begun::Sqlite(tx) => bind_all!(sqlx::query(sql.sqlite()), args)
-                        .execute(&mut **tx)
-                        .await?
-                        .rows_affected(),
-                    Begun::Postgres(tx) => bind_all!(sqlx::query(sql.postgres()), args)
-                        .execute(&mut **tx)
-                        .await?
-                        .rows_affected(),
-                    Begun::Mysql(tx) => bind_all!(sqlx::query(sql.mysql()), args)
-                        .execute(&mut **tx)
-                        .await?
-                        .rows_affected(),
-                })
-            })
-            .await;
-        self.stats.took(sql.sqlite(), started);
-        result
+        Ok(self.query(sql.into(), args, Wanted::Count).await?.count)
     }
 
     /// Reads all rows.
     pub(crate) async fn rows(&mut self, sql: impl Into<Sql>, args: &[Value<'_>]) -> Result<Vec<Row>, StorageError> {
+        Ok(self.query(sql.into(), args, Wanted::Rows).await?.rows)
+    }
+
+    #[crate::boxed]
+    async fn query(&mut self, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, StorageError> {
         check_texts(args)?;
-        let sql = sql.into();
-        let (begun, started) = (&mut self.begun, Instant::now());
-        let result = self
-            .health
-            .within(async {
-                Ok(match begun {
-                    Begun::Sqlite(tx) => {
-                        let rows = bind_all!(sqlx::query(sql.sqlite()), args).fetch_all(&mut **tx).await?;
-                        rows.into_iter().map(Row::Sqlite).collect()
-                    }
-                    Begun::Postgres(tx) => {
-                        let rows = bind_all!(sqlx::query(sql.postgres()), args)
-                            .fetch_all(&mut **tx)
-                            .await?;
-                        rows.into_iter().map(Row::Postgres).collect()
-                    }
-                    Begun::Mysql(tx) => {
-                        let rows = bind_all!(sqlx::query(sql.mysql()), args).fetch_all(&mut **tx).await?;
-                        rows.into_iter().map(Row::Mysql).collect()
-                    }
-                })
-            })
-            .await;
+        let started = Instant::now();
+        let result = self.connection.query(sql, args, wanted).await;
         self.stats.took(sql.sqlite(), started);
         result
     }
@@ -120,16 +71,7 @@ impl Transaction {
             None
         };
         let started = Instant::now();
-        let result = self
-            .health
-            .within(async {
-                match self.begun {
-                    Begun::Sqlite(tx) => tx.commit().await,
-                    Begun::Postgres(tx) => tx.commit().await,
-                    Begun::Mysql(tx) => tx.commit().await,
-                }
-            })
-            .await;
+        let result = self.connection.commit().await;
         self.stats.took("COMMIT", started);
         result?;
         if let Some(marked) = marked {

@@ -13,6 +13,12 @@ pub(crate) enum Value<'a> {
     Bytes(Option<&'a [u8]>),
 }
 
+impl Value<'_> {
+    pub(crate) fn is_null(self) -> bool {
+        matches!(self, Self::Int(None) | Self::Text(None) | Self::Bytes(None))
+    }
+}
+
 /// Maximum length of a part of a JID (RFC 7622), also used for other names.
 pub(crate) const MAX_PART_BYTES: usize = 1_023;
 /// Maximum length of a JID. Slightly less than the RFC allows, because of the maximum size of PostgreSQL's index

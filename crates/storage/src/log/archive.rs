@@ -20,6 +20,17 @@ pub struct ArchiveFilter {
     pub peer_resource: Option<String>,
 }
 
+/// Notable messages of an archive that is not empty.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ArchiveEnds {
+    /// The oldest.
+    pub first: LogId,
+    /// The newest.
+    pub last: LogId,
+    /// The newest that a client has acknowledged, or that the owner has sent.
+    pub last_delivered: Option<LogId>,
+}
+
 /// End of the matching messages at which a page is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PageEnd {
@@ -56,13 +67,25 @@ macro_rules! page {
     };
 }
 
-/// Selects the newest message that was delivered. `$hint` names an index.
-macro_rules! last_delivered {
+/// Selects the three IDs of [`ArchiveEnds`]. `$hint` names an index.
+macro_rules! ends {
     ($hint:literal) => {
         concat!(
-            "SELECT id FROM message_log",
+            "SELECT ",
+            ends!($hint, "(expires_at IS NULL OR expires_at > ?) ORDER BY id"),
+            ", ",
+            ends!($hint, "(expires_at IS NULL OR expires_at > ?) ORDER BY id DESC"),
+            ", ",
+            ends!($hint, "delivered = 1 ORDER BY id DESC")
+        )
+    };
+    ($hint:literal, $rest:literal) => {
+        concat!(
+            "(SELECT id FROM message_log",
             $hint,
-            " WHERE owner_kind = ? AND owner_id = ? AND archived = 1 AND delivered = 1 ORDER BY id DESC LIMIT 1"
+            " WHERE owner_kind = ? AND owner_id = ? AND archived = 1 AND ",
+            $rest,
+            " LIMIT 1)"
         )
     };
 }
@@ -120,7 +143,7 @@ impl Log {
         end: PageEnd,
         limit: u32,
     ) -> Result<Vec<StoredMessage>, StorageError> {
-        self.flush().await?;
+        self.flush_messages().await?;
         let page = self.read_archived(owner, filter, end, PageSize::of_rows(limit)).await?;
         Ok(page.rows)
     }
@@ -137,7 +160,7 @@ impl Log {
         end: PageEnd,
         limit: u32,
     ) -> Result<LogPage, StorageError> {
-        self.flush().await?;
+        self.flush_messages().await?;
         self.read_archived(owner, filter, end, PageSize::limited(limit)).await
     }
 
@@ -162,11 +185,26 @@ impl Log {
     /// # Errors
     /// If the database does not answer.
     #[crate::boxed]
-    pub async fn archive_ends(&self, owner: LogOwner) -> Result<Option<[LogId; 2]>, StorageError> {
-        let all = ArchiveFilter::default();
-        let first = self.archived(owner, &all, PageEnd::Oldest, 1).await?;
-        let last = self.archived(owner, &all, PageEnd::Newest, 1).await?;
-        Ok(first.first().zip(last.first()).map(|(first, last)| [first.id, last.id]))
+    pub async fn archive_ends(&self, owner: LogOwner) -> Result<Option<ArchiveEnds>, StorageError> {
+        // Otherwise MySQL may merge two indexes, or read the whole table backwards.
+        const ENDS: Sql = Sql::differing(ends!(""), ends!(" FORCE INDEX (message_log_archive)"));
+        self.flush_messages().await?;
+        let ((kind, number), now) = (owner.columns(), self.clock.now_micros());
+        let row = self
+            .db
+            .row(ENDS, args![kind, number, now, kind, number, now, kind, number])
+            .await?;
+        let id = |column| match &row {
+            Some(row) => Ok::<_, StorageError>(row.maybe_int(column)?.map(LogId::from_raw)),
+            None => Ok(None),
+        };
+        let last_delivered = id(2)?;
+        let ends = id(0)?.zip(id(1)?).inspect(|(_, last)| self.ids.observe(*last));
+        Ok(ends.map(|(first, last)| ArchiveEnds {
+            first,
+            last,
+            last_delivered,
+        }))
     }
 
     /// Number of an owner's archived messages that match, but at most `max`.
@@ -185,7 +223,7 @@ impl Log {
             matching!("", " AND peer = ? AND (? = '' OR peer_resource = ?)"),
             " LIMIT ?) AS matching"
         );
-        self.flush().await?;
+        self.flush_messages().await?;
         let (mut values, has_peer) = filter.values(owner, self.clock.now_micros());
         values.push(i64::from(max).into());
         let row = self
@@ -196,23 +234,6 @@ impl Log {
         Ok(u32::try_from(count).unwrap_or(max))
     }
 
-    /// The newest message of an owner's archive that a client has acknowledged, or that the owner has sent.
-    ///
-    /// # Errors
-    /// If the database does not answer.
-    #[crate::boxed]
-    pub async fn last_delivered(&self, owner: LogOwner) -> Result<Option<LogId>, StorageError> {
-        // Otherwise MySQL may merge two indexes, or read the whole table backwards.
-        const LAST: Sql = Sql::differing(
-            last_delivered!(""),
-            last_delivered!(" FORCE INDEX (message_log_archive)"),
-        );
-        self.flush().await?;
-        let (kind, number) = owner.columns();
-        let row = self.db.row(LAST, args![kind, number]).await?;
-        row.map(|row| row.log_id(0)).transpose()
-    }
-
     /// Replaces the stanza of an archived message, which was retracted. Returns `false` if there is no such message.
     ///
     /// # Errors
@@ -221,7 +242,7 @@ impl Log {
     pub async fn replace_archived(&self, owner: LogOwner, id: LogId, stanza: &[u8]) -> Result<bool, StorageError> {
         const REPLACE: &str = "UPDATE message_log SET stanza = ? WHERE id = ? AND owner_kind = ? AND owner_id = ? \
                                AND archived = 1";
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let mut tx = self.db.begin().await?;
         // This locks the full-text index. All others lock it first, too, so there are no deadlocks.
@@ -237,10 +258,9 @@ impl Log {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use sqlx::AssertSqlSafe;
 
     use super::*;
-    use crate::db::{Db, Pools, Row};
+    use crate::db::Db;
     use crate::{Options, migrate};
 
     /// The other databases are checked by the tests of `testkit`.
@@ -248,17 +268,13 @@ mod tests {
     async fn a_page_is_one_range_of_an_index() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
         migrate::run(&db, 0).await.unwrap();
-        let Pools::Sqlite { writer, .. } = &db.pools else {
-            unreachable!()
-        };
+
         for (sql, index) in ALL
             .map(|sql| (sql, "message_log_archive"))
             .into_iter()
             .chain(WITH_PEER.map(|sql| (sql, "message_log_by_peer")))
         {
-            let plan = AssertSqlSafe(format!("EXPLAIN QUERY PLAN {}", sql.sqlite()));
-            let rows = sqlx::query(plan).fetch_all(writer).await.unwrap();
-            let steps: Vec<String> = rows.into_iter().map(|row| Row::Sqlite(row).text(3).unwrap()).collect();
+            let steps = db.plan(sql.sqlite()).await;
             assert_eq!(steps.len(), 1, "{steps:?}");
             assert!(steps[0].starts_with("SEARCH"), "{steps:?}");
             assert!(steps[0].contains(index), "{steps:?}");

@@ -1,6 +1,6 @@
 //! SQL of a commit for PostgreSQL. Arrays as parameters put any number of rows into one statement, in one round trip.
 
-use sqlx::{Executor, PgConnection, Postgres};
+use sqlx::{PgConnection, Postgres};
 
 use super::{LogOwner, StoredMessage};
 use crate::db::Db;
@@ -61,18 +61,11 @@ const BOTH: &str = concat!(
 
 type Query = sqlx::query::Query<'static, Postgres, sqlx::postgres::PgArguments>;
 
-/// Prepares a connection that only the log uses. Its statements are planned once. Without this setting PostgreSQL might
-/// plan to read the whole table, because the table is small at first.
-pub(super) async fn prepare(db: &Db, connection: &mut PgConnection) -> Result<(), StorageError> {
-    db.within(connection.execute("SET enable_seqscan = off"))
-        .await
-        .map(|_| ())
-}
-
-/// Inserts rows and acknowledges others, in one transaction.
+/// Inserts rows and acknowledges others, in one statement.
 pub(super) async fn write(
     db: &Db,
     connection: &mut PgConnection,
+    has_pooler: bool,
     rows: &[StoredMessage],
     acknowledged: &[(LogOwner, LogId)],
 ) -> Result<(), StorageError> {
@@ -82,7 +75,9 @@ pub(super) async fn write(
         ([], keys) => bind_keys(sqlx::query(ACKNOWLEDGE), keys),
         (rows, keys) => bind_keys(bind_rows(sqlx::query(BOTH), rows), keys),
     };
-    db.within(query.execute(connection)).await.map(|_| ())
+    db.within(query.persistent(!has_pooler).execute(connection))
+        .await
+        .map(|_| ())
 }
 
 fn bind_rows(query: Query, rows: &[StoredMessage]) -> Query {

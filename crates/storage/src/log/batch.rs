@@ -105,6 +105,11 @@ impl Notes {
         self.acknowledged.is_empty() && self.seen.is_empty() && self.forgotten.is_empty()
     }
 
+    /// Whether some change rows of the log.
+    pub(super) fn are_about_messages(&self) -> bool {
+        !self.acknowledged.is_empty() || !self.forgotten.is_empty()
+    }
+
     /// Removes and returns the acknowledgements of these rows.
     pub(super) fn take_acknowledgements_of(&mut self, rows: &[StoredMessage]) -> Self {
         if self.acknowledged.is_empty() {

@@ -1,15 +1,14 @@
 //! Deletion of messages that have expired, or whose account was deleted.
 
-use std::time::Duration;
+use std::time::Instant;
 
 use super::Log;
+use super::sweep::STEP_ROWS;
 use crate::db::args;
 use crate::{AccountId, StorageError};
 
-/// Number of messages that are deleted in one step, and of accounts that are read in one step.
+/// Number of accounts that are read in one step.
 const STEP: u16 = 500;
-/// Pause between two steps, so that other writers do not wait long.
-const PAUSE: Duration = Duration::from_millis(50);
 
 impl Log {
     /// Deletes expired messages and those of deleted accounts. Returns their number. Works in small steps, and may be
@@ -26,7 +25,8 @@ impl Log {
         const EXPIRED: &str = "DELETE FROM message_log WHERE expires_at <= ?";
         let (now, mut deleted) = (self.clock.now_micros(), 0);
         loop {
-            let row = self.db.row(STEP_END, args![now, i64::from(STEP)]).await?;
+            let started = Instant::now();
+            let row = self.db.row(STEP_END, args![now, STEP_ROWS]).await?;
             let Some(end) = row.map(|row| row.maybe_int(0)).transpose()?.flatten() else {
                 return Ok(deleted);
             };
@@ -34,7 +34,7 @@ impl Log {
             tx.forget_expired_words(end).await?;
             deleted += tx.execute(EXPIRED, args![end]).await?;
             tx.commit().await?;
-            tokio::time::sleep(PAUSE).await;
+            self.pause_after_step(started).await;
         }
     }
 
@@ -46,6 +46,7 @@ impl Log {
         const ACCOUNTS: &str = "SELECT id FROM accounts WHERE id > ? ORDER BY id LIMIT ?";
         let (mut last, mut deleted) = (0, 0);
         loop {
+            let started = Instant::now();
             let accounts = self.db.rows(ACCOUNTS, args![last, i64::from(STEP)]).await?;
             for account in &accounts {
                 let next = account.int(0)?;
@@ -55,7 +56,7 @@ impl Log {
             if accounts.len() < usize::from(STEP) {
                 return Ok(deleted + self.delete_between(last, i64::MAX).await?);
             }
-            tokio::time::sleep(PAUSE).await;
+            self.pause_after_step(started).await;
         }
     }
 

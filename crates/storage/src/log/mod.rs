@@ -17,7 +17,7 @@
 //! | queries of archives | `archive`; by words: `words`; by the IDs of their authors: `names` |
 //! | the part of an archive that strangers have | `strangers` |
 //! | pages that are limited in bytes | `page` |
-//! | deletion of expired messages | `expiry`; of archived ones: `retention` |
+//! | deletion of expired messages | `expiry`; of archived ones: `retention`, `sweep` |
 
 mod archive;
 mod arrays;
@@ -32,6 +32,7 @@ mod row;
 mod sized;
 mod statements;
 mod strangers;
+mod sweep;
 mod words;
 mod writer;
 
@@ -49,7 +50,7 @@ use crate::{AccountId, Clock, LogClock, LogId, Options, StorageError};
 use batch::Seen;
 use queue::Queue;
 
-pub use archive::{ArchiveFilter, PageEnd};
+pub use archive::{ArchiveEnds, ArchiveFilter, PageEnd};
 pub use names::Conversation;
 pub use page::{LOG_PAGE_BYTES, LogPage};
 pub use queue::QueueUsage;
@@ -75,6 +76,8 @@ pub struct Log {
     clock: Arc<dyn Clock>,
     /// Number of times that the limits of archives were applied.
     limit_runs: Arc<AtomicU32>,
+    /// For each age limit in days, the ID up to which `sweep` has applied it.
+    swept: Arc<parking_lot::Mutex<std::collections::HashMap<u32, LogId>>>,
     /// Closes the queue when the last clone is dropped. That ends the writer.
     handle: Arc<Handle>,
 }
@@ -92,12 +95,13 @@ impl Drop for Handle {
 /// Starts the writer task.
 pub(crate) fn start(db: Db, ids: Arc<LogClock>, options: &Options) -> Log {
     let queue = Arc::new(Queue::new(options.log_queue_rows, options.log_queue_bytes));
-    tokio::spawn(writer::run(db.clone(), Arc::clone(&queue)));
+    tokio::spawn(writer::run(db.for_log(), Arc::clone(&queue)));
     Log {
         db,
         ids,
         clock: Arc::clone(&options.clock),
         limit_runs: Arc::default(),
+        swept: Arc::default(),
         handle: Arc::new(Handle { queue }),
     }
 }
@@ -163,6 +167,20 @@ impl Log {
     /// [`StorageError::Unavailable`] as soon as the database does not answer. The writer goes on trying.
     pub async fn flush(&self) -> Result<(), StorageError> {
         self.handle.queue.flush().await
+    }
+
+    /// Like [`Log::flush`], for readers of messages. It does not wait for the times of logins and logouts, so these stay
+    /// in batches.
+    ///
+    /// # Errors
+    /// As [`Log::flush`].
+    pub async fn flush_messages(&self) -> Result<(), StorageError> {
+        self.handle.queue.flush_messages().await
+    }
+
+    /// Lets the next commit start without the usual pause, for a caller that can queue no more rows until then.
+    pub fn commit_soon(&self) {
+        self.handle.queue.commit_soon();
     }
 
     /// Whether the database has accepted a write recently, and the last one did not fail. Tells a slow [`Log::flush`]

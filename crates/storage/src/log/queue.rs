@@ -79,6 +79,8 @@ struct State {
     bytes: usize,
     /// The writer is writing notes.
     is_writing_notes: bool,
+    /// Some of these notes change rows of the log.
+    is_changing_rows: bool,
     /// Time from which the next commit may start.
     next_commit_at: Option<Instant>,
     /// Time of the oldest note in the next batch.
@@ -236,6 +238,21 @@ impl Queue {
 
     /// Requests a flush at once. The returned future completes when everything queued so far is written.
     pub(super) fn flush(&self) -> impl Future<Output = Result<(), StorageError>> + use<> {
+        self.flush_unless(State::is_idle)
+    }
+
+    /// Like [`Queue::flush`], but does not wait for times of logins.
+    pub(super) fn flush_messages(&self) -> impl Future<Output = Result<(), StorageError>> + use<> {
+        self.flush_unless(State::has_written_messages)
+    }
+
+    /// Lets the next commit start as soon as the writer is free.
+    pub(super) fn commit_soon(&self) {
+        self.state.lock().next_commit_at = None;
+        self.commit_now.notify_one();
+    }
+
+    fn flush_unless(&self, is_done: fn(&State) -> bool) -> impl Future<Output = Result<(), StorageError>> + use<> {
         let (sender, receiver) = oneshot::channel();
         let known = {
             let mut state = self.state.lock();
@@ -243,14 +260,14 @@ impl Queue {
                 Some(Err(write_error.clone()))
             } else if state.is_closed {
                 Some(Err(StorageError::Closed))
-            } else if state.is_idle() {
+            } else if is_done(&state) {
                 Some(Ok(()))
             } else {
                 state.gathered.flushes.push(sender);
+                self.wake.notify_one();
                 None
             }
         };
-        self.wake.notify_one();
         async move {
             match known {
                 Some(result) => result,
@@ -286,7 +303,7 @@ impl Queue {
     fn next_action(&self) -> Next {
         let now = Instant::now();
         let mut state = self.state.lock();
-        state.is_writing_notes = false;
+        (state.is_writing_notes, state.is_changing_rows) = (false, false);
         if state.gathered.is_empty() {
             return if state.is_closed { Next::End } else { Next::Sleep };
         }
@@ -313,6 +330,7 @@ impl Queue {
         let is_busy = batch.appends.rows().len() >= BUSY_ROWS;
         state.next_commit_at = Some(now + if is_busy { BUSY_COMMIT_INTERVAL } else { COMMIT_INTERVAL });
         state.is_writing_notes = !batch.notes.is_empty();
+        state.is_changing_rows = batch.notes.are_about_messages();
         Next::Write(batch)
     }
 
@@ -374,6 +392,11 @@ impl State {
             notes,
             flushes: Vec::new(),
         }
+    }
+
+    /// Whether all rows and their changes are written.
+    fn has_written_messages(&self) -> bool {
+        self.rows == 0 && !self.is_changing_rows && !self.gathered.notes.are_about_messages()
     }
 
     /// Whether everything queued so far is written.

@@ -48,7 +48,7 @@ impl Log {
     ) -> Result<LogPage, StorageError> {
         // `? + 0`: SQLite would plan the statement again for each limit, which takes as long as the query itself.
         const PAGE: Sql = Sql::differing(concat!(page!(), " + 0"), page!());
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let after = after.map_or(-1, LogId::raw);
         let values = args![
@@ -74,7 +74,7 @@ impl Log {
     ) -> Result<Vec<LogId>, StorageError> {
         const IDS: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND delivered = 0 \
                            AND id BETWEEN ? AND ?";
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let values = args![kind, number, range.start().raw(), range.end().raw()];
         let rows = self.db.rows(IDS, values).await?;
@@ -87,7 +87,7 @@ impl Log {
         const WITH_MESSAGES: &str = "SELECT id FROM accounts WHERE id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) \
                                      AND EXISTS (SELECT 1 FROM message_log WHERE owner_kind = 0 \
                                      AND owner_id = accounts.id AND delivered = 0)";
-        self.flush().await?;
+        self.flush_messages().await?;
         let mut found = Vec::new();
         for chunk in accounts.chunks(AT_ONCE) {
             // A short chunk repeats its last account, so that one prepared statement is enough.
@@ -102,7 +102,7 @@ impl Log {
     /// Number and size of an owner's undelivered messages, for its quota.
     pub async fn usage(&self, owner: LogOwner) -> Result<LogUsage, StorageError> {
         const USAGE: Sql = Sql::differing(usage!("bigint"), usage!("SIGNED"));
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         match self.db.row(USAGE, args![kind, number]).await? {
             Some(row) => read_usage(&row, 0),
@@ -116,7 +116,7 @@ impl Log {
     /// If the database does not answer.
     pub async fn usage_by_peer(&self, owner: LogOwner) -> Result<Vec<(String, LogUsage)>, StorageError> {
         const USAGE: Sql = Sql::differing(usage_by_peer!("bigint"), usage_by_peer!("SIGNED"));
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let rows = self.db.rows(USAGE, args![kind, number]).await?;
         rows.iter().map(|row| Ok((row.text(0)?, read_usage(row, 1)?))).collect()
@@ -130,7 +130,7 @@ impl Log {
     pub async fn has_received_from(&self, owner: LogOwner, peer: &str) -> Result<bool, StorageError> {
         const RECEIVED: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND peer = ? \
                                 AND archived = 1 AND direction = ? LIMIT 1";
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let values = args![kind, number, peer, LogDirection::Received.column()];
         Ok(self.db.row(RECEIVED, values).await?.is_some())
@@ -138,7 +138,7 @@ impl Log {
 
     /// Row of an owner with this ID, delivered or not.
     pub async fn get(&self, owner: LogOwner, id: LogId) -> Result<Option<StoredMessage>, StorageError> {
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let row = self.db.row(GET, args![id, kind, number]).await?;
         row.map(|row| StoredMessage::read(owner, &row)).transpose()
@@ -167,7 +167,7 @@ impl Log {
             // This must work while the database hangs.
             return Ok((Vec::new(), Vec::new()));
         }
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let (mut rows, mut bytes, mut tried) = (Vec::new(), 0, 0);
         for chunk in ids.chunks(AT_ONCE) {

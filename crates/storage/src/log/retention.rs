@@ -5,16 +5,16 @@
 //! and the size of an archive, so they push no others out. They have a limit of their own: see `strangers`.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::Instant;
 
+use super::sweep::STEP_ROWS;
 use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
 
-/// Number of messages that are deleted in one step, and of accounts that are read in one step.
+/// Number of accounts, or of sizes of messages, that are read in one step.
 const STEP: u16 = 500;
-/// Pause between two steps, so that other writers do not wait long.
-const PAUSE: Duration = Duration::from_millis(20);
+
 /// One day in microseconds.
 const DAY_MICROS: i64 = 86_400_000_000;
 /// Runs of [`Log::apply_archive_limits`] for each run that counts the messages of all archives. The other runs count
@@ -94,8 +94,10 @@ impl Log {
             .limit_runs
             .fetch_add(1, Ordering::Relaxed)
             .is_multiple_of(RUNS_PER_COUNT);
-        let (mut after, mut deleted) = (AccountId::new(0), 0);
+        self.flush_messages().await?;
+        let (mut after, mut deleted) = (AccountId::new(0), self.sweep(defaults.max_days).await?);
         loop {
+            let started = Instant::now();
             let rows = self.db.rows(ARCHIVES, args![after, i64::from(STEP)]).await?;
             for row in &rows {
                 let archive = LimitedArchive::read(row, defaults)?;
@@ -105,7 +107,7 @@ impl Log {
             if rows.len() < usize::from(STEP) {
                 return Ok(deleted);
             }
-            tokio::time::sleep(PAUSE).await;
+            self.pause_after_step(started).await;
         }
     }
 
@@ -117,8 +119,7 @@ impl Log {
         let owner = archive.owner.into();
         let mut deleted = 0;
         if archive.limits.max_days > 0 {
-            let age_max = i64::from(archive.limits.max_days).saturating_mul(DAY_MICROS);
-            let first_kept = LogId::first_at(now.saturating_sub(age_max));
+            let first_kept = self.first_within(archive.limits.max_days);
             if oldest < first_kept {
                 deleted += self.delete_archived(owner, Some(first_kept)).await?;
             }
@@ -157,7 +158,7 @@ impl Log {
             newest_first!("m.id, CAST(LENGTH(m.stanza) AS bigint)", "", "?"),
             newest_first!("m.id, LENGTH(m.stanza)", " FORCE INDEX (message_log_archive)", "?"),
         );
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let (mut before, mut bytes) = (LogId::from_raw(i64::MAX), 0);
         loop {
@@ -193,12 +194,16 @@ impl Log {
                                     AND delivered = 0 AND archived = 1 AND id <= ?";
         const DELETE: &str = "DELETE FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
                               AND delivered = 1 AND id <= ?";
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let before = before.unwrap_or(LogId::from_raw(i64::MAX));
+        if let (LogOwner::Account(account), Some(primary)) = (owner, self.db.primary()) {
+            primary.marks.forget_message_of(account);
+        }
         let mut deleted = 0;
         loop {
-            let step = args![kind, number, before, i64::from(STEP)];
+            let started = Instant::now();
+            let step = args![kind, number, before, STEP_ROWS];
             let Some(end) = self.db.row(STEP_END, step).await? else {
                 return Ok(deleted);
             };
@@ -210,10 +215,10 @@ impl Log {
             tx.execute(KEEP_WAITING, args![kind, number, last]).await?;
             deleted += tx.execute(DELETE, args![kind, number, last]).await?;
             tx.commit().await?;
-            if end.int(1)? < i64::from(STEP) {
+            if end.int(1)? < STEP_ROWS {
                 return Ok(deleted);
             }
-            tokio::time::sleep(PAUSE).await;
+            self.pause_after_step(started).await;
         }
     }
 }

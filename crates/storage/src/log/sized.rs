@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use sqlx::{AssertSqlSafe, MySql, Sqlite, SqliteConnection, Transaction};
+use sqlx::{AssertSqlSafe, Database, MySql, Sqlite, SqliteConnection};
 
 use super::{LogOwner, StoredMessage};
 use crate::db::Db;
@@ -57,25 +57,25 @@ macro_rules! bind_keys {
 
 macro_rules! write_to {
     ($name:ident, $driver:ty) => {
-        /// Inserts rows and acknowledges others.
+        /// Inserts rows and acknowledges others, in a transaction.
         pub(super) async fn $name(
             &self,
             db: &Db,
-            tx: &mut Transaction<'static, $driver>,
+            connection: &mut <$driver as Database>::Connection,
             rows: &[StoredMessage],
             acknowledged: &[(LogOwner, LogId)],
         ) -> Result<(), StorageError> {
             for (sql, part) in cut(&self.inserts, rows) {
                 let insert = insert!($driver, sql, part);
-                db.within(insert.execute(&mut **tx)).await?;
+                db.within(insert.execute(&mut *connection)).await?;
             }
             let parts = cut(&self.deletes, acknowledged).zip(cut(&self.marks, acknowledged));
             for ((delete, part), (mark, _)) in parts {
                 let delete = bind_keys!($driver, delete, part);
-                let deleted = db.within(delete.execute(&mut **tx)).await?.rows_affected();
+                let deleted = db.within(delete.execute(&mut *connection)).await?.rows_affected();
                 if deleted < part.len() as u64 {
                     let mark = bind_keys!($driver, mark, part);
-                    db.within(mark.execute(&mut **tx)).await?;
+                    db.within(mark.execute(&mut *connection)).await?;
                 }
             }
             Ok(())
@@ -149,7 +149,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
     use crate::Options;
-    use crate::db::Pools;
+
     use crate::migrate;
 
     #[test]
@@ -173,14 +173,10 @@ mod tests {
     async fn acknowledgements_find_rows_by_primary_key() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
         migrate::run(&db, 0).await.unwrap();
-        let Pools::Sqlite { writer, .. } = &db.pools else {
-            unreachable!()
-        };
+
         let sized = Sized::new();
         for (size, sql) in sized.deletes.iter().chain(&sized.marks) {
-            let plan = AssertSqlSafe(format!("EXPLAIN QUERY PLAN {sql}"));
-            let rows = sqlx::query(plan).fetch_all(writer).await.unwrap();
-            let steps = rows.into_iter().map(|row| crate::db::Row::Sqlite(row).text(3).unwrap());
+            let steps = db.plan(sql).await.into_iter();
             let searches: Vec<String> = steps
                 .filter(|step| !step.contains("INDEX ") || step.contains("USING"))
                 .collect();

@@ -1,22 +1,19 @@
 //! Writes a batch to the log: in one transaction, or in one statement, which needs only one round trip.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
-
-use sqlx::{PgConnection, PgPool, SqlitePool};
 
 use super::batch::{Notes, Seen};
 use super::read::GET;
 use super::sized::Sized;
 use super::{LogOwner, StoredMessage, arrays};
-use crate::db::{Begun, Db, Pools, Transaction, args};
-use crate::{AccountId, LogId, StorageError};
+use crate::db::{Connection, Db, Sql, Transaction, Value, args, many};
+use crate::{AccountId, StorageError};
 
 /// Statements of the writer.
 pub(super) struct Statements {
     db: Db,
     sized: Sized,
-    /// Connection that only the log uses. Returning it to the pool after each commit would cost two more round trips.
-    postgres: Option<PgConnection>,
 }
 
 impl Statements {
@@ -24,70 +21,58 @@ impl Statements {
         Self {
             sized: Sized::new(),
             db,
-            postgres: None,
         }
     }
 
     /// Whether other processes write to the same tables at the same time.
     pub(super) fn has_other_writers(&self) -> bool {
-        !matches!(self.db.pools, Pools::Sqlite { .. })
+        self.db.kind().is_shared()
     }
 
     /// Writes rows and notes in one transaction.
-    pub(super) async fn write(&mut self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
+    pub(super) async fn write(&self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
         if rows.is_empty() && notes.is_empty() {
             return Ok(());
         }
         let started = Instant::now();
-        let result = match &self.db.pools {
-            _ if rows.iter().any(|row| row.stranger.is_some()) => self.write_transaction(rows, notes).await,
-            Pools::Postgres(pool) if notes.seen.is_empty() && notes.forgotten.is_empty() => {
-                let pool = pool.clone();
-                self.write_arrays(&pool, rows, &notes.acknowledged).await
-            }
-            Pools::Sqlite { writer, .. } if notes.is_empty() && Sized::is_one_statement(rows) => {
-                self.insert(writer, rows).await
-            }
-            _ => self.write_transaction(rows, notes).await,
-        };
+        let mut result = self.try_write(rows, notes).await;
+        if result
+            .as_ref()
+            .is_err_and(|error| error.is_broken_connection() && !error.is_contention())
+        {
+            // The connection was probably lost while it was idle.
+            result = self.try_write(rows, notes).await;
+        }
         self.db.stats.took("a commit of the message log", started);
+        let archived = rows.iter().rev().find_map(|row| match row.owner {
+            LogOwner::Account(account) if row.is_archived => Some((row.id, account)),
+            _ => None,
+        });
+        if let (Ok(()), Some((id, account)), Some(primary)) = (&result, archived, self.db.primary()) {
+            primary.marks.set_message(id, account);
+        }
         result
     }
 
-    async fn write_arrays(
-        &mut self,
-        pool: &PgPool,
-        rows: &[StoredMessage],
-        acknowledged: &[(LogOwner, LogId)],
-    ) -> Result<(), StorageError> {
-        if let Some(mut connection) = self.postgres.take() {
-            match arrays::write(&self.db, &mut connection, rows, acknowledged).await {
-                // The connection was probably lost while it was idle. A new one is opened below.
-                Err(error) if error.is_broken_connection() => {}
-                result => {
-                    self.postgres = Some(connection);
-                    return result;
+    /// Uses one statement if that is enough. `BEGIN` and `COMMIT` would each cost a round trip.
+    async fn try_write(&self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
+        if notes.seen.is_empty() && notes.forgotten.is_empty() && rows.iter().all(|row| row.stranger.is_none()) {
+            let mut pooled = self.db.pool.acquire().await?;
+            let written = match pooled.connection() {
+                Connection::Postgres {
+                    connection,
+                    has_pooler: false,
+                } => Some(arrays::write(&self.db, connection, false, rows, &notes.acknowledged).await),
+                Connection::Sqlite(connection) if notes.is_empty() && Sized::is_one_statement(rows) => {
+                    Some(self.db.within(self.sized.insert(connection, rows)).await)
                 }
+                _ => None,
+            };
+            if let Some(()) = pooled.finish(written.transpose())? {
+                return Ok(());
             }
         }
-        let mut connection = self.db.within(pool.acquire()).await?.detach();
-        arrays::prepare(&self.db, &mut connection).await?;
-        arrays::write(&self.db, &mut connection, rows, acknowledged).await?;
-        self.postgres = Some(connection);
-        Ok(())
-    }
-
-    /// Inserts rows without an explicit transaction. `BEGIN` and `COMMIT` would each cost a switch to SQLite's thread
-    /// and back.
-    async fn insert(&self, writer: &SqlitePool, rows: &[StoredMessage]) -> Result<(), StorageError> {
-        let work = async {
-            let mut connection = {
-                let _waits = self.db.stats.waits();
-                writer.acquire().await?
-            };
-            self.sized.insert(&mut connection, rows).await
-        };
-        self.db.within(work).await
+        self.write_transaction(rows, notes).await
     }
 
     async fn write_transaction(&self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
@@ -96,15 +81,17 @@ impl Statements {
             // `delete_log` needs this lock. All others take it before they lock messages, so there are no deadlocks.
             tx.lock_words().await?;
         }
-        match &mut tx.begun {
-            Begun::Sqlite(tx) => self.sized.write_sqlite(&self.db, tx, rows, &notes.acknowledged).await?,
-            Begun::Mysql(tx) => self.sized.write_mysql(&self.db, tx, rows, &notes.acknowledged).await?,
-            Begun::Postgres(tx) => arrays::write(&self.db, tx, rows, &notes.acknowledged).await?,
-        }
+        let (db, acknowledged) = (&self.db, &notes.acknowledged);
+        let written = match tx.connection.connection() {
+            Connection::Sqlite(connection) => self.sized.write_sqlite(db, connection, rows, acknowledged).await,
+            Connection::Mysql(connection) => self.sized.write_mysql(db, connection, rows, acknowledged).await,
+            Connection::Postgres { connection, has_pooler } => {
+                arrays::write(db, connection, *has_pooler, rows, acknowledged).await
+            }
+        };
+        tx.connection.finish(written)?;
         tx.mark_strangers(rows).await?;
-        for (account, seen) in &notes.seen {
-            record_seen(&mut tx, *account, seen).await?;
-        }
+        record_seen(&mut tx, &notes.seen).await?;
         for account in &notes.forgotten {
             tx.delete_log(*account).await?;
         }
@@ -120,15 +107,34 @@ impl Statements {
     }
 }
 
-async fn record_seen(tx: &mut Transaction, account: AccountId, seen: &Seen) -> Result<(), StorageError> {
-    const RECORD: &str = "UPDATE accounts SET last_login = COALESCE(?, last_login), \
-                          last_logout = COALESCE(?, last_logout), last_status = COALESCE(?, last_status) WHERE id = ?";
-    let logout = seen.logout.as_ref();
-    let values = args![
-        seen.login,
-        logout.map(|(at, _)| *at),
-        logout.map(|(_, status)| status.as_str()),
-        account
-    ];
-    tx.execute(RECORD, values).await.map(|_| ())
+async fn record_seen(tx: &mut Transaction, seen: &BTreeMap<AccountId, Seen>) -> Result<(), StorageError> {
+    macro_rules! set {
+        () => {
+            " SET last_login = COALESCE(seen.login, last_login), last_logout = COALESCE(seen.logout, last_logout), \
+             last_status = COALESCE(seen.status, last_status)"
+        };
+    }
+    const RECORD: Sql = Sql::differing(
+        concat!(
+            "WITH seen (account, login, logout, status) AS (VALUES ",
+            many!("(?, ?, ?, ?)"),
+            ") UPDATE accounts",
+            set!(),
+            " FROM seen WHERE id = seen.account"
+        ),
+        concat!(
+            "UPDATE (",
+            many!(
+                "SELECT ? AS account, ? AS login, ? AS logout, ? AS status",
+                " UNION ALL "
+            ),
+            ") seen STRAIGHT_JOIN accounts ON id = seen.account",
+            set!()
+        ),
+    );
+    let rows = seen.iter().map(|(account, Seen { login, logout })| {
+        let (at, status) = logout.as_ref().map(|(at, status)| (*at, status.as_str())).unzip();
+        [Value::from(*account), (*login).into(), at.into(), status.into()]
+    });
+    tx.execute_for_rows(RECORD, &rows.collect::<Vec<_>>()).await
 }

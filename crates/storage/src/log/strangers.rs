@@ -37,7 +37,7 @@ impl Log {
             "SELECT origin, CAST(SUM(bytes) AS SIGNED) FROM archived_strangers WHERE owner_kind = ? AND owner_id = ? \
              GROUP BY origin",
         );
-        self.flush().await?;
+        self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let mut usage = Vec::new();
         for row in self.db.rows(USAGE, args![kind, number]).await? {

@@ -12,8 +12,8 @@ use std::time::Duration;
 use super::archive::{ArchiveFilter, PageEnd};
 use super::page::{PageSize, page_columns};
 use super::{Log, LogOwner, LogPage};
-use crate::db::{Pools, Sql, Transaction, Value, args};
-use crate::{LogId, StorageError};
+use crate::db::{Sql, Transaction, Value, args};
+use crate::{DatabaseKind, LogId, StorageError};
 
 /// Messages that are indexed in one transaction. Other writers wait for it.
 const BATCH_ROWS: u16 = 50;
@@ -66,7 +66,7 @@ impl Log {
     /// If the database does not answer.
     #[crate::boxed]
     pub async fn index_words(&self, text_of: TextOf, max_rows: u64) -> Result<bool, StorageError> {
-        self.flush().await?;
+        self.flush_messages().await?;
         // The next call looks at later messages again, because other nodes may still write some before them.
         let complete_up_to = LogId::first_at(self.clock.now_micros());
         let (mut rows, mut after) = (0, None);
@@ -160,7 +160,7 @@ impl Log {
         let resource = filter.peer_resource.as_deref().unwrap_or_default();
         let size = PageSize::limited(limit);
         let mut first = [Value::from(size.stanza_bytes), Value::from(condition.as_str())];
-        if matches!(self.db.pools, Pools::Postgres(_)) {
+        if self.db.kind() == DatabaseKind::Postgres {
             // Its statement has the search before the columns.
             first.reverse();
         }
@@ -183,10 +183,10 @@ impl Log {
 
     /// Condition for messages with all these words, in the language of the database's index.
     fn condition(&self, owner: &str, words: &SearchedWords) -> String {
-        let (before, between, any_end) = match self.db.pools {
-            Pools::Sqlite { .. } => ("", " ", "*"),
-            Pools::Postgres(_) => ("", " & ", ":*"),
-            Pools::Mysql(_) => ("+", " ", "*"),
+        let (before, between, any_end) = match self.db.kind() {
+            DatabaseKind::Sqlite => ("", " ", "*"),
+            DatabaseKind::Postgres => ("", " & ", ":*"),
+            DatabaseKind::Mysql => ("+", " ", "*"),
         };
         let condition = words.0.iter().map(|word| {
             let end = if finds_longer(word) { any_end } else { "" };

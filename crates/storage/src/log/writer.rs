@@ -21,11 +21,15 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(50), Duration:
 /// Writes batches until the queue is closed and empty.
 pub(super) async fn run(db: Db, queue: Arc<Queue>) {
     let mut writer = Writer {
-        statements: Statements::new(db),
+        statements: Statements::new(db.clone()),
         queue,
     };
     while let Some(batch) = writer.queue.next_batch().await {
         writer.write(batch).await;
+    }
+    // With SQLite, it has used the connection of all other writers.
+    if db.kind().is_shared() {
+        db.close().await;
     }
 }
 

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
 use super::*;
+use crate::Credentials;
 
 const HOST: HostId = HostId::new(1);
 

@@ -59,6 +59,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(10, "sleeping sessions", "0010_sleeping_sessions.sql", needs HEARTH_0_1_0),
     migration!(11, "push devices", "0011_push_devices.sql", needs HEARTH_0_1_0),
     migration!(12, "message traces", "0012_message_traces.sql", needs HEARTH_0_1_0),
+    migration!(13, "failover", "0013_failover.sql", needs HEARTH_0_1_0),
 ];
 
 impl Migration {

@@ -58,6 +58,14 @@ pub struct LastItem {
 
 macro_rules! select {
     ($owners:literal) => {
+        select!(@by_name concat!(
+            "SELECT o.id FROM (",
+            $owners,
+            ") w JOIN pubsub_nodes o ON o.owner = w.owner WHERE o.account_id IS NOT NULL AND o.name IN \
+             (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) UNION "
+        ))
+    };
+    (@by_name $by_name:expr) => {
         concat!(
             "SELECT ",
             node::columns!(),
@@ -68,11 +76,9 @@ macro_rules! select {
              (SELECT MIN(s.options) FROM pubsub_subscriptions s WHERE s.node_id = n.id AND s.jid IN (?, ?)), \
              i.account_id, ",
             roster_row::columns!(),
-            " FROM (SELECT o.id FROM (",
-            $owners,
-            ") w JOIN pubsub_nodes o ON o.owner = w.owner WHERE o.account_id IS NOT NULL AND o.name IN \
-             (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) \
-             UNION SELECT s.node_id FROM pubsub_subscriptions s JOIN pubsub_nodes o ON o.id = s.node_id \
+            " FROM (",
+            $by_name,
+            "SELECT DISTINCT s.node_id AS id FROM pubsub_subscriptions s JOIN pubsub_nodes o ON o.id = s.node_id \
              WHERE s.subscriber = ? AND (o.account_id IS NOT NULL OR o.config LIKE ?)) due \
              JOIN pubsub_nodes n ON n.id = due.id \
              JOIN pubsub_items item ON item.node_id = n.id \
@@ -92,6 +98,8 @@ const OF_SEEN: &str = select!(
      UNION SELECT m.owner FROM roster_group_members g JOIN pubsub_nodes m ON m.account_id = g.account_id \
      WHERE g.group_id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)"
 );
+/// For an entity that is interested in no names.
+const SUBSCRIBED: &str = select!(@by_name "");
 const OF_ONE: &str = select!("SELECT DISTINCT m.owner FROM pubsub_nodes m WHERE m.owner = ?");
 
 impl Pubsub {
@@ -103,7 +111,12 @@ impl Pubsub {
         let pattern = format!("%{}%", wanted.service_config);
         let mut found: Vec<LastItem> = Vec::new();
         for names in chunks(wanted.names, NAMES_AT_ONCE) {
-            for (sql, owners) in wanted.owners.parameters() {
+            let statements = if names.is_empty() {
+                vec![(SUBSCRIBED, Vec::new())]
+            } else {
+                wanted.owners.parameters()
+            };
+            for (sql, owners) in statements {
                 let mut values = vec![
                     Value::from(PAYLOAD_BYTES_MAX),
                     Value::from(wanted.jid),
@@ -112,9 +125,8 @@ impl Pubsub {
                     Value::from(wanted.full),
                 ];
                 values.extend(owners);
-                values.extend(padded(names, NAMES_AT_ONCE, Value::from(""), |name| {
-                    Value::from(name.as_str())
-                }));
+                let count = if names.is_empty() { 0 } else { NAMES_AT_ONCE };
+                values.extend(padded(names, count, Value::from(""), |name| Value::from(name.as_str())));
                 let rest: [Value<'_>; 10] = [
                     wanted.jid.into(),
                     pattern.as_str().into(),

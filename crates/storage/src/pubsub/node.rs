@@ -167,15 +167,6 @@ impl Pubsub {
         rows.iter().map(read_found).collect()
     }
 
-    /// Those of three names that nodes of the owner have.
-    #[crate::boxed]
-    pub async fn existing(&self, owner: &str, names: [&str; 3]) -> Result<Vec<String>, StorageError> {
-        const EXISTING: &str = "SELECT name FROM pubsub_nodes WHERE owner = ? AND name IN (?, ?, ?) ORDER BY name";
-        let [one, two, three] = names;
-        let rows = self.db.rows(EXISTING, args![owner, one, two, three]).await?;
-        rows.iter().map(|row| row.text(0)).collect()
-    }
-
     /// Lists the nodes in a collection by name.
     #[crate::boxed]
     pub async fn children(&self, collection: &PubsubNode, limit: u32) -> Result<Vec<PubsubNode>, StorageError> {

@@ -378,10 +378,9 @@ impl ListedRoom {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use sqlx::AssertSqlSafe;
 
     use super::*;
-    use crate::db::Pools;
+
     use crate::{Options, migrate};
 
     /// Any user can ask for the list, and most rooms are not in it.
@@ -389,12 +388,8 @@ mod tests {
     async fn the_public_list_is_one_range_of_an_index() {
         let db = Db::connect(&Options::new("sqlite::memory:")).await.unwrap();
         migrate::run(&db, 0).await.unwrap();
-        let Pools::Sqlite { writer, .. } = &db.pools else {
-            unreachable!()
-        };
-        let plan = AssertSqlSafe(format!("EXPLAIN QUERY PLAN {}", RoomList::Public.page()));
-        let rows = sqlx::query(plan).fetch_all(writer).await.unwrap();
-        let steps: Vec<String> = rows.into_iter().map(|row| Row::Sqlite(row).text(3).unwrap()).collect();
+
+        let steps = db.plan(RoomList::Public.page()).await;
         assert_eq!(steps.len(), 1, "{steps:?}");
         assert!(steps[0].contains("rooms_by_publicity"), "{steps:?}");
     }

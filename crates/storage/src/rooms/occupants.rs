@@ -69,6 +69,9 @@ impl Rooms {
         const ADD: &str = "INSERT INTO room_occupants \
                            (room_id, jid, bare_jid, nick, role, affiliation, version, presence) \
                            VALUES (?, ?, ?, ?, ?, ?, ?, ?)";
+        // Every transaction locks rooms in the same order, so that two never wait for each other.
+        let mut changes: Vec<_> = changes.iter().collect();
+        changes.sort_by_key(|change| change.room.get());
         let mut tx = self.db.begin().await?;
         for OccupantsChange { room, put, removed } in changes {
             if !lock_existing(&mut tx, *room).await? {

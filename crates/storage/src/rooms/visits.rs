@@ -75,6 +75,9 @@ impl Rooms {
     /// Stores changes of the people in rooms, in one transaction. Those of destroyed rooms are left out.
     #[crate::boxed]
     pub async fn record_visits(&self, changes: &[VisitorsChange]) -> Result<(), StorageError> {
+        // Every transaction locks rooms in the same order, so that two never wait for each other.
+        let mut changes: Vec<_> = changes.iter().collect();
+        changes.sort_by_key(|change| change.room.get());
         let mut tx = self.db.begin().await?;
         for VisitorsChange { room, at, users } in changes {
             if !lock_existing(&mut tx, *room).await? {

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use super::Durability;
 use super::server::Instance;
 
-const SERVER: &str = "/usr/sbin/mariadbd";
+pub(super) const SERVER: &str = "/usr/sbin/mariadbd";
 /// Leaves the time of writing to disk to the kernel. Otherwise each new table waits for the disk several times.
 const NO_SYNC: &str = "--innodb-flush-method=nosync";
 
@@ -57,10 +57,25 @@ pub(super) fn ping(instance: &Instance) -> Command {
     ping
 }
 
+/// The command that runs statements.
+pub(super) fn client(instance: &Instance, sql: &str) -> Command {
+    let mut client = Command::new("mariadb");
+    client.args([
+        "--no-defaults",
+        "--user=root",
+        "--batch",
+        "--skip-column-names",
+        "--execute",
+        sql,
+    ]);
+    client.arg(format!("--socket={}", socket(instance)));
+    client
+}
+
 pub(super) fn url(instance: &Instance) -> String {
     format!("mysql://root@localhost/mysql?socket={}", socket(instance))
 }
 
-fn socket(instance: &Instance) -> String {
+pub(super) fn socket(instance: &Instance) -> String {
     instance.directory.join("socket").display().to_string()
 }

@@ -28,8 +28,15 @@ pub(super) fn prepare(instance: &Instance, durability: Durability) -> Result<Com
     let mut server = instance.command(&program("postgres")?);
     server.arg("-D").arg(&instance.data).arg("-k").arg(&instance.directory);
     let address = instance.network.as_ref().map(|network| network.address.to_string());
+    let address = address.or(instance.port.map(|_| "127.0.0.1".to_owned()));
     let addresses = format!("listen_addresses={}", address.unwrap_or_default());
-    let mut settings = vec![addresses.as_str(), "max_connections=300", "shared_buffers=64MB"];
+    let mut settings = vec![addresses.as_str(), "shared_buffers=64MB"];
+    match instance.port {
+        // A killed server would leave files in /dev/shm.
+        Some(_) => settings.push("dynamic_shared_memory_type=mmap"),
+        None => settings.push("max_connections=300"),
+    }
+    server.args(["-p", &port(instance)]);
     if durability == Durability::Relaxed {
         settings.extend(["fsync=off", "full_page_writes=off"]);
     }
@@ -44,11 +51,36 @@ pub(super) fn ping(instance: &Instance) -> Command {
     let mut ping = Command::new(program("pg_isready").unwrap_or_default());
     ping.arg("-h")
         .arg(&instance.directory)
-        .args(["-U", "postgres", "-d", "postgres"]);
+        .args(["-p", &port(instance), "-U", "postgres", "-d", "postgres"]);
     ping
 }
 
+/// The command that runs statements.
+pub(super) fn client(instance: &Instance, sql: &str) -> Result<Command> {
+    let mut psql = Command::new(program("psql")?);
+    psql.arg("-h").arg(&instance.directory);
+    psql.args([
+        "-p",
+        &port(instance),
+        "-U",
+        "postgres",
+        "--no-psqlrc",
+        "--no-align",
+        "--tuples-only",
+        "-c",
+        sql,
+    ]);
+    Ok(psql)
+}
+
+fn port(instance: &Instance) -> String {
+    instance.port.unwrap_or(5432).to_string()
+}
+
 pub(super) fn url(instance: &Instance) -> String {
+    if let Some(port) = instance.port {
+        return format!("postgres://postgres@127.0.0.1:{port}/postgres");
+    }
     if let Some(network) = &instance.network {
         return format!("postgres://postgres@{}/postgres?sslmode=disable", network.address);
     }
@@ -82,7 +114,7 @@ pub fn copy_postgres(from: &str, to: &str) -> Result<()> {
 }
 
 /// Path of a program of the newest installed version.
-fn program(name: &str) -> Result<PathBuf> {
+pub(super) fn program(name: &str) -> Result<PathBuf> {
     let newest = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let newest = newest
         .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())

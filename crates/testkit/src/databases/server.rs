@@ -27,7 +27,7 @@ pub enum Durability {
 /// A running database server.
 pub struct Server {
     kind: Kind,
-    instance: Instance,
+    pub(super) instance: Instance,
     supervisor: Child,
     commands: Option<ChildStdin>,
     answers: BufReader<ChildStdout>,
@@ -50,6 +50,8 @@ pub(super) struct Instance {
     /// The user to run as, if we are root: these servers refuse to run as root.
     user: Option<User>,
     pub(super) network: Option<Network>,
+    /// Port on the loopback address, if it listens there.
+    pub(super) port: Option<u16>,
 }
 
 struct User {
@@ -67,6 +69,7 @@ while read -r command; do
   case $command in
     start) "$@" >>"$directory/log" 2>&1 & server=$!; echo started ;;
     stop) stop; echo stopped ;;
+    kill) signal KILL; wait "$server" 2>/dev/null; server=; echo killed ;;
     freeze) signal STOP; echo frozen ;;
     unfreeze) signal CONT; echo unfrozen ;;
   esac
@@ -92,16 +95,29 @@ impl Server {
     }
 
     fn start_on(kind: Kind, durability: Durability, data: Option<&Path>, network: Option<Network>) -> Result<Self> {
-        let (user, stop_signal) = match kind {
-            Kind::Sqlite => bail!("SQLite has no server"),
-            Kind::Postgres => ("postgres", "QUIT"),
-            Kind::Mysql => ("mysql", "KILL"),
-        };
-        let instance = Instance::new(user, data, network)?;
-        let server = match kind {
+        let instance = Instance::new(kind, data, network)?;
+        let command = match kind {
             Kind::Postgres => postgres::prepare(&instance, durability)?,
             _ => mariadb::prepare(&instance, durability)?,
         };
+        let mut server = Self::supervise(kind, instance, &command)?;
+        server.resume()?;
+        Ok(server)
+    }
+
+    /// Starts a PostgreSQL server on a port of the loopback address. Its limits are those of a new installation.
+    pub fn start_on_port(port: u16) -> Result<Self> {
+        let instance = Instance::on_port(Kind::Postgres, port)?;
+        let command = postgres::prepare(&instance, Durability::Relaxed)?;
+        let mut server = Self::supervise(Kind::Postgres, instance, &command)?;
+        server.resume()?;
+        Ok(server)
+    }
+
+    /// Starts the supervisor of a server, but not the server.
+    pub(super) fn supervise(kind: Kind, instance: Instance, server: &Command) -> Result<Self> {
+        // PostgreSQL has to end its children, and to free its shared memory.
+        let stop_signal = if instance.has("PG_VERSION") { "QUIT" } else { "KILL" };
         let mut supervisor = Command::new("sh");
         supervisor
             .args(["-c", SUPERVISOR, "supervisor"])
@@ -120,15 +136,13 @@ impl Server {
             .context("starting sh")?;
         let commands = supervisor.stdin.take();
         let answers = BufReader::new(supervisor.stdout.take().context("the supervisor has no output")?);
-        let mut server = Self {
+        Ok(Self {
             kind,
             instance,
             supervisor,
             commands,
             answers,
-        };
-        server.resume()?;
-        Ok(server)
+        })
     }
 
     /// URL of the server's default database.
@@ -143,6 +157,36 @@ impl Server {
     /// Kills the server. It is unreachable until [`Server::resume`].
     pub fn pause(&mut self) -> Result<()> {
         self.command("stop", "stopped")
+    }
+
+    /// Kills all processes of the server, so that they tell their clients nothing.
+    pub fn kill(&mut self) -> Result<()> {
+        self.command("kill", "killed")
+    }
+
+    /// Runs statements with the database's own client. Returns the rows, one in each line.
+    pub fn query(&self, sql: &str) -> Result<String> {
+        let output = match self.kind {
+            Kind::Postgres => postgres::client(&self.instance, sql)?,
+            _ => mariadb::client(&self.instance, sql),
+        }
+        .output()?;
+        ensure!(
+            output.status.success(),
+            "{sql}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    }
+
+    /// Waits until a query has this result.
+    pub(super) fn wait_for(&self, sql: &str, expected: &str) -> Result<()> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        while !self.query(sql).is_ok_and(|result| result == expected) {
+            ensure!(Instant::now() < deadline, "{sql} is not {expected}: see {}", self.log());
+            std::thread::sleep(Duration::from_millis(50));
+        }
+        Ok(())
     }
 
     /// Starts the server again. Committed data is still there.
@@ -195,7 +239,9 @@ impl Server {
         ping.status().is_ok_and(|status| status.success())
     }
 
-    fn log(&self) -> String {
+    /// Everything that the server has logged.
+    #[must_use]
+    pub fn log(&self) -> String {
         std::fs::read_to_string(self.instance.directory.join("log")).unwrap_or_default()
     }
 }
@@ -208,7 +254,19 @@ impl Drop for Server {
 }
 
 impl Instance {
-    fn new(user: &str, data: Option<&Path>, network: Option<Network>) -> Result<Self> {
+    pub(super) fn on_port(kind: Kind, port: u16) -> Result<Self> {
+        Ok(Self {
+            port: Some(port),
+            ..Self::new(kind, None, None)?
+        })
+    }
+
+    fn new(kind: Kind, data: Option<&Path>, network: Option<Network>) -> Result<Self> {
+        let user = match kind {
+            Kind::Sqlite => bail!("SQLite has no server"),
+            Kind::Postgres => "postgres",
+            Kind::Mysql => "mysql",
+        };
         let user = if is_root()? { Some(User::find(user)?) } else { None };
         // Always in /tmp, whatever TMPDIR says: the path of a socket must be short.
         let directory = tempfile::Builder::new().prefix("hearth-db-").tempdir_in("/tmp")?.keep();
@@ -225,6 +283,7 @@ impl Instance {
             directory,
             user,
             network,
+            port: None,
         })
     }
 

@@ -107,8 +107,8 @@ async fn credentials_come_back_as_they_were_stored(g: Fixture) {
         .await
         .unwrap()
         .unwrap();
-    let (account, found, _) = accounts.find_with_credentials(g.host, "juliet").await.unwrap().unwrap();
-    assert_eq!((account.id, found), (id, credentials(1)));
+    let login = accounts.for_login(g.host, "juliet", false).await.unwrap().unwrap();
+    assert_eq!((login.account, &login.credentials), (id, &credentials(1)));
     for new in [
         credentials(2),
         Credentials {

@@ -227,12 +227,13 @@ async fn messages_are_counted_up_to_a_limit(g: Fixture) {
 
 async fn the_last_delivered_message_is_known(g: Fixture) {
     let (juliet, log) = (g.account("juliet").await, g.storage.log());
-    assert_eq!(log.last_delivered(juliet.into()).await.unwrap(), None);
+    let last_delivered = async || log.archive_ends(juliet.into()).await.unwrap()?.last_delivered;
+    assert_eq!(last_delivered().await, None);
     let rows = ["one", "two", "three"].map(|text| archived(g.message(juliet, text)));
     append(&g, &rows).await;
-    assert_eq!(log.last_delivered(juliet.into()).await.unwrap(), None);
+    assert_eq!(last_delivered().await, None);
     log.acknowledge(juliet, [rows[1].id]);
-    assert_eq!(log.last_delivered(juliet.into()).await.unwrap(), Some(rows[1].id));
+    assert_eq!(last_delivered().await, Some(rows[1].id));
 }
 
 fn text_of(stanza: &[u8]) -> Option<String> {

@@ -68,10 +68,15 @@ async fn many_accounts_are_created_with_their_data(g: Fixture) {
     assert_eq!(ids.len(), localparts.len());
     for (id, localpart) in ids.into_iter().zip(&localparts) {
         let id = id.unwrap();
-        let found = g.storage.accounts().find_with_credentials(g.host, localpart).await;
-        let (account, found, _) = found.unwrap().unwrap();
-        assert_eq!((account.id, account.is_in_directory), (id, true));
-        assert_eq!((account.lock.as_ref(), &found), (Some(&lock), &keys));
+        let login = g
+            .storage
+            .accounts()
+            .for_login(g.host, localpart, false)
+            .await
+            .unwrap()
+            .unwrap();
+        assert_eq!((login.account, login.is_in_directory), (id, true));
+        assert_eq!((login.lock.as_ref(), &login.credentials), (Some(&lock), &keys));
         let (stored, version) = g.storage.roster().load(id).await.unwrap();
         assert_eq!(stored, contacts);
         let since = g.storage.roster().since(id, version - 2).await.unwrap();

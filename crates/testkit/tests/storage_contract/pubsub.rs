@@ -94,12 +94,6 @@ async fn a_node_is_created_once_and_keeps_its_configuration(g: Fixture) {
     assert_eq!((found.config.as_str(), found.number()), ("<y>Ж</y>", node.number()));
     assert!(found.version > node.version);
     assert_eq!(find(&g, &juliet, "urn:example:MOOD").await, None);
-    let existing = g
-        .storage
-        .pubsub()
-        .existing(JULIET, ["a", "urn:example:mood", "b"])
-        .await;
-    assert_eq!(existing.unwrap(), ["urn:example:mood"]);
     let mut change = g.storage.pubsub().change(&juliet).await.unwrap();
     let long = change.create(&"n".repeat(1_024), JULIET, "", None).await;
     assert!(matches!(long, Err(StorageError::TooLarge { .. })), "{long:?}");

@@ -33,12 +33,14 @@ const STORIES: &str = "package(tests) & binary(stories)";
 const TESTS_PER_CORE: usize = 2;
 
 /// Tests that have a long form.
-const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | binary(simulation) | test(simulation_tests) | (binary(hostile) & test(cycles))";
+const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | binary(simulation) | test(simulation_tests) | (binary(hostile) & test(cycles)) | (package(bench) & test(come_back))";
 
 /// Sizes of the long form: environment variables that the tests read.
 const LONG_SIZES: &[(&str, &str)] = &[
     ("HEARTH_CLUSTER_AWAY_SECS", "120"),
     ("HEARTH_CLUSTER_BINDS", "1000"),
+    ("HEARTH_CLUSTER_FAILOVERS", "10"),
+    ("HEARTH_CLUSTER_HERD", "15000"),
     ("HEARTH_CLUSTER_MATRIX_RUNS", "3"),
     ("HEARTH_CLUSTER_MESSAGES", "50000"),
     ("HEARTH_CLUSTER_PAIRS", "12"),

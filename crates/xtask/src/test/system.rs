@@ -8,6 +8,7 @@ use crate::install;
 
 /// Programs and paths, each with the package that contains it.
 const NEEDED: &[(&str, &str)] = &[
+    ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
     ("/usr/lib/python3/dist-packages/aioxmpp", "python3-aioxmpp"),
     ("/usr/lib/python3/dist-packages/slixmpp", "python3-slixmpp"),
     ("certutil", "libnss3-tools"),
@@ -20,14 +21,17 @@ const NEEDED: &[(&str, &str)] = &[
     ("ip", "iproute2"),
     ("iptables", "iptables"),
     ("javac", "default-jdk-headless"),
+    ("lsof", "lsof"),
     ("mariadbd", "mariadb-server"),
     ("mvn", "maven"),
     ("nginx", "nginx"),
     ("openssl", "openssl"),
     ("pebble", "pebble"),
+    ("pgbouncer", "pgbouncer"),
     ("profanity", "profanity"),
     ("prosody", "prosody"),
     ("python3", "python3"),
+    ("rsync", "rsync"),
     ("setpriv", "util-linux"),
     ("slapd", "slapd"),
     ("tmux", "tmux"),

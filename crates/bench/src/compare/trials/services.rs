@@ -13,6 +13,9 @@ use crate::scenario::room::Room;
 /// Sessions while the memory for idle rooms is measured.
 const SESSIONS_BESIDE_ROOMS: usize = 10;
 
+/// Messages that are on their way to a room in a burst.
+const BURST: usize = 200;
+
 /// Trials of all services. `idle` is the number of idle WebSockets, `most` the largest number of sessions.
 pub(in crate::compare) fn with_services(seconds: f64, idle: usize, most: usize) -> Vec<Trial> {
     let mut trials = rooms(seconds);
@@ -33,7 +36,20 @@ fn rooms(seconds: f64) -> Vec<Trial> {
             ..Room::default()
         })
     };
+    let burst = |occupants| {
+        Scenario::Room(Room {
+            occupants,
+            window: BURST,
+            store: true,
+            seconds,
+            ..Room::default()
+        })
+    };
     vec![
+        trial("burst in 1 room of 10 people, kept", burst(10))
+            .row(Measure::Rate, Target::None)
+            .row(Measure::P99, Target::None),
+        trial("burst in 1 room of 100 people, kept", burst(100)).row(Measure::Cpu, Target::Times(3.0)),
         trial("10 rooms of 100 people, saturated, no-store", room(10, 100, false))
             .row(Measure::Cpu, Target::Times(2.0))
             .row(Measure::P99, Target::None),

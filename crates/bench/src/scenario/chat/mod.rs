@@ -5,10 +5,10 @@ mod copies;
 mod lane;
 mod stanza;
 
+use super::meter::Meter;
 use super::send_timer::SendTimer;
 use super::{RunContext, close_all, log_in_all, run_for};
 use crate::client::{Fleet, Goal, Target};
-use crate::process::own_cpu;
 use crate::report::Report;
 use crate::wire::{Hub, Writers};
 use anyhow::ensure;
@@ -120,11 +120,9 @@ impl Chat {
         run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.warm_up))?;
         fleet.traffic.latency.clear();
 
-        let (cpu, own, wake_ups_before) = (server.cpu()?, own_cpu()?, server.wake_ups()?);
-        let (began, before) = (Instant::now(), fleet.traffic.delivered());
+        let (meter, before) = (Meter::start(server)?, fleet.traffic.delivered());
         run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.seconds))?;
-        let (elapsed, count) = (began.elapsed(), fleet.traffic.delivered() - before);
-        let (cpu_after, own_after, wake_ups_after) = (server.cpu()?, own_cpu()?, server.wake_ups()?);
+        let (measured, count) = (meter.stop()?, fleet.traffic.delivered() - before);
         let latency = fleet.traffic.latency.clone();
 
         wait_for_last_messages(&mut hub, &mut fleet)?;
@@ -138,18 +136,13 @@ impl Chat {
             scenario: self.to_string(),
             unit: Some("message"),
             count,
-            elapsed,
-            cpu: cpu_after.zip(cpu).map(|(after, before)| after - before),
-            wake_ups: wake_ups_after
-                .zip(wake_ups_before)
-                .map(|(after, before)| after.saturating_sub(before)),
-            own_cpu: own_after - own,
+
             latency,
             sessions,
             deliveries: Some(deliveries),
             failed: fleet.failures.count as u64,
             failure: fleet.failures.first.clone(),
-            ..Report::default()
+            ..measured
         })
     }
 

@@ -14,7 +14,7 @@ use std::time::Instant;
 struct Discussion {
     template: Template,
     sent: u64,
-    /// Occupants that have not received the last message.
+    /// Messages that have not arrived, counted for each recipient.
     outstanding: usize,
     /// Occupant who writes next.
     turn: usize,
@@ -28,6 +28,7 @@ pub(super) struct Conversation {
     /// Received messages, by account.
     lanes: Vec<Lane>,
     occupants: usize,
+    window: usize,
     reader: Reader,
     epoch: Instant,
     is_on: bool,
@@ -60,6 +61,7 @@ impl Conversation {
             entrance,
             lanes: (0..options.accounts()).map(|_| Lane::default()).collect(),
             occupants: options.occupants,
+            window: options.window,
             reader: Reader::new(run),
             epoch: Instant::now(),
             is_on: false,
@@ -69,11 +71,13 @@ impl Conversation {
         }
     }
 
-    /// Sends the first message in every room.
+    /// Sends the first messages in every room.
     pub(super) fn begin(&mut self, sessions: &mut Sessions, out: &mut Writers) {
         self.is_on = true;
         for room in 0..self.discussions.len() {
-            self.write(room, sessions, out);
+            for _ in 0..self.window {
+                self.write(room, sessions, out);
+            }
         }
     }
 
@@ -106,8 +110,11 @@ impl Conversation {
         });
         if is_sent {
             discussion.sent += 1;
-            discussion.outstanding = self.occupants;
-            discussion.turn = (discussion.turn + 1) % self.occupants;
+            discussion.outstanding += self.occupants;
+            // The messages of different people have no order.
+            if self.window == 1 {
+                discussion.turn = (discussion.turn + 1) % self.occupants;
+            }
         }
     }
 
@@ -134,7 +141,7 @@ impl Traffic for Conversation {
         self.latency.record(latency);
         self.delivered += 1;
         self.discussions[room].outstanding -= 1;
-        if self.discussions[room].outstanding == 0 {
+        if self.discussions[room].outstanding == (self.window - 1) * self.occupants {
             self.last_recipients.record(latency);
             self.write(room, sessions, out);
         }

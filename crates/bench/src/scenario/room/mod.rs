@@ -23,12 +23,15 @@ const SETTLE: Duration = Duration::from_secs(1);
 /// Options of the room scenario.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Room {
-    /// Number of rooms. In each, one message at a time is on its way.
+    /// Number of rooms.
     #[arg(long, default_value_t = Self::default().rooms)]
     pub rooms: usize,
     /// Number of people in each room.
     #[arg(long, default_value_t = Self::default().occupants)]
     pub occupants: usize,
+    /// Messages that are on their way in each room. With more than one, the same person writes them all.
+    #[arg(long, default_value_t = Self::default().window)]
+    pub window: usize,
     /// Hide everybody but the owner of the room, as is usual in very large rooms. Otherwise each newcomer causes two
     /// presences for everybody who is there.
     #[arg(long)]
@@ -55,6 +58,7 @@ impl Default for Room {
         Self {
             rooms: 1,
             occupants: 100,
+            window: 1,
             hidden: false,
             subdomain: "conference".to_owned(),
             store: false,

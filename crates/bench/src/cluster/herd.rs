@@ -1,0 +1,134 @@
+//! Kills a server. All its clients come back at once, while other people chat.
+
+use super::servers::Servers;
+use crate::client::{Accounts, Fleet, Goal, Sessions, Target, Traffic};
+use crate::report::Report;
+use crate::scenario::chat::Chat;
+use crate::scenario::idle::NoTraffic;
+use crate::scenario::{RunContext, Scenario, log_in_all};
+use crate::scram::client::KeyCache;
+use crate::wire::{Hub, Writers};
+use anyhow::{anyhow, ensure};
+use std::collections::VecDeque;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// People who chat, and their messages per second.
+const TALKERS: usize = 100;
+const RATE: u32 = 200;
+/// Time for them to log in and to begin.
+const LEAD: Duration = Duration::from_secs(5);
+/// Pause of a client that was refused.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Logins per second that the chat's duration is enough for.
+const SLOWEST_RATE: f64 = 300.0;
+/// Timeout for all clients.
+const TIMEOUT: Duration = Duration::from_secs(300);
+const AVAILABLE: Goal = Goal::Available {
+    stream_management: true,
+};
+
+/// Clients that try until they are in.
+#[derive(Default)]
+struct Herd {
+    online: usize,
+    /// Clients that have lost their connection, with the time.
+    refused: VecDeque<(Instant, usize)>,
+}
+
+impl Traffic for Herd {
+    fn ready(&mut self, _account: usize, _sessions: &mut Sessions, _out: &mut Writers) {
+        self.online += 1;
+    }
+
+    fn ended(&mut self, account: usize, reached: bool) {
+        self.online -= usize::from(reached);
+        self.refused.push_back((Instant::now(), account));
+    }
+}
+
+/// Returns the report of the chat, with the time until the last client was back. Fails if a message is lost.
+pub(super) fn run(servers: &mut Servers, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
+    let talkers = Accounts {
+        user: "talker{n}".to_owned(),
+        ..Accounts::default()
+    };
+    servers.running()?;
+    servers.first().add_accounts(&talkers, TALKERS)?;
+    let (count, mut running) = (servers.count(), servers.take()?);
+    let victim = running.senior()?;
+    let survivors: Vec<usize> = (0..count).filter(|number| *number != victim).collect();
+    let (victim_target, target) = (running.target_at(&[victim]), running.target_at(&survivors));
+    let mut victim_hub = Hub::new()?;
+    let mut victim_fleet = Fleet::new(&victim_target, &mut *keys, sessions, 1, NoTraffic)?;
+    log_in_all(&mut victim_hub, &mut victim_fleet, sessions, AVAILABLE)?;
+    drop(victim_fleet);
+
+    let seconds = 2.0 * LEAD.as_secs_f64() + f64::from(u32::try_from(sessions)?) / SLOWEST_RATE;
+    let talkers = Target {
+        accounts: talkers,
+        ..target.clone()
+    };
+    let chat = thread::spawn(move || chat(&talkers, seconds));
+    thread::sleep(LEAD);
+    running.kill(victim)?;
+    let killed = Instant::now();
+    drop(victim_hub);
+
+    let mut hub = Hub::new()?;
+    let mut fleet = Fleet::new(&target, keys, sessions, 1, Herd::default())?;
+    come_back(&mut hub, &mut fleet, sessions)?;
+    let back = killed.elapsed();
+    eprintln!(
+        "all are back after {back:.1?}; {} attempts have failed",
+        fleet.failures.count
+    );
+    let report = chat.join().map_err(|_| anyhow!("the chat panicked"))??;
+    let deliveries = report.deliveries.unwrap_or_default();
+    let is_whole = deliveries.lost == 0 && deliveries.unacknowledged == 0 && report.failed == 0;
+    ensure!(is_whole, "the others have noticed: {report}");
+    Ok(Report {
+        back: Some(back),
+        ..report
+    })
+}
+
+fn chat(target: &Target, seconds: f64) -> anyhow::Result<Report> {
+    let chat = Chat {
+        sessions: TALKERS,
+        rate: Some(RATE),
+        sm: true,
+        store: true,
+        warm_up: 0.0,
+        seconds,
+        ..Chat::default()
+    };
+    Scenario::Chat(chat).run(&mut RunContext {
+        target,
+        server: &crate::process::Server::default(),
+        keys: &mut KeyCache::default(),
+    })
+}
+
+fn come_back(hub: &mut Hub, fleet: &mut Fleet<'_, Herd>, sessions: usize) -> anyhow::Result<()> {
+    let began = Instant::now();
+    for account in 0..sessions {
+        fleet.begin(hub, account, AVAILABLE)?;
+    }
+    while fleet.traffic.online < sessions {
+        let (online, first) = (fleet.traffic.online, &fleet.failures.first);
+        ensure!(
+            began.elapsed() < TIMEOUT,
+            "only {online} clients are back; the first failure: {first:?}"
+        );
+        hub.round(fleet, Some(Duration::from_millis(10)))?;
+        while let Some((_, account)) = fleet
+            .traffic
+            .refused
+            .pop_front_if(|(at, _)| at.elapsed() >= RETRY_DELAY)
+        {
+            fleet.begin(hub, account, AVAILABLE)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,157 @@
+//! Admission of logins. When more clients come than the server can serve, they take turns.
+//!
+//! Without turns, thousands of handshakes and queries would stand in line before the stanzas of users who are online, and
+//! would all miss their timeouts together. So each expensive step of a login needs a turn, and there are few. A step gives
+//! its turn up after a short time, so that a slow client or directory keeps nobody waiting.
+
+use std::{collections::VecDeque, pin::pin, sync::Arc, time::Duration};
+
+use limits::{Bound, Limit, Unit};
+use parking_lot::Mutex;
+use tokio::{sync::oneshot, time::timeout};
+
+/// Steps at the same time: enough to keep the processors and the connections to the database busy.
+const TURNS: usize = 32;
+
+pub(crate) const LOGIN_STEPS: Limit = Limit {
+    name: "c2s_login_steps",
+    subject: "Handshakes, password checks and resource bindings at the same time",
+    unit: Unit::Count,
+    bounds: &[("server", Bound::Fixed(TURNS))],
+    excess: "The client waits. Clients that resume a stream go first, then those whose login is furthest.",
+};
+
+/// An expensive step of a login. Those that stand first here get their turns first: a login that has begun is finished
+/// before new ones begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LoginStep {
+    Resume,
+    Bind,
+    Authenticate,
+    Handshake,
+}
+
+impl LoginStep {
+    /// Longest time for which the step keeps its turn.
+    fn turn_max(self) -> Duration {
+        match self {
+            // Most of a handshake is waiting for the client.
+            Self::Handshake => Duration::from_millis(5),
+            Self::Resume | Self::Bind | Self::Authenticate => Duration::from_millis(100),
+        }
+    }
+}
+
+/// The turns of one server.
+#[derive(Default)]
+pub(crate) struct Admission(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    taken: usize,
+    /// Steps that wait, for each kind. A stream has at most one.
+    waiting: [VecDeque<oneshot::Sender<Turn>>; 4],
+}
+
+/// Dropping it passes it on. It has no admission only while that is tried.
+struct Turn(Option<Arc<Admission>>);
+
+impl Admission {
+    /// Runs a step when it is its turn.
+    pub(crate) async fn run<T>(self: Arc<Self>, step: LoginStep, work: impl Future<Output = T>) -> T {
+        let turn = self.take(step).await;
+        let mut work = pin!(work);
+        if let Ok(result) = timeout(step.turn_max(), &mut work).await {
+            return result;
+        }
+        drop(turn);
+        work.await
+    }
+
+    async fn take(self: Arc<Self>, step: LoginStep) -> Option<Turn> {
+        let (sender, receiver) = oneshot::channel();
+        {
+            let mut state = self.0.lock();
+            if state.taken < TURNS {
+                state.taken += 1;
+                drop(state);
+                return Some(Turn(Some(self)));
+            }
+            state.waiting[step as usize].push_back(sender);
+        }
+        LOGIN_STEPS.count_refusal();
+        receiver.await.ok()
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let Some(admission) = self.0.take() else { return };
+        loop {
+            let mut state = admission.0.lock();
+            let Some(next) = state.waiting.iter_mut().find_map(VecDeque::pop_front) else {
+                state.taken -= 1;
+                return;
+            };
+            drop(state);
+            match next.send(Self(Some(Arc::clone(&admission)))) {
+                Ok(()) => return,
+                // Its stream has ended.
+                Err(mut turn) => turn.0 = None,
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use tokio::{task::yield_now, time::Instant};
+
+    use super::*;
+
+    /// An admission whose turns are all taken by steps that never end.
+    async fn busy() -> Arc<Admission> {
+        let admission = Arc::<Admission>::default();
+        for _ in 0..TURNS {
+            tokio::spawn(Arc::clone(&admission).run(LoginStep::Authenticate, pending::<()>()));
+        }
+        yield_now().await;
+        admission
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn resumptions_go_first_and_handshakes_last() {
+        use LoginStep::{Authenticate, Bind, Handshake, Resume};
+        let admission = Arc::<Admission>::default();
+        let mut turns = Vec::new();
+        for _ in 0..TURNS {
+            turns.push(Arc::clone(&admission).take(Bind).await);
+        }
+        let order = Arc::new(Mutex::new(Vec::new()));
+        let tasks = [Handshake, Authenticate, Resume, Bind, Resume].map(|step| {
+            let order = Arc::clone(&order);
+            tokio::spawn(Arc::clone(&admission).run(step, async move { order.lock().push(step) }))
+        });
+        yield_now().await;
+        assert_eq!(*order.lock(), []);
+        turns.pop();
+        for task in tasks {
+            task.await.expect("it does not panic");
+        }
+        assert_eq!(*order.lock(), [Resume, Resume, Bind, Authenticate, Handshake]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn steps_that_hang_or_are_cancelled_keep_no_turn() {
+        let (admission, began) = (busy().await, Instant::now());
+        let cancelled = tokio::spawn(Arc::clone(&admission).run(LoginStep::Resume, async {}));
+        yield_now().await;
+        cancelled.abort();
+        Arc::clone(&admission).run(LoginStep::Handshake, async {}).await;
+        assert_eq!(began.elapsed(), LoginStep::Authenticate.turn_max());
+        yield_now().await;
+        assert_eq!(admission.0.lock().taken, 0);
+    }
+}

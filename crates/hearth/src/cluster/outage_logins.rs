@@ -1,0 +1,40 @@
+//! Task that asks the other nodes for an account while the database is away, so that its user can log in at any node.
+
+use std::{sync::Arc, time::Duration};
+
+use cluster::{Cluster, Task, TaskTargets, Tasks};
+use serde::{Deserialize, Serialize};
+use storage::{Accounts, LoginAnswer, LoginQuery};
+
+/// Timeout for the answers. A node gives up on the database well before.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Serialize, Deserialize)]
+struct FindLogin(LoginQuery);
+
+impl Task for FindLogin {
+    const NAME: &'static str = "hearth.find-login";
+    type Answer = LoginAnswer;
+}
+
+/// Lets this node answer the others.
+pub(crate) fn register(tasks: &Tasks, accounts: &Accounts) {
+    let accounts = accounts.clone();
+    tasks.register(move |_, FindLogin(query)| {
+        let accounts = accounts.clone();
+        async move { Ok(accounts.answer_login_query(query).await) }
+    });
+}
+
+/// Lets this node ask the others.
+pub(crate) fn join(cluster: &Arc<Cluster>, accounts: &Accounts) {
+    let cluster = Arc::downgrade(cluster);
+    accounts.connect_nodes(Box::new(move |query| {
+        let cluster = cluster.upgrade();
+        Box::pin(async move {
+            let Some(cluster) = cluster else { return Vec::new() };
+            let answers = cluster.ask(TaskTargets::Others, &FindLogin(query), Some(TIMEOUT)).await;
+            answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect()
+        })
+    }));
+}

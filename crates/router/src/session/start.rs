@@ -1,0 +1,69 @@
+//! Facts that were read when a session was bound. They save queries in the rest of its login.
+
+use std::time::Duration;
+
+use storage::SessionData;
+use tokio::time::Instant;
+
+use super::Session;
+
+/// Time after the binding in which the facts about messages and the roster count. Other nodes report their changes, but
+/// programs that write to the database directly do not.
+const VALID_FOR: Duration = Duration::from_secs(3);
+
+/// The part of [`SessionData`] that a session keeps.
+#[derive(Debug)]
+pub(crate) struct Start {
+    read_at: Instant,
+    roster_version: i64,
+    /// [`Account::waiting_events`](crate::Account::waiting_events) before the log was found empty.
+    empty_log_at: Option<u32>,
+    greeting: i64,
+    is_new: bool,
+}
+
+impl Session {
+    /// Keeps facts of the account. `waiting_events` is from before they were read.
+    pub(crate) fn set_start(&self, data: &SessionData, waiting_events: u32) {
+        // A later attempt to bind has newer facts. The first ones are still true, or are known to be outdated.
+        let _ = self.start.set(Start {
+            read_at: Instant::now(),
+            roster_version: data.roster_version,
+            empty_log_at: (!data.may_have_messages).then_some(waiting_events),
+            greeting: data.greeting,
+            is_new: data.is_new,
+        });
+    }
+
+    fn recent_start(&self) -> Option<&Start> {
+        self.start.get().filter(|start| start.read_at.elapsed() < VALID_FOR)
+    }
+
+    /// Whether the log had no message for the account a moment ago, and nothing has happened since that could give it one.
+    /// A message for a session on another node is not reported here.
+    pub(crate) fn has_empty_log(&self) -> bool {
+        let account = &self.account;
+        self.recent_start()
+            .is_some_and(|start| start.empty_log_at == Some(account.waiting_events()))
+            && account.in_flight().is_idle()
+            && self.cluster_state.remote_sessions.of(self.jid.bare_str()).is_empty()
+    }
+
+    /// Version of the roster in the database, if it was read a moment ago.
+    #[must_use]
+    pub fn recent_roster_version(&self) -> Option<i64> {
+        self.recent_start().map(|start| start.roster_version)
+    }
+
+    /// Whether the account is known to have got the message of the day with this number.
+    #[must_use]
+    pub fn has_greeting(&self, number: i64) -> bool {
+        self.start.get().is_some_and(|start| start.greeting == number)
+    }
+
+    /// Whether the account may not have got the welcome message yet.
+    #[must_use]
+    pub fn may_be_new(&self) -> bool {
+        self.start.get().is_none_or(|start| start.is_new)
+    }
+}

@@ -1,0 +1,161 @@
+//! One connection to any of the three databases. Nothing here has a timeout.
+
+use sqlx::{Connection as _, Executor as _, MySqlConnection, PgConnection, SqliteConnection};
+
+use super::{Row, Sql, Value, bind_all};
+
+/// Time without a statement after which the database rolls back a transaction and releases its locks, in seconds.
+/// Otherwise a node that loses power or hangs in the middle of a transaction could block the others for a long time.
+macro_rules! idle_transaction_secs {
+    () => {
+        5
+    };
+}
+
+/// A connection of a driver.
+pub(crate) enum Connection {
+    Sqlite(SqliteConnection),
+    Postgres {
+        connection: PgConnection,
+        /// A pooler, such as PgBouncer, may give each transaction another connection to the database. Then settings
+        /// and prepared statements last only for a transaction.
+        has_pooler: bool,
+    },
+    Mysql(MySqlConnection),
+}
+
+/// The part of a statement's result that the caller needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wanted {
+    Rows,
+    Count,
+}
+
+/// Result of a statement. It has only the part that was [`Wanted`].
+#[derive(Default)]
+pub(super) struct Answer {
+    pub(super) rows: Vec<Row>,
+    /// Number of affected rows.
+    pub(super) count: u64,
+}
+
+/// Runs a query of any driver. (It is a macro because each driver has its own types.)
+macro_rules! answer {
+    ($query:expr, $args:ident, $connection:ident, $wanted:ident, $row:path) => {{
+        let (query, mut answer) = (bind_all!($query, $args), Answer::default());
+        match $wanted {
+            Wanted::Rows => answer.rows = query.fetch_all($connection).await?.into_iter().map($row).collect(),
+            Wanted::Count => answer.count = query.execute($connection).await?.rows_affected(),
+        }
+        answer
+    }};
+}
+
+impl Connection {
+    /// Runs a statement. Behind a pooler, it must be in a transaction.
+    pub(super) async fn query(&mut self, sql: Sql, args: &[Value<'_>], wanted: Wanted) -> Result<Answer, sqlx::Error> {
+        Ok(match self {
+            Self::Sqlite(connection) => answer!(sqlx::query(sql.sqlite()), args, connection, wanted, Row::Sqlite),
+            Self::Postgres { connection, has_pooler } => {
+                let query = sqlx::query(sql.postgres()).persistent(!*has_pooler);
+                answer!(query, args, connection, wanted, Row::Postgres)
+            }
+            Self::Mysql(connection) => answer!(sqlx::query(sql.mysql()), args, connection, wanted, Row::Mysql),
+        })
+    }
+
+    /// Runs statements without parameters, separated by semicolons.
+    pub(super) async fn script(&mut self, sql: &'static str) -> Result<(), sqlx::Error> {
+        match self {
+            Self::Sqlite(connection) => connection.execute(sql).await.map(drop),
+            Self::Postgres { connection, .. } => connection.execute(sql).await.map(drop),
+            Self::Mysql(connection) => connection.execute(sql).await.map(drop),
+        }
+    }
+
+    /// Runs a script that only some database servers understand.
+    pub(super) async fn optional_script(&mut self, sql: &'static str) -> Result<(), sqlx::Error> {
+        match self.script(sql).await {
+            Err(error) if error.as_database_error().is_some() => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Reads the first row of a query without parameters. It is not prepared, so it needs no transaction.
+    pub(super) async fn first_row(&mut self, sql: impl sqlx::SqlSafeStr) -> Result<Option<Row>, sqlx::Error> {
+        let sql = sql.into_sql_str();
+        Ok(match self {
+            Self::Sqlite(connection) => connection.fetch_all(sql).await?.into_iter().next().map(Row::Sqlite),
+            Self::Postgres { connection, .. } => connection.fetch_all(sql).await?.into_iter().next().map(Row::Postgres),
+            Self::Mysql(connection) => connection.fetch_all(sql).await?.into_iter().next().map(Row::Mysql),
+        })
+    }
+
+    /// Makes the settings of a new connection to a database server.
+    pub(super) async fn configure(&mut self) -> Result<(), sqlx::Error> {
+        match self {
+            Self::Sqlite(_) | Self::Postgres { has_pooler: true, .. } => Ok(()),
+            Self::Postgres { .. } => {
+                // Compiling takes longer than any of our statements.
+                self.optional_script("SET jit = off").await?;
+                self.script(concat!(
+                    "SET idle_in_transaction_session_timeout = '",
+                    idle_transaction_secs!(),
+                    "s'"
+                ))
+                .await
+            }
+            Self::Mysql(_) => {
+                // As in PostgreSQL. REPEATABLE READ would lock gaps and read old data.
+                self.script("SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED")
+                    .await?;
+                // Galera: a read sees all that was committed before it, also on other members.
+                self.optional_script("SET SESSION wsrep_sync_wait = 3").await?;
+                // MariaDB has it, MySQL does not.
+                self.optional_script(concat!(
+                    "SET SESSION idle_transaction_timeout = ",
+                    idle_transaction_secs!()
+                ))
+                .await
+            }
+        }
+    }
+
+    /// The script that starts a transaction.
+    pub(super) fn begin_script(&self) -> &'static str {
+        match self {
+            // IMMEDIATE waits for the write lock now; otherwise the first write could fail.
+            Self::Sqlite(_) => "BEGIN IMMEDIATE",
+            Self::Postgres { has_pooler: true, .. } => {
+                concat!(
+                    "BEGIN; SET LOCAL idle_in_transaction_session_timeout = '",
+                    idle_transaction_secs!(),
+                    "s'"
+                )
+            }
+            Self::Postgres { .. } | Self::Mysql(_) => "BEGIN",
+        }
+    }
+
+    pub(crate) fn has_pooler(&self) -> bool {
+        matches!(self, Self::Postgres { has_pooler: true, .. })
+    }
+
+    /// Waits for the results of cancelled statements, and tests the connection.
+    pub(super) async fn ping(&mut self) -> Result<(), sqlx::Error> {
+        match self {
+            Self::Sqlite(connection) => connection.ping().await,
+            Self::Postgres { connection, .. } => connection.ping().await,
+            Self::Mysql(connection) => connection.ping().await,
+        }
+    }
+
+    /// Ends the connection in order.
+    pub(super) async fn close(self) -> Result<(), sqlx::Error> {
+        match self {
+            Self::Sqlite(connection) => connection.close().await,
+            Self::Postgres { connection, .. } => connection.close().await,
+            Self::Mysql(connection) => connection.close().await,
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Deletion of old messages from all archives of accounts at once.
+//!
+//! IDs grow with time, so the old messages are one range of the primary key. Deleting it piece by piece needs a few
+//! statements for thousands of rows, however many accounts own them, and frees whole pages of the table.
+
+use std::time::{Duration, Instant};
+
+use super::Log;
+use crate::db::{Sql, args};
+use crate::{DatabaseKind, LogId, StorageError};
+
+/// Number of messages in one step of a deletion. It takes some dozen milliseconds.
+pub(super) const STEP_ROWS: i64 = 2_000;
+/// Shortest pause between two steps.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+/// One day in microseconds.
+const DAY_MICROS: i64 = 86_400_000_000;
+
+/// Condition for the rows of `message_log` in a range whose archives have a certain limit. Parameters: first ID, ID after
+/// the last, default limit, the limit.
+macro_rules! too_old {
+    () => {
+        "message_log.id >= ? AND message_log.id < ? AND owner_kind = 0 AND archived + delivered = 2 AND \
+         (SELECT COALESCE(l.max_days, h.max_days, ?) FROM accounts a \
+         LEFT JOIN archive_account_limits l ON l.account_id = a.id \
+         LEFT JOIN archive_host_limits h ON h.host_id = a.host_id WHERE a.id = message_log.owner_id) = ?"
+    };
+}
+
+impl Log {
+    /// Applies the age limits of the server and of hosts. Returns the number of deleted messages. It leaves those that
+    /// still wait for their owner, and those of accounts with a limit that no host has.
+    pub(super) async fn sweep(&self, default_days: u32) -> Result<u64, StorageError> {
+        const OF_HOSTS: &str = "SELECT DISTINCT max_days FROM archive_host_limits WHERE max_days > 0";
+        let mut limits = vec![default_days];
+        for row in self.db.rows(OF_HOSTS, args![]).await? {
+            limits.extend(u32::try_from(row.int(0)?));
+        }
+        let mut deleted = 0;
+        for days in limits.into_iter().filter(|days| *days > 0) {
+            deleted += self.sweep_with_limit(default_days, days).await?;
+        }
+        Ok(deleted)
+    }
+
+    async fn sweep_with_limit(&self, default_days: u32, days: u32) -> Result<u64, StorageError> {
+        const STEP_END: &str = "SELECT id FROM message_log WHERE id >= ? AND id < ? ORDER BY id LIMIT 1 OFFSET ?";
+        const FORGET_WORDS: Sql = Sql::of_each(
+            concat!(
+                "DELETE FROM message_words WHERE rowid IN (SELECT id FROM message_log WHERE ",
+                too_old!(),
+                ")"
+            ),
+            concat!(
+                "DELETE FROM message_words WHERE id = ANY(ARRAY(SELECT id FROM message_log WHERE ",
+                too_old!(),
+                "))"
+            ),
+            concat!(
+                "DELETE w FROM message_words w JOIN message_log ON message_log.id = w.id WHERE ",
+                too_old!()
+            ),
+        );
+        const ANY_WORDS: Sql = Sql::of_each(
+            "SELECT rowid FROM message_words WHERE rowid >= ? AND rowid < ? LIMIT 1",
+            "SELECT id FROM message_words WHERE id >= ? AND id < ? ORDER BY id LIMIT 1",
+            "SELECT id FROM message_words WHERE id >= ? AND id < ? LIMIT 1",
+        );
+        const DELETE: &str = concat!("DELETE FROM message_log WHERE ", too_old!());
+        let first_kept = self.first_within(days);
+        // Rows that stay, such as those of rooms, are not read again in each run.
+        let mut from = self.swept.lock().get(&days).copied().unwrap_or(LogId::from_raw(0));
+        let mut deleted = 0;
+        while from < first_kept {
+            let started = Instant::now();
+            let end = self.db.row(STEP_END, args![from, first_kept, STEP_ROWS]).await?;
+            let end = end.map_or(Ok(first_kept), |row| row.log_id(0))?;
+            let values = args![from, end, i64::from(default_days), i64::from(days)];
+            let mut tx = self.db.begin().await?;
+            tx.lock_words().await?;
+            if tx.row(ANY_WORDS, args![from, end]).await?.is_some() {
+                tx.execute(FORGET_WORDS, values).await?;
+            }
+            deleted += tx.execute(DELETE, values).await?;
+            tx.commit().await?;
+            self.swept.lock().insert(days, end);
+            from = end;
+            if from < first_kept {
+                self.pause_after_step(started).await;
+            }
+        }
+        Ok(deleted)
+    }
+
+    /// The first ID that is not older than this number of days.
+    pub(super) fn first_within(&self, days: u32) -> LogId {
+        let age = i64::from(days).saturating_mul(DAY_MICROS);
+        LogId::first_at(self.clock.now_micros().saturating_sub(age))
+    }
+
+    /// Leaves the database to others after a step of a deletion. The busier it is, the longer a step takes, and the longer
+    /// is the pause. SQLite has one writer, so others get half of the time there.
+    pub(super) async fn pause_after_step(&self, started: Instant) {
+        let divisor = if self.db.kind() == DatabaseKind::Sqlite { 1 } else { 8 };
+        tokio::time::sleep(PAUSE_MIN.max(started.elapsed() / divisor)).await;
+    }
+}

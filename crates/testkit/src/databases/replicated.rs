@@ -1,0 +1,187 @@
+//! Databases that outlive a server, and a pooler: all from Debian's packages, on ports of the loopback address.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+
+use super::server::Instance;
+use super::{Durability, Kind, Server, mariadb, postgres};
+
+/// A PostgreSQL primary with a synchronous standby.
+pub struct PostgresPair {
+    servers: [Server; 2],
+    ports: [u16; 2],
+    primary: usize,
+}
+
+impl PostgresPair {
+    /// Starts both. The second one is the primary, so that a client has to look for it.
+    pub fn start(ports: [u16; 2]) -> Result<Self> {
+        let servers = [Server::start_on_port(ports[0])?, Server::start_on_port(ports[1])?];
+        let mut pair = Self {
+            servers,
+            ports,
+            primary: 1,
+        };
+        pair.rebuild_standby()?;
+        Ok(pair)
+    }
+
+    /// URL with both hosts.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let [one, other] = self.ports;
+        format!("postgres://postgres@127.0.0.1:{one},127.0.0.1:{other}/postgres")
+    }
+
+    /// The primary.
+    pub fn primary(&mut self) -> &mut Server {
+        &mut self.servers[self.primary]
+    }
+
+    /// The standby; after [`Self::promote`] the former primary.
+    pub fn standby(&mut self) -> &mut Server {
+        &mut self.servers[1 - self.primary]
+    }
+
+    /// Lets the primary go on alone. The standby gets no more changes.
+    pub fn stop_replication(&mut self) -> Result<()> {
+        set(self.primary(), "synchronous_standby_names", "")?;
+        set(self.standby(), "primary_conninfo", "")?;
+        self.primary().wait_for("SELECT COUNT(*) FROM pg_stat_replication", "0")
+    }
+
+    /// Makes the standby the primary. It has no standby itself.
+    pub fn promote(&mut self) -> Result<()> {
+        self.primary = 1 - self.primary;
+        set(self.primary(), "synchronous_standby_names", "")?;
+        self.primary().query("SELECT pg_promote()").map(drop)
+    }
+
+    /// Makes the other server a copy of the primary, and waits until it is its synchronous standby.
+    pub fn rebuild_standby(&mut self) -> Result<()> {
+        let port = self.ports[self.primary].to_string();
+        let standby = self.standby();
+        standby.kill()?;
+        let instance = &standby.instance;
+        fs::remove_dir_all(&instance.data)?;
+        let mut copy = instance.command(&postgres::program("pg_basebackup")?);
+        copy.args([
+            "-h",
+            "127.0.0.1",
+            "-p",
+            &port,
+            "-U",
+            "postgres",
+            "--write-recovery-conf",
+        ]);
+        copy.args(["--checkpoint=fast", "--no-sync", "-D"]).arg(&instance.data);
+        Instance::run(copy)?;
+        standby.resume()?;
+        set(self.primary(), "synchronous_standby_names", "*")?;
+        self.primary()
+            .wait_for("SELECT sync_state FROM pg_stat_replication", "sync")
+    }
+}
+
+fn set(server: &Server, name: &str, value: &str) -> Result<()> {
+    server.query(&format!("ALTER SYSTEM SET {name} = '{value}'"))?;
+    server.query("SELECT pg_reload_conf()").map(drop)
+}
+
+/// Starts PgBouncer on `port`, in front of a server of [`Server::start_on_port`]. `mode` is its `pool_mode`. It has few
+/// connections, so that its clients have to share them.
+pub fn start_pgbouncer(port: u16, database: &Server, mode: &str) -> Result<Server> {
+    let instance = Instance::on_port(Kind::Postgres, port)?;
+    let target = database.instance.port.context("the database has no port")?;
+    let (directory, file) = (instance.directory.display(), instance.directory.join("pgbouncer.ini"));
+    let size = if mode == "session" { 40 } else { 6 };
+    let settings = format!(
+        "[databases]\npostgres = host=127.0.0.1 port={target} user=postgres\n\
+         [pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir = {directory}\nauth_type = any\n\
+         pool_mode = {mode}\ndefault_pool_size = {size}\nserver_round_robin = 1\n"
+    );
+    fs::write(&file, settings)?;
+    let mut command = instance.command(Path::new("/usr/sbin/pgbouncer"));
+    command.arg(file);
+    let mut server = Server::supervise(Kind::Postgres, instance, &command)?;
+    server.resume()?;
+    Ok(server)
+}
+
+/// A MariaDB Galera cluster of three, with the database `hearth`.
+pub struct Galera {
+    servers: Vec<Server>,
+    /// For each member: the ports for clients, for replication, for missed changes, and for a whole copy.
+    ports: [[u16; 4]; 3],
+}
+
+impl Galera {
+    /// Starts the members one after another.
+    pub fn start(ports: [[u16; 4]; 3]) -> Result<Self> {
+        let mut galera = Self {
+            servers: Vec::new(),
+            ports,
+        };
+        for (member, [port, ..]) in ports.into_iter().enumerate() {
+            let instance = Instance::on_port(Kind::Mysql, port)?;
+            mariadb::prepare(&instance, Durability::Relaxed)?;
+            let mut command = instance.command(Path::new(mariadb::SERVER));
+            command.arg(format!(
+                "--defaults-file={}",
+                instance.directory.join("my.cnf").display()
+            ));
+            galera.servers.push(Server::supervise(Kind::Mysql, instance, &command)?);
+            galera.start_member(member, member == 0)?;
+        }
+        galera.servers[0].query("CREATE DATABASE hearth")?;
+        Ok(galera)
+    }
+
+    /// URL with all hosts.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let hosts = self.ports.map(|[port, ..]| format!("127.0.0.1:{port}"));
+        format!("mysql://root@{}/hearth", hosts.join(","))
+    }
+
+    /// A member, from 0 to 2.
+    pub fn member(&mut self, member: usize) -> &mut Server {
+        &mut self.servers[member]
+    }
+
+    /// Starts a member that was killed, and waits until it has caught up.
+    pub fn restart(&mut self, member: usize) -> Result<()> {
+        self.start_member(member, false)
+    }
+
+    fn start_member(&mut self, member: usize, is_founder: bool) -> Result<()> {
+        const STATE: &str = "SELECT variable_value FROM information_schema.global_status WHERE variable_name = 'wsrep_local_state_comment'";
+        let [port, replication, missed, copy] = self.ports[member];
+        let members = self
+            .ports
+            .map(|[_, replication, ..]| format!("127.0.0.1:{replication}"));
+        let members = if is_founder { String::new() } else { members.join(",") };
+        let server = &mut self.servers[member];
+        let instance = &server.instance;
+        let (directory, data, socket) = (
+            instance.directory.display(),
+            instance.data.display(),
+            mariadb::socket(instance),
+        );
+        let settings = format!(
+            "[mysqld]\ndatadir = {data}\nsocket = {socket}\npid-file = {directory}/pid\ntmpdir = {directory}\n\
+             bind-address = 127.0.0.1\nport = {port}\nskip-name-resolve\nbinlog_format = ROW\n\
+             innodb_autoinc_lock_mode = 2\ninnodb_flush_log_at_trx_commit = 2\ninnodb_flush_method = nosync\n\
+             innodb_log_file_size = 16M\nwsrep_on = ON\nwsrep_provider = /usr/lib/galera/libgalera_smm.so\n\
+             wsrep_cluster_address = gcomm://{members}\nwsrep_node_name = member{member}\n\
+             wsrep_node_address = 127.0.0.1:{replication}\nwsrep_sst_receive_address = 127.0.0.1:{copy}\n\
+             wsrep_provider_options = \"gmcast.listen_addr=tcp://127.0.0.1:{replication};\
+             ist.recv_addr=127.0.0.1:{missed};gcache.size=16M;pc.recovery=false\"\n"
+        );
+        fs::write(instance.directory.join("my.cnf"), settings)?;
+        server.resume()?;
+        server.wait_for(STATE, "Synced")
+    }
+}

@@ -1,0 +1,168 @@
+//! Connections to a PostgreSQL with the limits of a new installation: their number, and the statements of a login.
+
+use anyhow::{Result, ensure};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use protocol::{Element, ns};
+use testkit::databases::{Server, start_pgbouncer};
+use tests::support::ports;
+use tokio::task::block_in_place;
+
+use crate::{
+    TIMEOUT,
+    fleet::Fleet,
+    person::{Person, all_exchange_messages, make_contacts},
+};
+
+/// Logins at the same time.
+const AT_ONCE: usize = 24;
+
+/// A server, and its URL for a user who is no superuser, as the manual says. `limit` is for that user's connections.
+fn start_postgres(limit: i32) -> Result<(Server, String)> {
+    block_in_place(|| {
+        let server = Server::start_on_port(ports::free()?)?;
+        server.query(&format!("CREATE ROLE hearth LOGIN CONNECTION LIMIT {limit}"))?;
+        server.query("CREATE DATABASE hearth OWNER hearth")?;
+        let url = server.url().replace("postgres@", "hearth@");
+        Ok((server, format!("{}hearth", url.trim_end_matches("postgres"))))
+    })
+}
+
+fn names(count: usize) -> Vec<String> {
+    (0..count).map(|number| format!("user{number}")).collect()
+}
+
+/// Logs each user in, with roster and presence, and out again. `shift` chooses other servers.
+async fn log_in_and_out(fleet: &Fleet, names: &[&str], shift: usize) -> Result<()> {
+    let one = async |(index, name): (usize, &&str)| {
+        let mut person = fleet.go_online((index + shift) % fleet.size() + 1, name).await?;
+        person
+            .send(format!(
+                "<iq type='get' id='contacts'><query xmlns='{}'/></iq>",
+                ns::ROSTER
+            ))
+            .await;
+        let is_roster = |it: &Element| it.get("id") == Some("contacts") && it.get("type") == Some("result");
+        person.expect("the roster", TIMEOUT, is_roster).await?;
+        person.leave().await
+    };
+    stream::iter(names.iter().enumerate())
+        .map(one)
+        .buffer_unordered(AT_ONCE)
+        .try_collect()
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn twelve_servers_fit_into_a_new_postgresql() -> Result<()> {
+    let (database, url) = start_postgres(-1)?;
+    let mut fleet = Fleet::prepare_on(&url, 12)?;
+    fleet.start_all()?;
+    let names = names(96);
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    fleet.add_accounts(&names)?;
+    fleet.enable(1)?;
+    fleet.wait_members(12, 2 * TIMEOUT).await?;
+    log_in_and_out(&fleet, &names, 0).await?;
+    all_exchange_messages(&mut fleet.log_in_all(&names[..12]).await?).await?;
+    let log = database.log();
+    ensure!(!log.contains("FATAL:  remaining") && !log.contains("too many"), "{log}");
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_opens_no_more_connections_than_its_maximum() -> Result<()> {
+    let (database, url) = start_postgres(6)?;
+    let mut fleet = Fleet::prepare_on(&url, 1)?;
+    fleet.set(1, "HEARTH_DATABASE__MAX_CONNECTIONS", "6")?;
+    fleet.start_all()?;
+    let names = names(48);
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    fleet.add_accounts(&names)?;
+    fleet.enable(1)?;
+    log_in_and_out(&fleet, &names, 0).await?;
+    all_exchange_messages(&mut fleet.log_in_all(&names[..2]).await?).await?;
+    let directory = tempfile::tempdir()?;
+    fleet.run(1, &["backup", &directory.path().join("copy").to_string_lossy()])?;
+    ensure!(!database.log().contains("too many"), "{}", database.log());
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_gets_no_connection_says_what_the_database_has_said() -> Result<()> {
+    let (_database, url) = start_postgres(0)?;
+    let mut fleet = Fleet::prepare_on(&url, 1)?;
+    fleet.set(1, "HEARTH_DATABASE__WAIT_SECS", "0")?;
+    let error = format!("{:#}", fleet.start_all().expect_err("the user may have no connection"));
+    ensure!(error.contains("too many connections for role"), "{error}");
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn pgbouncer_in_session_mode_keeps_prepared_statements_if_the_url_says_so() -> Result<()> {
+    let database = block_in_place(|| Server::start_on_port(ports::free()?))?;
+    log_statements(&database)?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, &database, "session"))?;
+    let mut fleet = Fleet::prepare_on(&format!("{}?pooling=session", pooler.url()), 2)?;
+    fleet.start_all()?;
+    let names = ["romeo", "juliet"];
+    fleet.add_accounts(&names)?;
+    fleet.form_cluster(&names).await?;
+    let mut people: Vec<Person> = fleet.log_in_all(&names).await?;
+    all_exchange_messages(&mut people).await?;
+    ensure!(database.log().contains("execute sqlx_s_"), "no statement was prepared");
+    fleet.finish()
+}
+
+fn log_statements(database: &Server) -> Result<()> {
+    database.query("ALTER SYSTEM SET log_statement = 'all'")?;
+    database.query("SELECT pg_reload_conf()").map(drop)
+}
+
+/// PostgreSQL counts, so nothing is missed. What servers ask without any user is left out, because its amount depends on
+/// the speed of the machine.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repeated_login_makes_at_most_four_statements() -> Result<()> {
+    const IDLE: [&str; 3] = [" cluster", "SELECT 1", " node_history"];
+    let (database, url) = start_postgres(-1)?;
+    let mut fleet = Fleet::prepare_on(&url, 2)?;
+    fleet.start_all()?;
+    let names = names(200);
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    fleet.add_accounts(&names)?;
+    make_contacts(fleet.address(1)?, &names[..5]).await?;
+    fleet.run(1, &["property", "set", "greetings.message_of_the_day", "Good morrow"])?;
+    fleet.form_cluster(&[]).await?;
+    for shift in [0, 1] {
+        log_in_and_out(&fleet, &names, shift).await?;
+    }
+
+    log_statements(&database)?;
+    log_in_and_out(&fleet, &names, 0).await?;
+    // The last batches.
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    let log = database.log();
+    let statements = log
+        .lines()
+        .filter(|line| line.contains("LOG:  execute ") || line.contains("LOG:  statement: "));
+    let statements: Vec<_> = statements
+        .filter(|line| !IDLE.iter().any(|idle| line.contains(idle)))
+        .collect();
+    let each = statements.len() as f64 / names.len() as f64;
+    println!("{each:.2} statements for each login");
+    let mut kinds = std::collections::BTreeMap::new();
+    for statement in statements {
+        let text: String = statement
+            .splitn(3, ": ")
+            .last()
+            .unwrap_or_default()
+            .chars()
+            .take(100)
+            .collect();
+        *kinds.entry(text).or_insert(0) += 1;
+    }
+    ensure!(
+        (1.0..=4.0).contains(&each),
+        "{each:.2} statements for each login: {kinds:#?}"
+    );
+    fleet.finish()
+}

@@ -1,0 +1,293 @@
+//! The database changes its server while people chat and talk in rooms.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use protocol::Jid;
+use testkit::databases::{Galera, PostgresPair, Server, start_pgbouncer};
+use tests::support::{ports, process::DOMAIN};
+use tokio::task::block_in_place;
+
+use crate::{
+    TIMEOUT,
+    acked_messages::{AckClient, Deliveries},
+    crowd::{Crowd, hear},
+    fleet::{Fleet, name},
+    from_env,
+    person::{all_exchange_messages, make_contacts},
+    room_views::lift_limits,
+};
+
+const SERVERS: usize = 3;
+const WITCHES: [&str; 4] = ["witch0", "witch1", "witch2", "witch3"];
+/// One of them writes at each server. The last one is offline, so only the database has his messages.
+const WRITERS: [&str; 4] = ["romeo", "juliet", "nurse", "tybalt"];
+/// Pause between the messages of a writer.
+const WRITE_INTERVAL: Duration = Duration::from_millis(200);
+/// Messages of rooms that somebody hears between two steps.
+const MESSAGES: usize = 50;
+const LOSS_WARNING: &str = "the database has lost changes";
+
+/// A database that bears faults.
+trait Database {
+    fn url(&self) -> String;
+    /// Causes fault number `round`, and does what the tools of an operator would do.
+    fn fail(&mut self, round: usize) -> Result<()>;
+    /// Makes it whole again.
+    fn repair(&mut self, round: usize) -> Result<()>;
+}
+
+impl Database for PostgresPair {
+    fn url(&self) -> String {
+        self.url()
+    }
+
+    /// Every second primary hangs, as a machine without power does: it closes no connection.
+    fn fail(&mut self, round: usize) -> Result<()> {
+        match round % 2 {
+            0 => self.primary().kill()?,
+            _ => self.primary().freeze()?,
+        }
+        self.promote()
+    }
+
+    fn repair(&mut self, _round: usize) -> Result<()> {
+        self.rebuild_standby()
+    }
+}
+
+impl Database for Galera {
+    fn url(&self) -> String {
+        self.url()
+    }
+
+    /// Hearth uses the first member, and returns to it. So the second one is in use, or was a moment ago.
+    fn fail(&mut self, round: usize) -> Result<()> {
+        self.member(round % 2).kill()
+    }
+
+    fn repair(&mut self, round: usize) -> Result<()> {
+        self.restart(round % 2)
+    }
+}
+
+/// PgBouncer as the one address of a database, which starts again behind it.
+struct Pooled {
+    pooler: Server,
+    database: Server,
+}
+
+impl Database for Pooled {
+    fn url(&self) -> String {
+        self.pooler.url()
+    }
+
+    fn fail(&mut self, round: usize) -> Result<()> {
+        let server = if round.is_multiple_of(2) {
+            &mut self.pooler
+        } else {
+            &mut self.database
+        };
+        server.pause()?;
+        server.resume()
+    }
+
+    fn repair(&mut self, _round: usize) -> Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_notices_that_a_standby_of_postgresql_is_promoted() -> Result<()> {
+    survive(block_in_place(|| PostgresPair::start(free_ports()?))?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_notices_that_a_member_of_galera_is_killed() -> Result<()> {
+    let ports = [free_ports()?, free_ports()?, free_ports()?];
+    survive(block_in_place(|| Galera::start(ports))?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_notices_restarts_with_pgbouncer_in_transaction_mode() -> Result<()> {
+    let database = block_in_place(|| Server::start_on_port(ports::free()?))?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, &database, "transaction"))?;
+    survive(Pooled { pooler, database }).await
+}
+
+fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
+    let mut free = [0; COUNT];
+    for port in &mut free {
+        *port = ports::free()?;
+    }
+    Ok(free)
+}
+
+async fn survive(mut database: impl Database) -> Result<()> {
+    let mut fleet = Fleet::prepare_on(&database.url(), SERVERS)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&[WITCHES, WRITERS].concat())?;
+    lift_limits(&fleet)?;
+    fleet.run(1, &["property", "set", "offline.quota_messages", "1000000"])?;
+    fleet.form_cluster(&WRITERS).await?;
+    let nodes = node_ids(&fleet)?;
+
+    let mut crowd = Crowd::gather(&fleet, 3, &WITCHES).await?;
+    let marks: Vec<_> = crowd.people.iter_mut().map(|client| client.person.mark()).collect();
+    let mut talkers = std::mem::take(&mut crowd.people);
+    let mut listener = talkers.remove(0);
+    let is_over = Arc::new(AtomicBool::new(false));
+    let talkers = crowd.start_talking(talkers, &is_over);
+    let mut writers = Vec::new();
+    for (index, who) in WRITERS[..SERVERS].iter().enumerate() {
+        let client = AckClient::go_online(fleet.address(index + 1)?, who, &name(index + 1)).await?;
+        let to = [jid(WRITERS[(index + 1) % SERVERS])?, jid(WRITERS[SERVERS])?];
+        writers.push(tokio::spawn(write(client, to, Arc::clone(&is_over))));
+    }
+
+    for round in 0..from_env("HEARTH_CLUSTER_FAILOVERS", 2)? {
+        hear(&mut listener.person, MESSAGES).await?;
+        let began = Instant::now();
+        block_in_place(|| database.fail(round))?;
+        hear(&mut listener.person, MESSAGES)
+            .await
+            .with_context(|| format!("after fault {round}"))?;
+        println!("fault {round}: the rooms have gone on after {:.1?}", began.elapsed());
+        block_in_place(|| database.repair(round))?;
+    }
+    hear(&mut listener.person, MESSAGES).await?;
+    is_over.store(true, Ordering::Relaxed);
+
+    crowd.people.push(listener);
+    crowd.collect(Vec::new(), talkers).await?;
+    crowd.expect_one_order(&marks).await?;
+    crowd.expect_all_archived(&fleet)?;
+    let mut deliveries = Deliveries::default();
+    let mut clients = Vec::new();
+    for writer in writers {
+        let mut client = writer.await?;
+        client.expect_acknowledged(TIMEOUT).await?;
+        clients.push(client);
+    }
+    for mut client in clients {
+        client.person.expect_connected().await?;
+        deliveries.add_acknowledged(&mut client);
+        deliveries.add_received(&mut client.person);
+        client.person.leave().await?;
+    }
+    let (acknowledged, duplicates) = deliveries.verify(&fleet, 1).await?;
+    println!("{acknowledged} acknowledged chat messages arrived; {duplicates} arrived twice");
+
+    // A node gets a new id when it restarts, is declared dead, or founds or joins another group.
+    ensure!(node_ids(&fleet)? == nodes, "the nodes were {nodes:?}");
+    ensure!(
+        !(1..=SERVERS).any(|number| has_logged(&fleet, number, LOSS_WARNING)),
+        "nothing was lost"
+    );
+    fleet.finish()
+}
+
+async fn write(mut client: AckClient, recipients: [Jid; 2], is_over: Arc<AtomicBool>) -> AckClient {
+    while !is_over.load(Ordering::Relaxed) {
+        for to in &recipients {
+            client.send_tracked(to).await;
+        }
+        tokio::time::sleep(WRITE_INTERVAL).await;
+    }
+    client
+}
+
+fn jid(name: &str) -> Result<Jid> {
+    Ok(format!("{name}@{DOMAIN}").parse()?)
+}
+
+/// The ids of the members, which all servers must agree on.
+fn node_ids(fleet: &Fleet) -> Result<Vec<Option<String>>> {
+    let ids = |at| -> Result<Vec<_>> {
+        let view = fleet.view(at)?;
+        ensure!(view.members().len() == SERVERS, "n{at} sees {view:?}");
+        Ok((1..=SERVERS).map(|number| view.id(&name(number))).collect())
+    };
+    let first = ids(1)?;
+    for at in 2..=SERVERS {
+        ensure!(ids(at)? == first, "n1 and n{at} see different members");
+    }
+    Ok(first)
+}
+
+fn has_logged(fleet: &Fleet, number: usize, text: &str) -> bool {
+    let log = fleet
+        .server(number)
+        .and_then(|server| Ok(std::fs::read_to_string(server.home().log_file())?));
+    log.is_ok_and(|log| log.contains(text))
+}
+
+async fn wait_until_all_have_logged(fleet: &Fleet, text: &str) -> Result<()> {
+    let began = Instant::now();
+    while !fleet.active().all(|number| has_logged(fleet, number, text)) {
+        ensure!(began.elapsed() < TIMEOUT, "not every server has logged {text:?}");
+        tokio::time::sleep(WRITE_INTERVAL).await;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failover_that_loses_commits_is_reported_and_leaves_one_cluster() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), SERVERS)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&WRITERS[..SERVERS])?;
+    fleet.form_cluster(&WRITERS[..SERVERS]).await?;
+    let (mut people, _) = fleet.log_in_contacts(&WRITERS[..SERVERS]).await?;
+
+    // The standby learns neither of this account, nor of the new id of the third server.
+    block_in_place(|| pair.stop_replication())?;
+    fleet.add_accounts(&["ghost"])?;
+    let mut ghost = fleet.go_online(2, "ghost").await?;
+    people.pop();
+    fleet.kill(3);
+    fleet.restart(3)?;
+    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    let nodes = node_ids(&fleet)?;
+    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
+
+    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+    ghost.expect_end(TIMEOUT).await?;
+    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    ensure!(node_ids(&fleet)? == nodes, "the nodes were {nodes:?}");
+    all_exchange_messages(&mut people).await?;
+
+    // The former primary comes back, and accepts writes. A server that starts now must not take it.
+    block_in_place(|| pair.standby().resume())?;
+    fleet.kill(2);
+    fleet.restart(2)?;
+    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    ensure!(!nodes.contains(&fleet.view(1)?.id("n2")), "a node id was given twice");
+    ensure!(fleet.go_online(2, "ghost").await.is_err(), "n2 uses the former primary");
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_loss_of_one_last_message_is_reported() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&WRITERS[..2])?;
+    make_contacts(fleet.address(1)?, &WRITERS[..2]).await?;
+    let mut romeo = AckClient::go_online(fleet.address(1)?, "romeo", "phone").await?;
+    block_in_place(|| pair.stop_replication())?;
+    romeo.send_tracked(&jid("juliet")?).await;
+    romeo.expect_acknowledged(TIMEOUT).await?;
+    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
+    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+
+    let (mut juliet, _) = fleet.go_online_with_retries(1, "juliet").await?;
+    romeo.person.send_message_to(&mut juliet).await?;
+    fleet.finish()
+}
