@@ -132,6 +132,7 @@ fn logins_are_counted_and_every_session_ends() {
             accounts: 5,
             in_flight: 3,
             rate: None,
+            available: true,
             seconds: 0.2,
         };
         let report = run_scenario(&target, &Scenario::Login(login)).unwrap();

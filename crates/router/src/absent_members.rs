@@ -27,7 +27,7 @@ use protocol::{
         stanza_id::StanzaId,
     },
 };
-use storage::{AccountId, Storage, StorageError};
+use storage::StorageError;
 
 use crate::{
     Account, Context, Flow, Router, Session, Step, UndeliveredMessage, deliver::filter_received, must_see,
@@ -162,7 +162,8 @@ impl Router {
                     .rooms()
                     .set_registration(account.id, room.as_str(), nick)
                     .await?;
-                rooms.load(storage, account.id).await
+                rooms.set(storage.rooms().registrations(account.id).await?);
+                Ok(())
             })
             .await
     }

@@ -115,8 +115,7 @@ fn a_full_cache_removes_half_of_its_entries() {
         insert(&logins, &format!("user{account}"), account as i64);
     }
     let state = logins.state.as_ref().unwrap().lock();
-    let count = state.entries.values().map(HashMap::len).sum::<usize>();
-    assert_eq!((state.count, count), (ENTRIES_MAX / 2 + 1, ENTRIES_MAX / 2 + 1));
+    assert_eq!((state.ids.len(), state.entries.len()), (ENTRIES_MAX / 2 + 1, ENTRIES_MAX / 2 + 1));
 }
 
 #[test]
