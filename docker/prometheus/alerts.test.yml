@@ -196,6 +196,17 @@ tests:
         expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         exp_samples: [{labels: '{alertname="HearthDatabaseErrors"}', value: 1}]
 
+  - name: HearthDatabaseLostCommits
+    interval: 1m
+    input_series:
+      - series: hearth_database_lost_commits_total{job="hearth", instance="a"}
+        values: 0x69 1x50
+    promql_expr_test:
+      - {eval_time: 59m, expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', exp_samples: []}
+      - eval_time: 115m
+        expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples: [{labels: '{alertname="HearthDatabaseLostCommits"}', value: 1}]
+
   - name: HearthDatabasePoolExhausted
     interval: 1m
     input_series:

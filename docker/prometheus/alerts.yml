@@ -124,6 +124,13 @@ groups:
           summary: "{{ $labels.instance }} keeps getting errors from the database."
           description: Its log has the errors.
 
+      - alert: HearthDatabaseLostCommits
+        expr: sum by (job, namespace) (increase(hearth_database_lost_commits_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The database has lost changes that it had confirmed, probably in a failover."
+          description: The overview of the console names the time. Repeat the changes of that time, and replicate synchronously.
+
       - alert: HearthDatabasePoolExhausted
         expr: hearth_database_statements_waiting > 0
         for: 5m

@@ -555,6 +555,10 @@ fn secrets_that_every_user_can_read_cause_a_warning() {
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(mode)).unwrap();
         assert_eq!(warnings(&fixture.load().unwrap()).len(), expected, "{file} {mode:o}");
     }
+    let from_variable = fixture("", &[("HEARTH_CLUSTER__SECRET", "open sesame")], &[]);
+    let path = from_variable.sources.file.clone().unwrap();
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
+    assert_eq!(warnings(&from_variable.load().unwrap()), [""; 0]);
     let fixture = fixture("tls.certificate = \"/etc/hosts\"\ntls.key = \"/etc/hosts\"", &[], &[]);
     let warnings = warnings(&fixture.load().unwrap());
     assert!(

@@ -114,29 +114,6 @@ impl Archives {
         Self { db }
     }
 
-    /// The preferences of an account; `None` if its user has set none.
-    ///
-    /// # Errors
-    /// If the database does not answer.
-    #[crate::boxed]
-    pub async fn preferences(&self, account: AccountId) -> Result<Option<ArchivePreferences>, StorageError> {
-        let rows = self
-            .db
-            .rows(
-                "SELECT jid, rule FROM archive_rules WHERE account_id = ?",
-                args![account],
-            )
-            .await?;
-        if rows.is_empty() {
-            return Ok(None);
-        }
-        let mut preferences = ArchivePreferences::default();
-        for row in &rows {
-            preferences.add_rule(row)?;
-        }
-        Ok(Some(preferences))
-    }
-
     /// Replaces the preferences of an account.
     ///
     /// # Errors

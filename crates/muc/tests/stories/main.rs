@@ -6,6 +6,7 @@ mod administrators;
 mod archive;
 mod avatars;
 mod bulk;
+mod bursts;
 mod discovery;
 mod entering;
 mod failures;

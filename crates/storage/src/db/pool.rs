@@ -205,6 +205,9 @@ impl managed::Manager for Opener {
             Source::Sqlite(options) => (Connection::Sqlite(options.connect().await?), 0),
             Source::Server(primary) => primary.connect().await?,
         };
+        if let (Purpose::Cluster, Source::Server(primary)) = (self.purpose, &self.source) {
+            primary.wait_after_promotion().await;
+        }
         if self.purpose == Purpose::Log && matches!(connection, Connection::Postgres { has_pooler: false, .. }) {
             // The writer's statements are planned once. PostgreSQL might plan to read the whole table, because the table
             // is small at first.

@@ -13,7 +13,7 @@ use sqlx::ConnectOptions as _;
 use sqlx::mysql::MySqlConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::warn;
 
 use super::commit_marks::CommitMarks;
@@ -24,6 +24,9 @@ use crate::StorageError;
 
 /// Time for the host in use to accept a connection, before all are asked; and for all to answer then.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time after a promotion in which the leases get no connection. Their rules notice a failover that may have lost a commit
+/// by a gap of more than 2.4 s in their reads: see the README of `cluster`.
+const PROMOTION_GAP: Duration = Duration::from_millis(2_500);
 /// Interval at which a node asks whether an earlier member of a Galera cluster is back.
 const RETURN_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -54,6 +57,8 @@ struct Choice {
     index: Option<usize>,
     /// The highest [`Candidate::timeline`] so far.
     timeline: u32,
+    /// Time at which a standby was last found to have become the primary.
+    promoted_at: Option<Instant>,
     has_pooler: bool,
     /// Result of the last attempt to connect, if that has failed.
     error: Option<StorageError>,
@@ -100,6 +105,14 @@ impl Primary {
             *now += u64::from(is_current);
             is_current
         });
+    }
+
+    /// Waits until the last promotion of a standby is long enough ago for the leases.
+    pub(super) async fn wait_after_promotion(&self) {
+        let promoted_at = self.choice.lock().promoted_at;
+        if let Some(at) = promoted_at {
+            sleep_until(at + PROMOTION_GAP).await;
+        }
     }
 
     /// Reason why the last attempt to connect has failed, if it has.
@@ -224,6 +237,10 @@ impl Primary {
     /// Makes a host the one in use. Returns the generation of its connections.
     fn choose(&self, found: &Candidate) -> u64 {
         let mut choice = self.choice.lock();
+        let is_other = |index| index != found.index || found.timeline > choice.timeline;
+        if choice.index.is_some_and(is_other) && !found.is_galera {
+            choice.promoted_at = Some(Instant::now());
+        }
         choice.timeline = choice.timeline.max(found.timeline);
         choice.has_pooler = found.connection.has_pooler();
         if let Some(before) = choice

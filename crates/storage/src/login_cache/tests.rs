@@ -115,7 +115,10 @@ fn a_full_cache_removes_half_of_its_entries() {
         insert(&logins, &format!("user{account}"), account as i64);
     }
     let state = logins.state.as_ref().unwrap().lock();
-    assert_eq!((state.ids.len(), state.entries.len()), (ENTRIES_MAX / 2 + 1, ENTRIES_MAX / 2 + 1));
+    assert_eq!(
+        (state.ids.len(), state.entries.len()),
+        (ENTRIES_MAX / 2 + 1, ENTRIES_MAX / 2 + 1)
+    );
 }
 
 #[test]

@@ -27,6 +27,7 @@ on_every_database!(
     a_retracted_message_is_replaced,
     a_message_is_retracted_while_the_archive_is_deleted,
     old_messages_leave_the_archive,
+    the_old_messages_of_many_accounts_are_deleted_together,
     an_archive_keeps_the_newest_messages,
     limits_of_an_account_count_before_those_of_its_host,
     a_deleted_archive_leaves_the_messages_that_wait,
@@ -499,6 +500,43 @@ async fn old_messages_leave_the_archive(g: Fixture) {
     assert_eq!(log.get(juliet.into(), early[1].id).await.unwrap(), None);
 }
 
+async fn the_old_messages_of_many_accounts_are_deleted_together(g: Fixture) {
+    let mut accounts = Vec::new();
+    for number in 0..100 {
+        accounts.push(g.account(&format!("user{number}")).await);
+    }
+    let for_ever = OwnArchiveLimits {
+        max_days: Some(0),
+        max_messages: None,
+    };
+    g.storage
+        .archives()
+        .set_account_limits(accounts[0], for_ever)
+        .await
+        .unwrap();
+    let one_each = || {
+        accounts
+            .iter()
+            .map(|account| old(&g, *account, "romeo@localhost", "hi"))
+    };
+    append(&g, &(0..45).flat_map(|_| one_each()).collect::<Vec<_>>()).await;
+    g.time.advance(2 * DAY);
+    let late: Vec<_> = one_each().collect();
+    append(&g, &late).await;
+
+    // Now every statement is counted.
+    g.storage.health().set_slow_millis(0);
+    let limits = ArchiveLimits {
+        max_days: 1,
+        max_messages: 0,
+    };
+    assert_eq!(g.storage.log().apply_archive_limits(limits).await.unwrap(), 99 * 45);
+    let statements: u64 = g.storage.health().run().await.slow.iter().map(|slow| slow.count).sum();
+    assert!((3..50).contains(&statements), "{statements} statements");
+    assert_eq!(all(&g, accounts[0]).await.len(), 46);
+    assert_eq!(all(&g, accounts[1]).await, [late[1].id]);
+}
+
 async fn an_archive_keeps_the_newest_messages(g: Fixture) {
     let (juliet, nurse, log) = (g.account("juliet").await, g.account("nurse").await, g.storage.log());
     let rows: Vec<_> = (0..1_300).map(|_| old(&g, juliet, "romeo@localhost", "hi")).collect();
@@ -582,7 +620,8 @@ async fn preferences_are_replaced_as_a_whole(g: Fixture) {
         g.account("nurse").await,
         g.storage.archives(),
     );
-    assert_eq!(archives.preferences(juliet).await.unwrap(), None);
+    let stored = async |account| g.storage.accounts().profile(account).await.unwrap().archive;
+    assert_eq!(stored(juliet).await, None);
     let list = |jids: &[&str]| jids.iter().map(|jid| (*jid).to_owned()).collect();
     let first = ArchivePreferences {
         default: ArchiveRule::Roster,
@@ -595,9 +634,9 @@ async fn preferences_are_replaced_as_a_whole(g: Fixture) {
     };
     for preferences in [first, second] {
         archives.set_preferences(juliet, &preferences).await.unwrap();
-        assert_eq!(archives.preferences(juliet).await.unwrap(), Some(preferences));
+        assert_eq!(stored(juliet).await, Some(preferences));
     }
-    assert_eq!(archives.preferences(nurse).await.unwrap(), None);
+    assert_eq!(stored(nurse).await, None);
 }
 
 /// Messages of one sender that count for 1,000 bytes each. `origin`: the sender is a stranger.

@@ -1,16 +1,23 @@
-//! The login cache: it never returns outdated data of an account.
+//! What a login reads, and the login cache, which never returns outdated data of an account.
 
 use std::sync::Arc;
 
-use storage::{HostChange, Lock, Login, Storage};
+use storage::{
+    Correspondent, HostChange, Lock, Login, PushDevice, RosterItem, SessionStart, Storage, StoredProfile,
+    StrangerPolicy,
+};
 use testkit::databases::Kind;
 
 use crate::Fixture;
-use crate::fixture::credentials;
+use crate::fixture::{SECOND, START, credentials};
+use crate::log::append;
 
 on_every_database!(
     every_change_of_an_account_applies_to_the_next_login,
     nothing_is_cached_that_other_processes_may_change,
+    a_session_starts_only_while_its_login_is_valid,
+    a_session_learns_of_messages_that_are_not_committed_yet,
+    a_profile_has_what_the_single_tables_have,
 );
 
 async fn with_cache(g: &Fixture) -> Storage {
@@ -103,4 +110,106 @@ async fn nothing_is_cached_that_other_processes_may_change(g: Fixture) {
     login(&g.storage, &g, "juliet").await.unwrap();
     assert!(here.accounts().set_lock(id, None).await.unwrap());
     assert_eq!(login(&g.storage, &g, "juliet").await.unwrap().lock, None);
+}
+
+const JULIET: &str = "juliet@capulet.example";
+
+async fn a_session_starts_only_while_its_login_is_valid(g: Fixture) {
+    let (id, accounts) = (g.account("juliet").await, g.storage.accounts());
+    let starts = async |version| {
+        let start = accounts.start_session(g.host, JULIET, id, version).await.unwrap();
+        matches!(start, SessionStart::Valid(_))
+    };
+    assert!(starts(0).await);
+    accounts.change_credentials(id, &credentials(2)).await.unwrap();
+    assert!(!starts(0).await && starts(1).await);
+
+    let lock = Lock {
+        reason: None,
+        until: Some(storage::time(START + SECOND)),
+    };
+    accounts.set_lock(id, Some(&lock)).await.unwrap();
+    assert!(!starts(1).await);
+    g.time.advance(SECOND);
+    assert!(starts(1).await);
+    accounts.delete(id).await.unwrap();
+    assert!(!starts(1).await);
+}
+
+async fn a_session_learns_of_messages_that_are_not_committed_yet(g: Fixture) {
+    let (juliet, nurse) = (g.account("juliet").await, g.account("nurse").await);
+    let may_have_messages = async || match g.storage.accounts().start_session(g.host, JULIET, juliet, 0).await {
+        Ok(SessionStart::Valid(data)) => data.may_have_messages,
+        other => panic!("{other:?}"),
+    };
+    append(&g, &[g.message(nurse, "for another")]).await;
+    g.storage.log().flush().await.unwrap();
+    assert!(!may_have_messages().await);
+    drop(g.storage.log().append(g.message(juliet, "hi")).unwrap());
+    assert!(may_have_messages().await);
+}
+
+async fn a_profile_has_what_the_single_tables_have(g: Fixture) {
+    let (juliet, nurse, storage) = (g.account("juliet").await, g.account("nurse").await, &g.storage);
+    let romeo = RosterItem {
+        jid: "romeo@montague.example".to_owned(),
+        name: "Röm 🌹".to_owned(),
+        listed: true,
+        pending_in: Some(b"<presence/>".to_vec()),
+        groups: vec!["Friends".to_owned(), "Foes".to_owned()],
+        ..RosterItem::default()
+    };
+    storage.roster().upsert(juliet, romeo, 10).await.unwrap();
+    storage
+        .blocking()
+        .add(juliet, &["paris@verona.example"], 10)
+        .await
+        .unwrap();
+    let written = ["z@verona.example", "a@verona.example"].map(|jid| Correspondent {
+        account: juliet,
+        jid: jid.to_owned(),
+        id: storage.log().next_id(),
+    });
+    storage.correspondents().add(&written).await.unwrap();
+    let (room, nick) = ("ball@rooms.verona.example", "Jule 🌹");
+    storage
+        .rooms()
+        .set_registration(juliet, room, Some(nick))
+        .await
+        .unwrap();
+    let strangers = Some(StrangerPolicy::Hold);
+    storage
+        .stranger_policies()
+        .set_for_account(juliet, strangers)
+        .await
+        .unwrap();
+    let (push, phone) = (
+        storage.push_services(),
+        PushDevice {
+            resource: "phone",
+            client: "id",
+        },
+    );
+    push.enable(juliet, "push.example", "z", &phone, Some(b"<x>\xff</x>"))
+        .await
+        .unwrap();
+    push.enable(juliet, "other.example", "a", &phone, None).await.unwrap();
+
+    let (contacts, roster_version) = storage.roster().load(juliet).await.unwrap();
+    let expected = StoredProfile {
+        contacts,
+        roster_version,
+        blocked: vec!["paris@verona.example".to_owned()],
+        correspondents: written.map(|it| it.jid).to_vec(),
+        rooms: vec![(room.to_owned(), nick.to_owned())],
+        archive: None,
+        strangers,
+        push: push.list(juliet).await.unwrap(),
+    };
+    assert_eq!(storage.accounts().profile(juliet).await.unwrap(), expected);
+    let empty = StoredProfile {
+        roster_version: storage.roster().load(nurse).await.unwrap().1,
+        ..StoredProfile::default()
+    };
+    assert_eq!(storage.accounts().profile(nurse).await.unwrap(), empty);
 }

@@ -1,0 +1,74 @@
+//! Many messages that wait for one room.
+
+use muc::Settings;
+use protocol::{Stanza, ns};
+use testkit::{test_rooms::RoomHarness, test_router::Client};
+
+use crate::support::{CRONE, FIRST, ROOM, SECOND, WICCA};
+
+const MESSAGES: u32 = 200;
+
+async fn room_without_limits() -> (RoomHarness, Client, Client) {
+    let settings = Settings {
+        user_rate: 100_000,
+        room_rate: 100_000,
+        ..Settings::default()
+    };
+    let server = RoomHarness::with(settings).await;
+    let mut crone = server.owner(CRONE, FIRST).await;
+    let wicca = server.occupant(WICCA, SECOND).await;
+    crone.skips();
+    (server, crone.with_acknowledgements(), wicca)
+}
+
+async fn send_burst(client: &mut Client) {
+    for number in 0..MESSAGES {
+        let message = format!("<message type='groupchat' to='{ROOM}'><body>{number}</body></message>");
+        client.sends_at_once(&message).await;
+    }
+}
+
+async fn next(client: &mut Client) -> Stanza {
+    client.waits().await;
+    client.next_stanza().unwrap()
+}
+
+async fn receive_burst(client: &mut Client) {
+    for number in 0..MESSAGES {
+        let message = next(client).await;
+        assert_eq!(message.find("body", ns::CLIENT).unwrap().text(), number.to_string());
+    }
+}
+
+#[tokio::test]
+async fn two_hundred_messages_take_at_most_ten_commits() {
+    let (server, mut crone, mut wicca) = room_without_limits().await;
+    let health = server.harness.router.storage().health();
+    // Now every statement is counted.
+    health.set_slow_millis(0);
+    send_burst(&mut crone).await;
+    receive_burst(&mut wicca).await;
+    receive_burst(&mut crone).await;
+    assert_eq!(crone.handled(), MESSAGES);
+
+    let statements = health.run().await.slow;
+    let commits = statements
+        .iter()
+        .find(|it| it.statement == "a commit of the message log");
+    let commits = commits.unwrap().count;
+    assert!(commits <= 10, "{commits} commits");
+}
+
+#[tokio::test]
+async fn a_presence_does_not_overtake_the_messages_before_it() {
+    let (_server, mut crone, mut wicca) = room_without_limits().await;
+    send_burst(&mut crone).await;
+    crone
+        .sends_at_once(&format!("<presence type='unavailable' to='{FIRST}'/>"))
+        .await;
+    receive_burst(&mut wicca).await;
+    assert_eq!(
+        next(&mut wicca).await.kind,
+        protocol::Kind::Presence(protocol::PresenceType::Unavailable)
+    );
+}
