@@ -184,6 +184,7 @@ async fn survive(mut database: impl Database) -> Result<()> {
     let (acknowledged, duplicates) = deliveries.verify(&fleet, 1).await?;
     println!("{acknowledged} acknowledged chat messages arrived; {duplicates} arrived twice");
 
+    fleet.wait_members(SERVERS, TIMEOUT).await?;
     // A node gets a new id when it restarts, is declared dead, or founds or joins another group.
     ensure!(node_ids(&fleet)? == nodes, "the nodes were {nodes:?}");
     ensure!(

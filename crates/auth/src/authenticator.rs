@@ -9,7 +9,7 @@ use limits::Batcher;
 use parking_lot::RwLock;
 use protocol::sasl::scram::Hash;
 use protocol::sasl::{ChannelBinding, Failure, FailureCondition, Mechanism};
-use storage::{AccountId, Clock, FailedLogin, HostId, Storage, StorageError};
+use storage::{AccountId, Clock, FailedLogin, Host, HostId, Storage, StorageError};
 use tokio::sync::Notify;
 
 use crate::exchange::Exchange;
@@ -48,7 +48,7 @@ pub(crate) struct Inner {
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
     /// Directories with the accounts of some hosts.
     pub(crate) directories: OnceLock<Arc<dyn Directories>>,
-    /// Cache of host ids. The id of a host never changes; the cache is cleared when hosts are added or deleted.
+    /// Cache of host ids. The id of a host never changes; the cache is replaced when hosts are added or deleted.
     hosts: RwLock<HashMap<String, HostId>>,
 }
 
@@ -71,8 +71,7 @@ impl Authenticator {
         let secret = storage.secrets().get_or_create("auth.decoys", make_secret).await?;
         let token_secret = storage.secrets().get_or_create("auth.tokens", make_secret).await?;
         // Now, so that logins need no database for them later.
-        let hosts = storage.hosts().list().await?.into_iter();
-        let hosts = hosts.map(|host| (host.domain, host.id)).collect();
+        let hosts = host_ids(&storage.hosts().list().await?);
         let inner = Inner {
             storage,
             settings: ArcSwap::from_pointee(settings),
@@ -114,9 +113,9 @@ impl Authenticator {
         self.inner.iterations_changed.notified().await;
     }
 
-    /// Clears the cache of host ids. A host that was deleted and added again has a new id and other accounts.
-    pub fn forget_hosts(&self) {
-        self.inner.hosts.write().clear();
+    /// Replaces the cache of host ids. A host that was deleted and added again has a new id and other accounts.
+    pub fn replace_hosts(&self, hosts: &[Host]) {
+        *self.inner.hosts.write() = host_ids(hosts);
     }
 
     /// Reads which iteration counts and salt lengths the accounts' keys have. Logins to accounts that do not exist
@@ -351,6 +350,10 @@ impl Inner {
         }
         Ok(found)
     }
+}
+
+fn host_ids(hosts: &[Host]) -> HashMap<String, HostId> {
+    hosts.iter().map(|host| (host.domain.clone(), host.id)).collect()
 }
 
 /// Failure for a client whose address is blocked.

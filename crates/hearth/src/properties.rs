@@ -88,7 +88,7 @@ impl PropertyWatch {
             // A new host gets its certificate with the next check of the certificate files.
             self.domains.store(Arc::new(wiring::enabled_domains(&hosts)));
             // Before the router accepts logins at a host that was deleted and added again.
-            self.authenticator.forget_hosts();
+            self.authenticator.replace_hosts(&hosts);
             router.replace_hosts(hosts);
             // After the hosts: services register their domains when they get their settings.
             self.settings.replace(values);

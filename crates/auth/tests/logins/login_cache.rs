@@ -80,7 +80,7 @@ async fn a_host_that_was_deleted_and_added_again_has_only_its_new_accounts() {
     hosts.delete(HOST).await.unwrap();
     assert_eq!(here(PASSWORD).await, Err(FailureCondition::NotAuthorized));
     let host = hosts.add(HOST).await.unwrap();
-    world.authenticator.forget_hosts();
+    world.authenticator.replace_hosts(&hosts.list().await.unwrap());
     world.account(host, "juliet", "another").await;
     here("another").await.unwrap();
     assert_eq!(here(PASSWORD).await, Err(FailureCondition::NotAuthorized));

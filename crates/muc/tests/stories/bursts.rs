@@ -43,7 +43,7 @@ async fn receive_burst(client: &mut Client) {
 #[tokio::test]
 async fn two_hundred_messages_take_at_most_ten_commits() {
     let (server, mut crone, mut wicca) = room_without_limits().await;
-    let health = server.harness.router.storage().health();
+    let health = server.harness.router.storage().diagnostics();
     // Now every statement is counted.
     health.set_slow_millis(0);
     send_burst(&mut crone).await;

@@ -525,13 +525,21 @@ async fn the_old_messages_of_many_accounts_are_deleted_together(g: Fixture) {
     append(&g, &late).await;
 
     // Now every statement is counted.
-    g.storage.health().set_slow_millis(0);
+    g.storage.diagnostics().set_slow_millis(0);
     let limits = ArchiveLimits {
         max_days: 1,
         max_messages: 0,
     };
     assert_eq!(g.storage.log().apply_archive_limits(limits).await.unwrap(), 99 * 45);
-    let statements: u64 = g.storage.health().run().await.slow.iter().map(|slow| slow.count).sum();
+    let statements: u64 = g
+        .storage
+        .diagnostics()
+        .run()
+        .await
+        .slow
+        .iter()
+        .map(|slow| slow.count)
+        .sum();
     assert!((3..50).contains(&statements), "{statements} statements");
     assert_eq!(all(&g, accounts[0]).await.len(), 46);
     assert_eq!(all(&g, accounts[1]).await, [late[1].id]);
