@@ -275,6 +275,32 @@ async fn a_failover_that_loses_commits_is_reported_and_leaves_one_cluster() -> R
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promoted_standby_is_taken_although_the_former_primary_works() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    fleet.start_all()?;
+    block_in_place(|| pair.stop_replication().and_then(|()| pair.promote()))?;
+    wait_until_all_have_logged(&fleet, "the primary of the database is now another host").await?;
+    fleet.add_accounts(&["romeo"])?;
+    let accounts = block_in_place(|| pair.primary().query("SELECT localpart FROM accounts"))?;
+    ensure!(accounts.contains("romeo"), "{accounts}");
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_loss_of_a_last_lock_is_reported() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["tybalt"])?;
+    block_in_place(|| pair.stop_replication())?;
+    fleet.run(1, &["account", "lock", "tybalt@localhost"])?;
+    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
+    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_loss_of_one_last_message_is_reported() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;

@@ -3,6 +3,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
+use testkit::wire::Wire;
+use tests::support::process::DOMAIN;
 
 use crate::{
     TIMEOUT,
@@ -40,9 +42,12 @@ async fn one_of_two_juniors_without_connection_is_expelled() -> Result<()> {
     let mut lost = people.remove(expelled - 1);
     lost.expect_end(TIMEOUT).await?;
     let sent_away = began.elapsed();
-    let refused = fleet.go_online(expelled, LATE).await.err();
-    let refused = format!("{:#}", refused.context("the expelled server takes new clients")?);
-    ensure!(refused.contains("cut off from its cluster"), "{refused}");
+    let refusal = Wire::tls(fleet.address(expelled)?, DOMAIN)
+        .await?
+        .open(DOMAIN)
+        .await
+        .to_xml();
+    ensure!(refusal.contains("cut off from its cluster"), "{refusal}");
     fleet.wait_members(2, TIMEOUT).await?;
     let agreed = began.elapsed();
     let survivor = fleet.active().find(|it| *it != senior).context("one junior goes on")?;

@@ -420,6 +420,15 @@ async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
         assert_eq!(authority.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, print);
     }
 
+    // Each server installs the stored copy, too. That must not come after the next step.
+    for server in &fleet.servers {
+        tests::support::monitoring::until(|| {
+            let log = fs::read_to_string(server.home().log_file())?;
+            anyhow::ensure!(log.contains("installed the shared certificate"), "{log}");
+            Ok(())
+        })?;
+    }
+
     // The certificate of another server can be seen and replaced from here.
     let (_, link) = list.body.split_once("href=\"/certificates?node=").unwrap();
     let node = link.split('"').next().unwrap();

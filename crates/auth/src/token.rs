@@ -150,7 +150,17 @@ impl Exchange {
             stored.mechanism == self.mechanism.as_str()
                 && message.proves(&token_key.token(account, self.mechanism, &stored.secret), channel)
         };
-        let position = stored.iter().position(is_match).ok_or(Failure::not_authorized())?;
+        let position = stored
+            .iter()
+            .position(is_match)
+            .ok_or_else(|| match self.inner.storage.is_away() {
+                // Another node may have issued a newer one. The client must not drop it.
+                true => Failure::new(
+                    FailureCondition::TemporaryAuthFailure,
+                    "the server cannot check this token now",
+                ),
+                false => Failure::not_authorized(),
+            })?;
         let used = &stored[position];
         if let Some(counter) = counter {
             self.check_counter(account, used.id, counter).await?;

@@ -13,6 +13,10 @@ use tokio::{sync::oneshot, time::timeout};
 /// Steps at the same time: enough to keep the processors and the connections to the database busy.
 const TURNS: usize = 32;
 
+/// Each turn with a multiple of this number goes to the step that has waited longest, whatever its kind. Otherwise a flood
+/// of wrong passwords would keep all handshakes waiting.
+const TURN_OF_OLDEST: u64 = 8;
+
 pub(crate) const LOGIN_STEPS: Limit = Limit {
     name: "c2s_login_steps",
     subject: "Handshakes, password checks and resource bindings at the same time",
@@ -49,8 +53,23 @@ pub(crate) struct Admission(Mutex<State>);
 #[derive(Default)]
 struct State {
     taken: usize,
-    /// Steps that wait, for each kind. A stream has at most one.
-    waiting: [VecDeque<oneshot::Sender<Turn>>; 4],
+    /// Steps that wait, for each kind, with the number of their arrival. A stream has at most one.
+    waiting: [VecDeque<(u64, oneshot::Sender<Turn>)>; 4],
+    arrivals: u64,
+    passed_on: u64,
+}
+
+impl State {
+    /// Removes the step that gets the next turn.
+    fn next(&mut self) -> Option<oneshot::Sender<Turn>> {
+        let mut queues = self.waiting.iter_mut().filter(|queue| !queue.is_empty());
+        let queue = match (self.passed_on + 1).is_multiple_of(TURN_OF_OLDEST) {
+            true => queues.min_by_key(|queue| queue.front().map(|(arrival, _)| *arrival))?,
+            false => queues.next()?,
+        };
+        self.passed_on += 1;
+        queue.pop_front().map(|(_, sender)| sender)
+    }
 }
 
 /// Dropping it passes it on. It has no admission only while that is tried.
@@ -77,7 +96,9 @@ impl Admission {
                 drop(state);
                 return Some(Turn(Some(self)));
             }
-            state.waiting[step as usize].push_back(sender);
+            state.arrivals += 1;
+            let arrival = state.arrivals;
+            state.waiting[step as usize].push_back((arrival, sender));
         }
         LOGIN_STEPS.count_refusal();
         receiver.await.ok()
@@ -89,7 +110,7 @@ impl Drop for Turn {
         let Some(admission) = self.0.take() else { return };
         loop {
             let mut state = admission.0.lock();
-            let Some(next) = state.waiting.iter_mut().find_map(VecDeque::pop_front) else {
+            let Some(next) = state.next() else {
                 state.taken -= 1;
                 return;
             };
@@ -141,6 +162,17 @@ mod tests {
             task.await.expect("it does not panic");
         }
         assert_eq!(*order.lock(), [Resume, Resume, Bind, Authenticate, Handshake]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_flood_of_passwords_does_not_keep_a_handshake_waiting() {
+        let (admission, began) = (busy().await, Instant::now());
+        let handshake = tokio::spawn(Arc::clone(&admission).run(LoginStep::Handshake, async {}));
+        for _ in 0..10 * TURNS {
+            tokio::spawn(Arc::clone(&admission).run(LoginStep::Authenticate, pending::<()>()));
+        }
+        handshake.await.expect("it does not panic");
+        assert_eq!(began.elapsed(), LoginStep::Authenticate.turn_max());
     }
 
     #[tokio::test(start_paused = true)]

@@ -215,7 +215,7 @@ impl Room {
                         return Box::pin(self.end(Some(work))).await;
                     }
                 }
-                () = self.pending.ready() => self.send_finished(),
+                () = self.pending.ready() => drop(self.send_finished()),
             }
         }
         Box::pin(self.settle()).await;

@@ -425,10 +425,10 @@ impl Account {
     }
 
     pub(crate) fn set_has_waiting(&self, has_waiting: bool) {
-        self.has_waiting.store(has_waiting, Ordering::Release);
         if has_waiting {
             self.note_waiting_event();
         }
+        self.has_waiting.store(has_waiting, Ordering::Release);
     }
 
     pub(crate) fn note_waiting_event(&self) {

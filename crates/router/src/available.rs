@@ -80,7 +80,7 @@ impl Router {
         priority: i8,
     ) {
         let _lock = session.account.delivery_lock().await;
-        if !session.has_empty_log() {
+        if !session.skip_replay() {
             self.replay(session).await;
         }
         session.set_available(presence, priority);

@@ -58,7 +58,7 @@ pub struct Session {
     pub stats: SessionStats,
     /// Recording of the session's stanzas, while an administrator inspects it.
     pub capture: StanzaCapture,
-    start: std::sync::OnceLock<start::Start>,
+    start: Mutex<Option<start::Start>>,
     credentials_version: AtomicI64,
     priority: AtomicI16,
     presence: Mutex<Option<Arc<Stanza>>>,
@@ -143,7 +143,7 @@ impl Session {
             generation,
             jid,
             account,
-            start: std::sync::OnceLock::new(),
+            start: Mutex::default(),
             credentials_version: AtomicI64::new(client.credentials_version),
             address: Mutex::new(client.address),
             client,

@@ -98,17 +98,24 @@ impl Devices {
             }
         }
         let rows: Vec<_> = latest.into_values().collect();
+        let mut result = Ok(());
         for rows in rows.chunks(AT_ONCE) {
             let values = padded(rows);
-            match self.db.execute(RECORD, &values).await {
-                // An account was deleted during the statement.
-                Err(StorageError::Conflict(_)) => self.db.execute(RECORD, &values).await?,
-                result => result?,
+            let recording = async {
+                match self.db.execute(RECORD, &values).await {
+                    // An account was deleted during the statement, or another server records the same ones.
+                    Err(error) if matches!(error, StorageError::Conflict(_)) || error.is_contention() => {
+                        self.db.execute(RECORD, &values).await?
+                    }
+                    result => result?,
+                };
+                let accounts: Vec<_> = rows.iter().map(|row| [row[0]]).collect();
+                self.delete_surplus(&accounts).await
             };
-            let accounts: Vec<_> = rows.iter().map(|row| [row[0]]).collect();
-            self.delete_surplus(&accounts).await?;
+            // An error of one part must not lose the others.
+            result = result.and(recording.await);
         }
-        Ok(())
+        result
     }
 
     /// Deletes the devices of these accounts beyond [`Self::MAX_PER_ACCOUNT`].

@@ -239,7 +239,7 @@ impl LoginCache {
         work: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
         let Some(state) = &self.state else { return work.await };
-        let (mut change, started) = (Change::begin(state, account), Instant::now());
+        let mut change = Change::begin(state, account);
         if let Some(db) = &self.shared {
             // A change that is committed late is noticed like those of other processes.
             change.is_complete = true;
@@ -247,8 +247,11 @@ impl LoginCache {
         }
         let result = work.await?;
         change.complete();
-        if let Some(db) = self.shared.as_ref().filter(|_| started.elapsed() > CHANGE_TIME / 2) {
-            announce(db, account).await?;
+        // The change may have taken long. And this row shows whether a failover has kept it.
+        if let Some(db) = &self.shared
+            && let Err(error) = announce(db, account).await
+        {
+            tracing::warn!(%error, "an account was changed, but the end of the change could not be announced");
         }
         Ok(result)
     }
@@ -275,8 +278,12 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
             )
             .await?;
         }
-        db.execute(ANNOUNCE, args![account.map_or(0, AccountId::get), now])
-            .await
+        let account = account.map_or(0, AccountId::get);
+        db.execute(ANNOUNCE, args![account, now]).await?;
+        if let Some(primary) = db.primary() {
+            primary.marks.set_login_change(account, now);
+        }
+        Ok::<_, StorageError>(())
     };
     audit_scope::outside(announcing).await?;
     db.notify().await;

@@ -125,14 +125,17 @@ impl Tokens {
             .await?;
         }
         tx.commit().await?;
-        // The client's next login may come during an outage.
+        self.remember(account, client).await;
+        Ok(true)
+    }
+
+    /// Remembers the present tokens of a client, because its next login may come during an outage.
+    async fn remember(&self, account: AccountId, client: &str) {
         let generation = self.logins.generation();
-        if self.logins.is_for_outages()
-            && let Ok(tokens) = self.find(account, client).await
-        {
+        if self.logins.is_for_outages() {
+            let tokens = self.find(account, client).await.unwrap_or_default();
             self.logins.insert_tokens(generation, account, client, &tokens);
         }
-        Ok(true)
     }
 
     /// Reads the client's valid tokens, the newest first.
@@ -147,10 +150,9 @@ impl Tokens {
     /// Deletes all other tokens of a client, after it has logged in with `used`.
     #[crate::boxed]
     pub async fn confirm(&self, account: AccountId, client: &str, used: TokenId) -> Result<(), StorageError> {
-        self.db
-            .execute(DELETE_OTHERS, args![account, client, used.0])
-            .await
-            .map(|_| ())
+        self.db.execute(DELETE_OTHERS, args![account, client, used.0]).await?;
+        self.remember(account, client).await;
+        Ok(())
     }
 
     /// XEP-0484 §3.4: stores a counter if it is greater than all earlier ones; otherwise returns `false`. If two nodes

@@ -99,7 +99,7 @@ pub(super) fn with_targets(seconds: f64, idle: usize, most: usize) -> Vec<Trial>
             .row(Measure::Cpu, Target::AtMost(40.0))
             .row(Measure::P99, Target::None),
         trial(
-            "login over TLS, with roster and presence",
+            "login with roster and presence, over TLS",
             Scenario::Login(Login {
                 available: true,
                 ..login.clone()

@@ -69,6 +69,10 @@ impl Negotiation {
                 Exchange::Success(authenticated) => return Ok(Ok(*authenticated)),
                 Exchange::Failure(failure) => return Ok(Err(failure)),
                 Exchange::Challenge(data, exchange) => match challenge(self.connection(), ns, &data).await? {
+                    // The client has sent no initial response, so its account is looked up now.
+                    Ok(response) if data.is_empty() => {
+                        self.in_turn(LoginStep::Authenticate, exchange.respond(&response)).await
+                    }
                     Ok(response) => exchange.respond(&response).await,
                     Err(failure) => return Ok(Err(failure)),
                 },

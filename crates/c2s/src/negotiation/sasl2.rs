@@ -128,12 +128,8 @@ impl Negotiation {
                 None => authenticator.start(&connection, mechanism, initial).await,
             }
         };
-        let step = if request.resume.is_some() {
-            LoginStep::Resume
-        } else {
-            LoginStep::Authenticate
-        };
-        let first = self.in_turn(step, start).await;
+        // Anybody can ask to resume. That counts only after the proof.
+        let first = self.in_turn(LoginStep::Authenticate, start).await;
         let mut authenticated = match self.exchange(first, ns::SASL2).await? {
             Ok(authenticated) => authenticated,
             Err(failure) => return self.sasl2_failed(&failure),

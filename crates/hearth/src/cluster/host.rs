@@ -238,7 +238,7 @@ impl ClusterHandler for ClusterHost {
     fn on_left_out(&self) {
         if self.settings.borrow().sends_clients_away {
             let router = Arc::clone(&self.router);
-            self.runtime.spawn(async move { router.send_clients_away().await });
+            self.runtime.spawn(async move { router.send_clients_away() });
         }
     }
 

@@ -66,10 +66,15 @@ impl Room {
 
     /// Answers a request with an error.
     pub(super) fn refuse(&mut self, stanza: &Stanza, error: &StanzaError, request: (u64, i64)) {
+        self.answer(self.refusal(stanza, error), request);
+    }
+
+    /// Traces that a stanza is refused, and returns the error for its sender.
+    pub(super) fn refusal(&self, stanza: &Stanza, error: &StanzaError) -> Vec<Notification> {
         self.cx.trace_refusal(stanza, error);
         let answer = stanza.bounce(error).zip(stanza.from.clone());
         let notifications = answer.map(|(answer, sender)| Notification::to_these(answer, vec![sender]));
-        self.answer(notifications.into_iter().collect(), request);
+        notifications.into_iter().collect()
     }
 
     /// Deletes the messages of the destroyed room. There may be millions, so nobody waits for it.

@@ -17,6 +17,7 @@ use storage::{Appended, LogId, RoomNumber, StorageError};
 
 use super::Room;
 use crate::{
+    fan_out::UPDATE_BYTES,
     logged::{Logged, Origin},
     notification::Notification,
     persist,
@@ -29,6 +30,10 @@ use crate::{
 const PENDING_MAX: usize = MESSAGES_MAX / 3;
 /// Their size in bytes from which no further one is taken.
 const PENDING_BYTES_MAX: usize = MESSAGES_MAX_BYTES / 8;
+
+/// Size of the messages that are sent together. They have to fit into one update with what the room adds to them, because a
+/// node counts them all as seen with the first update.
+const TOGETHER_BYTES_MAX: usize = UPDATE_BYTES / 4;
 
 /// The waiting messages of a room, oldest first.
 #[derive(Default)]
@@ -141,22 +146,30 @@ impl Room {
         Ok(())
     }
 
-    /// Waits until all messages are stored, and sends them.
-    pub(super) async fn settle(&mut self) {
+    /// Waits until all messages are stored, and sends them. Returns those that could not be stored.
+    pub(super) async fn settle(&mut self) -> Vec<LogId> {
+        let mut refused = Vec::new();
         while !self.pending.is_empty() {
             self.pending.ready().await;
-            self.send_finished();
+            refused.extend(self.send_finished());
         }
+        refused
     }
 
-    /// Sends the oldest messages, as far as they are stored. Each node gets them together.
-    pub(super) fn send_finished(&mut self) {
-        let mut stored = Vec::new();
+    /// Sends the oldest messages, as far as they are stored. Each node gets them together. Returns those that could not
+    /// be stored.
+    pub(super) fn send_finished(&mut self) -> Vec<LogId> {
+        let (mut stored, mut bytes, mut refused) = (Vec::new(), 0, Vec::new());
         while let Some(message) = self.pending.take_finished() {
-            if let Commit::Done(Err(error)) = &message.commit {
+            bytes += message.stanza.size();
+            if bytes > TOGETHER_BYTES_MAX || matches!(message.commit, Commit::Done(Err(_))) {
                 self.send_together(std::mem::take(&mut stored));
+                bytes = message.stanza.size();
+            }
+            if let Commit::Done(Err(error)) = &message.commit {
                 let error = self.not_stored(error.clone());
                 self.take_back(&message, &error);
+                refused.push(message.sequence);
             } else {
                 stored.push(message);
             }
@@ -166,6 +179,7 @@ impl Room {
             // An idle room needs no buffer.
             self.pending = Pending::default();
         }
+        refused
     }
 
     fn send_together(&mut self, messages: Vec<PendingMessage>) {
@@ -193,6 +207,8 @@ impl Room {
     /// Forgets a message that could not be stored, and tells its sender.
     fn take_back(&mut self, message: &PendingMessage, error: &StanzaError) {
         Arc::make_mut(&mut self.state.messages).remove(message.sequence);
-        self.refuse(&message.stanza, error, message.request);
+        // A newer sequence number would tell the nodes that they have the messages which still wait.
+        let refusal = self.refusal(&message.stanza, error);
+        self.publish(&self.state.clone(), message.sequence, refusal, &[], &[message.request]);
     }
 }

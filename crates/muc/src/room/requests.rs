@@ -180,7 +180,9 @@ impl Room {
         if may_wait && output.public.is_some() && persist::is_only_message(&self.state, &after, &output) {
             return self.add_pending(number, (after, output), (stanza, sequence), (node, origin.number));
         }
-        self.settle().await;
+        for refused in self.settle().await {
+            Arc::make_mut(&mut after.messages).remove(refused);
+        }
         let _quota = match is_from_service {
             true => None,
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,

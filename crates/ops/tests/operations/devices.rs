@@ -22,7 +22,7 @@ async fn a_device_is_logged_out() {
         software: None,
         name: None,
         credentials_version,
-        at: storage::time(1),
+        at: storage::time(resource.len().try_into().unwrap()),
     };
     let version = account.credentials_version;
     let uses = [("x", Some(version)), ("away", Some(version)), ("without access", None)];

@@ -54,21 +54,24 @@ impl Router {
 
     /// Handles that this node is fenced. If it is not active again within `grace`, all streams are closed, so that
     /// clients connect to other nodes.
-    pub async fn on_fenced(&self, grace: Duration) {
+    pub async fn on_fenced(self: &Arc<Self>, grace: Duration) {
         self.storage().accounts().distrust_logins();
         if tokio::time::timeout(grace, self.until_active()).await.is_err() {
-            self.send_clients_away().await;
+            self.send_clients_away();
         }
     }
 
-    /// Closes all streams of this fenced node, and refuses new ones until it is active again. Returns then.
-    pub async fn send_clients_away(&self) {
+    /// Closes all streams of this fenced node, and refuses new ones until it is active again.
+    pub fn send_clients_away(self: &Arc<Self>) {
         self.cluster_state().is_cut_off.store(true, Ordering::Release);
         if !self.is_active() {
             self.close_all(&cut_off());
         }
-        self.until_active().await;
-        self.cluster_state().is_cut_off.store(false, Ordering::Release);
+        let router = Arc::clone(self);
+        tokio::spawn(async move {
+            router.until_active().await;
+            router.cluster_state().is_cut_off.store(false, Ordering::Release);
+        });
     }
 
     /// Checks that this node takes new clients.

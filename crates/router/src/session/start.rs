@@ -12,7 +12,7 @@ use super::Session;
 const VALID_FOR: Duration = Duration::from_secs(3);
 
 /// The part of [`SessionData`] that a session keeps.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 pub(crate) struct Start {
     read_at: Instant,
     roster_version: i64,
@@ -25,8 +25,7 @@ pub(crate) struct Start {
 impl Session {
     /// Keeps facts of the account. `waiting_events` is from before they were read.
     pub(crate) fn set_start(&self, data: &SessionData, waiting_events: u32) {
-        // A later attempt to bind has newer facts. The first ones are still true, or are known to be outdated.
-        let _ = self.start.set(Start {
+        *self.start.lock() = Some(Start {
             read_at: Instant::now(),
             roster_version: data.roster_version,
             empty_log_at: (!data.may_have_messages).then_some(waiting_events),
@@ -35,18 +34,32 @@ impl Session {
         });
     }
 
-    fn recent_start(&self) -> Option<&Start> {
-        self.start.get().filter(|start| start.read_at.elapsed() < VALID_FOR)
+    fn recent_start(&self) -> Option<Start> {
+        self.start.lock().filter(|start| start.read_at.elapsed() < VALID_FOR)
     }
 
     /// Whether the log had no message for the account a moment ago, and nothing has happened since that could give it one.
     /// A message for a session on another node is not reported here.
-    pub(crate) fn has_empty_log(&self) -> bool {
+    fn has_empty_log(&self) -> bool {
         let account = &self.account;
         self.recent_start()
             .is_some_and(|start| start.empty_log_at == Some(account.waiting_events()))
             && account.in_flight().is_idle()
             && self.cluster_state.remote_sessions.of(self.jid.bare_str()).is_empty()
+    }
+
+    /// Returns whether the session needs no replay. If so, the account notes that no message waits.
+    pub(crate) fn skip_replay(&self) -> bool {
+        if !self.has_empty_log() {
+            return false;
+        }
+        self.account.set_has_waiting(false);
+        // A message may have begun to wait just before that.
+        let is_still_empty = self.has_empty_log();
+        if !is_still_empty {
+            self.account.set_has_waiting(true);
+        }
+        is_still_empty
     }
 
     /// Version of the roster in the database, if it was read a moment ago.
@@ -58,12 +71,12 @@ impl Session {
     /// Whether the account is known to have got the message of the day with this number.
     #[must_use]
     pub fn has_greeting(&self, number: i64) -> bool {
-        self.start.get().is_some_and(|start| start.greeting == number)
+        self.start.lock().is_some_and(|start| start.greeting == number)
     }
 
     /// Whether the account may not have got the welcome message yet.
     #[must_use]
     pub fn may_be_new(&self) -> bool {
-        self.start.get().is_none_or(|start| start.is_new)
+        self.start.lock().is_none_or(|start| start.is_new)
     }
 }

@@ -186,13 +186,16 @@ impl Watchers {
         const COUNTER: &str =
             "UPDATE counters SET value = CASE WHEN value > ? THEN value ELSE ? END + 1 WHERE name = ?";
         const NOTE: Sql = timed!("UPDATE counters SET value = " now " WHERE name = 'lost_commits'");
+        // The note comes first: once the versions are raised, nothing shows the loss any more. A transaction would block
+        // the leases if this process hung in it.
+        self.db.execute(NOTE, args![]).await?;
         self.db
             .execute(CLUSTER, args![known.cluster, known.cluster, SKIPPED_NODE_IDS])
             .await?;
         for (name, value) in known.counters() {
             self.db.execute(COUNTER, args![value, value, name]).await?;
         }
-        self.db.execute(NOTE, args![]).await.map(|_| ())
+        Ok(())
     }
 
     async fn versions(&self) -> Result<Versions, StorageError> {

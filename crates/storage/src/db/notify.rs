@@ -40,7 +40,7 @@ impl Db {
             return std::future::pending().await;
         };
         tokio::select! {
-            never = primary.keep_to_first() => never,
+            never = primary.review() => never,
             never = self.listen(primary) => never,
         }
     }

@@ -27,8 +27,10 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after a promotion in which the leases get no connection. Their rules notice a failover that may have lost a commit
 /// by a gap of more than 2.4 s in their reads: see the README of `cluster`.
 const PROMOTION_GAP: Duration = Duration::from_millis(2_500);
-/// Interval at which a node asks whether an earlier member of a Galera cluster is back.
-const RETURN_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval at which a node asks whether another host should be used, although the present one works.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(10);
+
+const FORMER_PRIMARY: &str = "it is a former primary, which lacks the changes since its failover";
 
 /// One host of the URL.
 #[derive(Debug, Clone)]
@@ -55,7 +57,7 @@ pub(crate) struct Primary {
 struct Choice {
     /// Index of the host in use; `None` before the first connection.
     index: Option<usize>,
-    /// The highest [`Candidate::timeline`] so far.
+    /// The [`Candidate::timeline`] of the host in use.
     timeline: u32,
     /// Time at which a standby was last found to have become the primary.
     promoted_at: Option<Instant>,
@@ -143,7 +145,7 @@ impl Primary {
             if found.is_writable {
                 self.marks.check(&mut found.connection, &self.health).await?;
             }
-            Ok((self.choose(&found), found.connection))
+            Ok((self.choose(&found)?, found.connection))
         };
         let result: Result<_, StorageError> = connecting.await;
         self.choice.lock().error = result.as_ref().err().cloned();
@@ -214,7 +216,7 @@ impl Primary {
         let reason = if !candidate.is_writable {
             "it is a standby, or does not accept writes now"
         } else if candidate.timeline < self.choice.lock().timeline {
-            "it is a former primary, which lacks the changes since its failover"
+            FORMER_PRIMARY
         } else {
             return Ok(candidate);
         };
@@ -235,44 +237,49 @@ impl Primary {
     }
 
     /// Makes a host the one in use. Returns the generation of its connections.
-    fn choose(&self, found: &Candidate) -> u64 {
+    fn choose(&self, found: &Candidate) -> Result<u64, StorageError> {
         let mut choice = self.choice.lock();
-        let is_other = |index| index != found.index || found.timeline > choice.timeline;
-        if choice.index.is_some_and(is_other) && !found.is_galera {
-            choice.promoted_at = Some(Instant::now());
+        // Another task may have found a newer primary meanwhile. A single address may lead to a new copy of the database.
+        if found.timeline < choice.timeline && self.endpoints.len() > 1 {
+            return Err(StorageError::unavailable(FORMER_PRIMARY.to_owned()));
         }
-        choice.timeline = choice.timeline.max(found.timeline);
         choice.has_pooler = found.connection.has_pooler();
-        if let Some(before) = choice
-            .index
-            .replace(found.index)
-            .filter(|before| *before != found.index)
-        {
+        let has_new_timeline = found.timeline != 0 && found.timeline != choice.timeline;
+        if has_new_timeline {
+            choice.timeline = found.timeline;
+        }
+        let before = choice.index.replace(found.index);
+        if let Some(before) = before.filter(|before| *before != found.index || has_new_timeline) {
             let (from, to) = (self.endpoints[before].address(), self.endpoints[found.index].address());
             warn!(from, to, "the primary of the database is now another host");
             monitoring::DATABASE_FAILOVERS.increment();
+            choice.promoted_at = (!found.is_galera).then(Instant::now);
             self.generation.send_modify(|generation| *generation += 1);
             self.health.record_recovery();
         }
-        self.generation()
+        Ok(self.generation())
     }
 
-    /// Returns to the first member of a Galera cluster that works, so that all nodes use the same one. On different
-    /// members, their transactions would not wait for each other, and fail at the commit. Never returns.
-    pub(super) async fn keep_to_first(&self) -> std::convert::Infallible {
+    /// Looks for a better host from time to time, so that all nodes use the same one. Never returns.
+    ///
+    /// PostgreSQL: a standby may be promoted although the primary still answers. Galera: on different members, the
+    /// transactions of the nodes would not wait for each other, and fail at the commit. So the first one that works is used.
+    pub(super) async fn review(&self) -> std::convert::Infallible {
         loop {
-            sleep(RETURN_INTERVAL).await;
+            sleep(REVIEW_INTERVAL).await;
             let in_use = self.choice.lock().index.unwrap_or(0);
-            for index in (0..in_use).filter(|index| matches!(self.endpoints[*index], Endpoint::Mysql(_))) {
+            let may_be_better = |index: &usize| match self.endpoints[*index] {
+                Endpoint::Postgres { .. } => *index != in_use,
+                Endpoint::Mysql(_) => *index < in_use,
+            };
+            for index in (0..self.endpoints.len()).filter(may_be_better) {
                 let Ok(Ok(found)) = timeout(ANSWER_TIMEOUT, self.open_writable(index)).await else {
                     continue;
                 };
-                let is_galera = found.is_galera;
-                if is_galera {
-                    self.choose(&found);
-                }
+                let is_better = found.is_galera || found.timeline > self.choice.lock().timeline;
+                let is_chosen = is_better && self.choose(&found).is_ok();
                 let _ = timeout(ANSWER_TIMEOUT, found.connection.close()).await;
-                if is_galera {
+                if is_chosen {
                     break;
                 }
             }

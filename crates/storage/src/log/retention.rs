@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use super::sweep::STEP_ROWS;
+use super::sweep::{DAY_MICROS, STEP_ROWS};
 use super::{Log, LogOwner, StoredMessage};
 use crate::db::{Row, Sql, Transaction, args};
 use crate::{AccountId, ArchiveLimits, LogId, StorageError};
@@ -15,8 +15,6 @@ use crate::{AccountId, ArchiveLimits, LogId, StorageError};
 /// Number of accounts, or of sizes of messages, that are read in one step.
 const STEP: u16 = 500;
 
-/// One day in microseconds.
-const DAY_MICROS: i64 = 86_400_000_000;
 /// Runs of [`Log::apply_archive_limits`] for each run that counts the messages of all archives. The other runs count
 /// only the archives with new messages.
 const RUNS_PER_COUNT: u32 = 24;
@@ -197,8 +195,8 @@ impl Log {
         self.flush_messages().await?;
         let (kind, number) = owner.columns();
         let before = before.unwrap_or(LogId::from_raw(i64::MAX));
-        if let (LogOwner::Account(account), Some(primary)) = (owner, self.db.primary()) {
-            primary.marks.forget_message_of(account);
+        if let Some(primary) = self.db.primary() {
+            primary.marks.forget_message_of(owner);
         }
         let mut deleted = 0;
         loop {

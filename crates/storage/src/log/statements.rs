@@ -6,7 +6,7 @@ use std::time::Instant;
 use super::batch::{Notes, Seen};
 use super::read::GET;
 use super::sized::Sized;
-use super::{LogOwner, StoredMessage, arrays};
+use super::{StoredMessage, arrays};
 use crate::db::{Connection, Db, Sql, Transaction, Value, args, many};
 use crate::{AccountId, StorageError};
 
@@ -44,12 +44,9 @@ impl Statements {
             result = self.try_write(rows, notes).await;
         }
         self.db.stats.took("a commit of the message log", started);
-        let archived = rows.iter().rev().find_map(|row| match row.owner {
-            LogOwner::Account(account) if row.is_archived => Some((row.id, account)),
-            _ => None,
-        });
-        if let (Ok(()), Some((id, account)), Some(primary)) = (&result, archived, self.db.primary()) {
-            primary.marks.set_message(id, account);
+        let archived = rows.iter().rfind(|row| row.is_archived);
+        if let (Ok(()), Some(row), Some(primary)) = (&result, archived, self.db.primary()) {
+            primary.marks.set_message(row.id, row.owner);
         }
         result
     }

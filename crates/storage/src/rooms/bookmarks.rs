@@ -50,7 +50,7 @@ impl Rooms {
         &self,
         account: AccountId,
     ) -> Result<(Vec<GroupRoom>, Vec<GroupBookmark>), StorageError> {
-        // One statement, because each login needs it.
+        // One statement, because each login of a member needs it.
         const BOTH: &str = concat!(
             "SELECT r.id, r.name, r.title, h.domain, r.is_locked ",
             rooms_of_members!(),

@@ -531,15 +531,9 @@ async fn the_old_messages_of_many_accounts_are_deleted_together(g: Fixture) {
         max_messages: 0,
     };
     assert_eq!(g.storage.log().apply_archive_limits(limits).await.unwrap(), 99 * 45);
-    let statements: u64 = g
-        .storage
-        .diagnostics()
-        .run()
-        .await
-        .slow
-        .iter()
-        .map(|slow| slow.count)
-        .sum();
+    let counted = g.storage.diagnostics().run().await.slow;
+    let of_log = counted.iter().filter(|it| it.statement.contains("message_log"));
+    let statements: u64 = of_log.map(|it| it.count).sum();
     assert!((3..50).contains(&statements), "{statements} statements");
     assert_eq!(all(&g, accounts[0]).await.len(), 46);
     assert_eq!(all(&g, accounts[1]).await, [late[1].id]);

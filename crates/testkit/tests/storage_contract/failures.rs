@@ -264,7 +264,8 @@ async fn silently_broken_connections_do_not_block_the_cluster() {
 
 #[tokio::test]
 async fn queries_lost_in_an_outage_are_repeated() {
-    const STATEMENTS: usize = 8;
+    // The default has as many connections for ordinary statements.
+    const STATEMENTS: usize = 4;
     let server = Server::start(Kind::Postgres, Durability::Relaxed).unwrap();
     let proxy = Proxy::start(&server).await;
     let storage = Storage::open(&Options::new(&proxy.url)).await.unwrap();
