@@ -22,6 +22,8 @@ nodes, PostgreSQL and the load generator share this machine, so rates and latenc
 ";
 /// Logins at the same time, as when many clients come back.
 const LOGINS_IN_FLIGHT: usize = 64;
+/// Messages that each client has on their way in the saturated chat.
+const MESSAGES_IN_FLIGHT: u32 = 8;
 /// People in the room.
 const OCCUPANTS: usize = 120;
 
@@ -117,6 +119,10 @@ impl Growth {
             rate: Some(1_000),
             ..chat.clone()
         };
+        let chat = Chat {
+            window: MESSAGES_IN_FLIGHT,
+            ..chat
+        };
         let room = Room {
             occupants: OCCUPANTS.min(self.accounts),
             store: true,
@@ -186,7 +192,6 @@ impl Growth {
         servers
             .first()
             .run_command(&["property", "set", "c2s.tls_required", "false"])?;
-        postgres.analyze()?;
         let (running, mut keys) = (servers.running()?, KeyCache::default());
         let server = Server {
             database: Some(postgres.pid()),
@@ -196,6 +201,8 @@ impl Growth {
         let run = |work: &Work| {
             let name = format!("{count} nodes: {}", work.figures[0].0);
             eprintln!("{name}");
+            // PostgreSQL does that by itself only after a minute. Until then it keeps plans for empty tables.
+            postgres.analyze()?;
             let target = &running.target_with(&all, work.security);
             let report = work.scenario.run(&mut RunContext {
                 target,
