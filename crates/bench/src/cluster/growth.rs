@@ -163,6 +163,11 @@ impl Growth {
                 ],
             ),
             work(
+                Scenario::Chat(paced),
+                Security::Direct,
+                vec![("chat at 1,000 a second: nodes", Report::cpu_each), DATABASE],
+            ),
+            work(
                 Scenario::Chat(chat),
                 Security::Direct,
                 vec![
@@ -172,11 +177,6 @@ impl Growth {
                     ),
                     DATABASE,
                 ],
-            ),
-            work(
-                Scenario::Chat(paced),
-                Security::Direct,
-                vec![("chat at 1,000 a second: nodes", Report::cpu_each), DATABASE],
             ),
             work(
                 Scenario::Room(room),

@@ -67,6 +67,18 @@ pub struct Chat {
     pub seconds: f64,
 }
 
+impl Chat {
+    /// Time without progress after which the missing messages count as lost. A database that is saturated on the same machine
+    /// can hold a server up for some seconds.
+    fn patience(&self) -> Duration {
+        if self.store && self.rate.is_none() {
+            10 * LOST_AFTER
+        } else {
+            LOST_AFTER
+        }
+    }
+}
+
 impl Default for Chat {
     fn default() -> Self {
         Self {
@@ -125,7 +137,7 @@ impl Chat {
         let (measured, count) = (meter.stop()?, fleet.traffic.delivered() - before);
         let latency = fleet.traffic.latency.clone();
 
-        wait_for_last_messages(&mut hub, &mut fleet)?;
+        wait_for_last_messages(&mut hub, &mut fleet, self.patience())?;
         let sessions = hub.connections() as u64;
         let mut deliveries = fleet.traffic.deliveries();
         fleet.run_action(&mut hub, |conversation, sessions, _| {
@@ -172,11 +184,15 @@ impl fmt::Display for Chat {
 }
 
 /// Stops sending, and waits until all messages have arrived or count as lost.
-fn wait_for_last_messages(hub: &mut Hub, fleet: &mut Fleet<'_, Conversation>) -> anyhow::Result<()> {
+fn wait_for_last_messages(
+    hub: &mut Hub,
+    fleet: &mut Fleet<'_, Conversation>,
+    patience: Duration,
+) -> anyhow::Result<()> {
     fleet.run_action(hub, Conversation::end);
     let mut last_progress = Instant::now();
     let mut last = u64::MAX;
-    while last_progress.elapsed() < LOST_AFTER {
+    while last_progress.elapsed() < patience {
         let mut open = 0;
         fleet.run_action(hub, |conversation, sessions, _: &mut Writers| {
             open = conversation.outstanding() + conversation.unacknowledged(sessions);
