@@ -25,7 +25,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} takes no clients."
+          summary: "{{ $labels.instance }} is not ready."
           description: Its page /readyz has the reason.
 
       - alert: HearthServerSlow

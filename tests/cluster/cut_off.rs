@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use tests::support::monitoring::until_readiness;
 
 use crate::{
     TIMEOUT,
@@ -41,6 +42,8 @@ async fn users_of_a_server_without_database_connection_can_still_chat() -> Resul
             }
             tokio::time::sleep(ROUND_INTERVAL).await;
         }
+        // A load balancer should prefer the others.
+        tokio::task::block_in_place(|| until_readiness(fleet.server(number)?, 503, "not ready"))?;
         let healed = Instant::now();
         fleet.net()?.heal(Server(number), Database)?;
         let (late, login) = fleet.go_online_with_retries(number, LATE).await?;

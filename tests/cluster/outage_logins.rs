@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use protocol::{Element, ns};
 use testkit::databases::{Durability, Kind, Server};
+use tests::support::monitoring::until_readiness;
 use tokio::task::block_in_place;
 
 use crate::{
@@ -60,6 +61,8 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
             "{name} has logged in at n{server}"
         );
     }
+    // A load balancer has to let these people through.
+    block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
 
     // A server that dies may take the news of a change with it.
     fleet.kill(3);
@@ -67,6 +70,7 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
     while Person::go_online(fleet.address(1)?, "romeo", "tablet").await.is_ok() {
         ensure!(began.elapsed() < TIMEOUT, "logins go on after the loss of a server");
     }
+    block_in_place(|| until_readiness(fleet.server(1)?, 503, "not ready"))?;
 
     block_in_place(|| end(&mut database))?;
     fleet.go_online_with_retries(1, "nurse").await?;

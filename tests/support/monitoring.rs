@@ -90,15 +90,32 @@ pub fn scrape(server: &Server) -> Result<String> {
     get(server.addresses().admin.context("admin.listen is empty")?, "/metrics")
 }
 
-/// The body of a successful HTTP response.
-pub fn get(address: SocketAddr, path: &str) -> Result<String> {
+/// A whole HTTP response.
+fn request(address: SocketAddr, path: &str) -> Result<String> {
     let mut connection = TcpStream::connect(address)?;
     connection.set_read_timeout(Some(TIMEOUT))?;
     // In HTTP/1.0 a body has no chunks, and ends with the connection.
     connection.write_all(format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
     let mut response = String::new();
     connection.read_to_string(&mut response)?;
+    Ok(response)
+}
+
+/// The body of a successful HTTP response.
+pub fn get(address: SocketAddr, path: &str) -> Result<String> {
+    let response = request(address, path)?;
     let (head, body) = response.split_once("\r\n\r\n").context("the response has no body")?;
     ensure!(head.split(' ').nth(1) == Some("200"), "{path}: {response}");
     Ok(body.to_owned())
+}
+
+/// Waits until `/readyz` of a server has this HTTP status, and this status in its body.
+pub fn until_readiness(server: &Server, code: u16, status: &str) -> Result<()> {
+    let address = server.addresses().admin.context("admin.listen is empty")?;
+    until(|| {
+        let response = request(address, "/readyz")?;
+        let expected = [format!(" {code} "), format!("\"status\":\"{status}\"")];
+        ensure!(expected.iter().all(|it| response.contains(it)), "{response}");
+        Ok(())
+    })
 }

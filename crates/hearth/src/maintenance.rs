@@ -19,11 +19,24 @@ pub(crate) async fn check_database(
     /// Fast enough for a load balancer, without much load on the database.
     const PERIOD: Duration = Duration::from_secs(2);
     let mut ticks = tokio::time::interval(PERIOD);
+    let mut was_away = false;
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
-        match timeout(PERIOD, storage.check()).await {
-            Ok(Ok(())) => readiness.set_ready("database"),
-            Ok(Err(error)) => readiness.set_not_ready("database", error.to_string()),
-            Err(_) => readiness.set_not_ready("database", "it does not answer"),
+        let problem = match timeout(PERIOD, storage.check()).await {
+            Ok(result) => result.err().map(|error| error.to_string()),
+            Err(_) => Some("it does not answer".to_owned()),
+        };
+        match (std::mem::replace(&mut was_away, problem.is_some()), &problem) {
+            (false, Some(reason)) => tracing::warn!(reason, "the database is away"),
+            (true, None) => tracing::info!("the database is back"),
+            _ => {}
+        }
+        match problem {
+            None => readiness.set_ready("database"),
+            // Otherwise a load balancer would drop all servers, and nobody could log in.
+            Some(reason) if storage.accounts().is_memory_the_best_source().await => {
+                readiness.set_degraded("database", reason);
+            }
+            Some(reason) => readiness.set_not_ready("database", reason),
         }
         metrics.upkeep();
     }

@@ -93,7 +93,8 @@ fn targets(level: &str) -> Result<Targets, ParseError> {
         ("openraft", LevelFilter::OFF),
         // It warns of the alert with which Java closes a TLS connection.
         ("rustls::common_state", LevelFilter::ERROR),
-        ("sqlx::postgres::notice", LevelFilter::WARN),
+        // It warns of a rollback after a commit that was cancelled too late.
+        ("sqlx::postgres::notice", LevelFilter::ERROR),
     ];
     let silenced = QUIET.into_iter().filter(|(library, _)| !level.contains(library));
     Ok(level.parse::<Targets>()?.with_targets(silenced))

@@ -12,7 +12,7 @@ declare! {
 
     /// Always 1. The labels have the version of Hearth and the name of this server.
     BUILD_INFO: Measured<2> = Gauge "hearth_build_info" [VERSION, SERVER];
-    /// 1 if this server takes clients, as `/readyz` says; otherwise 0.
+    /// 1 if `/readyz` says `ready`; otherwise 0.
     READY: Measured<0> = Gauge "hearth_ready";
     /// Warnings of the whole cluster, by the server that they are about. Dismissed ones count, too.
     WARNINGS: Measured<3> = Gauge "hearth_warnings" [SERVER, SUBJECT, SEVERITY];

@@ -107,16 +107,18 @@ impl LoginCache {
         localpart: &str,
         client: Option<&str>,
     ) -> Option<(Arc<Login>, Vec<Token>)> {
-        let state = self.state.as_ref()?.lock();
-        state
-            .known_at
-            .filter(|(at, _)| at.elapsed() < OUTAGE_MAX && state.gap_at < Some(*at))?;
+        let state = Some(self.state.as_ref()?.lock()).filter(|state| state.is_trusted())?;
         let entry = state.entry(host, localpart)?;
         let tokens = match client {
             Some(client) => entry.tokens.iter().find(|(of, _)| **of == *client)?.1.clone(),
             None => Vec::new(),
         };
         Some((Arc::clone(&entry.login), tokens))
+    }
+
+    /// Whether [`LoginCache::remembered`] gives out the accounts that it has.
+    pub(crate) fn is_trusted(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| state.lock().is_trusted())
     }
 
     pub(crate) fn generation(&self) -> Generation {
@@ -291,6 +293,11 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
 }
 
 impl State {
+    fn is_trusted(&self) -> bool {
+        self.known_at
+            .is_some_and(|(at, _)| at.elapsed() < OUTAGE_MAX && self.gap_at < Some(at))
+    }
+
     fn entry(&self, host: HostId, localpart: &str) -> Option<&Entry> {
         self.entries.get(self.ids.get(&(host, Arc::from(localpart)))?)
     }

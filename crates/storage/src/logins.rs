@@ -134,6 +134,18 @@ impl Accounts {
         }
     }
 
+    /// During an outage of the database: returns `true` if recent users can log in from memory, and no other node
+    /// reaches the database.
+    #[crate::boxed]
+    pub async fn is_memory_the_best_source(&self) -> bool {
+        let nobody = LoginQuery {
+            host: 0,
+            localpart: String::new(),
+            client: None,
+        };
+        self.logins.is_trusted() && !self.ask(nobody).await.iter().any(|answer| answer.is_from_database)
+    }
+
     /// Forgets what is remembered of an account for an outage, because another node may have changed it.
     pub fn forget_login(&self, host: HostId, localpart: &str) {
         self.logins.forget(host, localpart);
@@ -160,10 +172,7 @@ impl Accounts {
             localpart: localpart.to_owned(),
             client: client.map(str::to_owned),
         };
-        let mut answers = match self.ask_nodes.get() {
-            Some(ask) => ask(query).await,
-            None => Vec::new(),
-        };
+        let mut answers = self.ask(query).await;
         let found = |answer: LoginAnswer| answer.found.map(|(login, tokens)| (Arc::new(login), tokens));
         if let Some(current) = answers.iter().position(|answer| answer.is_from_database) {
             return Ok(found(answers.swap_remove(current)));
@@ -173,6 +182,13 @@ impl Accounts {
             .or_else(|| answers.into_iter().find_map(found))
             .map(Some)
             .ok_or(error)
+    }
+
+    async fn ask(&self, query: LoginQuery) -> Vec<LoginAnswer> {
+        match self.ask_nodes.get() {
+            Some(ask) => ask(query).await,
+            None => Vec::new(),
+        }
     }
 
     /// Runs a query, but gives up as soon as a database server is known to be away. If it is known already, the query

@@ -19,13 +19,24 @@ use crate::MonitoringPages;
 /// Each part of the server keeps its own reason up to date, so a readiness check costs nothing.
 #[derive(Debug, Default)]
 pub struct Readiness {
-    reasons: Mutex<BTreeMap<&'static str, String>>,
+    reasons: Mutex<BTreeMap<&'static str, Reason>>,
+}
+
+#[derive(Debug)]
+struct Reason {
+    text: String,
+    takes_clients: bool,
 }
 
 impl Readiness {
     /// Marks a part as not ready, with the reason.
     pub fn set_not_ready(&self, part: &'static str, reason: impl Into<String>) {
-        self.lock().insert(part, reason.into());
+        self.set(part, reason.into(), false);
+    }
+
+    /// Marks a part as not ready, but keeps the server in its load balancer, because no other server is better off.
+    pub fn set_degraded(&self, part: &'static str, reason: impl Into<String>) {
+        self.set(part, reason.into(), true);
     }
 
     /// Marks a part as ready.
@@ -36,10 +47,19 @@ impl Readiness {
     /// Reasons by part; empty when the server is ready.
     #[must_use]
     pub fn reasons(&self) -> BTreeMap<&'static str, String> {
-        self.lock().clone()
+        let reasons = self.lock();
+        reasons.iter().map(|(part, it)| (*part, it.text.clone())).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, String>> {
+    fn takes_clients(&self) -> bool {
+        self.lock().values().all(|reason| reason.takes_clients)
+    }
+
+    fn set(&self, part: &'static str, text: String, takes_clients: bool) {
+        self.lock().insert(part, Reason { text, takes_clients });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Reason>> {
         self.reasons.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -52,6 +72,9 @@ pub(crate) async fn readyz(State(pages): State<MonitoringPages>) -> Response {
     let reasons = pages.readiness.reasons();
     if reasons.is_empty() {
         return answer(StatusCode::OK, &json!({ "status": "ready" }));
+    }
+    if pages.readiness.takes_clients() {
+        return answer(StatusCode::OK, &json!({ "status": "degraded", "reasons": reasons }));
     }
     answer(
         StatusCode::SERVICE_UNAVAILABLE,

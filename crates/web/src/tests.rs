@@ -92,6 +92,16 @@ async fn readyz_lists_the_reasons_while_not_ready() {
         server.get("/healthz").await.starts_with("HTTP/1.1 200 "),
         "healthz does not depend on readiness"
     );
+    server.readiness.set_degraded("database", "it does not answer");
+    let answer = server.get("/readyz").await;
+    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    assert!(
+        answer.contains("degraded") && answer.contains("it does not answer"),
+        "{answer}"
+    );
+    server.readiness.set_not_ready("server", "it is stopping");
+    assert!(server.get("/readyz").await.starts_with("HTTP/1.1 503 "));
+    server.readiness.set_ready("server");
     server.readiness.set_ready("database");
     assert!(server.get("/readyz").await.starts_with("HTTP/1.1 200 "));
 }

@@ -17,6 +17,7 @@ impl Fleet {
             let home = home(number, &url)?
                 .with("HEARTH_C2S__LISTEN", &format!("{address}:5222"))
                 .with("HEARTH_C2S__TLS_LISTEN", &format!("{address}:5223"))
+                .with("HEARTH_ADMIN__LISTEN", &format!("{address}:9090"))
                 .with_wrapper(net.enter_command(number));
             Ok(Node::new(number, home))
         };

@@ -10,6 +10,7 @@ use crate::database::Database;
 use crate::network::Network;
 use crate::process::{Action, Input, Process};
 use crate::random::Random;
+use crate::worlds::number;
 
 const STEP: Micros = SECOND / 20;
 const FAULTS_FROM: Micros = 20 * SECOND;
@@ -84,7 +85,7 @@ impl World {
     fn new(seed: u64, bugs: &[Bug]) -> Self {
         let mut random = Random::new(seed);
         let mut database = Database::new();
-        let count = random.pick(&[2, 2, 3, 3, 3, 4, 5]);
+        let count = number("HEARTH_SIM_SERVERS", random.pick(&[2, 2, 3, 3, 3, 4, 5]));
         let start = |server| Process::start(database.next_node(), server, count, 0, &mut random, bugs);
         let processes = (0..count).map(start).collect();
         Self {

@@ -9,7 +9,7 @@ use crate::world::{Outcome, Violation, run};
 /// Default number of worlds: about half a minute on two cores without optimisation. `cargo xtask soak` runs thousands.
 const WORLDS: u64 = 100;
 
-fn number(name: &str, default: u64) -> u64 {
+pub(crate) fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 

@@ -133,7 +133,7 @@ impl Db {
                 result => break result,
             }
         };
-        self.stats.took(sql.sqlite(), started);
+        self.stats.took(sql.standard(), started);
         result
     }
 

@@ -80,8 +80,14 @@ impl Sql {
         }
     }
 
-    pub(crate) fn sqlite(self) -> &'static str {
+    /// The text as it is in the source.
+    pub(crate) fn standard(self) -> &'static str {
         self.standard
+    }
+
+    pub(super) fn sqlite(self) -> AssertSqlSafe<String> {
+        // SQLite compiles a statement again for each use if its limit is a bare parameter.
+        AssertSqlSafe(self.standard.replace("LIMIT ?", "LIMIT 0 + ?"))
     }
 
     pub(super) fn postgres(self) -> AssertSqlSafe<String> {
@@ -143,12 +149,13 @@ mod tests {
     #[test]
     fn each_database_gets_its_own_syntax() {
         let sql = Sql::locking("SELECT a FROM b WHERE c = ? AND d = ?");
-        assert_eq!(sql.sqlite(), "SELECT a FROM b WHERE c = ? AND d = ?");
+        assert_eq!(sql.sqlite().0, "SELECT a FROM b WHERE c = ? AND d = ?");
         assert_eq!(sql.postgres().0, "SELECT a FROM b WHERE c = $1 AND d = $2 FOR UPDATE");
         assert_eq!(sql.mysql().0, "SELECT a FROM b WHERE c = ? AND d = ? FOR UPDATE");
         assert_eq!(Sql::differing("x ?", "y ?").mysql().0, "y ?");
+        assert_eq!(Sql::from("x LIMIT ?").sqlite().0, "x LIMIT 0 + ?");
         let sql = Sql::holding("SELECT a FROM b WHERE c = ?");
-        assert_eq!(sql.sqlite(), "SELECT a FROM b WHERE c = ?");
+        assert_eq!(sql.sqlite().0, "SELECT a FROM b WHERE c = ?");
         assert_eq!(sql.postgres().0, "SELECT a FROM b WHERE c = $1 FOR SHARE");
         assert_eq!(sql.mysql().0, "SELECT a FROM b WHERE c = ? LOCK IN SHARE MODE");
     }
@@ -157,7 +164,7 @@ mod tests {
     fn timed_statements_use_the_clock_function_of_each_database() {
         let sql = timed!("SELECT " now ", a FROM b WHERE c > " now " AND d = ?").and_lock();
         for (text, clock) in [
-            (sql.sqlite().to_owned(), "unixepoch("),
+            (sql.sqlite().0, "unixepoch("),
             (sql.postgres().0, "clock_timestamp("),
             (sql.mysql().0, "NOW("),
         ] {

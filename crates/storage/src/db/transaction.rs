@@ -54,7 +54,7 @@ impl Transaction {
         check_texts(args)?;
         let started = Instant::now();
         let result = self.connection.query(sql, args, wanted).await;
-        self.stats.took(sql.sqlite(), started);
+        self.stats.took(sql.standard(), started);
         result
     }
 

@@ -274,7 +274,7 @@ mod tests {
             .into_iter()
             .chain(WITH_PEER.map(|sql| (sql, "message_log_by_peer")))
         {
-            let steps = db.plan(sql.sqlite()).await;
+            let steps = db.plan(sql.standard()).await;
             assert_eq!(steps.len(), 1, "{steps:?}");
             assert!(steps[0].starts_with("SEARCH"), "{steps:?}");
             assert!(steps[0].contains(index), "{steps:?}");

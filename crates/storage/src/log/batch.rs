@@ -130,6 +130,9 @@ impl Notes {
 pub(super) const ROWS_PER_COMMIT: usize = 2_000;
 /// Maximum size of one transaction in bytes, for the same reason and because of MySQL's `max_allowed_packet`.
 pub(super) const BYTES_PER_COMMIT: usize = 4 * 1024 * 1024;
+/// Maximum number of acknowledgements in one transaction. For each row that another server acknowledges at the same
+/// time, PostgreSQL goes through all of them again.
+const ACKNOWLEDGEMENTS_PER_COMMIT: usize = 1_000;
 /// Number of acknowledgements, or of logins, that are committed without waiting for messages.
 const NOTES_PER_COMMIT: usize = 500;
 
@@ -179,6 +182,18 @@ impl Batch {
             ..Self::default()
         };
         Some(std::mem::replace(self, rest))
+    }
+
+    /// Removes and returns acknowledgements for a commit of their own, if there are too many for one.
+    pub(super) fn split_off_acknowledgements(&mut self) -> Option<Self> {
+        let all = &mut self.notes.acknowledged;
+        let rest = all
+            .len()
+            .checked_sub(ACKNOWLEDGEMENTS_PER_COMMIT)
+            .filter(|rest| *rest > 0)?;
+        let mut part = Self::default();
+        part.notes.acknowledged = all.split_off(rest);
+        Some(part)
     }
 
     /// Marks rows as delivered that were acknowledged before they were written. Removes and returns the rows that need
@@ -257,6 +272,16 @@ mod tests {
         };
         assert_eq!(batch.appends.rows(), [delivered]);
         assert!(batch.notes.is_empty());
+    }
+
+    #[test]
+    fn many_acknowledgements_are_split_into_commits() {
+        let mut batch = Batch::default();
+        batch.notes.acknowledged = keys(&(0..2_001).map(|id| (7, id)).collect::<Vec<_>>());
+        let parts = std::iter::from_fn(|| batch.split_off_acknowledgements());
+        let sizes: Vec<_> = parts.map(|part| part.notes.acknowledged.len()).collect();
+        assert_eq!(sizes, [1_000, 1_000]);
+        assert_eq!(batch.notes.acknowledged, keys(&[(7, 0)]));
     }
 
     #[test]

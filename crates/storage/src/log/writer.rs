@@ -51,6 +51,11 @@ impl Writer {
             };
             self.commit_before(part, &mut batch).await;
         }
+        // PostgreSQL sorts them for each row that another server has changed meanwhile. Sorted ones cost least.
+        batch.notes.acknowledged.sort_unstable_by_key(|(_, id)| *id);
+        while let Some(part) = batch.split_off_acknowledgements() {
+            self.commit_before(part, &mut batch).await;
+        }
         if self.statements.has_other_writers()
             && let Some(messages) = batch.split_off_messages()
         {
