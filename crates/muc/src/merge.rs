@@ -9,6 +9,7 @@ use protocol::{
 use storage::LogId;
 
 use crate::{
+    logged::Logged,
     nickname::Nickname,
     notification::{Announcement, Cause, Notification, Recipients, status},
     occupants::{Occupant, OccupantSession},
@@ -97,8 +98,9 @@ fn presence<'a>(occupant: &'a Occupant, cause: &'a Cause) -> Announcement<'a> {
     }
 }
 
-/// Stanzas that bring the occupants of a node up to date, who have seen what is in the record.
-pub(crate) fn differences(state: &RoomState, node: u64, record: &Record) -> Vec<Notification> {
+/// Stanzas that bring the occupants of a node up to date, who have seen what is in the record. `older` are messages
+/// before those of the state.
+pub(crate) fn differences(state: &RoomState, node: u64, record: &Record, older: &[Arc<Logged>]) -> Vec<Notification> {
     let here = state.occupants.sessions().filter(|(_, session)| session.node == node);
     let here: BTreeSet<Jid> = here.map(|(_, session)| session.jid.clone()).collect();
     let mut notifications = Vec::new();
@@ -139,9 +141,9 @@ pub(crate) fn differences(state: &RoomState, node: u64, record: &Record) -> Vec<
     }
     // Whoever has just entered gets the history.
     let last_seen = LogId::from_raw(record.last_sequence);
-    let missed = state
-        .messages
+    let missed = older
         .iter()
+        .chain(state.messages.iter())
         .filter(|message| record.last_sequence > 0 && message.id > last_seen);
     notifications.extend(missed.map(|message| Notification::to_everybody(message.live(&state.address))));
     notifications

@@ -58,8 +58,20 @@ pub(crate) async fn load(storage: &Storage, host: HostId, address: &Jid) -> Resu
 
 /// Reads the messages that a room keeps in memory, oldest first, and perhaps some more.
 pub(crate) async fn last_messages(storage: &Storage, room: RoomNumber) -> Result<VecDeque<Arc<Logged>>, StorageError> {
+    Ok(newest_messages(storage, room, ArchiveFilter::default(), MESSAGES_MAX)
+        .await?
+        .0)
+}
+
+/// Reads about `max` of the newest messages that match, oldest first; fewer if they are large. Also returns whether these
+/// are all.
+pub(crate) async fn newest_messages(
+    storage: &Storage,
+    room: RoomNumber,
+    mut filter: ArchiveFilter,
+    max: usize,
+) -> Result<(VecDeque<Arc<Logged>>, bool), StorageError> {
     let (mut messages, mut bytes) = (VecDeque::new(), 0);
-    let mut filter = ArchiveFilter::default();
     loop {
         let log = storage.log();
         let page = log
@@ -70,8 +82,8 @@ pub(crate) async fn last_messages(storage: &Storage, room: RoomNumber) -> Result
             messages.push_front(Arc::new(message));
         }
         filter.before = page.next;
-        if page.next.is_none() || messages.len() >= MESSAGES_MAX || bytes >= MESSAGES_MAX_BYTES {
-            return Ok(messages);
+        if page.next.is_none() || messages.len() >= max || bytes >= MESSAGES_MAX_BYTES {
+            return Ok((messages, page.next.is_none()));
         }
     }
 }

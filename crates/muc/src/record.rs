@@ -93,6 +93,15 @@ pub(crate) fn note(messages: &mut VecDeque<Origin>, message: Origin) {
     messages.push_back(message);
 }
 
+/// Sorts messages from several sources by their age, and keeps each of the recent ones once.
+pub(crate) fn keep_recent(messages: &mut VecDeque<Origin>) {
+    let mut sorted = Vec::from(std::mem::take(messages));
+    // The numbers of all processes follow the clock.
+    sorted.sort_unstable_by_key(|message| (message.number, message.process));
+    sorted.dedup();
+    messages.extend(&sorted[sorted.len().saturating_sub(RECENT_MAX)..]);
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]

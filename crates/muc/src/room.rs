@@ -132,6 +132,8 @@ pub(crate) struct Room {
     /// Time at which a new room is opened, if its creator does not configure it.
     open_at: Instant,
     is_stopped: bool,
+    /// Whether the claim ended while messages waited for their commit. The next owner sends and confirms them.
+    has_lost_claim: bool,
 }
 
 impl RoomHandle {
@@ -177,6 +179,7 @@ impl Room {
             empty_since: Instant::now(),
             open_at: Instant::now() + LOCKED_MAX,
             is_stopped: false,
+            has_lost_claim: false,
         };
         tokio::spawn(Box::new(room).run(cx.begin_work()));
         RoomHandle(sender)
@@ -215,7 +218,7 @@ impl Room {
                         return Box::pin(self.end(Some(work))).await;
                     }
                 }
-                () = self.pending.ready() => drop(self.send_finished()),
+                () = self.pending.ready() => drop(Box::pin(self.send_finished()).await),
             }
         }
         Box::pin(self.settle()).await;

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// Maximum number of waiting messages. If this node dies, the next owner has to find them all among the room's last
-/// messages, together with those that were on their way to other nodes.
+/// messages, to know them when their nodes send them again.
 const PENDING_MAX: usize = MESSAGES_MAX / 3;
 /// Their size in bytes from which no further one is taken.
 const PENDING_BYTES_MAX: usize = MESSAGES_MAX_BYTES / 8;
@@ -151,14 +151,15 @@ impl Room {
         let mut refused = Vec::new();
         while !self.pending.is_empty() {
             self.pending.ready().await;
-            refused.extend(self.send_finished());
+            refused.extend(self.send_finished().await);
         }
         refused
     }
 
     /// Sends the oldest messages, as far as they are stored. Each node gets them together. Returns those that could not
     /// be stored.
-    pub(super) fn send_finished(&mut self) -> Vec<LogId> {
+    pub(super) async fn send_finished(&mut self) -> Vec<LogId> {
+        self.has_lost_claim |= !self.wait_until_active().await;
         let (mut stored, mut bytes, mut refused) = (Vec::new(), 0, Vec::new());
         while let Some(message) = self.pending.take_finished() {
             bytes += message.stanza.size();

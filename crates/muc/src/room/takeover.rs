@@ -23,9 +23,10 @@ use super::Room;
 use crate::{
     fan_out::{FanOut, full_updates},
     lasting::is_remote,
+    logged::Logged,
     merge::{add_occupants, differences, new_occupants},
     notification::{Notification, Recipients},
-    record::{Record, note},
+    record::{Record, keep_recent},
     wire::{self, Content, Delivery, Report},
 };
 
@@ -90,21 +91,20 @@ impl Room {
             return;
         };
         self.restore_messages().await;
+        let older = self.read_missed(&Vec::from_iter(takeover.records.values())).await;
         // Occupants of a room that is no longer in the database learn that they are out of it.
         let exists = self.number.is_some();
         for (node, record) in takeover.records.iter().filter(|(node, _)| exists && is_alive(node)) {
             add_occupants(&mut self.state, *node, record, &self.shared.key);
             // Sequence numbers must grow, although the clock of the last owner may have been ahead of this one.
             self.cx.storage().log().observe(LogId::from_raw(record.last_sequence));
-            for message in &record.messages {
-                if !self.messages.contains(message) {
-                    note(&mut self.messages, *message);
-                }
-            }
+            self.messages.extend(&record.messages);
         }
+        self.messages.extend(older.iter().filter_map(|message| message.origin));
+        keep_recent(&mut self.messages);
         self.restore_occupants(&mut takeover.records);
         for (node, record) in &takeover.records {
-            self.synchronize(*node, record);
+            self.synchronize(*node, record, &older);
         }
         self.find_sessions().await;
         self.remove_blocked().await;
@@ -129,6 +129,7 @@ impl Room {
             return;
         }
         self.restore_messages().await;
+        let older = self.read_missed(&[&record]).await;
         // A node that has not reported before was declared dead and has come back, so its occupants were removed.
         if !self.last_requests.contains_key(&node) && !self.lagging_nodes.contains(&node) {
             let before = self.state.clone();
@@ -139,11 +140,11 @@ impl Room {
             let notifications = new_occupants(&before, &self.state);
             self.publish(&before, self.cx.storage().log().next_id(), notifications, &[], &[]);
         }
-        self.synchronize(node, &record);
+        self.synchronize(node, &record, &older);
     }
 
     /// Sends a node everything that its occupants have not seen, and what it has to know.
-    fn synchronize(&mut self, node: u64, record: &Record) {
+    fn synchronize(&mut self, node: u64, record: &Record, older: &[Arc<Logged>]) {
         self.lagging_nodes.retain(|lagging| *lagging != node);
         self.up_to_date_nodes.insert(node);
         self.last_requests.entry(node).or_insert(i64::MIN);
@@ -151,7 +152,7 @@ impl Room {
         if record.sessions.is_empty() && !has_sessions {
             return;
         }
-        let notifications = differences(&self.state, node, record);
+        let notifications = differences(&self.state, node, record, older);
         let deliveries = notifications
             .into_iter()
             .map(|Notification { stanza, to, initiator }| Delivery {

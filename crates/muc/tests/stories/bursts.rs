@@ -30,13 +30,16 @@ async fn send_burst(client: &mut Client) {
 
 async fn next(client: &mut Client) -> Stanza {
     client.waits().await;
-    client.next_stanza().unwrap()
+    client.next_stanza().expect("a stanza has come")
 }
 
 async fn receive_burst(client: &mut Client) {
     for number in 0..MESSAGES {
         let message = next(client).await;
-        assert_eq!(message.find("body", ns::CLIENT).unwrap().text(), number.to_string());
+        assert_eq!(
+            message.find("body", ns::CLIENT).expect("a body").text(),
+            number.to_string()
+        );
     }
 }
 
@@ -55,7 +58,7 @@ async fn two_hundred_messages_take_at_most_ten_commits() {
     let commits = statements
         .iter()
         .find(|it| it.statement == "a commit of the message log");
-    let commits = commits.unwrap().count;
+    let commits = commits.expect("the log has committed").count;
     assert!(commits <= 10, "{commits} commits");
 }
 
