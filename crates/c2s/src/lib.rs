@@ -99,6 +99,7 @@ impl Server {
         tls: TlsServer,
         settings: Arc<ArcSwap<Settings>>,
     ) -> Arc<Self> {
+        let storage = router.storage().clone();
         let server = Arc::new_cyclic(|myself| Self {
             myself: Weak::clone(myself),
             router,
@@ -108,7 +109,7 @@ impl Server {
             resumptions: Resumptions::default(),
             account_rates: KeyedRate::new(&session::BYTES),
             pending_logins: Arc::default(),
-            admission: Arc::default(),
+            admission: admission::Admission::new(move || storage.is_congested()),
             streams: TaskTracker::new(),
             stopping: CancellationToken::new(),
             is_handing_over: AtomicBool::new(false),

@@ -115,6 +115,11 @@ impl Resumptions {
         self.streams.lock().remove(&resumption.id);
     }
 
+    /// Whether this node has a stream with this id.
+    pub(crate) fn contains(&self, id: &str) -> bool {
+        self.streams.lock().contains_key(id)
+    }
+
     /// Returns the stream with this id if it belongs to the account.
     pub(crate) fn find(&self, id: &str, account: &Jid, account_id: AccountId) -> Option<Arc<Resumption>> {
         let is_owner = |found: &Resumption| {

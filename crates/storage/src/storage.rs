@@ -150,6 +150,13 @@ impl Storage {
         self.inner.db.is_away()
     }
 
+    /// Whether the database works, but queries have to wait for a connection.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        let db = &self.inner.db;
+        db.readers.as_ref().unwrap_or(&db.pool).counts().waiting > 0 && !db.is_away()
+    }
+
     /// Runs a trivial query, to check that the database answers.
     #[crate::boxed]
     pub async fn check(&self) -> Result<(), StorageError> {

@@ -262,7 +262,7 @@ impl Negotiation {
 
     /// Runs an expensive step when it is its turn.
     fn in_turn<T, F: Future<Output = T>>(&self, step: LoginStep, work: F) -> impl Future<Output = T> + use<T, F> {
-        Arc::clone(&self.server.admission).run(step, Box::pin(work))
+        Arc::clone(&self.server.admission).run(self.peer.address.ip(), step, Box::pin(work))
     }
 
     fn connection(&mut self) -> &mut dyn Connection {

@@ -128,8 +128,12 @@ impl Negotiation {
                 None => authenticator.start(&connection, mechanism, initial).await,
             }
         };
-        // Anybody can ask to resume. That counts only after the proof.
-        let first = self.in_turn(LoginStep::Authenticate, start).await;
+        // Anybody can ask to resume, but only the client of a stream knows its id.
+        let step = match request.resume.and_then(|resume| resume.get("previd")) {
+            Some(id) if self.server.resumptions.contains(id) => LoginStep::Resume,
+            _ => LoginStep::Authenticate,
+        };
+        let first = self.in_turn(step, start).await;
         let mut authenticated = match self.exchange(first, ns::SASL2).await? {
             Ok(authenticated) => authenticated,
             Err(failure) => return self.sasl2_failed(&failure),
