@@ -196,6 +196,17 @@ tests:
         expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         exp_samples: [{labels: '{alertname="HearthDatabaseErrors"}', value: 1}]
 
+  - name: HearthDatabaseFailoverAtRisk
+    interval: 1m
+    input_series:
+      - series: hearth_warnings{job="hearth", instance="a", server="n1", subject="failover", severity="warning"}
+        values: 0x59 1x60
+    promql_expr_test:
+      - {eval_time: 59m, expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', exp_samples: []}
+      - eval_time: 115m
+        expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples: [{labels: '{alertname="HearthDatabaseFailoverAtRisk"}', value: 1}]
+
   - name: HearthDatabaseLostCommits
     interval: 1m
     input_series:

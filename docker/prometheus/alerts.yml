@@ -124,6 +124,14 @@ groups:
           summary: "{{ $labels.instance }} keeps getting errors from the database."
           description: Its log has the errors.
 
+      - alert: HearthDatabaseFailoverAtRisk
+        expr: max by (job, namespace) (hearth_warnings{subject="failover"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A failover of the database may fail, or lose messages."
+          description: The overview of the console and hearth check name the reason.
+
       - alert: HearthDatabaseLostCommits
         expr: sum by (job, namespace) (increase(hearth_database_lost_commits_total[1h])) > 0
         labels: {severity: critical}

@@ -99,9 +99,10 @@ async fn a_server_that_gets_no_connection_says_what_the_database_has_said() -> R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pgbouncer_in_session_mode_keeps_prepared_statements_if_the_url_says_so() -> Result<()> {
-    let database = block_in_place(|| Server::start_on_port(ports::free()?))?;
+    let port = ports::free()?;
+    let database = block_in_place(|| Server::start_on_port(port))?;
     log_statements(&database)?;
-    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, &database, "session"))?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, port, "session"))?;
     let mut fleet = Fleet::prepare_on(&format!("{}?pooling=session", pooler.url()), 2)?;
     fleet.start_all()?;
     let names = ["romeo", "juliet"];

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU16, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -12,7 +12,11 @@ use anyhow::{Context as _, Result, ensure};
 use protocol::Jid;
 use testkit::databases::{Galera, PostgresPair, Server, start_pgbouncer};
 use tests::support::{ports, process::DOMAIN};
-use tokio::task::block_in_place;
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    task::block_in_place,
+};
 
 use crate::{
     TIMEOUT,
@@ -20,22 +24,21 @@ use crate::{
     crowd::{Crowd, hear},
     fleet::{Fleet, name},
     from_env,
-    person::{all_exchange_messages, make_contacts},
     room_views::lift_limits,
 };
 
-const SERVERS: usize = 3;
+pub(crate) const SERVERS: usize = 3;
 const WITCHES: [&str; 4] = ["witch0", "witch1", "witch2", "witch3"];
 /// One of them writes at each server. The last one is offline, so only the database has his messages.
-const WRITERS: [&str; 4] = ["romeo", "juliet", "nurse", "tybalt"];
+pub(crate) const WRITERS: [&str; 4] = ["romeo", "juliet", "nurse", "tybalt"];
 /// Pause between the messages of a writer.
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 /// Messages of rooms that somebody hears between two steps.
 const MESSAGES: usize = 50;
-const LOSS_WARNING: &str = "the database has lost changes";
+pub(crate) const LOSS_WARNING: &str = "the database has lost changes";
 
 /// A database that bears faults.
-trait Database {
+pub(crate) trait Database {
     fn url(&self) -> String;
     /// Causes fault number `round`, and does what the tools of an operator would do.
     fn fail(&mut self, round: usize) -> Result<()>;
@@ -77,6 +80,51 @@ impl Database for Galera {
     }
 }
 
+/// One address that leads to the primary of a pair, as a virtual IP address does.
+pub(crate) struct MovingAddress {
+    pub(crate) pair: PostgresPair,
+    pub(crate) port: u16,
+    /// Port that new connections lead to.
+    pub(crate) target: Arc<AtomicU16>,
+}
+
+impl MovingAddress {
+    pub(crate) async fn start(pair: PostgresPair) -> Result<Self> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let target = Arc::new(AtomicU16::new(pair.primary_port()));
+        let address = Self {
+            pair,
+            port: listener.local_addr()?.port(),
+            target: Arc::clone(&target),
+        };
+        tokio::spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                let port = target.load(Ordering::Relaxed);
+                tokio::spawn(async move {
+                    copy_bidirectional(&mut client, &mut TcpStream::connect(("127.0.0.1", port)).await?).await
+                });
+            }
+        });
+        Ok(address)
+    }
+}
+
+impl Database for MovingAddress {
+    fn url(&self) -> String {
+        format!("postgres://postgres@127.0.0.1:{}/postgres", self.port)
+    }
+
+    fn fail(&mut self, round: usize) -> Result<()> {
+        self.pair.fail(round)?;
+        self.target.store(self.pair.primary_port(), Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn repair(&mut self, round: usize) -> Result<()> {
+        self.pair.repair(round)
+    }
+}
+
 /// PgBouncer as the one address of a database, which starts again behind it.
 struct Pooled {
     pooler: Server,
@@ -109,6 +157,11 @@ async fn nobody_notices_that_a_standby_of_postgresql_is_promoted() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_notices_that_the_one_address_moves_to_a_standby() -> Result<()> {
+    survive(MovingAddress::start(block_in_place(|| PostgresPair::start(free_ports()?))?).await?).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_notices_that_a_member_of_galera_is_killed() -> Result<()> {
     let ports = [free_ports()?, free_ports()?, free_ports()?];
     survive(block_in_place(|| Galera::start(ports))?).await
@@ -116,12 +169,13 @@ async fn nobody_notices_that_a_member_of_galera_is_killed() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_notices_restarts_with_pgbouncer_in_transaction_mode() -> Result<()> {
-    let database = block_in_place(|| Server::start_on_port(ports::free()?))?;
-    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, &database, "transaction"))?;
+    let port = ports::free()?;
+    let database = block_in_place(|| Server::start_on_port(port))?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, port, "transaction"))?;
     survive(Pooled { pooler, database }).await
 }
 
-fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
+pub(crate) fn free_ports<const COUNT: usize>() -> Result<[u16; COUNT]> {
     let mut free = [0; COUNT];
     for port in &mut free {
         *port = ports::free()?;
@@ -191,6 +245,10 @@ async fn survive(mut database: impl Database) -> Result<()> {
         !(1..=SERVERS).any(|number| has_logged(&fleet, number, LOSS_WARNING)),
         "nothing was lost"
     );
+    ensure!(
+        !(1..=SERVERS).any(|number| has_logged(&fleet, number, "does not report any more")),
+        "no server has failed"
+    );
     fleet.finish()
 }
 
@@ -204,12 +262,12 @@ async fn write(mut client: AckClient, recipients: [Jid; 2], is_over: Arc<AtomicB
     client
 }
 
-fn jid(name: &str) -> Result<Jid> {
+pub(crate) fn jid(name: &str) -> Result<Jid> {
     Ok(format!("{name}@{DOMAIN}").parse()?)
 }
 
 /// The ids of the members, which all servers must agree on.
-fn node_ids(fleet: &Fleet) -> Result<Vec<Option<String>>> {
+pub(crate) fn node_ids(fleet: &Fleet) -> Result<Vec<Option<String>>> {
     let ids = |at| -> Result<Vec<_>> {
         let view = fleet.view(at)?;
         ensure!(view.members().len() == SERVERS, "n{at} sees {view:?}");
@@ -222,99 +280,9 @@ fn node_ids(fleet: &Fleet) -> Result<Vec<Option<String>>> {
     Ok(first)
 }
 
-fn has_logged(fleet: &Fleet, number: usize, text: &str) -> bool {
+pub(crate) fn has_logged(fleet: &Fleet, number: usize, text: &str) -> bool {
     let log = fleet
         .server(number)
         .and_then(|server| Ok(std::fs::read_to_string(server.home().log_file())?));
     log.is_ok_and(|log| log.contains(text))
-}
-
-async fn wait_until_all_have_logged(fleet: &Fleet, text: &str) -> Result<()> {
-    let began = Instant::now();
-    while !fleet.active().all(|number| has_logged(fleet, number, text)) {
-        ensure!(began.elapsed() < TIMEOUT, "not every server has logged {text:?}");
-        tokio::time::sleep(WRITE_INTERVAL).await;
-    }
-    Ok(())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failover_that_loses_commits_is_reported_and_leaves_one_cluster() -> Result<()> {
-    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
-    let mut fleet = Fleet::prepare_on(&pair.url(), SERVERS)?;
-    fleet.start_all()?;
-    fleet.add_accounts(&WRITERS[..SERVERS])?;
-    fleet.form_cluster(&WRITERS[..SERVERS]).await?;
-    let (mut people, _) = fleet.log_in_contacts(&WRITERS[..SERVERS]).await?;
-
-    // The standby learns neither of this account, nor of the new id of the third server.
-    block_in_place(|| pair.stop_replication())?;
-    fleet.add_accounts(&["ghost"])?;
-    let mut ghost = fleet.go_online(2, "ghost").await?;
-    people.pop();
-    fleet.kill(3);
-    fleet.restart(3)?;
-    fleet.wait_members(SERVERS, TIMEOUT).await?;
-    let nodes = node_ids(&fleet)?;
-    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
-
-    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
-    ghost.expect_end(TIMEOUT).await?;
-    fleet.wait_members(SERVERS, TIMEOUT).await?;
-    ensure!(node_ids(&fleet)? == nodes, "the nodes were {nodes:?}");
-    all_exchange_messages(&mut people).await?;
-
-    // The former primary comes back, and accepts writes. A server that starts now must not take it.
-    block_in_place(|| pair.standby().resume())?;
-    fleet.kill(2);
-    fleet.restart(2)?;
-    fleet.wait_members(SERVERS, TIMEOUT).await?;
-    ensure!(!nodes.contains(&fleet.view(1)?.id("n2")), "a node id was given twice");
-    ensure!(fleet.go_online(2, "ghost").await.is_err(), "n2 uses the former primary");
-    fleet.finish()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_promoted_standby_is_taken_although_the_former_primary_works() -> Result<()> {
-    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
-    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
-    fleet.start_all()?;
-    block_in_place(|| pair.stop_replication().and_then(|()| pair.promote()))?;
-    wait_until_all_have_logged(&fleet, "the primary of the database is now another host").await?;
-    fleet.add_accounts(&["romeo"])?;
-    let accounts = block_in_place(|| pair.primary().query("SELECT localpart FROM accounts"))?;
-    ensure!(accounts.contains("romeo"), "{accounts}");
-    fleet.finish()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_loss_of_a_last_lock_is_reported() -> Result<()> {
-    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
-    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
-    fleet.start_all()?;
-    fleet.add_accounts(&["tybalt"])?;
-    block_in_place(|| pair.stop_replication())?;
-    fleet.run(1, &["account", "lock", "tybalt@localhost"])?;
-    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
-    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
-    fleet.finish()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_loss_of_one_last_message_is_reported() -> Result<()> {
-    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
-    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
-    fleet.start_all()?;
-    fleet.add_accounts(&WRITERS[..2])?;
-    make_contacts(fleet.address(1)?, &WRITERS[..2]).await?;
-    let mut romeo = AckClient::go_online(fleet.address(1)?, "romeo", "phone").await?;
-    block_in_place(|| pair.stop_replication())?;
-    romeo.send_tracked(&jid("juliet")?).await;
-    romeo.expect_acknowledged(TIMEOUT).await?;
-    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
-    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
-
-    let (mut juliet, _) = fleet.go_online_with_retries(1, "juliet").await?;
-    romeo.person.send_message_to(&mut juliet).await?;
-    fleet.finish()
 }

@@ -14,6 +14,7 @@ mod compliance;
 mod database;
 mod directories;
 mod dns;
+mod failover;
 mod limits;
 pub mod members;
 mod monitor;
@@ -98,6 +99,7 @@ pub async fn run(configuration: &Configuration, output: Output) -> Result<(), Fa
     findings.push(data_dir(configuration, running.as_ref()));
     let found = database::check(configuration, running.is_some()).await;
     findings.extend(found.findings);
+    findings.extend(failover::check(&configuration.config).await);
     findings.extend(certificates::check(
         &Origins::of(configuration),
         &found.domains,

@@ -266,7 +266,7 @@ impl Checked {
 }
 
 impl StoredState {
-    /// Findings for certificate orders, missing backups, servers without a cluster, and lost commits.
+    /// Findings for certificate orders, missing backups, servers without a cluster, and failovers.
     async fn findings(&self) -> Vec<Finding> {
         let mut findings = certificate_orders(&self.acme).await;
         let makes_backups = self.backup_settings.load().every_days > 0;
@@ -280,6 +280,8 @@ impl StoredState {
         let lost_at = self.storage.diagnostics().lost_commits_at().await.unwrap_or_default();
         let lost_at = lost_at.filter(|at| *at > self.storage.days_ago(LOSS_SHOWN_DAYS));
         findings.extend(lost_at.map(crate::lost_commits));
+        let risks = self.storage.diagnostics().failover_risks();
+        findings.extend(risks.iter().map(crate::failover::finding));
         findings
     }
 

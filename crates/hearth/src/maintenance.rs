@@ -25,6 +25,12 @@ pub(crate) async fn check_database(
             Ok(result) => result.err().map(|error| error.to_string()),
             Err(_) => Some("it does not answer".to_owned()),
         };
+        let can_read = problem.is_none();
+        let problem = storage
+            .diagnostics()
+            .write_error()
+            .map(|error| error.to_string())
+            .or(problem);
         match (std::mem::replace(&mut was_away, problem.is_some()), &problem) {
             (false, Some(reason)) => tracing::warn!(reason, "the database is away"),
             (true, None) => tracing::info!("the database is back"),
@@ -33,7 +39,7 @@ pub(crate) async fn check_database(
         match problem {
             None => readiness.set_ready("database"),
             // Otherwise a load balancer would drop all servers, and nobody could log in.
-            Some(reason) if storage.accounts().is_memory_the_best_source().await => {
+            Some(reason) if can_read || storage.accounts().is_memory_the_best_source().await => {
                 readiness.set_degraded("database", reason);
             }
             Some(reason) => readiness.set_not_ready("database", reason),

@@ -115,6 +115,7 @@ pub const WARNING_SUBJECTS: &[&str] = &[
     "logins",
     "connections",
     "abuse",
+    "failover",
 ];
 
 const CACHE: Label = label("cache", &[]);

@@ -1,7 +1,7 @@
 //! Start of a session: resource binding (RFC 6120 §7), and conflicts.
 
 use setting::{Slot, Value};
-use std::{sync::Arc, time::Duration};
+use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
 use storage::{SessionData, SessionStart, StorageError, within_login_timeout};
@@ -170,15 +170,30 @@ impl Router {
                 self.accounts().forget(&account.jid);
             }
         }
-        for session in self.directory().all() {
-            if matches!(
-                self.is_login_valid(&session.account, session.credentials_version())
-                    .await,
-                Ok(false)
-            ) {
+        let mut sessions = self.directory().all();
+        // Lost accounts are the newest.
+        sessions.sort_unstable_by_key(|session| Reverse(session.account.id));
+        for session in sessions {
+            // Versions of the roster may be given again. No roster has this one, so pushes make clients load it anew.
+            *session.account.push_lock().await = Some(0);
+            if self.is_login_lost(&session).await {
                 let text = "the server has lost a recent change of this account; log in again";
                 session.close(StreamError::with_text(StreamCondition::NotAuthorized, text));
                 self.accounts().forget(&session.account.jid);
+            }
+        }
+    }
+
+    /// Asks until the database answers. After a failover it is often busy.
+    async fn is_login_lost(&self, session: &Session) -> bool {
+        const RETRY_DELAY: Duration = Duration::from_secs(1);
+        loop {
+            match self
+                .is_login_valid(&session.account, session.credentials_version())
+                .await
+            {
+                Err(error) if error.is_transient() => tokio::time::sleep(RETRY_DELAY).await,
+                result => return matches!(result, Ok(false)),
             }
         }
     }

@@ -28,7 +28,7 @@ use crate::SchemaError;
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// The database URL is not valid. The text lists the allowed forms.
+    /// The database URL is not valid, or its hosts refuse it. The text says why.
     Url(Text),
     /// The connection to the database server cannot be encrypted as the URL demands. The text says what to write there.
     Encryption(Text),

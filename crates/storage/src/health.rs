@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use text::StaticText;
 
-use crate::db::{Counts, Db, Pool, SlowStatement, Sql, args, timed};
+use crate::db::{Counts, Db, FailoverRisk, Pool, Primary, SlowStatement, Sql, args, timed};
 use crate::log::{Log, QueueUsage};
 use crate::migrate::{self, Applied};
 use crate::tables::TABLES;
@@ -166,6 +166,18 @@ impl Diagnostics {
                 usage(StaticText("the cluster"), &self.reserved),
             ],
         }
+    }
+
+    /// Reason why a database server has not stored this server's last heartbeat. It may still answer queries.
+    #[must_use]
+    pub fn write_error(&self) -> Option<StorageError> {
+        self.db.primary()?.write_error()
+    }
+
+    /// Risks for a failover, as this server has found them in the last ten seconds. Does not ask the database.
+    #[must_use]
+    pub fn failover_risks(&self) -> Vec<FailoverRisk> {
+        self.db.primary().map(Primary::risks).unwrap_or_default()
     }
 
     /// Time at which a server has last found that the database had lost commits in a failover.

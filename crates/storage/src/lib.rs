@@ -121,7 +121,7 @@ pub use cluster::{
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, SessionLimits};
 pub use correspondents::{Correspondent, Correspondents};
 pub use credentials::{Credentials, ScramKeys};
-pub use db::SlowStatement;
+pub use db::{FailoverRisk, SlowStatement};
 pub use devices::{Device, DeviceId, DeviceUse, Devices};
 pub use dismissed_warnings::DismissedWarnings;
 pub use error::{Cause, StorageError};

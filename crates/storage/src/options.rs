@@ -166,6 +166,17 @@ impl FromStr for Target {
 fn url_of_each_host(url: &str) -> Result<Vec<String>, StorageError> {
     let begin = url.find("//").map_or(0, |slashes| slashes + 2);
     let end = url[begin..].find(['/', '?', '#']).map_or(url.len(), |end| begin + end);
+    let (path, parameters) = url[end..].split_once('?').unwrap_or((&url[end..], ""));
+    // Otherwise a part of the password would count as a host, and appear in errors; or a host would be ignored.
+    let has_second_user = url[begin..end].split(',').filter(|part| part.contains('@')).count() > 1;
+    let has_list_as_parameter = parameters
+        .split('&')
+        .any(|it| it.starts_with("host=") && it.contains(','));
+    if path.contains('@') || path.contains("://") || has_second_user || has_list_as_parameter {
+        return Err(bad(&text!(
+            "write several hosts as user:password@one,other/database, and /, @ and # in a password as %2F, %40 and %23"
+        )));
+    }
     let begin = url[begin..end].rfind('@').map_or(begin, |at| begin + at + 1);
     let hosts: Vec<&str> = url[begin..end].split(',').collect();
     if hosts.len() > 1 && hosts.contains(&"") {
@@ -296,6 +307,10 @@ mod tests {
             "postgres://hearth:secret@db/",
             "mysql://hearth:secret@db:port/x",
             "postgres://hearth:secret@one,/x",
+            "postgres://hearth:a@b/secret@db/x",
+            "postgres://hearth:secret@one,hearth:secret@two/x",
+            "postgres://one/x,postgres://two/x",
+            "postgres:///x?host=one,two",
             "postgres://hearth:secret@one,two:port/x",
             "postgres://hearth:secret@db/x?pooling=yes",
         ] {

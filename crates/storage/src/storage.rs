@@ -76,6 +76,18 @@ impl Storage {
         inspection
     }
 
+    /// Connects to each host of the URL, and returns the risks for a failover. Changes nothing.
+    #[crate::boxed]
+    pub async fn inspect_standbys(options: &Options) -> Result<Vec<crate::FailoverRisk>, StorageError> {
+        let db = Db::connect(options).await?;
+        let risks = match db.primary() {
+            Some(primary) => primary.review(&db).await,
+            None => Vec::new(),
+        };
+        db.close().await;
+        Ok(risks)
+    }
+
     /// Connects, migrates the tables (one process at a time) and starts the writer of the message log.
     #[crate::boxed]
     pub async fn open(options: &Options) -> Result<Self, StorageError> {

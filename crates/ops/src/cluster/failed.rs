@@ -28,7 +28,9 @@ impl FailedServer {
     pub(super) fn among(servers: &[Server], here: &LocalClusterState, now: i64) -> Vec<Self> {
         let others = servers.iter().filter(|server| Some(server.id) != here.node);
         let failed = others.filter_map(|server| {
-            let is_silent = is_silent(server);
+            // While the database stores nothing, and just after that, no server has a recent heartbeat.
+            let is_in_touch = here.node_status == NodeStatus::Member && here.member(server.id).is_some();
+            let is_silent = is_silent(server) && !is_in_touch;
             let since = now.saturating_sub(server.silent_millis.saturating_mul(1000));
             (is_silent || server.state.node_status == NodeStatus::Fenced).then(|| Self {
                 node: server.id,

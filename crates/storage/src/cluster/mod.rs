@@ -17,7 +17,6 @@ mod servers;
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 pub use changes::{Changes, Versions};
@@ -44,8 +43,6 @@ pub struct Cluster {
     watchers: Watchers,
     /// Allows one renewal at a time. Those that wait for a lock of the row must leave a connection for reads.
     renewing: Arc<tokio::sync::Mutex<()>>,
-    /// Id of the process that has sent a heartbeat through this handle; 0 if none has.
-    own_id: Arc<AtomicU64>,
 }
 
 impl Cluster {
@@ -53,7 +50,6 @@ impl Cluster {
         Self {
             watchers: Watchers::new(db.clone(), logins),
             renewing: Arc::default(),
-            own_id: Arc::default(),
             db,
         }
     }

@@ -1,7 +1,5 @@
 //! Registry of all servers that share this database, with or without clustering.
 
-use std::sync::atomic::Ordering;
-
 use text::StaticText;
 
 use super::{Cluster, column, number, with_timeout};
@@ -198,16 +196,27 @@ impl Cluster {
     pub async fn heartbeat(&self, id: u64, state: &ServerState) -> Result<bool, StorageError> {
         const UNCHANGED: Sql = timed!("UPDATE cluster_node SET heartbeat_at = " now
                                       " WHERE id = ? AND status = ? AND addresses = ?");
+        const WRITTEN: &str = "SELECT heartbeat_at FROM cluster_node WHERE id = ?";
         let (node_status, addresses) = (state.node_status.column(), state.text()?);
-        self.own_id.store(id, Ordering::Relaxed);
-        with_timeout(&self.db, async {
+        let writing = async {
             let values = args![column(id), node_status, addresses.as_str()];
-            if self.db.execute(UNCHANGED, values).await? > 0 {
-                return Ok(true);
+            Ok(self.db.execute(UNCHANGED, values).await? > 0 || self.change_state(id, node_status, &addresses).await?)
+        };
+        let Some(primary) = self.db.primary() else {
+            return with_timeout(&self.db, writing).await;
+        };
+        let result = with_timeout(&self.db, async {
+            // The new heartbeat would hide that the last one was lost.
+            primary.notice_promotion(&self.db).await?;
+            let is_registered = writing.await?;
+            if let Some(row) = self.db.row(WRITTEN, args![column(id)]).await? {
+                primary.marks.set_heartbeat(column(id), row.int(0)?);
             }
-            self.change_state(id, node_status, &addresses).await
+            Ok(is_registered)
         })
-        .await
+        .await;
+        primary.set_write_error(result.as_ref().err());
+        result
     }
 
     async fn change_state(&self, id: u64, node_status: i64, addresses: &str) -> Result<bool, StorageError> {
@@ -237,14 +246,9 @@ impl Cluster {
     #[crate::boxed]
     pub async fn servers(&self) -> Result<Vec<Server>, StorageError> {
         const ALL: Sql = timed!("SELECT id, server_key, name, addresses, version, protocol_min, protocol_max, status, "
-                                now " - registered_at, " now " - heartbeat_at, link_key, slow_cause, slow_since, heartbeat_at \
+                                now " - registered_at, " now " - heartbeat_at, link_key, slow_cause, slow_since \
                                  FROM cluster_node ORDER BY id");
         let rows = with_timeout(&self.db, self.db.rows(ALL, args![])).await?;
-        let own_id = column(self.own_id.load(Ordering::Relaxed));
-        let own = rows.iter().find(|row| row.int(0).is_ok_and(|id| id == own_id));
-        if let Some((own, primary)) = own.zip(self.db.primary()) {
-            primary.marks.set_heartbeat(own_id, own.int(13)?);
-        }
         rows.iter().map(Server::read).collect()
     }
 

@@ -98,6 +98,9 @@ impl Connection {
             Self::Postgres { .. } => {
                 // Compiling takes longer than any of our statements.
                 self.optional_script("SET jit = off").await?;
+                // Otherwise a statement that waits for a lock keeps its connection after we have closed it.
+                self.optional_script("SET client_connection_check_interval = '500ms'")
+                    .await?;
                 self.script(concat!(
                     "SET idle_in_transaction_session_timeout = '",
                     idle_transaction_secs!(),

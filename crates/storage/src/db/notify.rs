@@ -40,7 +40,7 @@ impl Db {
             return std::future::pending().await;
         };
         tokio::select! {
-            never = primary.review() => never,
+            never = primary.keep_reviewing(self) => never,
             never = self.listen(primary) => never,
         }
     }

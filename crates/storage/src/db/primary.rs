@@ -3,51 +3,47 @@
 //! Replication and failover are the work of the database. This module only follows them: when the host in use fails, it
 //! asks all hosts. All pools of a process share the choice.
 
+mod endpoint;
+mod standbys;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use sqlx::ConnectOptions as _;
-use sqlx::mysql::MySqlConnectOptions;
 use sqlx::postgres::PgConnectOptions;
+use text::text;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tracing::warn;
 
 use super::commit_marks::CommitMarks;
 use super::connection::Connection;
 use super::connection_health::ConnectionHealth;
-use super::encryption;
+use super::{Db, args, encryption};
 use crate::StorageError;
+pub(crate) use endpoint::Endpoint;
+use endpoint::{Candidate, TIMELINE};
+pub use standbys::FailoverRisk;
 
 /// Time for the host in use to accept a connection, before all are asked; and for all to answer then.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after a promotion in which the leases get no connection. Their rules notice a failover that may have lost a commit
 /// by a gap of more than 2.4 s in their reads: see the README of `cluster`.
 const PROMOTION_GAP: Duration = Duration::from_millis(2_500);
-/// Interval at which a node asks whether another host should be used, although the present one works.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(10);
 
+const STUCK_COMMITS: &str =
+    "its commits wait for a synchronous standby; start that, or empty synchronous_standby_names";
 const FORMER_PRIMARY: &str = "it is a former primary, which lacks the changes since its failover";
-
-/// One host of the URL.
-#[derive(Debug, Clone)]
-pub(crate) enum Endpoint {
-    Postgres {
-        options: Box<PgConnectOptions>,
-        /// The URL says that a connection keeps its session, even if it leads through a pooler.
-        keeps_session: bool,
-    },
-    Mysql(Box<MySqlConnectOptions>),
-}
 
 /// The hosts, and which of them is the primary.
 pub(crate) struct Primary {
     url: String,
     endpoints: Vec<Endpoint>,
     choice: Mutex<Choice>,
+    /// Result of the last [`Primary::review`].
+    risks: Mutex<Vec<FailoverRisk>>,
     generation: watch::Sender<u64>,
     health: Arc<ConnectionHealth>,
     pub(crate) marks: CommitMarks,
@@ -62,18 +58,12 @@ struct Choice {
     /// Time at which a standby was last found to have become the primary.
     promoted_at: Option<Instant>,
     has_pooler: bool,
+    /// Whether the last new connection has led to a standby.
+    is_read_only: bool,
+    /// Result of the last heartbeat, if that has failed.
+    write_error: Option<StorageError>,
     /// Result of the last attempt to connect, if that has failed.
     error: Option<StorageError>,
-}
-
-/// A new connection, and what its server has said of itself.
-struct Candidate {
-    index: usize,
-    connection: Connection,
-    is_writable: bool,
-    is_galera: bool,
-    /// PostgreSQL's number that grows with each promotion of a standby; 0 if it is not known.
-    timeline: u32,
 }
 
 impl Primary {
@@ -82,6 +72,7 @@ impl Primary {
             url: url.to_owned(),
             endpoints,
             choice: Mutex::default(),
+            risks: Mutex::default(),
             generation: watch::Sender::new(0),
             health: Arc::clone(health),
             marks: CommitMarks::default(),
@@ -107,6 +98,37 @@ impl Primary {
             *now += u64::from(is_current);
             is_current
         });
+    }
+
+    /// Gives up connections that may have outlived a promotion: those to a standby, and those through a pooler. Only a
+    /// new one looks for lost commits.
+    pub(crate) async fn notice_promotion(&self, db: &Db) -> Result<(), StorageError> {
+        let generation = self.generation();
+        let Choice {
+            timeline,
+            has_pooler,
+            is_read_only,
+            ..
+        } = *self.choice.lock();
+        let has_other_timeline = async {
+            let found = db.row(TIMELINE, args![]).await?.map(|row| row.text(0)).transpose()?;
+            Ok::<_, StorageError>(found != Some(format!("{timeline:08X}")))
+        };
+        if is_read_only || has_pooler && timeline != 0 && has_other_timeline.await? {
+            self.health.record_failure();
+            self.give_up(generation);
+        }
+        Ok(())
+    }
+
+    /// Notes the result of a heartbeat. A refused connection says more than the timeout that it has caused.
+    pub(crate) fn set_write_error(&self, error: Option<&StorageError>) {
+        let mut choice = self.choice.lock();
+        choice.write_error = error.map(|error| choice.error.as_ref().unwrap_or(error).clone());
+    }
+
+    pub(crate) fn write_error(&self) -> Option<StorageError> {
+        self.choice.lock().write_error.clone()
     }
 
     /// Waits until the last promotion of a standby is long enough ago for the leases.
@@ -141,6 +163,10 @@ impl Primary {
     pub(super) async fn connect(&self) -> Result<(Connection, u64), StorageError> {
         let connecting = async {
             let mut found = self.find().await?;
+            if found.has_stuck_commits().await? {
+                let _ = found.connection.close().await;
+                return Err(StorageError::unavailable(STUCK_COMMITS.to_owned()));
+            }
             found.connection.configure().await?;
             if found.is_writable {
                 self.marks.check(&mut found.connection, &self.health).await?;
@@ -195,20 +221,21 @@ impl Primary {
         best.ok_or_else(|| self.no_primary(errors))
     }
 
-    /// The error if no host accepts writes: a mistake in the configuration, or else what each host has said.
+    /// The error if no host accepts writes, with what each has said. A mistake in the configuration is not temporary.
     fn no_primary(&self, errors: Vec<Option<StorageError>>) -> StorageError {
-        let is_first = self.choice.lock().index.is_none();
-        if let Some(mistake) = errors.iter().flatten().find(|error| is_first && !error.is_transient()) {
-            return mistake.clone();
-        }
+        let is_mistake = errors.iter().flatten().any(|error| !error.is_transient());
         let reasons = self.endpoints.iter().zip(errors).map(|(endpoint, error)| {
             let reason = error.map_or_else(|| "no answer".to_owned(), |error| error.reason());
             format!("{}: {reason}", endpoint.address())
         });
-        StorageError::unavailable(format!(
-            "none of its hosts is the primary ({})",
-            reasons.collect::<Vec<_>>().join("; ")
-        ))
+        let why = text!(
+            "no database host accepts writes from this server ({reasons})",
+            reasons = reasons.collect::<Vec<_>>().join("; ")
+        );
+        match is_mistake {
+            true => StorageError::Url(why),
+            false => StorageError::unavailable(why.to_string()),
+        }
     }
 
     async fn open_writable(&self, index: usize) -> Result<Candidate, StorageError> {
@@ -226,13 +253,11 @@ impl Primary {
 
     async fn open(&self, index: usize) -> Result<Candidate, StorageError> {
         let endpoint = &self.endpoints[index];
-        let opened = match endpoint {
-            Endpoint::Postgres { options, keeps_session } => open_postgres(index, options, *keeps_session).await,
-            Endpoint::Mysql(options) => open_mysql(index, options).await,
-        };
+        let opened = endpoint.open(index).await;
         opened.map_err(|error| match self.choice.lock().index {
             None => encryption::explain(&self.url, endpoint.host(), error),
-            Some(_) => error.into(),
+            // The URL has worked before. A proxy without a server behind it, for example, causes a protocol error.
+            Some(_) => StorageError::Unavailable(Arc::new(error)),
         })
     }
 
@@ -243,6 +268,7 @@ impl Primary {
         if found.timeline < choice.timeline && self.endpoints.len() > 1 {
             return Err(StorageError::unavailable(FORMER_PRIMARY.to_owned()));
         }
+        choice.is_read_only = !found.is_writable;
         choice.has_pooler = found.connection.has_pooler();
         let has_new_timeline = found.timeline != 0 && found.timeline != choice.timeline;
         if has_new_timeline {
@@ -258,126 +284,5 @@ impl Primary {
             self.health.record_recovery();
         }
         Ok(self.generation())
-    }
-
-    /// Looks for a better host from time to time, so that all nodes use the same one. Never returns.
-    ///
-    /// PostgreSQL: a standby may be promoted although the primary still answers. Galera: on different members, the
-    /// transactions of the nodes would not wait for each other, and fail at the commit. So the first one that works is used.
-    pub(super) async fn review(&self) -> std::convert::Infallible {
-        loop {
-            sleep(REVIEW_INTERVAL).await;
-            let in_use = self.choice.lock().index.unwrap_or(0);
-            let may_be_better = |index: &usize| match self.endpoints[*index] {
-                Endpoint::Postgres { .. } => *index != in_use,
-                Endpoint::Mysql(_) => *index < in_use,
-            };
-            for index in (0..self.endpoints.len()).filter(may_be_better) {
-                let Ok(Ok(found)) = timeout(ANSWER_TIMEOUT, self.open_writable(index)).await else {
-                    continue;
-                };
-                let is_better = found.is_galera || found.timeline > self.choice.lock().timeline;
-                let is_chosen = is_better && self.choose(&found).is_ok();
-                let _ = timeout(ANSWER_TIMEOUT, found.connection.close()).await;
-                if is_chosen {
-                    break;
-                }
-            }
-        }
-    }
-}
-
-impl Endpoint {
-    fn host(&self) -> &str {
-        match self {
-            Self::Postgres { options, .. } => options.get_host(),
-            Self::Mysql(options) => options.get_host(),
-        }
-    }
-
-    /// Whether it is reached by a Unix socket.
-    pub(crate) fn is_socket(&self) -> bool {
-        self.host().starts_with('/')
-            || match self {
-                Self::Postgres { options, .. } => options.get_socket().is_some(),
-                Self::Mysql(options) => options.get_socket().is_some(),
-            }
-    }
-
-    /// Host and port.
-    pub(crate) fn address(&self) -> String {
-        let port = match self {
-            Self::Postgres { options, .. } => options.get_port(),
-            Self::Mysql(options) => options.get_port(),
-        };
-        match self.host() {
-            host if host.contains(':') => format!("[{host}]:{port}"),
-            host => format!("{host}:{port}"),
-        }
-    }
-}
-
-async fn open_postgres(
-    index: usize,
-    options: &PgConnectOptions,
-    keeps_session: bool,
-) -> Result<Candidate, sqlx::Error> {
-    // A pooler does not pass on the parameters of a client's start. It sets them later, so they have another source.
-    const STATE: &str = "SELECT current_setting('transaction_read_only'), \
-                         (SELECT source FROM pg_settings WHERE name = 'application_name')";
-    // The name of a WAL file begins with its timeline.
-    const TIMELINE: &str = "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
-    let mut connection = Connection::Postgres {
-        connection: options.connect().await?,
-        has_pooler: false,
-    };
-    let state = connection.first_row(STATE).await?;
-    let text = |column| state.as_ref()?.maybe_text(column).ok()?;
-    let is_writable = text(0).as_deref() != Some("on");
-    if let Connection::Postgres { has_pooler, .. } = &mut connection {
-        *has_pooler = !keeps_session && text(1).is_some_and(|source| source != "client");
-    }
-    let timeline = match is_writable {
-        true => optional_text(&mut connection, TIMELINE, 0).await?,
-        false => None,
-    };
-    Ok(Candidate {
-        index,
-        connection,
-        is_writable,
-        is_galera: false,
-        timeline: timeline.and_then(|hex| u32::from_str_radix(&hex, 16).ok()).unwrap_or(0),
-    })
-}
-
-async fn open_mysql(index: usize, options: &MySqlConnectOptions) -> Result<Candidate, sqlx::Error> {
-    const READ_ONLY: &str = "SHOW GLOBAL VARIABLES LIKE 'read_only'";
-    const GALERA_STATE: &str = "SHOW GLOBAL STATUS LIKE 'wsrep_local_state_comment'";
-    let mut connection = Connection::Mysql(options.connect().await?);
-    let read_only = optional_text(&mut connection, READ_ONLY, 1).await?;
-    let galera = optional_text(&mut connection, GALERA_STATE, 1).await?;
-    // A donor fills another member, and goes on working.
-    let is_in_cluster = galera
-        .as_ref()
-        .is_none_or(|state| state == "Synced" || state.starts_with("Donor"));
-    Ok(Candidate {
-        index,
-        connection,
-        is_writable: is_in_cluster && read_only.is_none_or(|value| value == "OFF"),
-        is_galera: galera.is_some(),
-        timeline: 0,
-    })
-}
-
-/// A column of a query that only some database servers understand.
-async fn optional_text(
-    connection: &mut Connection,
-    sql: &'static str,
-    column: usize,
-) -> Result<Option<String>, sqlx::Error> {
-    match connection.first_row(sql).await {
-        Ok(row) => Ok(row.and_then(|row| row.maybe_text(column).ok()?)),
-        Err(error) if error.as_database_error().is_some() => Ok(None),
-        Err(error) => Err(error),
     }
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use super::server::Instance;
 use super::{Durability, Kind, Server, mariadb, postgres};
@@ -35,6 +35,12 @@ impl PostgresPair {
         format!("postgres://postgres@127.0.0.1:{one},127.0.0.1:{other}/postgres")
     }
 
+    /// Port of the primary.
+    #[must_use]
+    pub fn primary_port(&self) -> u16 {
+        self.ports[self.primary]
+    }
+
     /// The primary.
     pub fn primary(&mut self) -> &mut Server {
         &mut self.servers[self.primary]
@@ -61,7 +67,7 @@ impl PostgresPair {
 
     /// Makes the other server a copy of the primary, and waits until it is its synchronous standby.
     pub fn rebuild_standby(&mut self) -> Result<()> {
-        let port = self.ports[self.primary].to_string();
+        let port = self.primary_port().to_string();
         let standby = self.standby();
         standby.kill()?;
         let instance = &standby.instance;
@@ -90,11 +96,10 @@ fn set(server: &Server, name: &str, value: &str) -> Result<()> {
     server.query("SELECT pg_reload_conf()").map(drop)
 }
 
-/// Starts PgBouncer on `port`, in front of a server of [`Server::start_on_port`]. `mode` is its `pool_mode`. It has few
+/// Starts PgBouncer on `port`, in front of the database at the port `target`. `mode` is its `pool_mode`. It has few
 /// connections, so that its clients have to share them.
-pub fn start_pgbouncer(port: u16, database: &Server, mode: &str) -> Result<Server> {
+pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
     let instance = Instance::on_port(Kind::Postgres, port)?;
-    let target = database.instance.port.context("the database has no port")?;
     let (directory, file) = (instance.directory.display(), instance.directory.join("pgbouncer.ini"));
     let size = if mode == "session" { 40 } else { 6 };
     let settings = format!(

@@ -1,0 +1,39 @@
+//! Checks whether the other hosts of the database could take over.
+
+use config::Config;
+use storage::{FailoverRisk, Storage};
+use text::{StaticText, text};
+
+use crate::Finding;
+
+const SUBJECT: StaticText = StaticText("failover");
+
+pub(super) async fn check(config: &Config) -> Vec<Finding> {
+    if config.database.addresses().len() < 2 {
+        return Vec::new();
+    }
+    match Storage::inspect_standbys(&config.storage_options()).await {
+        Ok(risks) if risks.is_empty() => vec![Finding::ok(SUBJECT, text!("all database hosts let this server in"))],
+        Ok(risks) => risks.iter().map(finding).collect(),
+        // The check of the database reports that.
+        Err(_) => Vec::new(),
+    }
+}
+
+pub(super) fn finding(risk: &FailoverRisk) -> Finding {
+    let (message, advice) = match risk {
+        FailoverRisk::Unusable { host, reason } => (
+            text!("the database host {host} cannot take over: {reason}"),
+            text!("start it and let this server in, or correct database.url"),
+        ),
+        FailoverRisk::FormerPrimary(host) => (
+            text!("the former primary {host} accepts writes again"),
+            text!("stop it, and make it a standby of the new primary"),
+        ),
+        FailoverRisk::Asynchronous => (
+            text!("the database does not wait for its standby, so a failover can lose acknowledged messages"),
+            text!("set synchronous_standby_names on the primary, and leave synchronous_commit on"),
+        ),
+    };
+    Finding::warning(SUBJECT, message, advice)
+}

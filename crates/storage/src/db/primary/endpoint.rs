@@ -1,0 +1,142 @@
+//! One host of the database, and the questions that each new connection asks it.
+
+use sqlx::ConnectOptions as _;
+use sqlx::mysql::MySqlConnectOptions;
+use sqlx::postgres::PgConnectOptions;
+
+use crate::db::Connection;
+
+/// Reads PostgreSQL's timeline in hexadecimal digits. The name of a WAL file begins with it.
+pub(super) const TIMELINE: &str = "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)";
+
+/// One host of the URL.
+#[derive(Debug, Clone)]
+pub(crate) enum Endpoint {
+    Postgres {
+        options: Box<PgConnectOptions>,
+        /// The URL says that a connection keeps its session, even if it leads through a pooler.
+        keeps_session: bool,
+    },
+    Mysql(Box<MySqlConnectOptions>),
+}
+
+/// A new connection, and what its server has said of itself.
+pub(super) struct Candidate {
+    pub(super) index: usize,
+    pub(super) connection: Connection,
+    pub(super) is_writable: bool,
+    pub(super) is_galera: bool,
+    /// PostgreSQL's number that grows with each promotion of a standby; 0 if it is not known.
+    pub(super) timeline: u32,
+}
+
+impl Candidate {
+    /// Whether commits have been waiting for a synchronous standby for seconds. Each of them keeps its connection at the
+    /// database, even after this side has closed it.
+    pub(super) async fn has_stuck_commits(&mut self) -> Result<bool, sqlx::Error> {
+        const STUCK: &str = "SELECT wait_event FROM pg_stat_activity WHERE wait_event = 'SyncRep' \
+                             AND application_name = 'hearth' AND query_start < now() - interval '3 seconds' LIMIT 1";
+        Ok(self.timeline != 0 && optional_text(&mut self.connection, STUCK, 0).await?.is_some())
+    }
+}
+
+impl Endpoint {
+    /// Connects. `index` is its position in the URL.
+    pub(super) async fn open(&self, index: usize) -> Result<Candidate, sqlx::Error> {
+        match self {
+            Self::Postgres { options, keeps_session } => open_postgres(index, options, *keeps_session).await,
+            Self::Mysql(options) => open_mysql(index, options).await,
+        }
+    }
+
+    pub(super) fn host(&self) -> &str {
+        match self {
+            Self::Postgres { options, .. } => options.get_host(),
+            Self::Mysql(options) => options.get_host(),
+        }
+    }
+
+    /// Whether it is reached by a Unix socket.
+    pub(crate) fn is_socket(&self) -> bool {
+        self.host().starts_with('/')
+            || match self {
+                Self::Postgres { options, .. } => options.get_socket().is_some(),
+                Self::Mysql(options) => options.get_socket().is_some(),
+            }
+    }
+
+    /// Host and port.
+    pub(crate) fn address(&self) -> String {
+        let port = match self {
+            Self::Postgres { options, .. } => options.get_port(),
+            Self::Mysql(options) => options.get_port(),
+        };
+        match self.host() {
+            host if host.contains(':') => format!("[{host}]:{port}"),
+            host => format!("{host}:{port}"),
+        }
+    }
+}
+
+async fn open_postgres(
+    index: usize,
+    options: &PgConnectOptions,
+    keeps_session: bool,
+) -> Result<Candidate, sqlx::Error> {
+    // A pooler does not pass on the parameters of a client's start. It sets them later, so they have another source.
+    const STATE: &str = "SELECT current_setting('transaction_read_only'), \
+                         (SELECT source FROM pg_settings WHERE name = 'application_name')";
+    let mut connection = Connection::Postgres {
+        connection: options.connect().await?,
+        has_pooler: false,
+    };
+    let state = connection.first_row(STATE).await?;
+    let text = |column| state.as_ref()?.maybe_text(column).ok()?;
+    let is_writable = text(0).as_deref() != Some("on");
+    if let Connection::Postgres { has_pooler, .. } = &mut connection {
+        *has_pooler = !keeps_session && text(1).is_some_and(|source| source != "client");
+    }
+    let timeline = match is_writable {
+        true => optional_text(&mut connection, TIMELINE, 0).await?,
+        false => None,
+    };
+    Ok(Candidate {
+        index,
+        connection,
+        is_writable,
+        is_galera: false,
+        timeline: timeline.and_then(|hex| u32::from_str_radix(&hex, 16).ok()).unwrap_or(0),
+    })
+}
+
+async fn open_mysql(index: usize, options: &MySqlConnectOptions) -> Result<Candidate, sqlx::Error> {
+    const READ_ONLY: &str = "SHOW GLOBAL VARIABLES LIKE 'read_only'";
+    const GALERA_STATE: &str = "SHOW GLOBAL STATUS LIKE 'wsrep_local_state_comment'";
+    let mut connection = Connection::Mysql(options.connect().await?);
+    let read_only = optional_text(&mut connection, READ_ONLY, 1).await?;
+    let galera = optional_text(&mut connection, GALERA_STATE, 1).await?;
+    // A donor fills another member, and goes on working.
+    let is_in_cluster = galera
+        .as_ref()
+        .is_none_or(|state| state == "Synced" || state.starts_with("Donor"));
+    Ok(Candidate {
+        index,
+        connection,
+        is_writable: is_in_cluster && read_only.is_none_or(|value| value == "OFF"),
+        is_galera: galera.is_some(),
+        timeline: 0,
+    })
+}
+
+/// A column of a query that only some database servers understand.
+async fn optional_text(
+    connection: &mut Connection,
+    sql: &'static str,
+    column: usize,
+) -> Result<Option<String>, sqlx::Error> {
+    match connection.first_row(sql).await {
+        Ok(row) => Ok(row.and_then(|row| row.maybe_text(column).ok()?)),
+        Err(error) if error.as_database_error().is_some() => Ok(None),
+        Err(error) => Err(error),
+    }
+}

@@ -1,0 +1,157 @@
+//! A standby takes over that lacks the last commits.
+
+use std::{
+    sync::atomic::Ordering,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+use protocol::{Element, ns};
+use testkit::databases::{PostgresPair, start_pgbouncer};
+use tests::support::{monitoring::until_readiness, ports};
+use tokio::task::block_in_place;
+
+use crate::{
+    TIMEOUT,
+    acked_messages::AckClient,
+    failover::{Database as _, LOSS_WARNING, MovingAddress, SERVERS, WRITERS, free_ports, has_logged, jid, node_ids},
+    fleet::Fleet,
+    person::{Person, all_exchange_messages, make_contacts},
+};
+
+/// Time in which a server writes more than one heartbeat.
+const LAG: Duration = Duration::from_secs(5);
+
+async fn wait_until_all_have_logged(fleet: &Fleet, text: &str) -> Result<()> {
+    let began = Instant::now();
+    while !fleet.active().all(|number| has_logged(fleet, number, text)) {
+        ensure!(began.elapsed() < TIMEOUT, "not every server has logged {text:?}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failover_that_loses_commits_is_reported_and_leaves_one_cluster() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), SERVERS)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&WRITERS[..SERVERS])?;
+    fleet.form_cluster(&WRITERS[..SERVERS]).await?;
+    let (mut people, _) = fleet.log_in_contacts(&WRITERS[..SERVERS]).await?;
+
+    // The standby learns neither of this account, nor of the new id of the third server.
+    block_in_place(|| pair.stop_replication())?;
+    fleet.add_accounts(&["ghost"])?;
+    let mut ghost = fleet.go_online(2, "ghost").await?;
+    add_contact(&mut people[0], "lost").await?;
+    people.pop();
+    fleet.kill(3);
+    fleet.restart(3)?;
+    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    let nodes = node_ids(&fleet)?;
+    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
+
+    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+    ghost.expect_end(TIMEOUT).await?;
+    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    ensure!(node_ids(&fleet)? == nodes, "the nodes were {nodes:?}");
+    all_exchange_messages(&mut people).await?;
+    // This change gets the version of the lost one.
+    add_contact(&mut people[0], "kept").await?;
+
+    // The former primary comes back, and accepts writes. A server that starts now must not take it.
+    block_in_place(|| pair.standby().resume())?;
+    fleet.kill(2);
+    fleet.restart(2)?;
+    fleet.wait_members(SERVERS, TIMEOUT).await?;
+    ensure!(!nodes.contains(&fleet.view(1)?.id("n2")), "a node id was given twice");
+    ensure!(fleet.go_online(2, "ghost").await.is_err(), "n2 uses the former primary");
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promoted_standby_is_taken_although_the_former_primary_works() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    fleet.start_all()?;
+    block_in_place(|| pair.stop_replication().and_then(|()| pair.promote()))?;
+    wait_until_all_have_logged(&fleet, "the primary of the database is now another host").await?;
+    fleet.add_accounts(&["romeo"])?;
+    let accounts = block_in_place(|| pair.primary().query("SELECT localpart FROM accounts"))?;
+    ensure!(accounts.contains("romeo"), "{accounts}");
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_loss_of_a_last_lock_is_reported() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["tybalt"])?;
+    block_in_place(|| pair.stop_replication())?;
+    fleet.run(1, &["account", "lock", "tybalt@localhost"])?;
+    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
+    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_loss_of_one_last_message_is_reported() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start(free_ports()?))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&WRITERS[..2])?;
+    make_contacts(fleet.address(1)?, &WRITERS[..2]).await?;
+    let mut romeo = AckClient::go_online(fleet.address(1)?, "romeo", "phone").await?;
+    block_in_place(|| pair.stop_replication())?;
+    romeo.send_tracked(&jid("juliet")?).await;
+    romeo.expect_acknowledged(TIMEOUT).await?;
+    block_in_place(|| pair.primary().kill().and_then(|()| pair.promote()))?;
+    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+
+    let (mut juliet, _) = fleet.go_online_with_retries(1, "juliet").await?;
+    romeo.person.send_message_to(&mut juliet).await?;
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_loss_is_reported_if_the_address_moves_before_the_promotion() -> Result<()> {
+    let ports = free_ports()?;
+    let mut address = MovingAddress::start(block_in_place(|| PostgresPair::start(ports))?).await?;
+    let mut fleet = Fleet::prepare_on(&address.url(), 1)?;
+    fleet.start_all()?;
+    block_in_place(|| address.pair.stop_replication())?;
+    tokio::time::sleep(LAG).await;
+    address.target.store(ports[0], Ordering::Relaxed);
+    block_in_place(|| address.pair.primary().kill())?;
+    block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
+    tokio::time::sleep(LAG).await;
+    block_in_place(|| address.pair.promote())?;
+    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+    fleet.finish()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_loss_is_reported_although_pgbouncer_keeps_the_connections() -> Result<()> {
+    let ports = free_ports()?;
+    let mut address = MovingAddress::start(block_in_place(|| PostgresPair::start(ports))?).await?;
+    let pooler = block_in_place(|| start_pgbouncer(ports::free()?, address.port, "transaction"))?;
+    let mut fleet = Fleet::prepare_on(&pooler.url(), 1)?;
+    fleet.start_all()?;
+    block_in_place(|| address.pair.stop_replication().and_then(|()| address.pair.promote()))?;
+    tokio::time::sleep(LAG).await;
+    address.target.store(ports[0], Ordering::Relaxed);
+    block_in_place(|| address.pair.standby().kill())?;
+    wait_until_all_have_logged(&fleet, LOSS_WARNING).await?;
+    fleet.finish()
+}
+
+/// Adds a contact to the roster, and waits for its push.
+async fn add_contact(person: &mut Person, name: &str) -> Result<()> {
+    let contact = jid(name)?;
+    let query = format!("<query xmlns='{}'><item jid='{contact}'/></query>", ns::ROSTER);
+    person.send(format!("<iq type='set' id='{name}'>{query}</iq>")).await;
+    let is_push = |it: &Element| it.get("type") == Some("set") && it.to_xml().contains(contact.as_str());
+    person.expect("a roster push", TIMEOUT, is_push).await.map(drop)
+}

@@ -1,0 +1,70 @@
+//! A standby that could not take over is reported before it is needed.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use testkit::databases::PostgresPair;
+use tests::support::{
+    monitoring::{get, until_metric, until_readiness},
+    ports,
+};
+use tokio::task::block_in_place;
+
+use crate::{TIMEOUT, acked_messages::AckClient, fleet::Fleet};
+
+fn expect_check(fleet: &Fleet, words: &str) -> Result<()> {
+    let printed = fleet.run(1, &["check"])?;
+    ensure!(printed.contains(words), "no {words:?} in {printed}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_check_names_each_risk_for_a_failover() -> Result<()> {
+    let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
+    let fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    expect_check(&fleet, "all database hosts let this server in")?;
+    pair.stop_replication()?;
+    expect_check(&fleet, "does not wait for its standby")?;
+    pair.promote()?;
+    expect_check(&fleet, "accepts writes again")?;
+    pair.standby().kill()?;
+    expect_check(
+        &fleet,
+        "cannot take over: error communicating with database: Connection refused",
+    )?;
+    fleet.finish()
+}
+
+/// The primary then answers queries, but no commit ends.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dead_synchronous_standby_is_reported_and_connections_do_not_pile_up() -> Result<()> {
+    const WAITING: &str =
+        "SELECT COUNT(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' OR wait_event_type = 'Lock'";
+    /// The server gives a statement of the cluster up after 4 s, and tries again.
+    const OUTAGE: Duration = Duration::from_secs(25);
+    let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
+    let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
+    fleet.start_all()?;
+    fleet.add_accounts(&["romeo", "juliet"])?;
+    fleet.form_cluster(&["romeo", "juliet"]).await?;
+    let mut romeo = AckClient::go_online(fleet.address(1)?, "romeo", "phone").await?;
+
+    block_in_place(|| pair.standby().kill())?;
+    romeo.send_tracked(&"juliet@localhost".parse()?).await;
+    ensure!(
+        romeo.expect_acknowledged(OUTAGE).await.is_err(),
+        "no standby has the message"
+    );
+    let waiting: u32 = pair.primary().query(WAITING)?.trim().parse()?;
+    ensure!(waiting <= 8, "{waiting} connections wait");
+    block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
+    let readiness = get(fleet.server(1)?.addresses().admin.context("no console")?, "/readyz")?;
+    ensure!(readiness.contains("wait for a synchronous standby"), "{readiness}");
+    fleet.go_online_with_retries(1, "juliet").await?;
+    let warnings = r#"hearth_warnings{server="n1",subject="failover",severity="warning"}"#;
+    block_in_place(|| until_metric(fleet.server(1)?, warnings, 1))?;
+
+    block_in_place(|| pair.standby().resume())?;
+    romeo.expect_acknowledged(TIMEOUT).await?;
+    fleet.finish()
+}
