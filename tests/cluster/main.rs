@@ -53,6 +53,7 @@ mod rooms;
 mod standbys;
 mod start;
 mod switch;
+mod tokens;
 mod triangle;
 mod web_proxies;
 

@@ -11,7 +11,9 @@ use tokio::task::block_in_place;
 use crate::{
     TIMEOUT,
     fleet::Fleet,
+    net::Peer,
     person::{Person, all_exchange_messages},
+    tokens,
 };
 
 /// Time in which every server has read the last changes.
@@ -27,6 +29,29 @@ async fn users_log_in_while_the_database_hangs() -> Result<()> {
     log_in_without(Server::freeze, Server::unfreeze).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_has_lost_the_database_first_does_not_trust_its_memory() -> Result<()> {
+    let mut fleet = Fleet::prepare_on_network(3)?;
+    (1..=2).try_for_each(|number| fleet.restart(number))?;
+    fleet.add_accounts(&["romeo", "tybalt"])?;
+    fleet.enable(1)?;
+    fleet.wait_members(2, TIMEOUT).await?;
+    fleet.go_online(1, "tybalt").await?.leave().await?;
+    fleet.go_online(2, "romeo").await?.leave().await?;
+    fleet.net()?.cut(Peer::Server(1), Peer::Database)?;
+    block_in_place(|| until_readiness(fleet.server(1)?, 503, "not ready"))?;
+    fleet.run(3, &["account", "lock", "tybalt@localhost"])?;
+    fleet.net()?.cut(Peer::Server(2), Peer::Database)?;
+
+    block_in_place(|| until_readiness(fleet.server(2)?, 200, "degraded"))?;
+    fleet.go_online_with_retries(2, "romeo").await?;
+    for server in [1, 2] {
+        let login = Person::log_in(fleet.address(server)?, "tybalt", "phone").await;
+        ensure!(login.is_err(), "a locked account has logged in at n{server}");
+    }
+    fleet.finish()
+}
+
 async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Server) -> Result<()>) -> Result<()> {
     let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
     let mut fleet = Fleet::prepare_on(&database.url(), 4)?;
@@ -39,6 +64,9 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
     for name in lately {
         fleet.go_online(1, name).await?.leave().await?;
     }
+    // The first server remembers only the older token.
+    tokens::request(fleet.address(1)?, "romeo").await?;
+    let token = tokens::request(fleet.address(2)?, "romeo").await?;
     // The command of a server that does not run changes the database directly, and tells nobody.
     fleet.run(4, &["account", "lock", "paris@localhost"])?;
     tokio::time::sleep(POLL_TIME).await;
@@ -55,6 +83,7 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
     expect_contact(&mut people[0], "juliet@localhost").await?;
     expect_contact(&mut people[1], "romeo@localhost").await?;
     all_exchange_messages(&mut people).await?;
+    tokens::go_online(fleet.address(1)?, "romeo", &token).await?;
     for (server, name) in [(1, "tybalt"), (3, "tybalt"), (1, "paris"), (1, "nurse")] {
         ensure!(
             fleet.go_online(server, name).await.is_err(),
@@ -64,6 +93,11 @@ async fn log_in_without(begin: fn(&mut Server) -> Result<()>, end: fn(&mut Serve
     // A load balancer has to let these people through.
     block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
 
+    // A silent server may still reach the database, and change a password.
+    fleet.pause(3)?;
+    let login = Person::log_in(fleet.address(1)?, "romeo", "laptop").await;
+    let refusal = login.err().context("a login has worked while a server was silent")?;
+    ensure!(refusal.to_string().contains("temporary-auth-failure"), "{refusal}");
     // A server that dies may take the news of a change with it.
     fleet.kill(3);
     let began = tokio::time::Instant::now();

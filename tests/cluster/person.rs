@@ -101,18 +101,21 @@ impl Person {
 
     /// Logs in, requests the roster and sends presence.
     pub(crate) async fn go_online(address: SocketAddr, name: &str, resource: &str) -> Result<Self> {
-        let mut person = Self::log_in(address, name, resource).await?;
+        Self::log_in(address, name, resource).await?.become_available().await
+    }
+
+    /// Requests the roster and sends presence.
+    pub(crate) async fn become_available(mut self) -> Result<Self> {
         let id = unique();
-        person
-            .send(format!(
-                "<iq type='get' id='{id}'><query xmlns='jabber:iq:roster'/></iq><presence/>"
-            ))
-            .await;
+        self.send(format!(
+            "<iq type='get' id='{id}'><query xmlns='jabber:iq:roster'/></iq><presence/>"
+        ))
+        .await;
         let answer = |it: &Element| it.name == "iq" && it.get("id") == Some(&id);
-        person.expect("the roster", TIMEOUT, answer).await?;
-        let own = person.jid.clone();
-        person.expect("the own presence", TIMEOUT, is_available(&own)).await?;
-        Ok(person)
+        self.expect("the roster", TIMEOUT, answer).await?;
+        let own = self.jid.clone();
+        self.expect("the own presence", TIMEOUT, is_available(&own)).await?;
+        Ok(self)
     }
 
     /// Sends raw XML.

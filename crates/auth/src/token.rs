@@ -210,10 +210,11 @@ impl Exchange {
 
 impl Authenticator {
     /// Revokes the client's token if requested, and issues a new one if requested or due. Returns `None` also if this
-    /// node does not have the pepper. Call it as the last step of a login, before `<success/>`.
+    /// node does not have the pepper, or cannot store the token. Call it as the last step of a login, before
+    /// `<success/>`.
     ///
     /// # Errors
-    /// If the database fails, or if the password was changed since the client has proved to know it.
+    /// If the token cannot be revoked, or if the password was changed since the client has proved to know it.
     pub async fn update_tokens(
         &self,
         authenticated: &Authenticated,
@@ -243,9 +244,11 @@ impl Authenticator {
             return Ok(None);
         };
         let version = authenticated.credentials_version;
-        self.issue(&key, account, version, client, mechanism, still_valid)
-            .await
-            .map(Some)
+        match self.issue(&key, account, version, client, mechanism, still_valid).await {
+            // The database may answer queries, but store nothing.
+            Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => Ok(None),
+            issued => issued.map(Some),
+        }
     }
 
     /// Client id and mechanism of the token to issue; `None` if none is requested or due.

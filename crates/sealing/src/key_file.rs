@@ -221,7 +221,7 @@ pub async fn watch(key: KeyFile, sealing: Sealing, pepper: KeyPepper, found: Arc
         {
             result = Ok(Some(replaced));
         }
-        pepper.set_key_missing(matches!(result, Err(SealError::Key(_))));
+        pepper.record(&result);
         // The key may also have been loaded by another task. Secrets were not read before that, so notify in any case.
         if is_available() && (!was_available || was_missing && result.is_ok()) {
             tracing::info!("found the key for secrets");

@@ -1,14 +1,12 @@
 //! Pepper of the clients' login tokens (XEP-0484). It is derived from the key for secrets, which is not in the
 //! database. So a copy of the database logs nobody in.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::Arc;
 
 use auth::{PepperReply, TokenPepper};
+use parking_lot::Mutex;
 
-use crate::{SealError, Sealing};
+use crate::{SealError, Sealing, SecretKey};
 
 /// Purpose of the derived secret. Another text makes all tokens invalid.
 const PURPOSE: &str = "login tokens";
@@ -17,8 +15,17 @@ const PURPOSE: &str = "login tokens";
 #[derive(Clone)]
 pub struct KeyPepper {
     sealing: Sealing,
-    /// The database needs a key that this server does not have, as far as is known.
-    is_key_missing: Arc<AtomicBool>,
+    state: Arc<Mutex<State>>,
+}
+
+/// Result of the last search for the key. With it, a login needs no query for the key, and works without the database.
+#[derive(Clone, Copy, Default)]
+enum State {
+    #[default]
+    Unknown,
+    Found([u8; 32]),
+    /// The database needs a key that this server does not have.
+    Missing,
 }
 
 impl KeyPepper {
@@ -27,36 +34,40 @@ impl KeyPepper {
     pub fn new(sealing: Sealing) -> Self {
         Self {
             sealing,
-            is_key_missing: Arc::default(),
+            state: Arc::default(),
         }
     }
 
-    /// Records whether this server lacks the key. Until it has the key, it offers no tokens.
-    pub(crate) fn set_key_missing(&self, is_missing: bool) {
-        self.is_key_missing.store(is_missing, Ordering::Relaxed);
+    /// Records the result of a search for the key. While the key is missing, this server offers no tokens.
+    pub(crate) fn record(&self, found: &Result<Option<SecretKey>, SealError>) {
+        *self.state.lock() = match found {
+            Ok(Some(key)) => State::Found(key.derive(PURPOSE)),
+            Ok(None) => State::Unknown,
+            Err(SealError::Key(_)) => State::Missing,
+            Err(_) => return,
+        };
+    }
+
+    fn known(&self) -> Option<[u8; 32]> {
+        match *self.state.lock() {
+            State::Found(pepper) => Some(pepper),
+            State::Unknown | State::Missing => None,
+        }
     }
 }
 
 impl TokenPepper for KeyPepper {
     fn is_available(&self) -> bool {
-        !self.is_key_missing.load(Ordering::Relaxed)
+        !matches!(*self.state.lock(), State::Missing)
     }
 
     fn get(&self) -> PepperReply<'_> {
         Box::pin(async move {
-            match self.sealing.find_or_create().await {
-                Ok(key) => {
-                    self.set_key_missing(false);
-                    Some(key.derive(PURPOSE))
-                }
-                Err(error) => {
-                    tracing::debug!(%error, "login tokens cannot be used now");
-                    if matches!(error, SealError::Key(_)) {
-                        self.set_key_missing(true);
-                    }
-                    None
-                }
+            if self.known().is_none() {
+                let found = self.sealing.find_or_create().await.map(Some);
+                self.record(&found.inspect_err(|error| tracing::debug!(%error, "login tokens cannot be used now")));
             }
+            self.known()
         })
     }
 }
@@ -65,7 +76,7 @@ impl TokenPepper for KeyPepper {
 mod tests {
     use std::future::ready;
 
-    use crate::{KeyStore, SecretKey};
+    use crate::KeyStore;
     use futures_util::future::BoxFuture;
     use storage::{Options, Storage};
     use text::Text;

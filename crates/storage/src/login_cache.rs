@@ -64,6 +64,8 @@ type Name = (HostId, Arc<str>);
 struct Entry {
     name: Name,
     login: Arc<Login>,
+    /// Time at which it was last read from the database.
+    read_at: Instant,
     /// Tokens by client, the last used one last.
     tokens: Vec<(Box<str>, Vec<Token>)>,
 }
@@ -130,7 +132,12 @@ impl LoginCache {
         let Some(mut state) = self.unchanged_since(since) else {
             return;
         };
-        if state.entry(host, localpart).is_some_and(|entry| entry.login == *login) {
+        if let Some(entry) = state
+            .entries
+            .get_mut(&login.account)
+            .filter(|entry| entry.login == *login)
+        {
+            entry.read_at = Instant::now();
             return;
         }
         if state.entries.len() >= ENTRIES_MAX {
@@ -146,6 +153,7 @@ impl LoginCache {
             Entry {
                 name,
                 login: Arc::clone(login),
+                read_at: Instant::now(),
                 tokens: Vec::new(),
             },
         );
@@ -313,10 +321,15 @@ impl State {
         }
     }
 
-    /// Removes every second entry, to make room.
+    /// Removes the older half of the entries, to make room.
     fn remove_half(&mut self) {
-        let removed: Vec<AccountId> = self.entries.keys().copied().step_by(2).collect();
-        removed.into_iter().for_each(|account| self.remove(Some(account)));
+        let mut by_age: Vec<_> = self
+            .entries
+            .iter()
+            .map(|(account, entry)| (entry.read_at, *account))
+            .collect();
+        let (older, ..) = by_age.select_nth_unstable(self.entries.len() / 2);
+        older.iter().for_each(|(_, account)| self.remove(Some(*account)));
     }
 }
 

@@ -3,8 +3,8 @@
 //! Without the database, an account is taken from the first of these that has it:
 //!
 //! 1. another node that still reaches the database;
-//! 2. the memory of this node (`login_cache`);
-//! 3. the memory of another node.
+//! 2. the newest that any node has in memory (`login_cache`), if all have answered. A silent one may still reach the
+//!    database, and change the account.
 
 use std::sync::Arc;
 
@@ -64,8 +64,9 @@ pub struct LoginAnswer {
     is_from_database: bool,
 }
 
-/// Function that asks all other nodes. They answer with [`Accounts::answer_login_query`].
-pub type AskNodes = Box<dyn Fn(LoginQuery) -> BoxFuture<'static, Vec<LoginAnswer>> + Send + Sync>;
+/// Function that asks all other nodes. They answer with [`Accounts::answer_login_query`]; `None` is a node that
+/// has not.
+pub type AskNodes = Box<dyn Fn(LoginQuery) -> BoxFuture<'static, Vec<Option<LoginAnswer>>> + Send + Sync>;
 
 impl Accounts {
     /// Finds the data for a login. With `use_cache` it may come from memory. That is faster, so an attacker who
@@ -143,7 +144,8 @@ impl Accounts {
             localpart: String::new(),
             client: None,
         };
-        self.logins.is_trusted() && !self.ask(nobody).await.iter().any(|answer| answer.is_from_database)
+        let lacks_database = |answer: Option<LoginAnswer>| answer.is_some_and(|answer| !answer.is_from_database);
+        self.logins.is_trusted() && self.ask(nobody).await.into_iter().all(lacks_database)
     }
 
     /// Forgets what is remembered of an account for an outage, because another node may have changed it.
@@ -172,23 +174,20 @@ impl Accounts {
             localpart: localpart.to_owned(),
             client: client.map(str::to_owned),
         };
-        let mut answers = self.ask(query).await;
-        let found = |answer: LoginAnswer| answer.found.map(|(login, tokens)| (Arc::new(login), tokens));
-        if let Some(current) = answers.iter().position(|answer| answer.is_from_database) {
-            return Ok(found(answers.swap_remove(current)));
-        }
-        let remembered = self.remembered(host, localpart, client);
-        remembered
-            .or_else(|| answers.into_iter().find_map(found))
-            .map(Some)
-            .ok_or(error)
+        let answers = self.ask(query).await;
+        best_source(answers, self.remembered(host, localpart, client), error)
     }
 
-    async fn ask(&self, query: LoginQuery) -> Vec<LoginAnswer> {
-        match self.ask_nodes.get() {
-            Some(ask) => ask(query).await,
-            None => Vec::new(),
+    async fn ask(&self, query: LoginQuery) -> Vec<Option<LoginAnswer>> {
+        let Some(ask) = self.ask_nodes.get() else {
+            return Vec::new();
+        };
+        let answers = ask(query).await;
+        // Others can change accounts while this node is cut off. Its memory is useless if they lose the database later.
+        if answers.iter().flatten().any(|answer| answer.is_from_database) {
+            self.logins.note_gap();
         }
+        answers
     }
 
     /// Runs a query, but gives up as soon as a database server is known to be away. If it is known already, the query
@@ -266,6 +265,26 @@ impl Accounts {
         }
         Ok(Some((login, tokens)))
     }
+}
+
+/// Chooses among the answers of the other nodes and this node's memory. Fails with `error` if none can be trusted.
+fn best_source(
+    answers: Vec<Option<LoginAnswer>>,
+    remembered: Option<LoginWithTokens>,
+    error: StorageError,
+) -> Result<Option<LoginWithTokens>, StorageError> {
+    let have_all_answered = answers.iter().all(Option::is_some);
+    let mut candidates = Vec::from_iter(remembered);
+    for answer in answers.into_iter().flatten() {
+        let found = answer.found.map(|(login, tokens)| (Arc::new(login), tokens));
+        if answer.is_from_database {
+            return Ok(found);
+        }
+        candidates.extend(found);
+    }
+    let version = |(login, tokens): &LoginWithTokens| (login.credentials_version, tokens.first().map(|token| token.id));
+    let newest = candidates.into_iter().max_by_key(version);
+    newest.filter(|_| have_all_answered).map(Some).ok_or(error)
 }
 
 fn login(account: Account, credentials: Credentials, origin: Option<&AccountOrigin>) -> Login {

@@ -34,7 +34,7 @@ pub(crate) fn join(cluster: &Arc<Cluster>, accounts: &Accounts) {
         Box::pin(async move {
             let Some(cluster) = cluster else { return Vec::new() };
             let answers = cluster.ask(TaskTargets::Others, &FindLogin(query), Some(TIMEOUT)).await;
-            answers.into_iter().filter_map(|(_, answer)| answer.ok()).collect()
+            answers.into_iter().map(|(_, answer)| answer.ok()).collect()
         })
     }));
 }

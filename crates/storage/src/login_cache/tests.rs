@@ -109,11 +109,14 @@ async fn after_a_dropped_change_nothing_is_cached_until_a_later_change_completes
 }
 
 #[test]
-fn a_full_cache_removes_half_of_its_entries() {
+fn a_full_cache_removes_the_older_half_of_its_entries() {
     let logins = LoginCache::new(true);
     for account in 0..=ENTRIES_MAX {
         insert(&logins, &format!("user{account}"), account as i64);
+        insert(&logins, "user0", 0);
     }
+    assert!(is_cached(&logins, "user0"));
+    assert!(!(1..100).any(|account| is_cached(&logins, &format!("user{account}"))));
     let state = logins.state.as_ref().unwrap().lock();
     assert_eq!(
         (state.ids.len(), state.entries.len()),
