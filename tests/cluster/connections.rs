@@ -2,7 +2,6 @@
 
 use anyhow::{Result, ensure};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use protocol::{Element, ns};
 use testkit::databases::{Server, start_pgbouncer};
 use tests::support::ports;
 use tokio::task::block_in_place;
@@ -11,10 +10,13 @@ use crate::{
     TIMEOUT,
     fleet::Fleet,
     person::{Person, all_exchange_messages, make_contacts},
+    tokens,
 };
 
 /// Logins at the same time.
 const AT_ONCE: usize = 24;
+/// Time after which the last batches are written.
+const BATCH_TIME: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// A server, and its URL for a user who is no superuser, as the manual says. `limit` is for that user's connections.
 fn start_postgres(limit: i32) -> Result<(Server, String)> {
@@ -34,16 +36,11 @@ fn names(count: usize) -> Vec<String> {
 /// Logs each user in, with roster and presence, and out again. `shift` chooses other servers.
 async fn log_in_and_out(fleet: &Fleet, names: &[&str], shift: usize) -> Result<()> {
     let one = async |(index, name): (usize, &&str)| {
-        let mut person = fleet.go_online((index + shift) % fleet.size() + 1, name).await?;
-        person
-            .send(format!(
-                "<iq type='get' id='contacts'><query xmlns='{}'/></iq>",
-                ns::ROSTER
-            ))
-            .await;
-        let is_roster = |it: &Element| it.get("id") == Some("contacts") && it.get("type") == Some("result");
-        person.expect("the roster", TIMEOUT, is_roster).await?;
-        person.leave().await
+        fleet
+            .go_online((index + shift) % fleet.size() + 1, name)
+            .await?
+            .leave()
+            .await
     };
     stream::iter(names.iter().enumerate())
         .map(one)
@@ -119,11 +116,8 @@ fn log_statements(database: &Server) -> Result<()> {
     database.query("SELECT pg_reload_conf()").map(drop)
 }
 
-/// PostgreSQL counts, so nothing is missed. What servers ask without any user is left out, because its amount depends on
-/// the speed of the machine.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_repeated_login_makes_at_most_four_statements() -> Result<()> {
-    const IDLE: [&str; 3] = [" cluster", "SELECT 1", " node_history"];
     let (database, url) = start_postgres(-1)?;
     let mut fleet = Fleet::prepare_on(&url, 2)?;
     fleet.start_all()?;
@@ -138,17 +132,47 @@ async fn a_repeated_login_makes_at_most_four_statements() -> Result<()> {
     }
 
     log_statements(&database)?;
-    log_in_and_out(&fleet, &names, 0).await?;
-    // The last batches.
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-    let log = database.log();
+    expect_four_statements(&database, names.len(), log_in_and_out(&fleet, &names, 0)).await?;
+
+    let address = fleet.address(1)?;
+    let issued = stream::iter(&names).map(|name| tokens::request(address, name));
+    let issued: Vec<_> = issued.buffered(AT_ONCE).try_collect().await?;
+    let by_token = || {
+        let one = async |index: usize| {
+            tokens::go_online(address, names[index], &issued[index])
+                .await?
+                .leave()
+                .await
+        };
+        stream::iter(0..names.len())
+            .map(one)
+            .buffer_unordered(AT_ONCE)
+            .try_collect::<()>()
+    };
+    by_token().await?;
+    tokio::time::sleep(BATCH_TIME).await;
+    expect_four_statements(&database, names.len(), by_token()).await?;
+    fleet.finish()
+}
+
+/// PostgreSQL counts, so nothing is missed. What servers ask without any user is left out, because its amount depends on
+/// the speed of the machine.
+async fn expect_four_statements(
+    database: &Server,
+    count: usize,
+    logins: impl Future<Output = Result<()>>,
+) -> Result<()> {
+    let is_idle =
+        |line: &str| line.ends_with(": SELECT 1") || line.contains(" cluster") || line.contains(" node_history");
+    let before = database.log().len();
+    logins.await?;
+    tokio::time::sleep(BATCH_TIME).await;
+    let log = database.log().split_off(before);
     let statements = log
         .lines()
         .filter(|line| line.contains("LOG:  execute ") || line.contains("LOG:  statement: "));
-    let statements: Vec<_> = statements
-        .filter(|line| !IDLE.iter().any(|idle| line.contains(idle)))
-        .collect();
-    let each = statements.len() as f64 / names.len() as f64;
+    let statements: Vec<_> = statements.filter(|line| !is_idle(line)).collect();
+    let each = statements.len() as f64 / count as f64;
     println!("{each:.2} statements for each login");
     let mut kinds = std::collections::BTreeMap::new();
     for statement in statements {
@@ -165,5 +189,5 @@ async fn a_repeated_login_makes_at_most_four_statements() -> Result<()> {
         (1.0..=4.0).contains(&each),
         "{each:.2} statements for each login: {kinds:#?}"
     );
-    fleet.finish()
+    Ok(())
 }

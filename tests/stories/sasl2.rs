@@ -148,6 +148,19 @@ async fn the_login_switches_copies_on_and_tells_the_state_of_the_archive() {
         Some(&Element::new("metadata", ns::MAM)),
         "the archive is empty"
     );
+
+    let (mut wire, _) = connect(&server).await;
+    let success = by_password(&mut wire, &server.account("romeo").await, BIND).await;
+    let mut romeo = sm_client(wire, &success).await;
+    romeo.say(&account, [1]).await;
+    romeo.settle().await;
+    let (mut wire, _) = connect(&server).await;
+    let success = by_password(&mut wire, &identifier(&success).to_bare(), BIND).await;
+    let metadata = bound(&success).find("metadata", ns::MAM);
+    assert!(
+        metadata.is_some_and(|it| it.find("end", ns::MAM).is_some()),
+        "{metadata:?}"
+    );
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@ use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use protocol::{Condition, Jid, StanzaError, StreamCondition, StreamError};
 use storage::{SessionData, SessionStart, StorageError, within_login_timeout};
+use tokio::time::timeout;
 
 use crate::{Account, ClientInfo, Inbox, Router, Session, SessionEntry, directory::InsertError, hosts::host_gone};
 
@@ -41,6 +42,8 @@ impl Slot for ConflictPolicy {
 
 /// Time that a displaced session has to end and to send its unavailable presence.
 pub(crate) const DISPLACE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for all nodes to write their messages. After it, the state of the archive needs a query of its own.
+const COMPLETE_LOG_TIMEOUT: Duration = Duration::from_millis(500);
 /// Attempts to bind when other clients compete for the same resource.
 const ATTEMPTS_MAX: usize = 8;
 
@@ -137,13 +140,23 @@ impl Router {
 
     /// Like [`Self::check_login`]. The same query reads what the session needs; `None` for a guest, and during an outage
     /// of the database.
-    async fn start_session(&self, session: &Session) -> Result<Option<SessionData>, StanzaError> {
+    async fn start_session(self: &Arc<Self>, session: &Session) -> Result<Option<SessionData>, StanzaError> {
         let account = &session.account;
         let Some(host) = self.hosts().id(account.jid.domain()).filter(|_| !account.is_anonymous) else {
             return Ok(None);
         };
         let (accounts, waiting_events) = (self.storage().accounts(), account.waiting_events());
-        let start = accounts.start_session(host, account.jid.as_str(), account.id, session.credentials_version());
+        // Without another session, nobody adds a message to the archive that this one would not get.
+        let with_archive = session.client.is_bind2
+            && self.context().is_only_session(session)
+            && matches!(timeout(COMPLETE_LOG_TIMEOUT, self.complete_log()).await, Ok(Ok(())));
+        let start = accounts.start_session(
+            host,
+            account.jid.as_str(),
+            account.id,
+            session.credentials_version(),
+            with_archive,
+        );
         match within_login_timeout(start).await {
             Ok(SessionStart::Valid(data)) => {
                 session.set_start(&data, waiting_events);
@@ -359,7 +372,7 @@ pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<
         StreamCondition::Conflict,
         "a new session took over this resource",
     ));
-    let has_ended = tokio::time::timeout(DISPLACE_TIMEOUT, other.ended()).await.is_ok();
+    let has_ended = timeout(DISPLACE_TIMEOUT, other.ended()).await.is_ok();
     if !has_ended {
         tracing::warn!(target: "router", domain = other.jid.domain(), "a displaced session has not ended in time");
     }

@@ -203,6 +203,19 @@ impl Archives {
     }
 }
 
+impl ArchivePreferences {
+    /// Adds a row of `archive_rules`: an address and its rule.
+    pub(crate) fn add_rule(&mut self, row: &Row) -> Result<(), StorageError> {
+        let (jid, rule) = (row.text(0)?, ArchiveRule::parse(&row.text(1)?)?);
+        match rule {
+            rule if jid.is_empty() => self.default = rule,
+            ArchiveRule::Never => _ = self.never.insert(jid),
+            ArchiveRule::Always | ArchiveRule::Roster => _ = self.always.insert(jid),
+        }
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -223,18 +236,5 @@ mod tests {
         ] {
             assert_eq!(preferences.listed(full, bare), expected, "{full}");
         }
-    }
-}
-
-impl ArchivePreferences {
-    /// Adds a row of `archive_rules`: an address and its rule.
-    pub(crate) fn add_rule(&mut self, row: &Row) -> Result<(), StorageError> {
-        let (jid, rule) = (row.text(0)?, ArchiveRule::parse(&row.text(1)?)?);
-        match rule {
-            rule if jid.is_empty() => self.default = rule,
-            ArchiveRule::Never => _ = self.never.insert(jid),
-            ArchiveRule::Always | ArchiveRule::Roster => _ = self.always.insert(jid),
-        }
-        Ok(())
     }
 }

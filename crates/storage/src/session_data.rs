@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::db::{Row, args};
+use crate::db::{Row, Sql, args};
+use crate::log::end_columns;
 use crate::roster::first_version;
 use crate::{
-    AccountId, Accounts, ArchivePreferences, HostId, Lock, PushService, RosterItem, StorageError, StrangerPolicy,
-    roster_row,
+    AccountId, Accounts, ArchiveEnds, ArchivePreferences, HostId, Lock, PushService, RosterItem, StorageError,
+    StrangerPolicy, roster_row,
 };
 
 /// Time that a login waits for the commit of queued messages.
@@ -49,6 +50,8 @@ pub struct SessionData {
     pub avatar_config: Option<String>,
     /// Payload of the last item of that node.
     pub avatar_metadata: Option<Vec<u8>>,
+    /// Result of [`Log::archive_ends`](crate::Log::archive_ends), if it was requested.
+    pub archive: Option<Option<ArchiveEnds>>,
 }
 
 /// The data of an account that routing needs.
@@ -72,18 +75,11 @@ pub struct StoredProfile {
     pub push: Vec<PushService>,
 }
 
-impl Accounts {
-    /// Checks that an earlier login is still valid, like [`Accounts::is_login_valid`], and reads what its session needs.
-    /// `jid` is the account's bare JID.
-    #[crate::boxed]
-    pub async fn start_session(
-        &self,
-        host: HostId,
-        jid: &str,
-        account: AccountId,
-        credentials_version: i64,
-    ) -> Result<SessionStart, StorageError> {
-        const READ: &str = "SELECT a.credentials_version, a.locked, a.locked_until, \
+/// Selects [`SessionData`], and perhaps more columns.
+macro_rules! select {
+    ($($more:expr)?) => {
+        concat!(
+            "SELECT a.credentials_version, a.locked, a.locked_until, \
             (SELECT r.version FROM rosters r WHERE r.account_id = a.id), \
             (SELECT m.id FROM message_log m WHERE m.owner_kind = 0 AND m.owner_id = a.id AND m.delivered = 0 LIMIT 1), \
             a.greeting, a.welcomed, a.last_logout, \
@@ -94,16 +90,39 @@ impl Accounts {
               AND p.namespace = 'storage:bookmarks' AND p.name = 'storage') END, \
             v.id, CASE WHEN v.id IS NULL OR n.id IS NULL THEN (SELECT c.xml FROM vcards c WHERE c.account_id = a.id) END, \
             n.config, (SELECT i.payload FROM pubsub_items i WHERE i.node_id = n.id \
-              AND (i.expires_at IS NULL OR i.expires_at > ?) ORDER BY i.ordinal DESC LIMIT 1) \
-            FROM accounts a LEFT JOIN pubsub_nodes b ON b.owner = ? AND b.name = 'urn:xmpp:bookmarks:1' \
+              AND (i.expires_at IS NULL OR i.expires_at > ?) ORDER BY i.ordinal DESC LIMIT 1)",
+            $(", ", $more,)?
+            " FROM accounts a LEFT JOIN pubsub_nodes b ON b.owner = ? AND b.name = 'urn:xmpp:bookmarks:1' \
             LEFT JOIN pubsub_nodes v ON v.owner = ? AND v.name = 'urn:xmpp:vcard4' \
-            LEFT JOIN pubsub_nodes n ON n.owner = ? AND n.name = 'urn:xmpp:avatar:metadata' WHERE a.id = ?";
+            LEFT JOIN pubsub_nodes n ON n.owner = ? AND n.name = 'urn:xmpp:avatar:metadata' WHERE a.id = ?"
+        )
+    };
+}
+
+impl Accounts {
+    /// Checks that an earlier login is still valid, like [`Accounts::is_login_valid`], and reads what its session needs.
+    /// `jid` is the account's bare JID. `with_archive` also reads [`SessionData::archive`].
+    #[crate::boxed]
+    pub async fn start_session(
+        &self,
+        host: HostId,
+        jid: &str,
+        account: AccountId,
+        credentials_version: i64,
+        with_archive: bool,
+    ) -> Result<SessionStart, StorageError> {
+        const WITH_ARCHIVE: Sql = Sql::differing(
+            select!(end_columns!("")),
+            select!(end_columns!(" FORCE INDEX (message_log_archive)")),
+        );
         let is_flushed = matches!(timeout(FLUSH_TIMEOUT, self.log.flush_messages()).await, Ok(Ok(())));
         let now = self.clock.now();
-        let row = match self
-            .unless_away(self.db.row(READ, args![now, jid, jid, jid, account]))
-            .await
-        {
+        let (sql, more) = match with_archive {
+            true => (WITH_ARCHIVE, self.log.ends_values(account.into()).to_vec()),
+            false => (select!().into(), Vec::new()),
+        };
+        let values = [&args![now][..], &more, args![jid, jid, jid, account]].concat();
+        let row = match self.unless_away(self.db.row(sql, &values)).await {
             Ok(Some(row)) => row,
             Ok(None) => return Ok(SessionStart::Refused),
             Err(error) if error.is_transient() && self.db.is_away() => {
@@ -139,6 +158,7 @@ impl Accounts {
             unconverted_vcard: row.maybe_bytes(11)?,
             avatar_config: row.maybe_text(12)?,
             avatar_metadata: row.maybe_bytes(13)?,
+            archive: with_archive.then(|| self.log.read_ends(&row, 14)).transpose()?,
         }))
     }
 

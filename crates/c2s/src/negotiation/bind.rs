@@ -23,7 +23,7 @@ impl Negotiation {
         let Some(bind) = bind else { return Err(not_authorized()) };
         let resource = bind.to_element().find("resource", ns::BIND).map(Element::own_text);
         self.user_agent.set_resource(resource.as_deref());
-        match self.bind_resource(resource.as_deref()).await? {
+        match self.bind_resource(resource.as_deref(), false).await? {
             Ok(session) => {
                 let jid = Element::new("jid", ns::BIND).text(session.jid.as_str());
                 let answer = request.result(Some(&Element::new("bind", ns::BIND).child(jid)));
@@ -42,6 +42,7 @@ impl Negotiation {
     pub(super) async fn bind_resource(
         &mut self,
         resource: Option<&str>,
+        is_bind2: bool,
     ) -> Result<Result<Arc<Session>, StanzaError>, ConnectionError> {
         let authenticated = self.authenticated.as_ref().ok_or_else(not_authorized)?;
         let account = self.find_account(authenticated);
@@ -51,7 +52,10 @@ impl Negotiation {
             Ok(full) => full,
             Err(error) => return Ok(Err(error)),
         };
-        let client = self.client_info(authenticated);
+        let client = ClientInfo {
+            is_bind2,
+            ..self.client_info(authenticated)
+        };
         let policy = self.settings.conflict_policy;
         let binding = self.server.router.bind(&account, full, client, policy);
         match self.in_turn(LoginStep::Bind, binding).await {
@@ -79,6 +83,7 @@ impl Negotiation {
             device: self.user_agent.device.clone(),
             bound_at_micros: SystemClock.now_micros(),
             credentials_version: authenticated.credentials_version,
+            is_bind2: false,
         }
     }
 

@@ -27,7 +27,7 @@ impl Negotiation {
             .find("tag", ns::BIND2)
             .map(Element::own_text)
             .unwrap_or_default();
-        let session = match self.bind_resource(Some(&resource(&tag, client))).await? {
+        let session = match self.bind_resource(Some(&resource(&tag, client)), true).await? {
             Ok(session) => session,
             Err(error) => return Ok((Element::new("failed", ns::BIND2).child(error.to_element()), None)),
         };

@@ -42,7 +42,10 @@ async fn ends(
     request: &Element,
 ) -> Result<Option<ArchiveEnds>, StorageError> {
     let account = &session.account;
-    let ends = archive_of(settings, account.id.into(), &|_| None).ends(cx).await?;
+    let ends = match cx.recent_archive_ends(session) {
+        Some(ends) => ends,
+        None => archive_of(settings, account.id.into(), &|_| None).ends(cx).await?,
+    };
     if let Some(ArchiveEnds {
         last, last_delivered, ..
     }) = ends

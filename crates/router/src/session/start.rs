@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use storage::SessionData;
+use storage::{ArchiveEnds, SessionData};
 use tokio::time::Instant;
 
 use super::Session;
+use crate::Context;
 
 /// Time after the binding in which the facts about messages and the roster count. Other nodes report their changes, but
 /// programs that write to the database directly do not.
@@ -20,6 +21,8 @@ pub(crate) struct Start {
     empty_log_at: Option<u32>,
     greeting: i64,
     is_new: bool,
+    has_read_archive: bool,
+    archive: Option<ArchiveEnds>,
 }
 
 impl Session {
@@ -31,6 +34,8 @@ impl Session {
             empty_log_at: (!data.may_have_messages).then_some(waiting_events),
             greeting: data.greeting,
             is_new: data.is_new,
+            has_read_archive: data.archive.is_some(),
+            archive: data.archive.flatten(),
         });
     }
 
@@ -78,5 +83,25 @@ impl Session {
     #[must_use]
     pub fn may_be_new(&self) -> bool {
         self.start.lock().is_none_or(|start| start.is_new)
+    }
+}
+
+impl Context {
+    /// Result of [`storage::Log::archive_ends`] from the binding of this session, unless another session may have written
+    /// or received messages since.
+    #[must_use]
+    pub fn recent_archive_ends(&self, session: &Session) -> Option<Option<ArchiveEnds>> {
+        let start = session.recent_start()?;
+        (start.has_read_archive && self.is_only_session(session)).then_some(start.archive)
+    }
+
+    /// Whether its account has no other session on any node.
+    pub(crate) fn is_only_session(&self, session: &Session) -> bool {
+        self.sessions(&session.account.jid).len() == 1
+            && session
+                .cluster_state
+                .remote_sessions
+                .of(session.jid.bare_str())
+                .is_empty()
     }
 }

@@ -104,6 +104,7 @@ impl Record {
             device: self.device.clone(),
             bound_at_micros: self.entry.bound_at_micros,
             credentials_version: self.credentials_version,
+            is_bind2: false,
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use super::page::{PageSize, page_columns};
 use super::{Log, LogOwner, LogPage, StoredMessage};
-use crate::db::{Sql, Value, args};
+use crate::db::{Row, Sql, Value, args};
 use crate::{LogId, StorageError};
 
 /// Messages to find in an archive.
@@ -67,16 +67,15 @@ macro_rules! page {
     };
 }
 
-/// Selects the three IDs of [`ArchiveEnds`]. `$hint` names an index.
-macro_rules! ends {
+/// Columns for the three IDs of [`ArchiveEnds`]. `$hint` names an index. Parameters: [`Log::ends_values`].
+macro_rules! end_columns {
     ($hint:literal) => {
         concat!(
-            "SELECT ",
-            ends!($hint, "(expires_at IS NULL OR expires_at > ?) ORDER BY id"),
+            end_columns!($hint, "(expires_at IS NULL OR expires_at > ?) ORDER BY id"),
             ", ",
-            ends!($hint, "(expires_at IS NULL OR expires_at > ?) ORDER BY id DESC"),
+            end_columns!($hint, "(expires_at IS NULL OR expires_at > ?) ORDER BY id DESC"),
             ", ",
-            ends!($hint, "delivered = 1 ORDER BY id DESC")
+            end_columns!($hint, "delivered = 1 ORDER BY id DESC")
         )
     };
     ($hint:literal, $rest:literal) => {
@@ -89,6 +88,7 @@ macro_rules! ends {
         )
     };
 }
+pub(crate) use end_columns;
 
 /// `? + 0`: SQLite would plan the statement again for each limit. MySQL needs `$hint`: otherwise it may read the
 /// messages of all owners for a short page.
@@ -187,17 +187,23 @@ impl Log {
     #[crate::boxed]
     pub async fn archive_ends(&self, owner: LogOwner) -> Result<Option<ArchiveEnds>, StorageError> {
         // Otherwise MySQL may merge two indexes, or read the whole table backwards.
-        const ENDS: Sql = Sql::differing(ends!(""), ends!(" FORCE INDEX (message_log_archive)"));
+        const ENDS: Sql = Sql::differing(
+            concat!("SELECT ", end_columns!("")),
+            concat!("SELECT ", end_columns!(" FORCE INDEX (message_log_archive)")),
+        );
         self.flush_messages().await?;
+        let row = self.db.row(ENDS, &self.ends_values(owner)).await?;
+        row.map_or(Ok(None), |row| self.read_ends(&row, 0))
+    }
+
+    pub(crate) fn ends_values(&self, owner: LogOwner) -> [Value<'static>; 8] {
         let ((kind, number), now) = (owner.columns(), self.clock.now_micros());
-        let row = self
-            .db
-            .row(ENDS, args![kind, number, now, kind, number, now, kind, number])
-            .await?;
-        let id = |column| match &row {
-            Some(row) => Ok::<_, StorageError>(row.maybe_int(column)?.map(LogId::from_raw)),
-            None => Ok(None),
-        };
+        [kind, number, now, kind, number, now, kind, number].map(Value::from)
+    }
+
+    /// Reads the `end_columns!` that begin at column `first`.
+    pub(crate) fn read_ends(&self, row: &Row, first: usize) -> Result<Option<ArchiveEnds>, StorageError> {
+        let id = |column: usize| row.maybe_int(first + column).map(|id| id.map(LogId::from_raw));
         let last_delivered = id(2)?;
         let ends = id(0)?.zip(id(1)?).inspect(|(_, last)| self.ids.observe(*last));
         Ok(ends.map(|(first, last)| ArchiveEnds {

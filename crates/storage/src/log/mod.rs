@@ -50,6 +50,7 @@ use crate::{AccountId, Clock, LogClock, LogId, Options, StorageError};
 use batch::Seen;
 use queue::Queue;
 
+pub(crate) use archive::end_columns;
 pub use archive::{ArchiveEnds, ArchiveFilter, PageEnd};
 pub use names::Conversation;
 pub use page::{LOG_PAGE_BYTES, LogPage};

@@ -7,7 +7,7 @@ use super::batch::{Notes, Seen};
 use super::read::GET;
 use super::sized::Sized;
 use super::{StoredMessage, arrays};
-use crate::db::{Connection, Db, Sql, Transaction, Value, args, many};
+use crate::db::{AT_ONCE, Connection, Db, Sql, Value, args, many, padded};
 use crate::{AccountId, StorageError};
 
 /// Statements of the writer.
@@ -53,6 +53,13 @@ impl Statements {
 
     /// Uses one statement if that is enough. `BEGIN` and `COMMIT` would each cost a round trip.
     async fn try_write(&self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
+        if rows.is_empty() && !notes.are_about_messages() && (1..=AT_ONCE).contains(&notes.seen.len()) {
+            return self
+                .db
+                .execute(RECORD_SEEN, &padded(&seen_rows(&notes.seen)))
+                .await
+                .map(drop);
+        }
         if notes.seen.is_empty() && notes.forgotten.is_empty() && rows.iter().all(|row| row.stranger.is_none()) {
             let mut pooled = self.db.pool.acquire().await?;
             let written = match pooled.connection() {
@@ -88,7 +95,7 @@ impl Statements {
         };
         tx.connection.finish(written)?;
         tx.mark_strangers(rows).await?;
-        record_seen(&mut tx, &notes.seen).await?;
+        tx.execute_for_rows(RECORD_SEEN, &seen_rows(&notes.seen)).await?;
         for account in &notes.forgotten {
             tx.delete_log(*account).await?;
         }
@@ -104,34 +111,37 @@ impl Statements {
     }
 }
 
-async fn record_seen(tx: &mut Transaction, seen: &BTreeMap<AccountId, Seen>) -> Result<(), StorageError> {
-    macro_rules! set {
-        () => {
-            " SET last_login = COALESCE(seen.login, last_login), last_logout = COALESCE(seen.logout, last_logout), \
-             last_status = COALESCE(seen.status, last_status)"
-        };
-    }
-    const RECORD: Sql = Sql::differing(
-        concat!(
-            "WITH seen (account, login, logout, status) AS (VALUES ",
-            many!("(?, ?, ?, ?)"),
-            ") UPDATE accounts",
-            set!(),
-            " FROM seen WHERE id = seen.account"
+macro_rules! set {
+    () => {
+        " SET last_login = COALESCE(seen.login, last_login), last_logout = COALESCE(seen.logout, last_logout), \
+         last_status = COALESCE(seen.status, last_status)"
+    };
+}
+
+/// Stores the times of logins and logouts. Parameters: [`seen_rows`].
+const RECORD_SEEN: Sql = Sql::differing(
+    concat!(
+        "WITH seen (account, login, logout, status) AS (VALUES ",
+        many!("(?, ?, ?, ?)"),
+        ") UPDATE accounts",
+        set!(),
+        " FROM seen WHERE id = seen.account"
+    ),
+    concat!(
+        "UPDATE (",
+        many!(
+            "SELECT ? AS account, ? AS login, ? AS logout, ? AS status",
+            " UNION ALL "
         ),
-        concat!(
-            "UPDATE (",
-            many!(
-                "SELECT ? AS account, ? AS login, ? AS logout, ? AS status",
-                " UNION ALL "
-            ),
-            ") seen STRAIGHT_JOIN accounts ON id = seen.account",
-            set!()
-        ),
-    );
+        ") seen STRAIGHT_JOIN accounts ON id = seen.account",
+        set!()
+    ),
+);
+
+fn seen_rows(seen: &BTreeMap<AccountId, Seen>) -> Vec<[Value<'_>; 4]> {
     let rows = seen.iter().map(|(account, Seen { login, logout })| {
         let (at, status) = logout.as_ref().map(|(at, status)| (*at, status.as_str())).unzip();
         [Value::from(*account), (*login).into(), at.into(), status.into()]
     });
-    tx.execute_for_rows(RECORD, &rows.collect::<Vec<_>>()).await
+    rows.collect()
 }

@@ -17,6 +17,7 @@ on_every_database!(
     nothing_is_cached_that_other_processes_may_change,
     a_session_starts_only_while_its_login_is_valid,
     a_session_learns_of_messages_that_are_not_committed_yet,
+    a_session_learns_the_ends_of_its_archive,
     a_profile_has_what_the_single_tables_have,
 );
 
@@ -117,7 +118,10 @@ const JULIET: &str = "juliet@capulet.example";
 async fn a_session_starts_only_while_its_login_is_valid(g: Fixture) {
     let (id, accounts) = (g.account("juliet").await, g.storage.accounts());
     let starts = async |version| {
-        let start = accounts.start_session(g.host, JULIET, id, version).await.unwrap();
+        let start = accounts
+            .start_session(g.host, JULIET, id, version, false)
+            .await
+            .unwrap();
         matches!(start, SessionStart::Valid(_))
     };
     assert!(starts(0).await);
@@ -138,7 +142,12 @@ async fn a_session_starts_only_while_its_login_is_valid(g: Fixture) {
 
 async fn a_session_learns_of_messages_that_are_not_committed_yet(g: Fixture) {
     let (juliet, nurse) = (g.account("juliet").await, g.account("nurse").await);
-    let may_have_messages = async || match g.storage.accounts().start_session(g.host, JULIET, juliet, 0).await {
+    let may_have_messages = async || match g
+        .storage
+        .accounts()
+        .start_session(g.host, JULIET, juliet, 0, false)
+        .await
+    {
         Ok(SessionStart::Valid(data)) => data.may_have_messages,
         other => panic!("{other:?}"),
     };
@@ -147,6 +156,30 @@ async fn a_session_learns_of_messages_that_are_not_committed_yet(g: Fixture) {
     assert!(!may_have_messages().await);
     drop(g.storage.log().append(g.message(juliet, "hi")).unwrap());
     assert!(may_have_messages().await);
+}
+
+async fn a_session_learns_the_ends_of_its_archive(g: Fixture) {
+    let (juliet, nurse) = (g.account("juliet").await, g.account("nurse").await);
+    let ends = async || match g
+        .storage
+        .accounts()
+        .start_session(g.host, JULIET, juliet, 0, true)
+        .await
+    {
+        Ok(SessionStart::Valid(data)) => data.archive.unwrap().map(|it| (it.first, it.last_delivered, it.last)),
+        other => panic!("{other:?}"),
+    };
+    assert_eq!(ends().await, None);
+    let rows = [(juliet, true), (juliet, true), (juliet, false), (nurse, true)].map(|(owner, is_delivered)| {
+        storage::StoredMessage {
+            is_archived: true,
+            is_delivered,
+            ..g.message(owner, "hi")
+        }
+    });
+    append(&g, &rows).await;
+    g.storage.log().flush().await.unwrap();
+    assert_eq!(ends().await, Some((rows[0].id, Some(rows[1].id), rows[2].id)));
 }
 
 async fn a_profile_has_what_the_single_tables_have(g: Fixture) {
