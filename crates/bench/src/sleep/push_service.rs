@@ -7,9 +7,13 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 /// Domain of the service.
 pub(super) const DOMAIN: &str = "push.localhost";
+/// Time in which the server has to accept the service, and the pause between two attempts.
+const TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The service. Its thread ends with the server.
 pub(super) struct PushService {
@@ -22,7 +26,18 @@ struct Stream {
 }
 
 impl PushService {
+    /// Tries for some seconds, because the server applies a new secret a moment after it has stored it.
     pub(super) fn connect(address: SocketAddr, secret: &str) -> anyhow::Result<Self> {
+        let began = Instant::now();
+        loop {
+            match Self::try_connect(address, secret) {
+                Err(_) if began.elapsed() < TIMEOUT => std::thread::sleep(RETRY_DELAY),
+                result => return result,
+            }
+        }
+    }
+
+    fn try_connect(address: SocketAddr, secret: &str) -> anyhow::Result<Self> {
         let mut stream = Stream {
             socket: TcpStream::connect(address)?,
             unread: Vec::new(),
