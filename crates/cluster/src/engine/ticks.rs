@@ -8,8 +8,6 @@ use crate::raft::LEADER_TIMEOUT;
 use crate::state::Command;
 use crate::{NodeId, clock};
 
-/// Interval between elections that this node starts.
-const ELECTION_INTERVAL: Micros = 700_000;
 /// Silence after the proof of a leader's death, before this node stands for election. A living leader sends something
 /// every 150 ms.
 const DEAD_LEADER_SILENCE: Micros = 200_000;
@@ -83,6 +81,9 @@ impl Driver {
     /// candidates themselves. So all of them stand for election. The one with the highest id comes last and wins: of
     /// two candidates in the same term, voters prefer the higher id.
     ///
+    /// That one cannot win if it lacks the leader's last entry. So each node does this once, and leaves further rounds to
+    /// openraft, which holds such a candidate back.
+    ///
     /// No lease depends on that refusal. A new leader counts all grants from the start of its own term.
     fn elect_if_due(&mut self, now: Micros) {
         let Some((leader, dead_since)) = self.find_dead_leader(now) else {
@@ -93,7 +94,7 @@ impl Driver {
             return;
         };
         let (me, voters) = (incarnation.me, consensus.voters());
-        if !voters.contains(&me) || now - self.last_election_at < ELECTION_INTERVAL {
+        if !voters.contains(&me) || self.last_election_at >= dead_since {
             return;
         }
         let silence = incarnation.links.heard(leader).map_or(Micros::MAX, |heard| {
