@@ -19,11 +19,11 @@ use tests::support::{
     process::{DOMAIN, Home, Server},
 };
 use tokio::{
-    io::copy_bidirectional,
+    io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},
     net::{TcpListener, TcpStream},
     sync::{Notify, watch},
     task::block_in_place,
-    time::sleep,
+    time::{sleep, timeout},
 };
 
 use crate::{
@@ -33,6 +33,8 @@ use crate::{
 
 /// Timeout for three servers to form a cluster.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(90);
+/// Timeout for a server to react to a broken connection.
+const BREAK_TIMEOUT: Duration = Duration::from_secs(60);
 /// Key for secrets. Dialback needs it, and a node may die before the others have asked it for its own.
 const SECRET_KEY: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 
@@ -64,18 +66,32 @@ impl Proxy {
         Ok(proxy)
     }
 
-    /// Chooses the port for new connections. `None` refuses them, and ends the open ones.
-    pub(crate) fn choose(&self, target: Option<u16>) {
-        self.target.send_replace(target);
+    /// Chooses the port for new connections.
+    pub(crate) fn choose(&self, target: u16) {
+        self.target.send_replace(Some(target));
+    }
+
+    /// Refuses new connections, ends the open ones, and waits until their callers have closed them, too.
+    async fn cut(&self) -> Result<()> {
+        self.target.send_replace(None);
+        let closed = timeout(BREAK_TIMEOUT, self.target.closed()).await;
+        closed.context("the server keeps a connection that has ended")
+    }
+
+    async fn wait_for_refusal(&self) -> Result<()> {
+        let refused = timeout(BREAK_TIMEOUT, self.refused.notified()).await;
+        refused.context("the server does not connect again")
     }
 }
 
 async fn pass_on(mut socket: TcpStream, port: u16, mut target: watch::Receiver<Option<u16>>) -> Result<()> {
     let mut other = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     tokio::select! {
-        _ = copy_bidirectional(&mut socket, &mut other) => {}
-        _ = target.wait_for(Option::is_none) => {}
+        _ = copy_bidirectional(&mut socket, &mut other) => return Ok(()),
+        _ = target.wait_for(Option::is_none) => drop(other),
     }
+    socket.shutdown().await?;
+    socket.read_to_end(&mut Vec::new()).await?;
     Ok(())
 }
 
@@ -135,7 +151,7 @@ async fn hear(client: &mut Client, room: &str, text: &str) {
     assert_eq!(message.find("body", ns::CLIENT).unwrap().own_text(), text);
 }
 
-/// Each says something, and hears the other. Afterwards the servers have acknowledged both messages.
+/// Each says something, and hears the other. Afterwards both messages have passed both servers.
 async fn talk(juliet: &mut Client, romeo: &mut Client, room: &str, when: &str) {
     say(juliet, room, &format!("Juliet, {when}")).await;
     hear(romeo, room, &format!("Juliet, {when}")).await;
@@ -171,17 +187,18 @@ async fn an_occupant_at_prosody_stays_over_a_break_and_a_crash_and_is_told_of_a_
     enter(&mut juliet, &room).await;
     talk(&mut juliet, &mut romeo, &room, "at first").await;
 
-    outgoing.choose(None);
+    // After dialback, Prosody offers no acknowledgements. A message that is written during the break would be lost.
+    outgoing.cut().await?;
     say(&mut juliet, &room, "one").await;
-    outgoing.refused.notified().await;
+    outgoing.wait_for_refusal().await?;
     say(&mut juliet, &room, "two").await;
-    outgoing.choose(Some(prosody_port));
+    outgoing.choose(prosody_port);
     hear(&mut romeo, &room, "one").await;
     hear(&mut romeo, &room, "two").await;
     talk(&mut juliet, &mut romeo, &room, "after the break").await;
 
     let server = block_in_place(|| server.kill().start())?;
-    incoming.choose(Some(s2s_port(&server)));
+    incoming.choose(s2s_port(&server));
     let gone = departure(&mut romeo, &occupant(&juliet, &room)).await;
     assert!(gone.contains("code='333'"), "{gone}");
     let mut juliet = juliet_at(&server).await;
@@ -215,7 +232,7 @@ async fn occupants_on_both_sides_stay_when_the_node_with_the_connections_is_kill
     enter(&mut romeo, &garden).await;
     enter(&mut juliet, &garden).await;
     talk(&mut juliet, &mut romeo, &garden, "at first").await;
-    incoming.choose(Some(s2s_port(&drained)));
+    incoming.choose(s2s_port(&drained));
     killed.kill();
     talk(&mut juliet, &mut romeo, &garden, "after the crash").await;
 
@@ -230,7 +247,7 @@ async fn occupants_on_both_sides_stay_when_the_node_with_the_connections_is_kill
         enter(&mut juliet, room).await;
         talk(&mut juliet, &mut romeo, room, "before the drain").await;
     }
-    incoming.choose(Some(s2s_port(&last)));
+    incoming.choose(s2s_port(&last));
     block_in_place(|| last.home().hearth(&["cluster", "drain", "n2"], ""))?;
     block_in_place(|| drained.wait())?;
     for room in &rooms {

@@ -307,7 +307,7 @@ async fn a_phone_sleeps_while_its_nodes_are_drained_restarted_and_killed() -> Re
     story.step("after the restart").await;
 
     story.nurse.all().await;
-    incoming.choose(Some(s2s_port(&first)));
+    incoming.choose(s2s_port(&first));
     story.note_crash();
     second.kill();
     let room = story.local.clone();

@@ -42,6 +42,9 @@ impl Proxy {
 
 async fn forward(near: TcpStream, to: SocketAddr, limit: usize, whole: Arc<AtomicBool>) {
     let Ok(far) = TcpStream::connect(to).await else { return };
+    for socket in [&near, &far] {
+        socket.set_nodelay(true).unwrap();
+    }
     let (near_reader, near_writer) = split(near);
     let (far_reader, far_writer) = split(far);
     tokio::select! {

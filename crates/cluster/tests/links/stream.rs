@@ -33,24 +33,16 @@ async fn messages_arrive_once_and_in_order_over_hundreds_of_broken_connections()
     one.wait_for_link(2, Purpose::Data).await;
     let mut sent = 0;
     while to_two.made.load(Ordering::Relaxed) < CUTS {
+        // More than one connection passes on, so each round has a cut.
         for _ in 0..200 {
-            // A full window loses nothing: the message stays with the caller.
             let text = format!("{sent:0>200}");
-            match one.links.send(NodeId(2), text.clone().into()) {
-                Err(SendError::Full(_)) => break,
-                taken => _ = taken.unwrap(),
-            }
+            one.links.send(NodeId(2), text.clone().into()).unwrap();
             two.links.send(NodeId(1), text.into()).unwrap();
             sent += 1;
         }
-        let made = to_two.made.load(Ordering::Relaxed);
-        one.received
-            .until(|_| to_two.made.load(Ordering::Relaxed) > made || one.links.is_up(NodeId(2), Purpose::Data))
-            .await;
-        tokio::task::yield_now().await;
-        if sent > 8_000 {
-            one.received
-                .until(|received| received.data_count() + 4_000 > sent)
+        for node in [&one, &two] {
+            node.received
+                .until(|received| received.data_count() + 200 >= sent)
                 .await;
         }
     }
