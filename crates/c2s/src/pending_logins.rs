@@ -1,9 +1,13 @@
 //! Streams whose clients have not logged in. Anybody can open them, so they share one limit, whatever their connections
 //! are. When it is reached, new streams take the place of old ones: users can log in during an attack.
+//!
+//! In a rush, the oldest streams are those whose turn has just come (`admission`). If new ones took their places, no login
+//! would ever finish. So streams that still wait for their first turn make room first, and waiting does not use up the
+//! protected time of a stream that gets its turn.
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     net::IpAddr,
     sync::{
         Arc,
@@ -40,12 +44,15 @@ pub(crate) struct PendingLogins(Mutex<Streams>);
 struct Streams {
     /// Streams of each address, by their numbers. The oldest has the lowest.
     by_client: HashMap<IpAddr, BTreeMap<u64, Stream>>,
+    /// Streams that wait for their first turn.
+    unserved: BTreeSet<(IpAddr, u64)>,
     count: usize,
     last_number: u64,
 }
 
 struct Stream {
-    since: Instant,
+    protected_until: Instant,
+    has_had_turn: bool,
     evicted: CancellationToken,
 }
 
@@ -85,7 +92,11 @@ impl Streams {
             evicted.cancel();
             return self.last_number;
         }
-        let stream = Stream { since: now, evicted };
+        let stream = Stream {
+            protected_until: now + PROTECTED_TIME,
+            has_had_turn: false,
+            evicted,
+        };
         self.by_client
             .entry(client)
             .or_default()
@@ -94,22 +105,28 @@ impl Streams {
         self.last_number
     }
 
-    /// Evicts the oldest stream of the address with the most, except protected ones. Returns `false` if there are no
-    /// others.
+    /// Evicts a stream of the address with the most, except protected ones: the oldest that is unserved, or else the
+    /// oldest. Returns `false` if all are protected.
     fn evict_one(&mut self, limit: usize, now: Instant) -> bool {
         PENDING.count_refusal();
         let evictable = self.by_client.iter().filter_map(|(client, streams)| {
             let (number, oldest) = streams.first_key_value()?;
-            let is_protected = streams.len() <= limit / ADDRESS_SHARES && now - oldest.since < PROTECTED_TIME;
+            let is_protected = streams.len() <= limit / ADDRESS_SHARES && now < oldest.protected_until;
             (!is_protected).then_some((streams.len(), Reverse(*number), *client))
         });
-        let Some((_, Reverse(number), client)) = evictable.max() else {
+        let Some((_, Reverse(oldest), client)) = evictable.max() else {
             return false;
         };
+        let unserved = self.unserved.range((client, 0)..=(client, u64::MAX)).next();
+        let number = unserved.map_or(oldest, |(_, number)| *number);
         if let Some(stream) = self.remove(client, number) {
             stream.evicted.cancel();
         }
         true
+    }
+
+    fn get_mut(&mut self, client: IpAddr, number: u64) -> Option<&mut Stream> {
+        self.by_client.get_mut(&client)?.get_mut(&number)
     }
 
     fn remove(&mut self, client: IpAddr, number: u64) -> Option<Stream> {
@@ -118,6 +135,7 @@ impl Streams {
         if streams.is_empty() {
             self.by_client.remove(&client);
         }
+        self.unserved.remove(&(client, number));
         self.count -= 1;
         Some(removed)
     }
@@ -132,9 +150,28 @@ impl PendingLogin {
     /// Whether the stream still has its place, because the client has not logged in yet.
     #[must_use]
     pub fn is_pending(&self) -> bool {
-        let streams = self.0.logins.0.lock();
-        let own = streams.by_client.get(&self.0.client);
-        own.is_some_and(|streams| streams.contains_key(&self.0.number))
+        self.0.logins.0.lock().get_mut(self.0.client, self.0.number).is_some()
+    }
+
+    /// Records that the stream waits for a turn.
+    pub(crate) fn begin_wait(&self) {
+        let (mut streams, client, number) = (self.0.logins.0.lock(), self.0.client, self.0.number);
+        if streams
+            .get_mut(client, number)
+            .is_some_and(|stream| !stream.has_had_turn)
+        {
+            streams.unserved.insert((client, number));
+        }
+    }
+
+    /// Records that the stream has got its turn after this time.
+    pub(crate) fn end_wait(&self, waited: Duration) {
+        let (mut streams, client, number) = (self.0.logins.0.lock(), self.0.client, self.0.number);
+        streams.unserved.remove(&(client, number));
+        if let Some(stream) = streams.get_mut(client, number) {
+            stream.has_had_turn = true;
+            stream.protected_until += waited;
+        }
     }
 
     /// Whether the client has bound a resource, or resumed a stream. The number of these streams is limited for each
@@ -217,5 +254,27 @@ mod tests {
         let newer = [100, 100, 101].map(add);
         assert_eq!(pending(&newer), [true; 3]);
         assert_eq!(pending(&users)[..4], [false, false, false, true], "they had their time");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_login_whose_turn_has_come_outlasts_a_rush() {
+        const LIMIT: usize = 100;
+        // All behind one load balancer, or each with an address of its own.
+        for addresses in [1, u8::MAX] {
+            let logins = Arc::new(PendingLogins::default());
+            let arrive = |number| {
+                let login = logins.add(address(number % addresses), LIMIT);
+                login.begin_wait();
+                login
+            };
+            let first: Vec<_> = (0..100).map(arrive).collect();
+            tokio::time::advance(2 * PROTECTED_TIME).await;
+            first[0].end_wait(2 * PROTECTED_TIME);
+            first[0].begin_wait();
+            let later: Vec<_> = (100..250).map(arrive).collect();
+            assert_eq!(pending(&first)[..3], [true, false, false], "{addresses} addresses");
+            drop((first, later));
+            assert!(logins.0.lock().unserved.is_empty());
+        }
     }
 }

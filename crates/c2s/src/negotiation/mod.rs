@@ -26,7 +26,7 @@ use auth::Authenticated;
 use protocol::{Condition, Element, Jid, StreamCondition, StreamError, ns, stream::Frame};
 use router::{Account, YoungLimits};
 use stream::{Connection, ConnectionError, stream_management::failed};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use transport::client_network;
 
 use crate::{
@@ -260,9 +260,18 @@ impl Negotiation {
         ConnectionError::Lost(io::ErrorKind::ConnectionAborted.into())
     }
 
-    /// Runs an expensive step when it is its turn.
+    /// Runs an expensive step when it is its turn. The time that it has waited is given back to the client. Otherwise,
+    /// in a long queue, each login would begin just before its time is over.
     fn in_turn<T, F: Future<Output = T>>(&self, step: LoginStep, work: F) -> impl Future<Output = T> + use<T, F> {
-        Arc::clone(&self.server.admission).run(self.peer.address.ip(), step, Box::pin(work))
+        let (login, time_limit, asked) = (self.login.clone(), self.time_limit.clone(), Instant::now());
+        let work = Box::pin(work);
+        login.begin_wait();
+        Arc::clone(&self.server.admission).run(self.peer.address.ip(), step, async move {
+            let waited = asked.elapsed();
+            login.end_wait(waited);
+            time_limit.extend(waited);
+            work.await
+        })
     }
 
     fn connection(&mut self) -> &mut dyn Connection {

@@ -20,6 +20,10 @@ impl TimeLimit {
         *end = (*end).max(Instant::now() + duration);
     }
 
+    pub(super) fn extend(&self, duration: Duration) {
+        *self.0.lock() += duration;
+    }
+
     /// Waits until the time is over.
     pub(super) async fn over(&self) {
         loop {
@@ -49,7 +53,8 @@ mod tests {
         tokio::time::sleep(20 * SECOND).await;
         limit.restart(300 * SECOND);
         limit.restart(SECOND);
+        limit.extend(5 * SECOND);
         waiting.await.expect("the wait does not panic");
-        assert_eq!(start.elapsed().as_secs(), 320);
+        assert_eq!(start.elapsed().as_secs(), 325);
     }
 }
