@@ -24,7 +24,7 @@
 //! | presence | `presence` |
 //! | stored messages, and acknowledgements that wait for the database | `message_store`, `pending_acks`, `in_flight` |
 //! | stanzas for one session | `inbox`; messages that do not fit into it: `inbox_overflow`; time of late ones: `delay` |
-//! | start and end of a session | `bind`, `session_end` |
+//! | start and end of a session | `bind`, `session_end`, `lost_commits` |
 //! | replay of stored messages | `available`, without those of `archive_reads` |
 //! | sessions that a login above the session limit replaces | `suspended` |
 //! | sessions of phones that have no connection for days | `sleep` |
@@ -68,6 +68,7 @@ mod inbox;
 mod inbox_overflow;
 mod invited;
 mod iq;
+mod lost_commits;
 mod message_rules;
 mod message_store;
 mod missing_accounts;
