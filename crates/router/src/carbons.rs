@@ -209,7 +209,8 @@ impl Router {
         let stanza = frame::bytes(&copy);
         for entries in recipients.remote.chunk_by(|one, other| one.node == other.node) {
             let to = targets(entries);
-            cluster_state.send(entries[0].node, &Frame::Carbons { to, stanza: &stanza });
+            let pause = cluster_state.send(entries[0].node, &Frame::Carbons { to, stanza: &stanza });
+            self.throttle_author(message, pause);
         }
         recipients
     }

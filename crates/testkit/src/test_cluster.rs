@@ -5,7 +5,7 @@
 mod fake_network;
 mod resumption;
 
-use std::{collections::HashMap, path::Path, sync::Arc, time::Duration};
+use std::{collections::HashMap, path::Path, sync::Arc};
 
 use fake_network::{Endpoint, FakeNetwork};
 use router::{Router, SessionEntry};
@@ -205,9 +205,9 @@ impl ClusterHarness {
         self.network.state.lock().decisions_delayed = decisions_delayed;
     }
 
-    /// From now on, senders are told to wait this long after each frame.
-    pub fn set_send_delay(&self, send_delay: Duration) {
-        self.network.state.lock().send_delay = send_delay;
+    /// Limits the frames that wait for each link. As in a real cluster, senders are told to pause from half of it on.
+    pub fn set_window(&self, frames: Option<u32>) {
+        self.network.state.lock().window = frames;
     }
 
     /// Number of frames sent so far.

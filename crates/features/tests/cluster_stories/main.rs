@@ -17,6 +17,7 @@ mod rejoin;
 mod server_requests;
 mod services;
 mod shared_rosters;
+mod slow_links;
 mod stanza_ids;
 mod strangers;
 mod traces;

@@ -1,6 +1,6 @@
 //! Presence and feature messages for sessions on other nodes. Each node gets them once.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use protocol::{Jid, Stanza, StreamError};
 
@@ -47,8 +47,16 @@ impl Router {
         let stanza = frame::bytes(presence);
         for addresses in to.chunks(ADDRESSES_MAX) {
             let to = addresses.iter().map(Jid::as_str).collect();
-            self.cluster_state()
-                .send(node, &Frame::Presence { to, stanza: &stanza });
+            let frame = Frame::Presence { to, stanza: &stanza };
+            self.throttle_author(presence, self.cluster_state().send(node, &frame));
+        }
+    }
+
+    /// Slows down the client that has sent a stanza, if it is at this node.
+    pub(crate) fn throttle_author(&self, stanza: &Stanza, pause: Duration) {
+        let from = stanza.from.as_ref().filter(|_| !pause.is_zero());
+        if let Some(session) = from.and_then(|from| self.directory().find(from)) {
+            session.throttle(pause);
         }
     }
 

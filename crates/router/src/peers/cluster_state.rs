@@ -1,7 +1,7 @@
 //! State that the router shares with its cluster code. The peers can be replaced while the server runs.
 
 use std::{
-    collections::HashSet,
+    collections::{HashMap, HashSet},
     future::Future,
     sync::{
         Arc,
@@ -15,7 +15,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLockReadGuard};
 use protocol::Jid;
 use storage::{LogId, Storage};
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Instant};
 
 use super::{
     Peers, RemoteSessions, Standalone, Streams,
@@ -29,6 +29,9 @@ use crate::Account;
 
 /// Delay before frames are sent again to a node that is behind.
 const RESEND_DELAY: Duration = Duration::from_millis(50);
+/// Pause that a link asks for when three quarters of it are full. Delayed frames wait from then on. A slow commit releases
+/// thousands of them at once, and they would leave no room for stanzas.
+const CROWDED_PAUSE: Duration = Duration::from_millis(500);
 
 /// Peers, their sessions, and work in progress for them.
 pub(crate) struct ClusterState {
@@ -49,6 +52,8 @@ pub(crate) struct ClusterState {
     pub(super) log_completion: LogCompletion,
     /// Frames to send after the next commit of the message log. Bounded by the rows in flight: each row is named once.
     after_commit: Mutex<Vec<DelayedFrame>>,
+    /// Nodes whose links are crowded, each with the time of the next attempt to send a delayed frame.
+    crowded_until: Mutex<HashMap<u64, Instant>>,
     /// Whether this node has sent its clients away, because it is fenced.
     pub(super) is_cut_off: AtomicBool,
     busy: AtomicUsize,
@@ -76,6 +81,7 @@ impl ClusterState {
             storage,
             log_completion: LogCompletion::default(),
             after_commit: Mutex::default(),
+            crowded_until: Mutex::default(),
             is_cut_off: AtomicBool::new(false),
             busy: AtomicUsize::new(0),
             idle: Notify::new(),
@@ -144,10 +150,10 @@ impl ClusterState {
         nodes
     }
 
-    /// Sends a frame that is not needed if the node is gone.
-    pub(crate) fn send(&self, node: u64, frame: &Frame<'_>) {
+    /// Sends a frame that is not needed if the node is gone. Returns how long the client that has caused it should pause.
+    pub(crate) fn send(&self, node: u64, frame: &Frame<'_>) -> Duration {
         // If the node is gone, so are the sessions that the frame is about.
-        let _ = self.peers.load().send(node, frame::encode(frame));
+        self.peers.load().send(node, frame::encode(frame)).unwrap_or_default()
     }
 
     /// Sends a frame to all other nodes.
@@ -211,7 +217,7 @@ impl ClusterState {
         unsent.retain(|delayed| seen.insert((delayed.node, delayed.frame.clone())));
         loop {
             let peers = self.peers();
-            for delayed in unsent.extract_if(.., |delayed| peers.send(delayed.node, delayed.frame.clone()).is_ok()) {
+            for delayed in unsent.extract_if(.., |delayed| self.send_delayed(&*peers, delayed)) {
                 delayed.acknowledged.iter().for_each(Acknowledged::release);
             }
             // If the node is gone, drop the frame. If it is only slow, retry: without this frame it would wait forever.
@@ -223,6 +229,22 @@ impl ClusterState {
             }
             tokio::time::sleep(RESEND_DELAY).await;
         }
+    }
+
+    /// Returns false if the frame has to wait.
+    fn send_delayed(&self, peers: &dyn Peers, delayed: &DelayedFrame) -> bool {
+        let mut crowded_until = self.crowded_until.lock();
+        crowded_until.retain(|_, until| Instant::now() < *until);
+        if crowded_until.contains_key(&delayed.node) {
+            return false;
+        }
+        let Ok(pause) = peers.send(delayed.node, delayed.frame.clone()) else {
+            return false;
+        };
+        if pause >= CROWDED_PAUSE {
+            crowded_until.insert(delayed.node, Instant::now() + RESEND_DELAY);
+        }
+        true
     }
 
     /// Starts work that only [`crate::Router::settled`] waits for. It ends when the guard is dropped.

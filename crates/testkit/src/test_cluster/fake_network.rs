@@ -37,8 +37,8 @@ pub(super) struct State {
     /// Per node: number of requests that time out.
     pub(super) unanswered: HashMap<u64, u32>,
     pub(super) sent: u64,
-    /// Delay that senders are told to keep after each frame.
-    pub(super) send_delay: Duration,
+    /// Number of frames that may wait for each link.
+    pub(super) window: Option<u32>,
     pub(super) decisions_delayed: bool,
 }
 
@@ -223,9 +223,14 @@ impl Peers for Endpoint {
         if !state.is_member(node) || !state.is_member(self.me) {
             return Err(frame);
         }
+        let window = state.window.unwrap_or(u32::MAX);
+        let frames = state.frames.entry((self.me, node)).or_default();
+        let Some(used) = u32::try_from(frames.len() + 1).ok().filter(|used| *used <= window) else {
+            return Err(frame);
+        };
+        frames.push_back(frame);
         state.sent += 1;
-        state.frames.entry((self.me, node)).or_default().push_back(frame);
-        Ok(state.send_delay)
+        Ok(Duration::from_secs(1) * used.saturating_sub(window / 2) / window.div_ceil(2))
     }
 
     fn ask(

@@ -1,0 +1,53 @@
+//! A node takes frames more slowly than another one sends them. Its link must not become full.
+
+use testkit::test_cluster::ClusterHarness;
+
+const ENABLE_CARBONS: &str = "<iq type='set' id='c'><enable xmlns='urn:xmpp:carbons:2'/></iq>";
+const TO_ROMEO: &str = "<message type='chat' to='romeo@localhost'><body>ho</body></message>";
+
+#[tokio::test]
+async fn many_acknowledgements_leave_room_for_a_carbon() {
+    let cluster = ClusterHarness::open(2).await;
+    let mut romeo = cluster.harness(1).online("romeo@localhost/orchard").await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    for _ in 0..200 {
+        let message = "<message type='chat' to='juliet@localhost'><body>hi</body></message>";
+        romeo.sends(message).await;
+    }
+    let mut phone = cluster.harness(1).client("juliet@localhost/phone").await;
+    phone.sends(ENABLE_CARBONS).await;
+    cluster.settle().await;
+    phone.skips();
+
+    cluster.set_window(Some(200));
+    let before = cluster.frames();
+    juliet.skips();
+    juliet.acknowledges();
+    while cluster.frames() == before {
+        tokio::task::yield_now().await;
+    }
+    juliet.sends(TO_ROMEO).await;
+    cluster.set_window(None);
+    cluster.settle().await;
+    let carbon = phone.next_stanza().expect("the link had room for it");
+    assert!(carbon.has("sent", protocol::ns::CARBONS), "{}", carbon.to_xml());
+    assert!(cluster.frames() > before + 200, "all acknowledgements were passed on");
+}
+
+#[tokio::test]
+async fn carbons_and_presence_slow_down_their_sender() {
+    let cluster = ClusterHarness::open(2).await;
+    let _romeo = cluster.harness(2).online("romeo@localhost/orchard").await;
+    let mut juliet = cluster.harness(2).online("juliet@localhost/balcony").await;
+    let mut phone = cluster.harness(1).online("juliet@localhost/phone").await;
+    phone.sends(ENABLE_CARBONS).await;
+    // The first message also tells the other node of a new correspondent.
+    juliet.sends(TO_ROMEO).await;
+    for stanza in [TO_ROMEO, "<presence><show>away</show></presence>"] {
+        cluster.settle().await;
+        cluster.set_window(Some(1));
+        juliet.sends(stanza).await;
+        assert!(!juliet.session.take_throttle().is_zero(), "{stanza}");
+        cluster.set_window(None);
+    }
+}
