@@ -180,8 +180,11 @@ impl EnteredRooms {
                 }
                 room.set_dropped();
             }
-            // An occupant may have asked for a nickname that it cannot have.
-            (News::Refused, Standing::Occupant) | (News::Entered | News::Created, _) => {}
+            // An occupant may have asked for a nickname that it cannot have. And a departure before the entry is that of an
+            // earlier visit, or of the session that had this full JID before.
+            (News::Refused, Standing::Occupant)
+            | (News::Left, Standing::Entering)
+            | (News::Entered | News::Created, _) => {}
             (News::Left | News::Refused, _) => self.remove(from),
         }
         None
@@ -507,6 +510,17 @@ mod tests {
         for rooms in [&mut rooms, &mut moved] {
             let (entry, secs) = next(rooms).await;
             assert_eq!((entry.to_xml(), secs), (expected.to_xml(), 0));
+        }
+    }
+
+    #[test]
+    fn the_late_news_of_an_earlier_departure_does_not_cancel_an_entry() {
+        let (mut rooms, occupant) = (EnteredRooms::default(), OCCUPANT.parse().unwrap());
+        let entry = format!("<presence to='{OCCUPANT}'><x xmlns='{}'/></presence>", ns::MUC);
+        rooms.note_sent(&parse(&entry));
+        for (news, is_occupant) in [(News::Left, false), (News::Entered, true), (News::Left, false)] {
+            rooms.note_news(&occupant, &news, false);
+            assert_eq!(rooms.is_occupant(&occupant), is_occupant, "{news:?}");
         }
     }
 
