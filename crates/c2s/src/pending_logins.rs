@@ -33,7 +33,7 @@ pub(crate) const PENDING: Limit = Limit {
     subject: "Client streams that have not logged in",
     unit: Unit::Count,
     bounds: &[("server", Bound::Property("c2s.max_pending_logins"))],
-    excess: "The oldest stream of the IP address with the most is closed.",
+    excess: "The IP address with the most loses one: a stream that waits for its first turn, or else the oldest.",
 };
 
 /// The streams without a login.
@@ -70,7 +70,7 @@ struct Place {
 }
 
 impl PendingLogins {
-    /// Gives a place to a new stream. If `limit` streams have one, the oldest of the address with the most loses it.
+    /// Gives a place to a new stream. If `limit` streams have one, a stream of the address with the most loses it.
     /// Protected streams do not count for that. If there are no others, the new stream is evicted at once.
     pub(crate) fn add(self: &Arc<Self>, address: IpAddr, limit: usize) -> PendingLogin {
         let (client, evicted) = (client_network(address), CancellationToken::new());

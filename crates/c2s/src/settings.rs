@@ -46,7 +46,7 @@ pub struct Settings {
     #[property("c2s.allowed", "Networks from which users can log in", list = Network::CHECK)]
     pub allowed: Vec<Network>,
     /// Clients that may be connected without having logged in, over all addresses. Each takes up to 40 KB. A further
-    /// one takes the place of the oldest from the address with the most.
+    /// one takes the place of a client from the address with the most.
     #[property("c2s.max_pending_logins", "Maximum number of clients that have not logged in", range = 100..=1_000_000)]
     #[default(5_000)]
     pub pending_logins: usize,
