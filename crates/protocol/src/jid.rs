@@ -9,6 +9,7 @@
 //! With the localparts of RFC 8265, a message to one account could reach another one: servers with nodeprep change
 //! `straße` to `strasse` on the way.
 
+pub mod escaping;
 mod opaque_string;
 mod prepare;
 pub(crate) mod stringprep;

@@ -1,0 +1,74 @@
+//! XEP-0106: JID Escaping. Turns names of other systems, such as `o'brien`, into localparts, and back.
+
+/// Characters with their escape sequences (§3.2).
+const SEQUENCES: [(char, &str); 10] = [
+    (' ', r"\20"),
+    ('"', r"\22"),
+    ('&', r"\26"),
+    ('\'', r"\27"),
+    ('/', r"\2f"),
+    (':', r"\3a"),
+    ('<', r"\3c"),
+    ('>', r"\3e"),
+    ('@', r"\40"),
+    ('\\', r"\5c"),
+];
+
+/// Escapes a name. The result still needs the preparation of a localpart.
+#[must_use]
+pub fn escape(name: &str) -> String {
+    let mut escaped = String::with_capacity(name.len());
+    for (position, character) in name.char_indices() {
+        // §3.2: a backslash is escaped only where it would begin a sequence.
+        let is_plain_backslash = character == '\\' && sequence_at_start(&name[position..]).is_none();
+        match SEQUENCES.iter().find(|(known, _)| *known == character) {
+            Some((_, sequence)) if !is_plain_backslash => escaped.push_str(sequence),
+            _ => escaped.push(character),
+        }
+    }
+    escaped
+}
+
+/// The name for which a localpart stands.
+#[must_use]
+pub fn unescape(localpart: &str) -> String {
+    let (mut name, mut rest) = (String::with_capacity(localpart.len()), localpart);
+    while let Some(first) = rest.chars().next() {
+        let (character, length) = sequence_at_start(rest).map_or((first, first.len_utf8()), |it| (it, 3));
+        name.push(character);
+        rest = &rest[length..];
+    }
+    name
+}
+
+/// The character of the sequence with which a text begins. Capital letters count, because preparation lowers them.
+fn sequence_at_start(text: &str) -> Option<char> {
+    let start = text.get(..3)?;
+    let found = SEQUENCES
+        .iter()
+        .find(|(_, sequence)| sequence.eq_ignore_ascii_case(start));
+    found.map(|(character, _)| *character)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_come_back_from_their_localparts() {
+        for (name, localpart) in [
+            ("zoë", "zoë"),
+            ("o'brien", r"o\27brien"),
+            ("jo anne", r"jo\20anne"),
+            ("kim@corp.example", r"kim\40corp.example"),
+            ("\"&/:<>", r"\22\26\2f\3a\3c\3e"),
+            (r"corp\kim", r"corp\kim"),
+            (r"o\27brien", r"o\5c27brien"),
+            (r"a\2F", r"a\5c2F"),
+            (r"a\ë\", r"a\ë\"),
+        ] {
+            assert_eq!(escape(name), localpart);
+            assert_eq!(unescape(localpart), name);
+        }
+    }
+}
