@@ -8,6 +8,7 @@ pub mod support {
     pub mod markdown;
     pub mod monitoring;
     pub mod namespaces;
+    pub mod oidc;
     pub mod ports;
     pub mod process;
     pub mod random;

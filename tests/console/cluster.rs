@@ -1,6 +1,6 @@
 //! The console in a cluster of three servers: live updates on all of their pages, and a server that stops answering.
 
-mod fleet;
+pub(crate) mod fleet;
 mod programs;
 mod slow;
 

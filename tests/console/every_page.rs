@@ -17,6 +17,7 @@ use crate::{
 /// All pages that are checked.
 const PAGES: &[(&str, &str)] = &[
     ("you", "/me"),
+    ("confirmed", "/me/confirmed"),
     ("welcome", "/welcome"),
     ("overview", "/"),
     ("search", "/search?text=juliet"),
@@ -73,7 +74,8 @@ const PAGES: &[(&str, &str)] = &[
     ("host", "/hosts/localhost"),
     ("host-published", "/hosts/localhost/published"),
     ("host-published-node", "/hosts/localhost/published/node?node=news"),
-    ("host-directory", "/hosts/localhost/directory"),
+    ("sources", "/sources"),
+    ("source", "/sources/edit?kind=oidc"),
     ("other-domains", "/s2s"),
     ("components", "/components"),
     ("settings", "/settings"),

@@ -141,6 +141,7 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
         ("{cache}", "sessions".to_owned()),
         ("/properties/{name}", "/properties/roster.max_items".to_owned()),
         ("/groups/localhost/{name}", "/groups/localhost/staff".to_owned()),
+        ("/sources/edit", "/sources/edit?kind=oidc".to_owned()),
     ];
     let read = console::table().into_iter().filter(|route| route.method == "GET");
     let paths = read.map(|route| {

@@ -33,7 +33,7 @@ macro_rules! guides {
 
 guides! {
     accounts api backup calls certificates clients cluster configuration domain failover federation first_start ldap monitoring
-    moving_in phones production proxies public_server rooms troubleshooting upgrade
+    moving_in phones production proxies public_server rooms sign_on sources troubleshooting upgrade
 }
 
 #[test]

@@ -205,6 +205,13 @@ directory_server() {
     eventually listens 636
 }
 
+# A web service with the account kim, at https://app.example.org:8443.
+account_service() {
+    certificate app.example.org
+    python3 "$SOURCES/account_service.py" app.example.org.pem app.example.org.key >service.log 2>&1 &
+    eventually listens 8443
+}
+
 # A mail server at mail.example.org, which writes all that it gets to mail.log.
 mail_server() {
     certificate mail.example.org

@@ -1,107 +1,305 @@
-//! A host whose accounts are in an LDAP directory.
+//! A host whose accounts are in OpenLDAP, or in Active Directory. `HEARTH_DIRECTORY_PEOPLE` sets the size.
 
-use anyhow::Result;
-use protocol::{Element, Jid, ns};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use protocol::{Element, Jid};
+use serde_json::Value;
 use testkit::{
     client::{Client, Connect},
     sm_client::condition,
 };
 use tests::support::process::{DOMAIN, Server};
-use tokio::time::sleep;
+use tokio::{task::block_in_place, time::sleep};
 
 use crate::{
     people::{PASSWORD, POLL_INTERVAL},
-    slapd::{ALICE_PASSWORD, BOB_PASSWORD, READER_PASSWORD, Slapd},
+    samba::Samba,
+    slapd::Slapd,
 };
 
-/// Logs in with PLAIN. The error is the condition.
-async fn log_in(connect: Connect, name: &str, password: &str) -> Result<Client, String> {
-    let jid: Jid = format!("{name}@{DOMAIN}").parse().unwrap();
-    match connect.log_in_plain(&jid, password).await {
-        Ok(unbound) => Ok(unbound.bind("desk").await.unwrap()),
-        Err(failure) => Err(condition(&failure).to_owned()),
-    }
-}
+/// Password of the account that searches.
+pub(crate) const READER_PASSWORD: &str = "reader-secret";
+/// Password of the people.
+pub(crate) const SECRET: &str = "wonderland";
+/// Name, given name and family name. The group `team` has Ben and O'Brien; `staff` has Ann and `team`.
+pub(crate) const PEOPLE: [[&str; 3]; 8] = [
+    ["ann", "Ann", "Archer"],
+    ["ben", "Ben", "Stone"],
+    ["dana", "Dana", "Scully"],
+    ["o'brien", "Miles", "Obrien"],
+    ["jo anne", "Jo", "Anne"],
+    ["straße", "Else", "Strasse"],
+    ["kim@corp.example", "Kim", "Corp"],
+    ["lee@localhost", "Lee", "Local"],
+];
 
-/// Uses the directory for the accounts of the server.
-async fn use_directory(server: &Server, slapd: &Slapd, connect: Connect) -> Result<()> {
-    let command = |verb| [&["directory", verb, DOMAIN][..], &slapd.options()].concat();
-    let password = format!("{READER_PASSWORD}\n");
-    let found = server.home().hearth(&command("test"), &password)?;
-    assert!(found.contains("alice") && found.contains("bob"), "{found}");
-    assert!(found.contains("groups: staff"), "{found}");
-    server.home().hearth(&command("set"), &password)?;
-    // The running server reads the new setting a moment later. Then it offers only PLAIN.
-    loop {
-        let (_, features) = connect.open(DOMAIN).await;
-        if !features.to_xml().contains("SCRAM") {
-            return Ok(());
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}
+/// A server that has [`PEOPLE`].
+pub(crate) trait Directory {
+    /// Number of people that only this kind has.
+    const OTHER_PEOPLE: usize;
+    /// Further groups of Ann, each with the localpart of its other member.
+    const GROUPS_OF_ANN: &[(&str, &str)];
+    /// An attribute with the value that disables a person.
+    const DISABLED: (&str, &str);
 
-/// Repeats a request until its answer contains this text.
-async fn until(client: &mut Client, payload: &str, expected: &str) -> Element {
-    loop {
-        let answer = client.ask("get", None, payload).await;
-        if answer.to_xml().contains(expected) {
-            return answer;
-        }
-        sleep(POLL_INTERVAL).await;
-    }
+    /// Arguments of `hearth source set`.
+    fn settings(&self) -> Vec<String>;
+    /// Sets attributes of a person.
+    async fn replace(&self, name: &str, values: &[(&str, &str)]) -> Result<()>;
+    async fn delete(&self, name: &str) -> Result<()>;
+    /// Kills the server. Its entries remain.
+    fn stop(&mut self);
+    /// Starts the server, at the same address.
+    async fn restart(&mut self) -> Result<()>;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn people_log_in_with_the_password_of_their_directory() -> Result<()> {
-    let slapd = Slapd::start().await?;
-    let server = Server::start()?;
-    // The directory has two entries with the name of the first account. The others get their vCards nevertheless.
-    for name in ["twin", "bob", "carol"] {
-        server.home().add_account(name, PASSWORD)?;
-    }
-    let connect = Connect::DirectTls(server.addresses().c2s_tls);
-    use_directory(&server, &slapd, connect).await?;
+async fn openldap_has_the_accounts() -> Result<()> {
+    // More than it returns for one search.
+    let people = further_people(700);
+    story(Slapd::start(people).await?, people).await
+}
 
-    for (name, password, expected) in [
-        ("alice", ALICE_PASSWORD, None),
-        ("alice", "wrong", Some("not-authorized")),
-        ("bob", BOB_PASSWORD, None),
-        ("bob", PASSWORD, Some("not-authorized")),
-        ("carol", PASSWORD, None),
-        ("dave", PASSWORD, Some("not-authorized")),
-        ("twin", PASSWORD, Some("temporary-auth-failure")),
-    ] {
-        let refused = log_in(connect, name, password).await.err();
-        assert_eq!(refused.as_deref(), expected, "{name}");
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn active_directory_has_the_accounts() -> Result<()> {
+    let people = further_people(1);
+    story(Samba::start(people).await?, people).await
+}
+
+fn further_people(default: usize) -> usize {
+    std::env::var("HEARTH_DIRECTORY_PEOPLE").map_or(default, |count| count.parse().unwrap())
+}
+
+async fn story<D: Directory>(directory: D, further_people: usize) -> Result<()> {
+    let mut office = Office {
+        server: Server::start()?,
+        directory,
+    };
+    for name in ["ben", "carol"] {
+        office.server.home().add_account(name, PASSWORD)?;
+    }
+    office.add_source().await?;
+    let report = office.compare()?;
+    assert_eq!(
+        report["people_count"],
+        PEOPLE.len() + D::OTHER_PEOPLE + further_people,
+        "{report}"
+    );
+    assert_eq!(report["is_complete"], true);
+
+    office.everybody_logs_in_with_the_password_of_the_directory().await;
+    let mut ann = office.log_in("ann", SECRET).await.unwrap();
+    office.somebody_who_has_never_logged_in_can_be_reached(&mut ann).await;
+    office.colleagues_are_in_the_roster_with_their_names(&mut ann).await;
+    office.changes_end_sessions_and_rename_people(&mut ann).await?;
+    office.the_directory_goes_away_and_comes_back(&mut ann).await
+}
+
+struct Office<D> {
+    server: Server,
+    directory: D,
+}
+
+impl<D: Directory> Office<D> {
+    /// Also waits for the first comparison, and logs in meanwhile.
+    async fn add_source(&self) -> Result<()> {
+        let settings = self.directory.settings();
+        let mut command = vec!["source", "set", DOMAIN, "ldap", "--file", "bind_password=-"];
+        command.extend(settings.iter().map(String::as_str));
+        self.hearth(&command, &format!("{READER_PASSWORD}\n"))?;
+        // The running server reads the new setting a moment later. Then it offers only PLAIN.
+        while self.connect().open(DOMAIN).await.1.to_xml().contains("SCRAM") {
+            sleep(POLL_INTERVAL).await;
+        }
+        let (began, mut slowest) = (Instant::now(), Duration::ZERO);
+        loop {
+            let login_began = Instant::now();
+            assert_eq!(
+                self.log_in("ann", SECRET).await.err(),
+                None,
+                "{}",
+                self.server.home().log()
+            );
+            slowest = slowest.max(login_began.elapsed());
+            let log = self.server.home().log();
+            ensure!(!log.contains("a comparison was not complete"), "{log}");
+            if log.contains("a source has new people") {
+                println!(
+                    "first comparison: {:?}; slowest login meanwhile: {slowest:?}",
+                    began.elapsed()
+                );
+                return Ok(());
+            }
+            sleep(10 * POLL_INTERVAL).await;
+        }
     }
 
-    let mut alice = log_in(connect, "alice", ALICE_PASSWORD).await.unwrap();
-    let mut bob = log_in(connect, "bob", BOB_PASSWORD).await.unwrap();
-    until(&mut alice, &format!("<vCard xmlns='{}'/>", ns::VCARD), "Alice Liddell").await;
-    let roster = until(&mut alice, "<query xmlns='jabber:iq:roster'/>", "bob@").await;
-    assert!(roster.to_xml().contains("staff"), "{}", roster.to_xml());
-
-    // A changed setting starts a comparison at once.
-    slapd.delete("Alice").await?;
-    let compare = ["property", "set", "ldap.refresh_secs", "3600"];
-    server.home().hearth(&compare, "")?;
-    let end = alice.end().await.expect("the server says why it closes the stream");
-    assert!(end.to_xml().contains("not-authorized"), "{}", end.to_xml());
-    let refused = log_in(connect, "alice", ALICE_PASSWORD).await.err();
-    assert_eq!(refused.as_deref(), Some("not-authorized"));
-
-    drop(slapd);
-    for _ in 0..3 {
-        let refused = log_in(connect, "bob", BOB_PASSWORD).await.err();
-        assert_eq!(refused.as_deref(), Some("temporary-auth-failure"));
+    async fn everybody_logs_in_with_the_password_of_the_directory(&self) {
+        let refused = Some("not-authorized");
+        for (name, password, expected) in [
+            (r"o\27brien", SECRET, None),
+            (r"jo\20anne", SECRET, None),
+            ("straße", SECRET, None),
+            (r"kim\40corp.example", SECRET, None),
+            ("lee", SECRET, None),
+            ("ben", SECRET, None),
+            ("carol", PASSWORD, None),
+            ("ben", PASSWORD, refused),
+            ("kim", SECRET, refused),
+            ("p0", PASSWORD, refused),
+            ("an*", SECRET, refused),
+            ("x)(cn=ann*", SECRET, refused),
+        ] {
+            assert_eq!(self.log_in(name, password).await.err().as_deref(), expected, "{name}");
+        }
     }
-    let warnings = || server.home().log().matches("the directory does not answer").count();
-    while warnings() == 0 {
-        sleep(POLL_INTERVAL).await;
+
+    async fn somebody_who_has_never_logged_in_can_be_reached(&self, ann: &mut Client) {
+        ann.send(format!(
+            "<message to='dana@{DOMAIN}' type='chat'><body>Welcome</body></message>"
+        ))
+        .await;
+        assert_has(&vcard(ann, "dana").await, "<FN>Dana Scully</FN>");
+        assert_has(&search(ann, "Scully").await, "dana@");
+        let mut dana = self.log_in("dana", SECRET).await.unwrap();
+        dana.available().await;
+        assert_has(&dana.message().await.to_xml(), "Welcome");
     }
-    assert_eq!(warnings(), 1, "only the first login writes a warning");
-    let ping = "<ping xmlns='urn:xmpp:ping'/>";
-    assert_eq!(bob.ask("get", Some(DOMAIN), ping).await.get("type"), Some("result"));
-    Ok(())
+
+    async fn colleagues_are_in_the_roster_with_their_names(&self, ann: &mut Client) {
+        for (group, name) in [("staff", "ben"), ("staff", r"o\27brien")]
+            .iter()
+            .chain(D::GROUPS_OF_ANN)
+        {
+            assert_has(&contact(ann, name).await, &format!("<group>{group}</group>"));
+        }
+        assert_has(&contact(ann, "ben").await, "Ben Stone");
+        assert_eq!(contact(ann, "dana").await, "");
+    }
+
+    async fn changes_end_sessions_and_rename_people(&self, ann: &mut Client) -> Result<()> {
+        assert_has(&search(ann, "Stone").await, "ben@");
+        let mut leaving = Vec::new();
+        for name in [r"o\27brien", "dana"] {
+            leaving.push((name, self.log_in(name, SECRET).await.unwrap()));
+        }
+        self.directory
+            .replace("ben", &[("displayName", "Ben Rivers"), ("sn", "Rivers")])
+            .await?;
+        self.directory.replace("o'brien", &[D::DISABLED]).await?;
+        self.directory.delete("dana").await?;
+        let began = Instant::now();
+        let report = self.compare()?;
+        println!("later comparison: {:?}", began.elapsed());
+        assert_has(&report["left_out"].to_string(), "o'brien");
+
+        for (name, mut client) in leaving {
+            assert_has(&client.end().await.expect("a stream error").to_xml(), "not-authorized");
+            assert_eq!(self.log_in(name, SECRET).await.err().as_deref(), Some("not-authorized"));
+        }
+        assert_eq!(contact(ann, r"o\27brien").await, "");
+        assert_has(&contact(ann, "ben").await, "Ben Rivers");
+        assert_has(&vcard(ann, "ben").await, "<FN>Ben Rivers</FN>");
+        assert_has(&search(ann, "Rivers").await, "ben@");
+        for name in ["Stone", "Scully"] {
+            assert!(!search(ann, name).await.contains("<item"), "{name}");
+        }
+        Ok(())
+    }
+
+    async fn the_directory_goes_away_and_comes_back(&mut self, ann: &mut Client) -> Result<()> {
+        let warning = format!("the source ldap of {DOMAIN} does not answer");
+        self.directory.stop();
+        for _ in 0..3 {
+            assert_eq!(
+                self.log_in("ben", SECRET).await.err().as_deref(),
+                Some("temporary-auth-failure")
+            );
+        }
+        assert!(self.log_in("carol", PASSWORD).await.is_ok());
+        assert_has(
+            &self.compare().unwrap_err().to_string(),
+            "there is no connection to ldap://",
+        );
+        while !self.hearth(&["warning", "list"], "")?.contains(&warning) {
+            sleep(POLL_INTERVAL).await;
+        }
+        assert_has(&contact(ann, "ben").await, "Ben Rivers");
+        let logged = self
+            .server
+            .home()
+            .log()
+            .matches("a source of accounts does not answer")
+            .count();
+        assert!(
+            (1..=2).contains(&logged),
+            "only the first and the tenth failure are logged: {logged}"
+        );
+
+        self.directory.restart().await?;
+        assert!(self.log_in("ben", SECRET).await.is_ok());
+        self.compare()?;
+        while self.hearth(&["warning", "list"], "")?.contains("the source ldap") {
+            sleep(POLL_INTERVAL).await;
+        }
+        assert_has(&contact(ann, "ben").await, "Ben Rivers");
+        Ok(())
+    }
+
+    /// The report of a new comparison. It fails if that has problems.
+    fn compare(&self) -> Result<Value> {
+        loop {
+            let command = ["source", "compare", DOMAIN, "ldap", "--json", "--wait-secs=55"];
+            let report: Value = serde_json::from_str(&self.hearth(&command, "")?)?;
+            // Otherwise an earlier comparison has taken the time.
+            if !report.is_null() {
+                return Ok(report);
+            }
+        }
+    }
+
+    fn hearth(&self, arguments: &[&str], input: &str) -> Result<String> {
+        block_in_place(|| self.server.home().hearth(arguments, input))
+    }
+
+    fn connect(&self) -> Connect {
+        Connect::DirectTls(self.server.addresses().c2s_tls)
+    }
+
+    /// Logs in with PLAIN. The error is the condition.
+    async fn log_in(&self, name: &str, password: &str) -> Result<Client, String> {
+        let jid: Jid = format!("{name}@{DOMAIN}").parse().unwrap();
+        match self.connect().log_in_plain(&jid, password).await {
+            Ok(unbound) => Ok(unbound.bind("desk").await.unwrap()),
+            Err(failure) => Err(condition(&failure).to_owned()),
+        }
+    }
+}
+
+async fn vcard(client: &mut Client, name: &str) -> String {
+    client
+        .ask("get", Some(&format!("{name}@{DOMAIN}")), "<vCard xmlns='vcard-temp'/>")
+        .await
+        .to_xml()
+}
+
+async fn search(client: &mut Client, family_name: &str) -> String {
+    let query = format!("<query xmlns='jabber:iq:search'><last>{family_name}</last></query>");
+    let answer = client.ask("set", Some(DOMAIN), &query).await;
+    assert_eq!(answer.get("type"), Some("result"), "{}", answer.to_xml());
+    answer.to_xml()
+}
+
+/// The item of the roster for this localpart; empty if there is none.
+async fn contact(client: &mut Client, name: &str) -> String {
+    let answer = client.ask("get", None, "<query xmlns='jabber:iq:roster'/>").await;
+    let mut items = answer.find("query", protocol::ns::ROSTER).unwrap().elements();
+    let item = items.find(|item| item.get("jid") == Some(&format!("{name}@{DOMAIN}")));
+    item.map(Element::to_xml).unwrap_or_default()
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text:?}");
 }

@@ -1,5 +1,5 @@
 //! Hearth and other servers: another Hearth with its own domain, and Prosody. People on both sides talk, see each
-//! other's presence, and meet in a chat room. Also an LDAP directory with accounts, and coturn for calls.
+//! other's presence, and meet in a chat room. Also LDAP directories with accounts, and coturn for calls.
 #![allow(clippy::unwrap_used, missing_docs)]
 
 mod calls;
@@ -8,5 +8,6 @@ mod hearth;
 mod occupants;
 mod people;
 mod prosody;
+mod samba;
 mod slapd;
 mod sleeping;

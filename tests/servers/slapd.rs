@@ -1,6 +1,7 @@
-//! OpenLDAP's server, from Debian's package, with two people, two entries of one name, and a group.
+//! OpenLDAP's server, from Debian's package. It has its default limit: a search returns 500 entries at most.
 
 use std::{
+    collections::HashSet,
     fs,
     path::Path,
     process::Command,
@@ -8,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use ldap3::{Ldap, LdapConnAsync};
+use ldap3::{Ldap, LdapConnAsync, Mod};
 use tempfile::TempDir;
 use tests::support::{
     child::{self, Guarded},
@@ -16,21 +17,20 @@ use tests::support::{
 };
 use tokio::{task::block_in_place, time::sleep};
 
-use crate::people::POLL_INTERVAL;
+use crate::{
+    directory::{Directory, PEOPLE, READER_PASSWORD, SECRET},
+    people::POLL_INTERVAL,
+};
 
 /// Timeout for the start, and for adding the entries.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Lines of its log in errors.
 const LOG_LINES: usize = 40;
 
-/// Password of the account that searches.
-pub(crate) const READER_PASSWORD: &str = "reader-secret";
-/// Passwords of the people.
-pub(crate) const ALICE_PASSWORD: &str = "wonderland";
-pub(crate) const BOB_PASSWORD: &str = "builder";
+const PEOPLE_DN: &str = "ou=people,dc=example,dc=org";
 
-const ENTRIES: &str = "\
-dn: dc=example,dc=org
+/// The DN of Mary is written in two ways.
+const ENTRIES: &str = r"dn: dc=example,dc=org
 objectClass: domain
 dc: example
 
@@ -38,107 +38,153 @@ dn: ou=people,dc=example,dc=org
 objectClass: organizationalUnit
 ou: people
 
-dn: cn=reader,dc=example,dc=org
-objectClass: organizationalRole
-objectClass: simpleSecurityObject
-cn: reader
-userPassword: reader-secret
-
-dn: uid=Alice,ou=people,dc=example,dc=org
+dn: cn=Smith\2C Mary,ou=people,dc=example,dc=org
 objectClass: inetOrgPerson
-uid: Alice
-cn: Alice Liddell
-sn: Liddell
-mail: alice@example.org
-userPassword: wonderland
+uid: mary
+cn: Smith, Mary
+sn: Smith
 
-dn: uid=bob,ou=people,dc=example,dc=org
-objectClass: inetOrgPerson
-uid: bob
-cn: Bob
-sn: Bob
-userPassword: builder
-
-dn: uid=twin,ou=people,dc=example,dc=org
-objectClass: inetOrgPerson
-uid: twin
-cn: Castor
-sn: Twin
-
-dn: cn=Pollux,ou=people,dc=example,dc=org
-objectClass: inetOrgPerson
-uid: twin
-cn: Pollux
-sn: Twin
+dn: cn=team,dc=example,dc=org
+objectClass: groupOfNames
+cn: team
+member: uid=ben,ou=people,dc=example,dc=org
+member: uid=o'brien,ou=people,dc=example,dc=org
 
 dn: cn=staff,dc=example,dc=org
 objectClass: groupOfNames
 cn: staff
-member: uid=Alice,ou=people,dc=example,dc=org
-member: uid=bob,ou=people,dc=example,dc=org
+member: uid=ann,ou=people,dc=example,dc=org
+member: cn=team,dc=example,dc=org
+
+dn: cn=unique,dc=example,dc=org
+objectClass: groupOfUniqueNames
+cn: unique
+uniqueMember: uid=ann,ou=people,dc=example,dc=org
+uniqueMember: cn=Smith\, Mary,ou=people,dc=example,dc=org
+
+dn: cn=posix,dc=example,dc=org
+objectClass: posixGroup
+cn: posix
+gidNumber: 100
+memberUid: ann
+memberUid: jo anne
+
+dn: cn=reader,dc=example,dc=org
+objectClass: organizationalRole
+objectClass: simpleSecurityObject
+cn: reader
 ";
 
-/// A running server.
+/// A server, with its entries.
 pub(crate) struct Slapd {
+    /// First, so that it ends before its files are removed.
+    process: Option<Guarded>,
     directory: TempDir,
     url: String,
-    _process: Guarded,
 }
 
 impl Slapd {
-    pub(crate) async fn start() -> Result<Self> {
+    /// Starts a server that has this number of further people: `p0`, `p1`, …
+    pub(crate) async fn start(people: usize) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("slapd.").tempdir()?;
         let path = directory.path();
-        let (file, entries) = (path.join("slapd.conf"), path.join("entries.ldif"));
+        let (file, ldif) = (path.join("slapd.conf"), path.join("entries.ldif"));
         fs::create_dir(path.join("data"))?;
         fs::write(&file, configuration(path))?;
-        fs::write(&entries, ENTRIES)?;
+        let named = PEOPLE.iter().map(|[name, given, family]| person(name, given, family));
+        let further = (0..people).map(|number| person(&format!("p{number}"), "Person", &number.to_string()));
+        let people: String = further.chain(named).collect();
+        fs::write(&ldif, format!("{ENTRIES}userPassword: {READER_PASSWORD}\n{people}"))?;
         let mut add = child::bounded("/usr/sbin/slapadd", START_TIMEOUT);
-        add.arg("-f").arg(&file).arg("-l").arg(&entries);
+        add.arg("-q").arg("-f").arg(&file).arg("-l").arg(&ldif);
         block_in_place(|| child::run(&mut add, ""))
             .context("Debian's package slapd is needed: `cargo xtask test` installs it")?;
-
-        let url = format!("ldap://127.0.0.1:{}", ports::free()?);
-        let mut command = Command::new("/usr/sbin/slapd");
-        // With a debug level, it stays in the foreground.
-        command.arg("-f").arg(&file).args(["-d", "0", "-h", &url]);
-        let slapd = Self {
-            _process: block_in_place(|| Guarded::spawn(&mut command, &path.join("log")))?,
+        let mut slapd = Self {
+            process: None,
             directory,
-            url,
+            url: format!("ldap://127.0.0.1:{}", ports::free()?),
         };
-        let began = Instant::now();
-        while slapd.connect().await.is_err() {
-            let log = child::last_lines(&slapd.directory.path().join("log"), LOG_LINES);
-            ensure!(began.elapsed() < START_TIMEOUT, "slapd does not listen:\n{log}");
-            sleep(POLL_INTERVAL).await;
-        }
+        slapd.restart().await?;
         Ok(slapd)
     }
 
-    /// Options of `hearth directory` for this server. The command reads the password from standard input.
-    pub(crate) fn options(&self) -> Vec<&str> {
-        let people = ["--url", &self.url, "--base", "ou=people,dc=example,dc=org"];
-        let groups = ["--group-base", "dc=example,dc=org"];
-        let reader = ["--bind", "cn=reader,dc=example,dc=org", "--password-stdin"];
-        [people.as_slice(), &groups, &reader].concat()
+    async fn as_administrator(&self) -> Result<Ldap> {
+        let (connection, mut ldap) = LdapConnAsync::new(&self.url).await?;
+        tokio::spawn(connection.drive());
+        ldap.simple_bind("cn=admin,dc=example,dc=org", "admin-secret")
+            .await?
+            .success()?;
+        Ok(ldap)
+    }
+}
+
+impl Directory for Slapd {
+    /// Mary.
+    const OTHER_PEOPLE: usize = 1;
+    const GROUPS_OF_ANN: &[(&str, &str)] = &[("unique", "mary"), ("posix", r"jo\20anne")];
+    const DISABLED: (&str, &str) = ("shadowExpire", "1");
+
+    fn settings(&self) -> Vec<String> {
+        vec![
+            format!("url={}", self.url),
+            format!("base_dn={PEOPLE_DN}"),
+            "group_base_dn=dc=example,dc=org".to_owned(),
+            "bind_dn=cn=reader,dc=example,dc=org".to_owned(),
+        ]
     }
 
-    /// Deletes a person.
-    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
-        let mut ldap = self.connect().await?;
-        let bound = ldap.simple_bind("cn=admin,dc=example,dc=org", "admin-secret");
-        bound.await?.success()?;
-        let person = format!("uid={name},ou=people,dc=example,dc=org");
-        ldap.delete(&person).await?.success()?;
+    async fn replace(&self, name: &str, values: &[(&str, &str)]) -> Result<()> {
+        let changes = values
+            .iter()
+            .map(|&(name, value)| Mod::Replace(name, HashSet::from([value])));
+        let mut ldap = self.as_administrator().await?;
+        ldap.modify(&format!("uid={name},{PEOPLE_DN}"), changes.collect())
+            .await?
+            .success()?;
         Ok(())
     }
 
-    async fn connect(&self) -> Result<Ldap> {
-        let (connection, ldap) = LdapConnAsync::new(&self.url).await?;
-        tokio::spawn(connection.drive());
-        Ok(ldap)
+    async fn delete(&self, name: &str) -> Result<()> {
+        let mut ldap = self.as_administrator().await?;
+        ldap.delete(&format!("uid={name},{PEOPLE_DN}")).await?.success()?;
+        Ok(())
     }
+
+    fn stop(&mut self) {
+        self.process = None;
+    }
+
+    async fn restart(&mut self) -> Result<()> {
+        let (path, began) = (self.directory.path(), Instant::now());
+        let mut command = Command::new("/usr/sbin/slapd");
+        // With a debug level, it stays in the foreground.
+        command
+            .arg("-f")
+            .arg(path.join("slapd.conf"))
+            .args(["-d", "0", "-h", &self.url]);
+        self.process = Some(block_in_place(|| Guarded::spawn(&mut command, &path.join("log")))?);
+        while self.as_administrator().await.is_err() {
+            let log = child::last_lines(&path.join("log"), LOG_LINES);
+            ensure!(began.elapsed() < START_TIMEOUT, "slapd does not listen:\n{log}");
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}
+
+fn person(name: &str, given: &str, family: &str) -> String {
+    format!(
+        "
+dn: uid={name},{PEOPLE_DN}
+objectClass: inetOrgPerson
+objectClass: shadowAccount
+uid: {name}
+cn: {given} {family}
+givenName: {given}
+sn: {family}
+userPassword: {SECRET}
+"
+    )
 }
 
 fn configuration(path: &Path) -> String {
@@ -148,6 +194,7 @@ fn configuration(path: &Path) -> String {
 include /etc/ldap/schema/core.schema
 include /etc/ldap/schema/cosine.schema
 include /etc/ldap/schema/inetorgperson.schema
+include /etc/ldap/schema/nis.schema
 modulepath /usr/lib/ldap
 moduleload back_mdb
 database mdb
@@ -155,7 +202,8 @@ suffix dc=example,dc=org
 rootdn cn=admin,dc=example,dc=org
 rootpw admin-secret
 directory {path}/data
-maxsize 67108864
+maxsize 268435456
+index objectClass,cn,uid eq
 access to attrs=userPassword by anonymous auth by * none
 access to * by dn.exact=cn=reader,dc=example,dc=org read by * none
 "

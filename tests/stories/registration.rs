@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use auth::{Directories, DirectoryAnswer, DirectoryReply};
 use protocol::{Jid, ns};
+use sealing::{NoKeyStore, Sealing};
+use sources::{AccountSource, Answer, SourceError, Sources};
 use testkit::{
     client::Connect,
     server::{HOST, PASSWORD, Server, Setup},
@@ -164,24 +165,25 @@ async fn a_reserved_name_is_refused() {
 /// A directory that has only Alice. It does not answer about Bob.
 struct OnlyAlice;
 
-impl Directories for OnlyAlice {
-    fn has(&self, host: &str) -> bool {
-        host == HOST
-    }
-
-    fn ask<'a>(&'a self, _: &'a str, localpart: &'a str, _: Option<&'a str>) -> DirectoryReply<'a> {
-        Box::pin(std::future::ready(match localpart {
-            "alice" => Some(DirectoryAnswer::Disabled),
-            "bob" => None,
-            _ => Some(DirectoryAnswer::Unknown),
-        }))
+#[router::async_trait]
+impl AccountSource for OnlyAlice {
+    async fn find(&self, name: &str, _: Option<&str>) -> Result<Answer, SourceError> {
+        match name {
+            "alice" => Ok(Answer::Disabled),
+            "bob" => Err(SourceError::Failed(Default::default())),
+            _ => Ok(Answer::Unknown),
+        }
     }
 }
 
 #[tokio::test]
 async fn the_name_of_somebody_in_the_directory_is_refused() {
     let server = registration_server().await;
-    server.authenticator.use_directories(Arc::new(OnlyAlice));
+    let storage = server.router.storage().clone();
+    let sealing = Sealing::new(storage.clone(), Arc::new(NoKeyStore));
+    let sources = Sources::new(storage, sealing, Arc::new(|| Err(String::new())), String::new());
+    sources.configure_with(HOST, vec![("directory", Box::new(OnlyAlice))]);
+    server.authenticator.use_sources(sources);
     let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
     for (name, refusal) in [
         ("Alice", Some("conflict")),

@@ -1,7 +1,8 @@
 // Starts the chat client, Converse.js. Its own script has been loaded before.
-const { domain, files, language, uploads } = document.body.dataset;
+// After single sign-on, the page has an address and a password for this browser.
+const { domain, files, language, uploads, jid, password, csrf } = document.body.dataset;
 const query = new URLSearchParams(location.search);
-const [user, contact] = [query.get("user"), query.get("with")];
+const [user, contact] = [jid ?? query.get("user"), query.get("with")];
 
 // COMPAT(Converse.js, 14): otherwise it logs in the last user of this browser, whoever the link is for.
 const LAST_USER = "conversejs-session-jid";
@@ -25,8 +26,21 @@ window.fetch = (link, options) => plainFetch(atThisOrigin(link), options);
 converse.plugins.add("hearth", {
   initialize() {
     const { api, exports, session } = this._converse;
-    // The footer of the login page loads pictures from another site.
-    api.elements.define("converse-footer", class extends HTMLElement {});
+    // The client's own footer of the login page loads pictures from another site.
+    api.elements.define(
+      "converse-footer",
+      class extends HTMLElement {
+        connectedCallback() {
+          this.replaceChildren(document.getElementById("login-links").content.cloneNode(true));
+        }
+      },
+    );
+    // Otherwise the next person at this browser would only have to reload the page.
+    api.listen.on("logout", async () => {
+      if (!password) return;
+      await plainFetch("/account/logout", { method: "POST", body: new URLSearchParams({ csrf }) });
+      location.replace("/chat");
+    });
     api.listen.on("beforeMessageBodyTransformed", (text) => {
       const show = text.addHyperlinkTemplate.bind(text);
       text.addHyperlinkTemplate = (link) => show({ ...link, url: atThisOrigin(link.url) });
@@ -59,6 +73,8 @@ converse.initialize({
   discover_connection_methods: false,
   default_domain: domain,
   jid: user ?? undefined,
+  // The password of a browser works with PLAIN only.
+  ...(password && { password, auto_login: true, connection_options: { mechanisms: [converse.env.Strophe.SASLPlain] } }),
   auto_join_private_chats: contact ? [contact] : [],
   i18n: language || undefined,
   // People get an account by an invitation.

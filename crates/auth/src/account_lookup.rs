@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use protocol::Jid;
 use protocol::sasl::{Failure, FailureCondition, Mechanism};
+use protocol::{Jid, jid::escaping};
 use storage::{Lock, Login, LoginFailure, StorageError, Token, within_login_timeout};
 
 use crate::authenticator::unavailable;
@@ -41,7 +41,13 @@ impl Exchange {
         username: &str,
         client: Option<&str>,
     ) -> Result<(AccountLookup, Vec<Token>), Failure> {
-        let jid = Jid::from_parts(Some(username), &self.connection.host, None);
+        let host = &self.connection.host;
+        let mut jid = Jid::from_parts(Some(username), host, None);
+        if jid.is_err() && self.inner.source_needs(host).is_some() {
+            // People type the name that they have at their source, such as `o'brien`.
+            let without_host = username.strip_suffix(host).and_then(|name| name.strip_suffix('@'));
+            jid = Jid::from_parts(Some(&escaping::escape(without_host.unwrap_or(username))), host, None);
+        }
         let name = jid.as_ref().ok().and_then(Jid::local).unwrap_or(username).to_owned();
         let target = self.inner.lockout.target(&self.connection.host, &name);
         let found = match jid {
@@ -123,6 +129,7 @@ impl Exchange {
             credentials_version: found.login.credentials_version,
             young_until: found.login.young_until,
             mechanism: self.mechanism,
+            device: None,
             additional_data: None,
             upgrades: Vec::new(),
             proven: None,
@@ -138,6 +145,7 @@ impl Exchange {
             credentials_version: 0,
             young_until: None,
             mechanism: Mechanism::Anonymous,
+            device: None,
             additional_data: None,
             upgrades: Vec::new(),
             proven: None,

@@ -19,7 +19,7 @@ use crate::key_derivation::KeyDerivationPool;
 use crate::lockout::{Attempt, Guess, LimitedSource, Lockout, LoginKind, LoginSource};
 use crate::token::{TokenPepper, TokenUse};
 use crate::{
-    Authenticated, ConnectionInfo, Directories, PasswordRules, Random, Settings, SharedFailures, Step, Upgrade,
+    Authenticated, ConnectionInfo, PasswordRules, Random, Settings, SharedFailures, Sources, Step, Upgrade,
     certificate, random,
 };
 
@@ -46,8 +46,7 @@ pub(crate) struct Inner {
     pub(crate) key_derivation: KeyDerivationPool,
     pub(crate) lockout: Lockout,
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
-    /// Directories with the accounts of some hosts.
-    pub(crate) directories: OnceLock<Arc<dyn Directories>>,
+    pub(crate) sources: OnceLock<Arc<dyn Sources>>,
     /// Cache of host ids. The id of a host never changes; the cache is replaced when hosts are added or deleted.
     hosts: RwLock<HashMap<String, HostId>>,
 }
@@ -80,7 +79,7 @@ impl Authenticator {
             random,
             lockout: Lockout::new(secret.clone()),
             failure_reports: Batcher::new(&failure_report::UNWRITTEN, failure_report::UNWRITTEN_MAX),
-            directories: OnceLock::new(),
+            sources: OnceLock::new(),
             fake_credentials: FakeCredentials::new(secret),
             iterations_changed: Notify::new(),
             token_secret,
@@ -169,10 +168,10 @@ impl Authenticator {
         connection.channel_binding_types()
     }
 
-    /// Upgrade tasks for `<upgrade/>` inside SASL2 (XEP-0480 §2.1). None where a directory has the passwords.
+    /// Upgrade tasks for `<upgrade/>` inside SASL2 (XEP-0480 §2.1). None where a source has the passwords.
     #[must_use]
     pub fn offered_upgrades(&self, host: &str) -> &'static [Upgrade] {
-        match self.inner.directories_of(host) {
+        match self.inner.source_needs(host).filter(|needs| needs.sees_passwords) {
             Some(_) => &[],
             None => &Upgrade::ALL,
         }
@@ -198,6 +197,39 @@ impl Authenticator {
         password: &str,
         address: IpAddr,
     ) -> Result<Authenticated, Failure> {
+        self.check_form(host, username, password, address, (LoginKind::Console, "console"))
+            .await
+    }
+
+    /// The same at the page for users. A failure counts like one of a chat client, so users cannot get their
+    /// administrator's address blocked at the console.
+    ///
+    /// # Errors
+    /// As [`Self::check_password`]. Device passwords and tokens of an issuer are refused: they are for chat only.
+    #[crate::boxed]
+    pub async fn check_user_password(
+        &self,
+        host: &str,
+        username: &str,
+        password: &str,
+        address: IpAddr,
+    ) -> Result<Authenticated, Failure> {
+        let login = self
+            .check_form(host, username, password, address, (LoginKind::Xmpp, "page for users"))
+            .await?;
+        (!login.is_delegated())
+            .then_some(login)
+            .ok_or(Failure::not_authorized())
+    }
+
+    async fn check_form(
+        &self,
+        host: &str,
+        username: &str,
+        password: &str,
+        address: IpAddr,
+        (kind, page): (LoginKind, &str),
+    ) -> Result<Authenticated, Failure> {
         let connection = ConnectionInfo {
             host: host.to_owned(),
             encrypted: true,
@@ -205,10 +237,10 @@ impl Authenticator {
             tls_exporter: None,
             tls_server_end_point: None,
             client_certificate: None,
-            kind: LoginKind::Console,
+            kind,
             address,
             port: 0,
-            software: Some("console".to_owned()),
+            software: Some(page.to_owned()),
         };
         let exchange = Exchange::new(Arc::clone(&self.inner), connection, Mechanism::Plain, Vec::new(), None);
         exchange.plain(format!("\0{username}\0{password}").as_bytes()).await
@@ -308,17 +340,19 @@ impl Inner {
     fn offered(&self, connection: &ConnectionInfo) -> Vec<Mechanism> {
         let settings = self.settings.load();
         let can_bind = !connection.channel_binding_types().is_empty();
-        let has_directory = self.directories_of(&connection.host).is_some();
+        let sources = self.source_needs(&connection.host);
+        let needs = sources.unwrap_or_default();
         let has_old_keys = settings.scram_sha_1_hosts.contains(&connection.host);
         let has_keys = |hash| match hash {
             Hash::Sha1 => settings.scram_sha_1 || has_old_keys,
             Hash::Sha256 => !has_old_keys,
         };
         let is_offered = |mechanism: &Mechanism| match *mechanism {
-            // Only PLAIN sends the password, which a directory needs. Clients would prefer SCRAM.
-            Mechanism::Scram { hash, plus } => !has_directory && has_keys(hash) && (!plus || can_bind),
+            // Only PLAIN sends the password, which a source may need. Clients would prefer SCRAM.
+            Mechanism::Scram { hash, plus } => !needs.sees_passwords && has_keys(hash) && (!plus || can_bind),
             Mechanism::External => settings.external && !certificate::accounts(connection, &settings).is_empty(),
-            Mechanism::Plain => (settings.plain || has_directory) && connection.encrypted,
+            Mechanism::Plain => (settings.plain || sources.is_some()) && connection.encrypted,
+            Mechanism::OAuthBearer => needs.takes_tokens && connection.encrypted,
             Mechanism::Anonymous => settings.anonymous_hosts.contains(&connection.host),
             Mechanism::HashedToken(_) => false,
         };

@@ -21,8 +21,8 @@ pub enum PasswordError {
     NoAccount,
     /// Somebody else has changed the password since the client's login.
     OutdatedLogin,
-    /// The password is in the directory (LDAP) of the host.
-    InDirectory,
+    /// The source of accounts with this name has the password.
+    InSource(String),
     /// The database failed.
     Storage(#[from] StorageError),
 }
@@ -39,8 +39,8 @@ impl Translatable for PasswordError {
             Self::Busy => text!("the server is checking many other passwords; try again later"),
             Self::NoAccount => text!("there is no such account"),
             Self::OutdatedLogin => text!("the password was changed since this login; log in again"),
-            Self::InDirectory => {
-                text!("the password of this account is in the directory (LDAP) of its host: change it there")
+            Self::InSource(source) => {
+                text!("this account belongs to the source {source}: change its password there")
             }
             Self::Storage(error) => error.text(),
         }

@@ -28,6 +28,8 @@ enum State {
     First(Option<OwnedTokenUse>),
     /// The SCRAM challenge was sent.
     Scram(Box<scram::Challenged>),
+    /// A challenge has told the client of its error. This failure follows.
+    Refused(Failure),
     /// The exchange has ended.
     Ended,
 }
@@ -35,6 +37,8 @@ enum State {
 /// Result of a client message that did not fail.
 pub(crate) enum Progress {
     Challenge(String, Box<scram::Challenged>),
+    /// A challenge, and the failure for any response to it.
+    Refusal(String, Failure),
     Done(Box<Authenticated>),
 }
 
@@ -63,6 +67,10 @@ impl Exchange {
                 self.state = State::Scram(challenged);
                 Step::Challenge(challenge.into_bytes(), self)
             }
+            Ok(Progress::Refusal(challenge, failure)) => {
+                self.state = State::Refused(failure);
+                Step::Challenge(challenge.into_bytes(), self)
+            }
             Ok(Progress::Done(authenticated)) => {
                 count_success(self.mechanism.as_str());
                 Step::Success(authenticated)
@@ -85,10 +93,12 @@ impl Exchange {
             State::First(token) => match self.mechanism {
                 Mechanism::Scram { hash, plus } => return self.scram_first(hash, plus, message).await,
                 Mechanism::Plain => self.plain(message).await?,
+                Mechanism::OAuthBearer => return self.oauth_bearer(message).await,
                 Mechanism::External => self.external(message).await?,
                 Mechanism::Anonymous => self.anonymous(message)?,
                 Mechanism::HashedToken(bound) => self.hashed_token(bound, token, message).await?,
             },
+            State::Refused(failure) => return Err(failure),
             State::Ended => return Err(FailureCondition::MalformedRequest.into()),
         };
         Ok(Progress::Done(Box::new(done)))

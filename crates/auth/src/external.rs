@@ -13,8 +13,9 @@ impl Exchange {
         let jid = choose_account(accounts, authzid)?;
         let username = jid.local().expect("the accounts of a certificate have a localpart");
         let lookup = self.look_up_account(username).await?;
-        let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
-        self.require_in_directory(&lookup).await?;
+        lookup.found.as_ref().ok_or(Failure::not_authorized())?;
+        let change = self.require_in_source(&lookup).await?;
+        let found = self.account_after(&lookup, change).await?;
         self.authorize(&lookup, found, None)
     }
 }

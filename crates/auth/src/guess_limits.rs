@@ -61,7 +61,7 @@ impl Exchange {
                 .login
                 .moving_in_since
                 .is_some_and(|since| self.inner.clock.now() - MOVING_IN_TIME < since),
-            // The directory knows the name, and the first login will create the account.
+            // A source knows the name, and the first login will create the account.
             None => reason == LoginFailure::WrongPassword,
         };
         let lockout = &self.inner.lockout;
@@ -88,11 +88,13 @@ impl Exchange {
             return LoginFailure::NoAccount;
         };
         let credentials = &found.login.credentials;
-        if credentials.sha1.is_none() && credentials.sha256.is_none() {
+        if credentials.is_empty() && found.login.link.source.is_none() {
             return LoginFailure::NoPassword;
         }
         match self.mechanism {
-            Mechanism::Scram { hash, .. } if keys_for(hash, credentials).is_none() => LoginFailure::NoKey,
+            Mechanism::Scram { hash, .. } if !credentials.is_empty() && keys_for(hash, credentials).is_none() => {
+                LoginFailure::NoKey
+            }
             _ => LoginFailure::WrongPassword,
         }
     }

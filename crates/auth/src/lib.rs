@@ -19,11 +19,12 @@
 //! | topic | module |
 //! |---|---|
 //! | mechanisms offered on a connection | `authenticator` |
-//! | the mechanisms | `scram`, `plain`, `external` with `certificate`, `anonymous`, `token` |
+//! | the mechanisms | `scram`, `plain`, `external` with `certificate`, `anonymous`, `token`, `oauth_bearer` |
 //! | steps that all mechanisms share: account lookup, authorization | `account_lookup` |
 //! | use of the login cache in `storage`: only from addresses that logged in before | `account_lookup`, `lockout/` |
 //! | limits on password guessing | `lockout/`, `guess_limits`, `component` |
-//! | accounts in a directory (LDAP) | `directory` |
+//! | accounts of sources, such as an LDAP directory | `sources` |
+//! | passwords for one device | `device_password` |
 //! | tokens of invitations | `invitation` |
 //! | reasons of failed logins, for administrators | `failure_report`, `unoffered` |
 //! | protection against account enumeration | `fake_credentials` |
@@ -38,7 +39,7 @@ mod authenticator;
 mod certificate;
 mod component;
 mod connection_info;
-mod directory;
+mod device_password;
 mod error;
 mod exchange;
 mod external;
@@ -49,6 +50,7 @@ mod invitation;
 mod key_derivation;
 mod lockout;
 mod new_names;
+mod oauth_bearer;
 mod password_rules;
 mod passwords;
 mod plain;
@@ -56,6 +58,7 @@ mod random;
 mod registration;
 mod scram;
 mod settings;
+mod sources;
 mod step;
 mod token;
 pub mod totp;
@@ -67,7 +70,7 @@ use async_recursion::async_recursion as boxed;
 
 pub use authenticator::Authenticator;
 pub use connection_info::{ClientIdentity, ConnectionInfo};
-pub use directory::{Directories, DirectoryAnswer, DirectoryReply};
+pub use device_password::DeviceSecret;
 pub use error::PasswordError;
 pub use exchange::Exchange;
 pub use invitation::InvitationToken;
@@ -76,6 +79,7 @@ pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
 pub use registration::{Applicant, PreparedRegistration, Registered, RegistrationError, RegistrationSettings};
 pub use settings::{BadCertificateAccount, CertificateAccount, Settings};
+pub use sources::{AccountChange, Decision, Proof, SourceNeeds, Sources};
 pub use step::{Authenticated, Step};
 pub use token::{IssuedToken, PepperReply, TokenPepper, TokenRequest, TokenUse};
 pub use upgrade::{UnknownUpgrade, Upgrade, UpgradeTask};
@@ -101,5 +105,6 @@ pub const XEPS: &[Xep] = &[
     Xep(474, "0.5.0"),
     Xep(480, "0.2.0"),
     Xep(484, "0.2.0"),
+    Xep(493, "0.1.0"),
     Xep(515, "0.1.0"),
 ];

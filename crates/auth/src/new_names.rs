@@ -2,7 +2,7 @@
 
 use storage::skeleton;
 
-use crate::{Authenticator, DirectoryAnswer};
+use crate::Authenticator;
 
 /// Default of [`Settings::reserved_names`](crate::Settings::reserved_names): the mailboxes of RFC 2142, and others that
 /// seem to belong to the server.
@@ -51,15 +51,5 @@ impl Authenticator {
         let (wanted, settings) = (skeleton(localpart), self.settings());
         let mut reserved = settings.reserved_names.iter();
         reserved.any(|name| skeleton(&name.to_lowercase()) == wanted)
-    }
-
-    /// Returns `true` if the directory of the host has an account with this name. `None` if it does not answer.
-    #[crate::boxed]
-    pub async fn is_in_directory(&self, host: &str, localpart: &str) -> Option<bool> {
-        let Some(directories) = self.directories_of(host) else {
-            return Some(false);
-        };
-        let answer = directories.ask(host, localpart, None).await?;
-        Some(answer != DirectoryAnswer::Unknown)
     }
 }

@@ -9,6 +9,7 @@ use crate::authenticator::{Authenticator, Inner};
 use crate::exchange::Exchange;
 use crate::fake_credentials::SALT_BYTES;
 use crate::key_derivation::{Busy, KeyDerivationParams};
+use crate::scram::keys_for;
 use crate::upgrade::scram_keys;
 use crate::{PasswordError, Upgrade, random};
 
@@ -22,7 +23,7 @@ impl Authenticator {
     pub async fn make_credentials(&self, password: &str) -> Result<Credentials, PasswordError> {
         let password = saslprep(password)?;
         self.inner
-            .make_credentials(&password)
+            .make_credentials(&password, None)
             .await
             .map_err(|Busy| PasswordError::Busy)
     }
@@ -30,7 +31,7 @@ impl Authenticator {
     /// Changes an account's password. Revokes all its tokens: somebody who knew the old password must not keep access.
     ///
     /// # Errors
-    /// If the password is not valid, the account does not exist or has its password in a directory, the queue is full,
+    /// If the password is not valid, the account does not exist or has its password at a source, the queue is full,
     /// or the database fails.
     #[crate::boxed]
     pub async fn change_password(&self, account: AccountId, password: &str) -> Result<(), PasswordError> {
@@ -47,7 +48,7 @@ impl Authenticator {
     /// does. Returns `false` if the link does not exist any more: it can be used once.
     ///
     /// # Errors
-    /// If the password is not valid, the account has its password in a directory, the queue is full, or the database
+    /// If the password is not valid, the account has its password at a source, the queue is full, or the database
     /// fails.
     #[crate::boxed]
     pub async fn change_password_with_link(
@@ -85,31 +86,33 @@ impl Authenticator {
 }
 
 impl Inner {
-    async fn make_credentials(&self, password: &str) -> Result<Credentials, Busy> {
+    /// Derives keys. With `like`, they get the salts and iteration counts of those.
+    pub(crate) async fn make_credentials(
+        &self,
+        password: &str,
+        like: Option<&Credentials>,
+    ) -> Result<Credentials, Busy> {
         let settings = self.settings.load_full();
-        // XEP-0438 §3.2: each mechanism has its own salt.
-        let salts = [Hash::Sha1, Hash::Sha256].map(|_| random::bytes::<SALT_BYTES>(&*self.random).to_vec());
-        let [sha1, sha256] = salts.clone();
-        let params = vec![
-            KeyDerivationParams {
-                hash: Hash::Sha1,
-                salt: sha1,
-                iterations: settings.iterations,
-            },
-            KeyDerivationParams {
-                hash: Hash::Sha256,
-                salt: sha256,
-                iterations: settings.iterations,
-            },
-        ];
+        let shapes = [Hash::Sha1, Hash::Sha256].map(|hash| match like.and_then(|like| keys_for(hash, like)) {
+            Some(keys) => (hash, keys.salt.clone(), keys.iterations),
+            // XEP-0438 §3.2: each mechanism has its own salt.
+            None => (
+                hash,
+                random::bytes::<SALT_BYTES>(&*self.random).to_vec(),
+                settings.iterations,
+            ),
+        });
+        let params = shapes
+            .clone()
+            .map(|(hash, salt, iterations)| KeyDerivationParams { hash, salt, iterations });
         let keys = self
             .key_derivation
-            .derive(password, params, settings.password_queue)
+            .derive(password, params.into(), settings.password_queue)
             .await?;
         let mut keys = keys
             .iter()
-            .zip(salts)
-            .map(|(keys, salt)| scram_keys(salt, settings.iterations, keys));
+            .zip(shapes)
+            .map(|(keys, (_, salt, iterations))| scram_keys(salt, iterations, keys));
         Ok(Credentials {
             sha1: keys.next(),
             sha256: keys.next(),
@@ -128,7 +131,7 @@ impl Exchange {
         let (inner, account) = (self.inner.clone(), found.login.account);
         let (password, old) = (password.to_owned(), found.login.credentials.clone());
         tokio::spawn(async move {
-            let Ok(credentials) = inner.make_credentials(&password).await else {
+            let Ok(credentials) = inner.make_credentials(&password, None).await else {
                 return;
             };
             // If the password was changed in the meantime, this changes nothing.

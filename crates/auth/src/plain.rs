@@ -8,7 +8,8 @@ use crate::account_lookup::AccountLookup;
 use crate::exchange::Exchange;
 use crate::key_derivation::KeyDerivationParams;
 use crate::lockout::Guess;
-use crate::{Authenticated, scram};
+use crate::oauth_bearer::is_token;
+use crate::{Authenticated, DeviceSecret, LoginKind, Proof, scram};
 
 impl Exchange {
     pub(crate) async fn plain(&self, message: &[u8]) -> Result<Authenticated, Failure> {
@@ -17,13 +18,33 @@ impl Exchange {
         // Before the key is derived: that takes milliseconds of CPU time.
         self.check_block(&lookup)?;
         let guess = Guess::Secret(message.password);
+        let authzid = Some(message.authzid).filter(|authzid| !authzid.is_empty());
+        // Tokens and device passwords are for chat only. They do not open the console.
+        let needs = self.inner.source_needs(&self.connection.host);
+        if let Some(needs) = needs.filter(|_| self.connection.kind == LoginKind::Xmpp) {
+            if needs.takes_tokens && is_token(message.password) {
+                return self.bearer_login(&lookup, message.password, authzid).await;
+            }
+            // No source sees it: a phone that repeats a revoked one would lock its user out there.
+            if let Some(secret) = DeviceSecret::parse(message.password) {
+                let devices = self.device_passwords(&lookup).await?;
+                self.wait_for_turn(&lookup).await?;
+                let device = devices.into_iter().find(|device| secret.is_for(device));
+                return self
+                    .device_login(&lookup, device.ok_or_else(|| self.fail(&lookup, guess))?, authzid)
+                    .await;
+            }
+        }
+        // Without SASLprep, because other systems have hashed the password as it was typed.
+        if let Some(found) = self
+            .source_login(&lookup, Proof::Password(message.password), guess)
+            .await?
+        {
+            return self.authorize(&lookup, found, authzid);
+        }
         let Ok(password) = saslprep(message.password) else {
             return Err(self.fail(&lookup, guess));
         };
-        let authzid = Some(message.authzid).filter(|authzid| !authzid.is_empty());
-        if let Some(found) = self.directory_login(&lookup, &password, guess).await? {
-            return self.authorize(&lookup, found, authzid);
-        }
         let is_correct = self.is_correct_password(&lookup, &password).await?;
         self.wait_for_turn(&lookup).await?;
         let Some(found) = lookup.found.clone().filter(|_| is_correct) else {
@@ -35,7 +56,7 @@ impl Exchange {
 
     /// Checks the password against the account's keys. Takes the same time if the account does not exist: as long as
     /// for some other account of the host.
-    async fn is_correct_password(&self, lookup: &AccountLookup, password: &str) -> Result<bool, Failure> {
+    pub(crate) async fn is_correct_password(&self, lookup: &AccountLookup, password: &str) -> Result<bool, Failure> {
         let settings = self.inner.settings.load_full();
         let keys = lookup.found.as_ref().and_then(|found| {
             let by_preference = [Hash::Sha256, Hash::Sha1].into_iter();

@@ -13,7 +13,7 @@ use limits::{Bound, Limit, Unit};
 use protocol::Jid;
 use setting::Properties;
 use storage::{
-    AccountId, AccountSource, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount, NewRegistration,
+    AccountId, Accounts, Creation, Credentials, HostId, Invitation, Lock, NewAccount, NewRegistration, OriginKind,
     RegistrationLimit, RegistrationQuota, Role, StorageError, within_login_timeout,
 };
 use text::{Text, Translatable, text};
@@ -109,7 +109,7 @@ pub struct Applicant<'a> {
 pub struct PreparedRegistration<'a> {
     authenticator: Authenticator,
     applicant: Applicant<'a>,
-    source: AccountSource,
+    source: OriginKind,
     registration: NewRegistration<'a>,
     lock: Option<Lock>,
     credentials: Credentials,
@@ -135,8 +135,8 @@ pub enum RegistrationError {
     NotInvited,
     /// There are too many registrations.
     TooMany(RegistrationLimit),
-    /// The directory (LDAP) of the host does not answer, and may have the name.
-    NoDirectory,
+    /// A source of accounts does not answer, and may have the name.
+    NoSource,
     /// The password cannot be used.
     Password(#[from] PasswordError),
     /// The database failed.
@@ -155,8 +155,8 @@ impl Authenticator {
     ) -> Result<PreparedRegistration<'a>, RegistrationError> {
         let (settings, now) = (self.settings(), self.inner.clock.now());
         let rules = &settings.registration;
-        let source = within_login_timeout(self.source_of(applicant)).await?;
-        let is_unknown = source != AccountSource::Invitation;
+        let source = within_login_timeout(self.origin_of(applicant)).await?;
+        let is_unknown = source != OriginKind::Invitation;
         let is_limited = is_unknown && !settings.is_trusted(applicant.address);
         let mut prepared = PreparedRegistration {
             authenticator: self.clone(),
@@ -179,21 +179,21 @@ impl Authenticator {
     }
 
     /// An invitation that an account has made in its own name is a user's, unless the account administers the host.
-    async fn source_of(&self, applicant: Applicant<'_>) -> Result<AccountSource, StorageError> {
+    async fn origin_of(&self, applicant: Applicant<'_>) -> Result<OriginKind, StorageError> {
         let Some((_, invitation)) = applicant.invitation else {
-            return Ok(AccountSource::OpenRegistration);
+            return Ok(OriginKind::OpenRegistration);
         };
         let Some((inviter, _)) = invitation
             .account
             .as_ref()
             .filter(|(_, jid)| *jid == invitation.made_by)
         else {
-            return Ok(AccountSource::Invitation);
+            return Ok(OriginKind::Invitation);
         };
         Ok(match self.inner.storage.administrators().role(*inviter).await? {
-            Some(Role::Owner) => AccountSource::Invitation,
-            Some(Role::Host(host)) if host == applicant.host => AccountSource::Invitation,
-            _ => AccountSource::UserInvitation,
+            Some(Role::Owner) => OriginKind::Invitation,
+            Some(Role::Host(host)) if host == applicant.host => OriginKind::Invitation,
+            _ => OriginKind::UserInvitation,
         })
     }
 }
@@ -239,10 +239,10 @@ impl PreparedRegistration<'_> {
         {
             return Err(self.refuse(&Creation::Taken));
         }
-        match authenticator.is_in_directory(applicant.jid.domain(), name).await {
+        match authenticator.is_in_source(applicant.jid).await {
             Some(false) => Ok(()),
             Some(true) => Err(self.refuse(&Creation::Taken)),
-            None => Err(RegistrationError::NoDirectory),
+            None => Err(RegistrationError::NoSource),
         }
     }
 
@@ -322,7 +322,7 @@ impl Translatable for RegistrationError {
             Self::TooMany(RegistrationLimit::Waiting) => {
                 text!("too many accounts wait for approval: try again in a few days")
             }
-            Self::NoDirectory => text!("the server cannot reach its directory of accounts: try again later"),
+            Self::NoSource => text!("the server cannot reach its source of accounts: try again later"),
             Self::Password(error) => error.text(),
             Self::Storage(error) => error.text(),
         }

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use protocol::sasl::scram::{self, ChannelContext, ClientFirst, Hash, Keys};
 use protocol::sasl::{ChannelBinding, Failure, Mechanism, downgrade};
-use storage::{Credentials, ScramKeys};
+use storage::{Credentials, DevicePassword, ScramKeys};
 
 use crate::account_lookup::AccountLookup;
 use crate::exchange::{Exchange, Progress};
@@ -20,6 +20,8 @@ pub(crate) struct Challenged {
     exchange: scram::Exchange,
     lookup: AccountLookup,
     authzid: Option<String>,
+    /// For the account of a source, only these passwords count.
+    devices: Option<Vec<DevicePassword>>,
 }
 
 impl Exchange {
@@ -37,10 +39,15 @@ impl Exchange {
         let lookup = self.look_up_account(&first.username).await?;
         // Generated even if it is not needed, so that the time does not show whether the account exists.
         let fake = self.fake_keys(&lookup, Some(hash));
-        let real = lookup
-            .found
-            .as_ref()
-            .and_then(|found| keys_for(hash, &found.login.credentials));
+        let login = lookup.found.as_ref().map(|found| &found.login);
+        let devices = match login.and_then(|login| self.inner.source_of(&self.connection.host, &login.link)) {
+            Some(_) => Some(self.device_passwords(&lookup).await?),
+            None => None,
+        };
+        let real = match &devices {
+            Some(devices) => devices.iter().find_map(|device| keys_for(hash, &device.credentials)),
+            None => login.and_then(|login| keys_for(hash, &login.credentials)),
+        };
         let keys = real.map_or_else(|| fake.as_keys(), as_keys);
         let nonce = STANDARD_NO_PAD.encode(random::bytes::<NONCE_BYTES>(&*self.inner.random));
         let authzid = first.authzid.clone();
@@ -52,6 +59,7 @@ impl Exchange {
                 exchange,
                 lookup,
                 authzid,
+                devices,
             }),
         ))
     }
@@ -59,12 +67,34 @@ impl Exchange {
     pub(crate) async fn scram_final(&self, challenged: Challenged, message: &[u8]) -> Result<Authenticated, Failure> {
         let Challenged {
             hash,
-            exchange,
+            mut exchange,
             lookup,
             authzid,
+            devices,
         } = challenged;
         self.wait_for_turn(&lookup).await?;
-        let (server_final, found) = match (exchange.finish(message), lookup.found.clone()) {
+        let own_password = lookup.found.clone().filter(|_| devices.is_none());
+        let own_result = exchange.finish(message);
+        let devices = match devices {
+            // An own account can have device passwords, too. If they cannot be read, the guess still counts.
+            None if own_result.is_err() && self.inner.source_needs(&self.connection.host).is_some() => {
+                self.device_passwords(&lookup).await.unwrap_or_default()
+            }
+            devices => devices.unwrap_or_default(),
+        };
+        for device in devices {
+            let Some(keys) = keys_for(hash, &device.credentials) else {
+                continue;
+            };
+            exchange.replace_keys(&as_keys(keys));
+            if let Ok(server_final) = exchange.finish(message) {
+                return Ok(Authenticated {
+                    additional_data: Some(server_final.into_bytes()),
+                    ..self.device_login(&lookup, device, authzid.as_deref()).await?
+                });
+            }
+        }
+        let (server_final, found) = match (own_result, own_password) {
             (Ok(server_final), Some(found)) => (server_final, found),
             (Err(failure), _) if failure != Failure::not_authorized() => return Err(failure),
             _ => return Err(self.fail(&lookup, self.guess_of_stream())),

@@ -35,8 +35,10 @@ pub struct Authenticated {
     /// End of the lower limits of an account that its user has registered. It may be past.
     /// `None` for guests, and if an administrator answers for the account.
     pub young_until: Option<Timestamp>,
-    /// The mechanism that was used.
+    /// The mechanism that was used. It is OAUTHBEARER for every token of an issuer, even one that came as a password.
     pub mechanism: Mechanism,
+    /// Id of the device, if the client has used a [device password](storage::DevicePassword).
+    pub device: Option<String>,
     /// Additional data for `<success/>`.
     pub additional_data: Option<Vec<u8>>,
     /// XEP-0480: upgrade tasks for keys that are missing or too weak.
@@ -67,5 +69,12 @@ impl fmt::Debug for Authenticated {
 impl From<Failure> for Step {
     fn from(failure: Failure) -> Self {
         Self::Failure(failure)
+    }
+}
+
+impl Authenticated {
+    /// Whether the client has used a device password, or the token of an issuer. It may chat, and nothing else.
+    pub(crate) fn is_delegated(&self) -> bool {
+        self.device.is_some() || self.mechanism == Mechanism::OAuthBearer
     }
 }

@@ -16,7 +16,7 @@ use storage::{AccountId, NewToken, Token, TokenId, within_login_timeout};
 
 use crate::authenticator::{Authenticator, Inner, unavailable};
 use crate::exchange::Exchange;
-use crate::{Authenticated, random};
+use crate::{AccountChange, Authenticated, random};
 
 /// Maximum length of the `id` of a `<user-agent/>`. XEP-0388 §2.4 requires a UUID, which has 36 characters.
 const CLIENT_MAX_BYTES: usize = 128;
@@ -165,9 +165,8 @@ impl Exchange {
         if let Some(counter) = counter {
             self.check_counter(account, used.id, counter).await?;
         }
-        let password_changed_at = self.require_in_directory(&lookup).await?;
-        if password_changed_at.is_some_and(|changed_at| used.created_at < changed_at) {
-            return Err(self.end_outdated_logins(account).await);
+        if self.require_in_source(&lookup).await? == AccountChange::NewCredentials {
+            return Err(Failure::not_authorized());
         }
         let authenticated = self.authorize(&lookup, found, None)?;
         // XEP-0484 §3.5: using a token invalidates those issued before it.
@@ -192,12 +191,6 @@ impl Exchange {
         })
     }
 
-    /// Revokes all tokens of an account whose directory has a newer password.
-    async fn end_outdated_logins(&self, account: AccountId) -> Failure {
-        let ended = within_login_timeout(self.inner.storage.accounts().end_logins(account)).await;
-        ended.map_or_else(|error| unavailable(&error), |()| Failure::not_authorized())
-    }
-
     /// XEP-0484 §3.4: accepts a counter only if it is greater than all earlier ones, and stores it.
     async fn check_counter(&self, account: AccountId, token: TokenId, counter: u64) -> Result<(), Failure> {
         let counter = i64::try_from(counter).map_err(|_| Failure::malformed("the counter is too great"))?;
@@ -220,7 +213,8 @@ impl Authenticator {
         authenticated: &Authenticated,
         request: TokenRequest<'_>,
     ) -> Result<Option<IssuedToken>, Failure> {
-        let Some(account) = authenticated.account_id else {
+        // A token would outlast a device password, or the token of an issuer.
+        let Some(account) = authenticated.account_id.filter(|_| !authenticated.is_delegated()) else {
             return Ok(None);
         };
         let used = authenticated.used_token.as_ref();

@@ -12,7 +12,6 @@ mod certificates;
 mod cluster;
 mod compliance;
 mod database;
-mod directories;
 mod dns;
 mod failover;
 mod limits;
@@ -20,6 +19,7 @@ pub mod members;
 mod monitor;
 mod ports;
 mod reach;
+mod sources;
 mod turn;
 
 use std::{
@@ -114,7 +114,7 @@ pub async fn run(configuration: &Configuration, output: Output) -> Result<(), Fa
     findings.extend(dns::check(&configuration.config, &found.domains).await);
     if let (Some(server), Some(_)) = (&mut server, &running) {
         findings.extend(reach::check(&configuration.config, &found.domains).await);
-        findings.extend(directories::check(server).await);
+        findings.extend(sources::check(server).await);
     }
     if let Some(settings) = &found.settings {
         findings.extend(calls::check(&settings.read::<features::Settings>().external_services).await);

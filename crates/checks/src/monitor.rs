@@ -58,6 +58,10 @@ struct Results {
     limits: Vec<Finding>,
     /// Warnings about senders. Each member has all of them, from the counts of the whole cluster.
     senders: Vec<ops::logins::Finding>,
+    /// Sources of accounts that do not answer this server.
+    absent_sources: Vec<Finding>,
+    /// Sources that were not fully taken over. Each member has all of them, from the database.
+    incomplete_sources: Vec<Finding>,
     /// Problems of the other members, each with the name of its server.
     others: Vec<(String, ops::logins::Finding)>,
     ordered: OrderedCertificates,
@@ -97,6 +101,7 @@ impl HealthMonitor {
         let own = self.own_findings().into_iter();
         let results = self.results.lock();
         let own = own.chain(results.senders.clone());
+        let own = own.chain(results.incomplete_sources.iter().cloned().map(Into::into));
         let own = own.map(|it| (self.server.to_string(), it));
         HealthWarnings {
             looked_at: results.looked_at,
@@ -112,6 +117,7 @@ impl HealthMonitor {
             .checks
             .iter()
             .chain(&results.limits)
+            .chain(&results.absent_sources)
             .cloned()
             .map(Into::into)
             .collect()
@@ -169,6 +175,18 @@ impl HealthMonitor {
             if let Ok(findings) = services.sender_findings().await {
                 self.results.lock().senders = findings;
             }
+            tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Looks for sources of accounts that are away or incomplete. Never returns.
+    pub async fn watch_sources(self, services: Arc<Services>) {
+        loop {
+            let warnings = services.sources.warnings().await.into_iter();
+            let findings = warnings.map(|(message, is_away)| crate::sources::warning(message, is_away));
+            let (absent, incomplete) = findings.partition(|finding| finding.level == crate::Level::Error);
+            self.results.lock().absent_sources = absent;
+            self.results.lock().incomplete_sources = incomplete;
             tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
         }
     }

@@ -28,6 +28,7 @@ mod password;
 mod portable;
 mod property;
 mod room;
+mod source;
 mod token;
 mod transfer;
 mod tree;

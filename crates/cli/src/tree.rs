@@ -6,7 +6,7 @@ use ops::{Command, Download, JsonOperation, Operation, Table};
 
 use crate::{
     Client, Failure, account, archive, backup, certificate, cluster, group, host, invite, log, openfire, property,
-    room, token, transfer,
+    room, source, token, transfer,
 };
 
 /// The words that have commands below them: path, help, and the order of those commands. Others come after these.
@@ -48,11 +48,6 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "component",
         "Components: programs that serve a domain of their own, such as gateways to other networks",
         "",
-    ),
-    (
-        "directory",
-        "Directories (LDAP) with the accounts of hosts",
-        "list set test",
     ),
     ("file", "Uploaded files", "list"),
     ("group", "Groups of accounts, which can appear in rosters", ""),
@@ -105,6 +100,11 @@ const NOUNS: &[(&str, &str, &str)] = &[
     ),
     ("session", "Live sessions", ""),
     (
+        "source",
+        "Sources of accounts: LDAP, SQL, HTTP, tokens, single sign-on",
+        "list show test set",
+    ),
+    (
         "stranger",
         "Messages of strangers: refuse or hold them, and release those that are held",
         "policy",
@@ -152,6 +152,7 @@ impl Default for Commands {
             openfire::declare,
             property::declare,
             room::declare,
+            source::declare,
             token::declare,
             transfer::declare,
         ] {

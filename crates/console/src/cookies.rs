@@ -1,6 +1,12 @@
 //! Cookies of the console.
 
-use axum::http::{HeaderMap, HeaderValue, header::COOKIE};
+use axum::{
+    http::{
+        HeaderMap, HeaderValue,
+        header::{COOKIE, SET_COOKIE},
+    },
+    response::{AppendHeaders, IntoResponse, Response},
+};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use ops::logins::Token;
 use subtle::ConstantTimeEq;
@@ -22,6 +28,10 @@ pub(crate) enum Cookie {
     Language,
     /// CSRF token for forms before login (double-submit cookie).
     Form,
+    /// A login at a provider that is under way, encoded.
+    SignOn,
+    /// Token of a login at the page for users.
+    User,
 }
 
 impl Cookie {
@@ -41,6 +51,10 @@ impl Cookie {
             (Self::Language, Channel::Plain) => "hearth-console-language",
             (Self::Form, Channel::Tls) => "__Host-hearth-form",
             (Self::Form, Channel::Plain) => "hearth-console-form",
+            (Self::SignOn, Channel::Tls) => "__Host-hearth-sign-on",
+            (Self::SignOn, Channel::Plain) => "hearth-sign-on",
+            (Self::User, Channel::Tls) => "__Host-hearth-user",
+            (Self::User, Channel::Plain) => "hearth-user",
         }
     }
 
@@ -71,6 +85,11 @@ impl Cookie {
     }
 }
 
+/// Adds a `Set-Cookie` value to a response.
+pub(crate) fn with(cookie: Option<HeaderValue>, response: impl IntoResponse) -> Response {
+    (AppendHeaders(cookie.map(|cookie| (SET_COOKIE, cookie))), response).into_response()
+}
+
 /// The login token of a request. It has not been checked yet.
 pub(crate) fn login(headers: &HeaderMap, channel: Channel) -> Option<Token> {
     Token::read(Cookie::Login.read(headers, channel)?)
@@ -84,7 +103,7 @@ pub(crate) fn code(headers: &HeaderMap, channel: Channel) -> Option<Token> {
 /// CSRF token for forms before login: the one in the browser's cookie, or a new one.
 pub(crate) fn form_token(headers: &HeaderMap, channel: Channel) -> String {
     let kept = Cookie::Form.read(headers, channel).filter(|text| is_form_token(text));
-    kept.map_or_else(new_form_token, str::to_owned)
+    kept.map_or_else(new_secret, str::to_owned)
 }
 
 /// Whether the CSRF token of a form matches the browser's cookie.
@@ -102,7 +121,8 @@ fn is_form_token(text: &str) -> bool {
     URL_SAFE_NO_PAD.decode(text).is_ok_and(|bytes| bytes.len() == 32)
 }
 
-fn new_form_token() -> String {
+/// 256 random bits, as text.
+pub(crate) fn new_secret() -> String {
     URL_SAFE_NO_PAD.encode(secure_random::bytes::<32>())
 }
 

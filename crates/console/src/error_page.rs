@@ -67,6 +67,7 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
         | OpsError::NoPublished(_)
         | OpsError::NoReport
         | OpsError::NoDevice
+        | OpsError::NoSource(_)
         | OpsError::NoCache(_)
         | OpsError::NoSession(_)
         | OpsError::NoSessionAddress(_)

@@ -23,6 +23,8 @@
 //! | settings in forms: topics, labels, units, input elements | `topics`, `setting_…` |
 //! | one page | `pages/` |
 //! | pages for invited people, who have no login | `invite/` |
+//! | the page for users | `self_service/` |
+//! | single sign-on, for the console and for users | `sign_on` |
 //! | the chat page | `chat/` |
 //! | start page at the address for web clients | `start_page` |
 //! | chat apps to install | `chat_apps` |
@@ -51,8 +53,10 @@ mod qr_code;
 mod reauth;
 mod request_checks;
 mod routes;
+mod self_service;
 mod setting_field;
 mod setting_units;
+mod sign_on;
 mod start_page;
 mod static_files;
 mod topics;
@@ -67,6 +71,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub use chat::chat_pages;
 pub use invite::invite_pages;
 pub use routes::{RouteInfo, table};
+pub use self_service::account_pages;
 pub use start_page::start_pages;
 
 /// The connection between browser and listener.

@@ -35,6 +35,7 @@ const SERVERS: &[Page] = &[
 ];
 const DOMAINS: &[Page] = &[
     ("/hosts", Label("Hosts")),
+    ("/sources", Label("Sources of accounts")),
     ("/certificates", Label("Certificates")),
     ("/s2s", Label("Other domains")),
     ("/components", Label("Components")),
@@ -121,7 +122,11 @@ const SEARCH_WORDS: &[Page] = &[
     ),
     ("/jobs", Label("cron scheduled tasks maintenance cleanup##search")),
     ("/logs", Label("errors journal debug##search")),
-    ("/hosts", Label("add a domain ldap active directory##search")),
+    ("/hosts", Label("add a domain##search")),
+    (
+        "/sources",
+        Label("ldap active directory sql http jwt oauth oidc openid sso single sign-on keycloak##search"),
+    ),
     ("/certificates", Label("tls https encryption expires renew##search")),
     ("/s2s", Label("federation s2s server to server##search")),
     ("/components", Label("gateways bridges transports plugins##search")),

@@ -18,6 +18,7 @@ use crate::{
     fields::{Fields, address},
     frame::Frame,
     language::{Label, t, translate_message},
+    request_checks,
 };
 
 /// What the handler of a page returns.
@@ -53,6 +54,8 @@ pub(crate) struct PageRequest {
     pub(crate) query: Fields,
     /// Fields of the form; empty for a GET request.
     pub(crate) form: Fields,
+    /// Scheme, host and port of the console, as the browser has them.
+    pub(crate) origin: String,
     path: String,
     params: HashMap<String, String>,
 }
@@ -79,6 +82,7 @@ impl FromRequestParts<Console> for PageRequest {
             user,
             query: Fields::parse(parts.uri.query().unwrap_or_default().as_bytes()),
             form: parts.extensions.get::<Fields>().cloned().unwrap_or_default(),
+            origin: request_checks::origin(console.channel, parts),
             path: parts.uri.path().to_owned(),
             params,
         })

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::MethodRouter,
 };
-use ops::{accounts::Password, logins::LoginError};
+use ops::{Needs, accounts::Password, logins::LoginError};
 
 use crate::{
     Console,
@@ -18,7 +18,10 @@ use crate::{
     fields::Fields,
     frame::Frame,
     language::{filters, t, translate_message},
+    page_request::{Answer, PageRequest},
     request_checks,
+    routes::Route,
+    sign_on::{self, Link},
 };
 
 #[derive(Template)]
@@ -28,12 +31,35 @@ struct Page<'a> {
     path: &'a str,
     fields: Vec<(&'a str, &'a str)>,
     needs_code: bool,
+    /// Providers at which the administrator can confirm instead.
+    providers: Vec<Link>,
     error: Option<String>,
 }
 
 /// Names of the fields for password and code. No other form uses them.
 const PASSWORD: &str = "proof-password";
 const CODE: &str = "proof-code";
+
+/// Path of the page after a confirmation at a provider, which happens in another tab.
+const CONFIRMED: &str = "/me/confirmed";
+
+#[derive(Template)]
+#[template(path = "confirmed.html")]
+struct ConfirmedPage {
+    frame: Frame,
+    is_proven: bool,
+}
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![Route::get(CONFIRMED, Needs::Login, confirmed)]
+}
+
+async fn confirmed(request: PageRequest) -> Answer {
+    Ok(rendered(&ConfirmedPage {
+        frame: request.frame(t("Confirm that it is you")).await,
+        is_proven: request.user.is_proven,
+    }))
+}
 
 /// Requires a recent password confirmation for a page.
 pub(crate) fn require_reauth(page: MethodRouter<Console>, console: &Console) -> MethodRouter<Console> {
@@ -77,7 +103,10 @@ async fn show_form(
         _ => StatusCode::FORBIDDEN,
     };
     let summary = console.services.clustering.summary().await;
+    let actor = user.actor.to_string();
+    let host = actor.rsplit('@').next();
     let page = Page {
+        providers: sign_on::console_links(&console.services, host, CONFIRMED),
         frame: Frame::new(t("Confirm that it is you"), path, user, &summary),
         path,
         fields: fields

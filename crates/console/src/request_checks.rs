@@ -14,6 +14,7 @@ use axum::{
             ALLOW, CACHE_CONTROL, CONNECTION, CONTENT_SECURITY_POLICY, HOST, ORIGIN, REFERRER_POLICY,
             STRICT_TRANSPORT_SECURITY, TRANSFER_ENCODING, X_CONTENT_TYPE_OPTIONS, X_FRAME_OPTIONS,
         },
+        request::Parts,
         uri::Authority,
     },
     middleware::{Next, from_fn_with_state},
@@ -73,6 +74,54 @@ async fn respond(request: Request, next: Next) -> Response {
     }
 }
 
+/// The checks, the timeout and the headers of pages at the address for web clients. `refuse` makes the error page.
+pub(crate) async fn serve_public(
+    channel: Channel,
+    refuse: fn(StatusCode, &str) -> Response,
+    request: Request,
+    next: Next,
+) -> Response {
+    let mut response = if request.method() == Method::POST && is_cross_site(request.headers()) {
+        refuse(
+            StatusCode::FORBIDDEN,
+            t("This form was sent by another site. Nothing was done."),
+        )
+    } else if !is_private(channel, &request) {
+        refuse(
+            StatusCode::FORBIDDEN,
+            t("This page needs an encrypted connection: use an address that begins with https."),
+        )
+    } else {
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await;
+        response.unwrap_or_else(|_| refuse(StatusCode::GATEWAY_TIMEOUT, t("This took too long. Try again.")))
+    };
+    set_security_headers(response.headers_mut());
+    response
+}
+
+/// Scheme, host and port at which a browser has reached the console. The host name has been checked.
+pub(crate) fn origin(channel: Channel, parts: &Parts) -> String {
+    let header = |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok());
+    let peer = parts
+        .extensions
+        .get::<ConnectInfo<SocketAddr>>()
+        .map(|peer| peer.ip().to_canonical());
+    let is_forwarded = parts
+        .extensions
+        .get::<ConnectInfo<IpAddr>>()
+        .map(|client| client.to_canonical())
+        != peer;
+    let has_tls =
+        channel == Channel::Tls || header("x-forwarded-proto").map_or(is_forwarded, |scheme| scheme == "https");
+    let host = parts
+        .uri
+        .authority()
+        .map(Authority::as_str)
+        .or(header("host"))
+        .unwrap_or_default();
+    format!("{}://{host}", if has_tls { "https" } else { "http" })
+}
+
 /// The address of the page that somebody means who has added a slash at its end.
 fn without_last_slash(request: &Request) -> Option<String> {
     let (path, query) = (request.uri().path(), request.uri().query());
@@ -85,7 +134,7 @@ fn without_last_slash(request: &Request) -> Option<String> {
 }
 
 /// The host name that the browser used, without the port.
-fn host_of(request: &Request) -> Option<String> {
+pub(crate) fn host_of(request: &Request) -> Option<String> {
     let mut lines = request.headers().get_all(HOST).iter();
     let authority = match (request.uri().authority(), lines.next()) {
         // RFC 9112 §3.2.2: a host in the request line takes precedence.
@@ -189,7 +238,7 @@ fn is_local(request: &Request) -> bool {
 
 /// Whether nobody can read the passwords that this page asks for on their way to this machine. Without TLS, only
 /// browsers on this machine and listed proxies can send them. Proxies use TLS with the browser, unless they say no.
-pub(crate) fn is_private(channel: Channel, request: &Request) -> bool {
+fn is_private(channel: Channel, request: &Request) -> bool {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let peer = peer.map(|ConnectInfo(address)| address.ip().to_canonical());
     let is_forwarded = client(request).is_some_and(|client| Some(client.to_canonical()) != peer);
@@ -200,7 +249,7 @@ pub(crate) fn is_private(channel: Channel, request: &Request) -> bool {
 
 /// Whether, according to the browser, another site sent this form. Older browsers only name the address of the page.
 /// That is compared with the `Host` header, which a proxy may have replaced.
-pub(crate) fn is_cross_site(headers: &HeaderMap) -> bool {
+fn is_cross_site(headers: &HeaderMap) -> bool {
     const SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
     let text = |name: &HeaderName| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     if let Some(site) = text(&SITE) {

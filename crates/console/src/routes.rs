@@ -16,7 +16,7 @@ use crate::{
     language::t,
     manual,
     page_request::{Answer, PageRequest, Refusal},
-    pages, reauth,
+    pages, reauth, sign_on,
 };
 
 /// Method, path and required role of a page.
@@ -92,7 +92,8 @@ fn routes() -> Vec<Route> {
         pages::cache::routes(),
         pages::hosts::routes(),
         pages::host_remove::routes(),
-        pages::directory::routes(),
+        pages::sources::routes(),
+        pages::source::routes(),
         pages::other_domains::routes(),
         pages::components::routes(),
         pages::certificates::routes(),
@@ -117,6 +118,7 @@ fn routes() -> Vec<Route> {
         pages::profile::routes(),
         pages::second_factor::routes(),
         pages::login::routes(),
+        reauth::routes(),
     ]
     .into_iter()
     .flatten()
@@ -141,6 +143,8 @@ pub(crate) fn public(console: &Console) -> Router {
     use pages::setup;
     Router::new()
         .route("/login", get(pages::login::page).post(pages::login::log_in))
+        .route(sign_on::PATH, get(pages::login::sign_on))
+        .route(sign_on::CALLBACK, get(pages::login::signed_on))
         .route("/language", post(pages::language::choose))
         .route("/login/code", get(pages::code::page).post(pages::code::enter))
         .route("/setup", get(setup::start::page).post(setup::start::begin))

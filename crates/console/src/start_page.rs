@@ -1,5 +1,7 @@
 //! `/` at the address for web clients, and the page for unknown addresses there.
 
+use std::sync::Arc;
+
 use askama::Template;
 use axum::{
     Router,
@@ -9,7 +11,7 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::get,
 };
-use ops::chat_page::ChatPage;
+use ops::self_service::SelfService;
 
 use crate::{
     Channel, assets, chat,
@@ -25,19 +27,20 @@ struct StartPage {
     style: &'static str,
     icon: &'static str,
     device: Device,
+    has_account_page: bool,
 }
 
 /// Builds the router of these pages, for the listeners for web clients. It needs the files of [`invite_pages`] at the
 /// same address.
 ///
 /// [`invite_pages`]: crate::invite_pages
-pub fn start_pages(chat_page: ChatPage, channel: Channel) -> Router {
+pub fn start_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
     Router::new()
         .route("/", get(start))
         .fallback(not_found)
         .layer(from_fn(add_security_headers))
         .layer(from_fn_with_state(channel, language::set_language))
-        .with_state(chat_page)
+        .with_state(self_service)
 }
 
 async fn add_security_headers(request: Request, next: Next) -> Response {
@@ -47,14 +50,15 @@ async fn add_security_headers(request: Request, next: Next) -> Response {
 }
 
 /// Leads to the chat page. Where that is missing, a page says how to chat.
-async fn start(State(chat_page): State<ChatPage>, headers: HeaderMap) -> Response {
-    if chat_page.package().await.is_some() {
+async fn start(State(self_service): State<Arc<SelfService>>, headers: HeaderMap) -> Response {
+    if self_service.services().chat_page.package().await.is_some() {
         return Redirect::to(chat::PATH).into_response();
     }
     rendered(&StartPage {
         style: assets::style(),
         icon: assets::icon(),
         device: Device::of(&headers),
+        has_account_page: self_service.is_enabled(),
     })
 }
 

@@ -35,10 +35,10 @@ pub(crate) const TOPICS: &[Topic] = &[
         ],
     },
     Topic {
-        slug: "directories",
-        title: Label("Directories (LDAP)"),
-        about: Label("Accounts that are in LDAP directories. The page of hosts has a form for each directory."),
-        prefixes: &["ldap."],
+        slug: "sources",
+        title: Label("Sources of accounts, as they are stored"),
+        about: Label("The page Sources of accounts has a form for each source."),
+        prefixes: &["sources.", "ldap."],
     },
     Topic {
         slug: "guessing",

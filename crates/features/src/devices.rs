@@ -125,7 +125,8 @@ async fn write(batches: Batches<(AccountId, DeviceUse)>, cx: Context) {
 /// Data of a session as it is stored now.
 fn device_use(cx: &Context, session: &Session) -> DeviceUse {
     let client = &session.client;
-    let has_used_password = !client.mechanism.starts_with("HT-") && client.mechanism != "EXTERNAL";
+    let has_used_password =
+        !client.mechanism.starts_with("HT-") && client.mechanism != "EXTERNAL" && !client.is_delegated();
     DeviceUse {
         client: client.id.to_string(),
         resource: session.resource().to_owned(),
@@ -168,7 +169,7 @@ fn client(device: Device, is_connected: bool) -> Client {
         first_seen: device.first_seen.as_microsecond(),
         last_seen: device.last_seen.as_microsecond(),
         knows_password: device.knows_password,
-        has_token: device.has_token,
+        has_token: device.has_token || device.has_own_password,
         software: device.software,
         device: device.name,
     }
@@ -196,11 +197,9 @@ async fn revoke(request: &Request, account: &Account) -> Answer {
     }
     devices.revoke(account.id, id).await.map_err(failed)?;
     cx.reload_profile(account);
-    if let Some(full) = full_jid(account, &device) {
-        let reason = StreamError::with_text(StreamCondition::NotAuthorized, "this device was logged out");
-        // The client that asks gets the answer. It can leave by itself.
-        let own = request.sender.as_ref().map(|session| session.generation);
-        cx.close_sessions(&full, &reason, own);
-    }
+    let reason = StreamError::with_text(StreamCondition::NotAuthorized, "this device was logged out");
+    // The client that asks gets the answer. It can leave by itself.
+    let own = request.sender.as_ref().map(|session| session.generation);
+    cx.close_device(&account.jid, &device, &reason, own);
     Ok(None)
 }

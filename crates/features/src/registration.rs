@@ -64,6 +64,10 @@ impl Feature for Registration {
                 "You have an account here. You can choose another password.",
                 session.jid.local(),
             ))),
+            _ if session.client.is_delegated() => Err(StanzaError::with_text(
+                Condition::NotAllowed,
+                "this login is for chat only: it cannot change or remove the account",
+            )),
             Register::Submit(filled) => self.change_password(request, &session, &filled).await,
             Register::Remove => self.remove(request, &session).await,
         }

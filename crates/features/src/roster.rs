@@ -228,9 +228,12 @@ struct ItemDetails {
 }
 
 impl ItemDetails {
-    /// Removes the groups that come from shared groups.
+    /// Removes the groups and the name that come from shared groups. They go on following their source.
     fn without_shared_groups(mut self, share: &Share) -> Self {
         self.groups.retain(|group| !share.groups.contains(group));
+        if self.name == share.name {
+            self.name.clear();
+        }
         self
     }
 

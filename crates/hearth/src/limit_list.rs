@@ -18,6 +18,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
         files::LIMITS,
         proxy65::LIMITS,
         storage::LIMITS,
+        sources::LIMITS,
         ops::LIMITS,
     ];
     crates.into_iter().flatten().copied()

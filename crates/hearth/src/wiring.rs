@@ -10,7 +10,6 @@ use ops::{
     audit::Audit,
     certificates::Acme,
     cluster::{ClusterLive, Clustering},
-    directories::Directories,
     federation::{ComponentControl, RemoteServerControl},
     invitations::Invitations,
     logins::Logins,
@@ -21,6 +20,7 @@ use ops::{
 };
 use sealing::Sealing;
 use setting::Current;
+use sources::Sources;
 use storage::{Host, Storage, StorageError, SystemClock};
 
 use crate::links::Links;
@@ -49,19 +49,27 @@ pub(crate) async fn authenticator(
     Ok(authenticator)
 }
 
-/// The directories (LDAP) of hosts. The authenticator uses them from now on.
-pub(crate) fn directories(
+/// The sources of accounts. The authenticator uses them from now on.
+pub(crate) fn sources(
+    config: &Config,
+    storage: &Storage,
+    sealing: &Sealing,
     authenticator: &Authenticator,
     certificates: &CertificateManager,
     settings: &Current,
-) -> ldap::Directories {
+) -> Arc<Sources> {
     let certificates = certificates.clone();
     let tls = move || certificates.client_tls().map_err(|why| why.to_string());
-    let directories = ldap::Directories::new(Arc::new(tls));
-    let configured = directories.clone();
+    let sources = Sources::new(
+        storage.clone(),
+        sealing.clone(),
+        Arc::new(tls),
+        config.node_name.clone(),
+    );
+    let configured = Arc::clone(&sources);
     settings.apply(move |values| configured.configure(&values.read()));
-    authenticator.use_directories(Arc::new(directories.clone()));
-    directories
+    authenticator.use_sources(sources.clone());
+    sources
 }
 
 /// Dependencies of [`Services`].
@@ -69,7 +77,7 @@ pub(crate) struct ServiceParts<'a> {
     pub(crate) storage: &'a Storage,
     pub(crate) properties: &'a Properties,
     pub(crate) authenticator: &'a Authenticator,
-    pub(crate) directories: &'a ldap::Directories,
+    pub(crate) sources: &'a Arc<Sources>,
     /// Router of the running server.
     pub(crate) router: Option<Arc<router::Router>>,
     pub(crate) live: Arc<dyn SessionControl>,
@@ -95,7 +103,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         storage,
         properties,
         authenticator,
-        directories,
+        sources,
         router,
         live,
         cluster,
@@ -125,7 +133,6 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         clustering: Clustering::new(storage.clone(), properties.clone(), cluster),
         components,
         database_address: mask_url(&config.database.url),
-        directories: Directories::new(storage.clone(), Arc::clone(&live), directories.clone()),
         federation: remote_servers,
         files: links.files.clone(),
         invitations: Invitations {
@@ -150,6 +157,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         server: ThisServer::new(storage.clone(), server, settings.live()),
         server_files,
         sessions: live,
+        sources: Arc::clone(sources),
         storage: storage.clone(),
         audit,
     }

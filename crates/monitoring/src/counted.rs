@@ -202,6 +202,7 @@ const MECHANISM: Label = label(
         "SCRAM-SHA-1",
         "EXTERNAL",
         "PLAIN",
+        "OAUTHBEARER",
         "ANONYMOUS",
         "HT-SHA-256-EXPR",
         "HT-SHA-256-ENDP",

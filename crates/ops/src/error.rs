@@ -40,8 +40,10 @@ pub enum OpsError {
     NoAccount(Jid),
     /// The account already exists.
     Exists(Jid),
-    /// The directory (LDAP) of the host has the account.
-    InDirectory(Jid),
+    /// A source of accounts has the account.
+    InSource(Jid),
+    /// Unknown source of accounts.
+    NoSource(String),
     /// An invitation reserves the name for somebody else.
     Reserved(Jid),
     /// The name of a new account is taken. The text does not say by whom.

@@ -25,9 +25,10 @@ impl Translatable for OpsError {
             }
             Self::NoAccount(account) => text!("there is no account {account}"),
             Self::Exists(account) => text!("there is an account {account} already"),
-            Self::InDirectory(account) => {
-                text!("{account} is in the directory (LDAP) of its host: its user logs in with the password from there")
+            Self::InSource(account) => {
+                text!("a source of accounts has {account}: its user logs in with the password from there")
             }
+            Self::NoSource(name) => text!("this host has no source of accounts with the name {name}"),
             Self::Reserved(account) => {
                 text!("an invitation reserves {account} for somebody else: revoke the invitation first")
             }

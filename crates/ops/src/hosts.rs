@@ -242,6 +242,9 @@ impl Operation for DeleteHost {
         // The contacts of its accounts at other hosts are notified.
         cx.sessions.announce_host_deletion(id, host).await;
         let deleted = outcome(cx, host, cx.storage.hosts().delete(host).await?).await?;
+        if let Err(error) = crate::sources::remove_all(cx, host).await {
+            tracing::warn!(host, %error, "could not remove the sources of a deleted host; `hearth source remove` does it");
+        }
         Ok(DeletedHost {
             accounts: deleted.accounts,
             groups: deleted.groups,

@@ -20,7 +20,6 @@ pub mod backup;
 pub mod certificates;
 pub mod chat_page;
 pub mod cluster;
-pub mod directories;
 pub mod federation;
 pub mod files;
 pub mod groups;
@@ -30,8 +29,10 @@ pub mod logins;
 pub mod properties;
 pub mod pubsub;
 pub mod rooms;
+pub mod self_service;
 pub mod server;
 pub mod sessions;
+pub mod sources;
 
 mod actor;
 mod error;
@@ -53,15 +54,22 @@ pub use operation::{
 pub use services::Services;
 pub use setting;
 pub use storage::{
-    AccountSource, COUNTED_ROWS_MAX, Health, Known, PoolUsage, QueueUsage, Shared, SharedListState, SlowStatement,
+    COUNTED_ROWS_MAX, Health, Known, OriginKind, PoolUsage, QueueUsage, Shared, SharedListState, SlowStatement,
     StrangerPolicy, TableUsage,
 };
 
 /// Limits that this crate enforces.
-pub const LIMITS: &[&limits::Limit] = &[&abuse::ENTRIES, &abuse::LISTS];
+pub const LIMITS: &[&limits::Limit] = &[
+    &abuse::ENTRIES,
+    &abuse::LISTS,
+    &logins::SIGN_ONS,
+    &self_service::RESET_REQUESTS,
+    &self_service::RESET_MAILS,
+    &self_service::EXPORTS,
+];
 
 /// XEPs about operations.
-pub const XEPS: &[Xep] = &[Xep(227, "1.1")];
+pub const XEPS: &[Xep] = &[Xep(106, "1.1.1"), Xep(227, "1.1")];
 
 /// Shows a table all operations that have a route.
 pub fn declare(table: &mut impl Table) {
@@ -72,7 +80,6 @@ pub fn declare(table: &mut impl Table) {
     backup::declare(table);
     certificates::declare(table);
     cluster::declare(table);
-    directories::declare(table);
     federation::declare(table);
     files::declare(table);
     groups::declare(table);
@@ -83,4 +90,5 @@ pub fn declare(table: &mut impl Table) {
     rooms::declare(table);
     server::declare(table);
     sessions::declare(table);
+    sources::declare(table);
 }

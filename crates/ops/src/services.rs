@@ -16,7 +16,6 @@ use crate::{
     certificates::{Acme, LocalCertificates, Vault},
     chat_page::ChatPage,
     cluster::Clustering,
-    directories::Directories,
     federation::{ComponentControl, RemoteServerControl},
     invitations::Invitations,
     logins::Logins,
@@ -49,8 +48,6 @@ pub struct Services {
     pub components: Arc<dyn ComponentControl>,
     /// Address of the database, without its password.
     pub database_address: String,
-    /// Directories (LDAP) with the accounts of hosts.
-    pub directories: Directories,
     /// Connections with the servers of other domains.
     pub federation: Arc<dyn RemoteServerControl>,
     /// Uploaded files.
@@ -75,6 +72,8 @@ pub struct Services {
     pub server_files: Arc<dyn ServerFiles>,
     /// Live sessions.
     pub sessions: Arc<dyn SessionControl>,
+    /// Sources of accounts.
+    pub sources: Arc<sources::Sources>,
     /// The database.
     pub storage: Storage,
 }

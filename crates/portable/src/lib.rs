@@ -93,15 +93,32 @@ impl AccountData {
 /// The parts of a document, in UTF-8.
 pub type Parts = BoxStream<'static, Result<Vec<u8>, StorageError>>;
 
+/// Whether a document has the keys of the account's password.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PasswordKeys {
+    /// The user can log in at another server with the same password.
+    Included,
+    /// Nobody can guess the password with the document.
+    LeftOut,
+}
+
 /// The document of an account; `None` if there is no such account. The archive is read while somebody reads the parts.
 ///
 /// # Errors
 /// If the data without the archive is larger than [`PORTABLE_MAX_BYTES`], or the database fails.
 #[boxed]
-pub async fn export(storage: &Storage, account: AccountId, jid: &Jid) -> Result<Option<Parts>, StorageError> {
-    let Some(data) = load(storage, account, jid).await? else {
+pub async fn export(
+    storage: &Storage,
+    account: AccountId,
+    jid: &Jid,
+    keys: PasswordKeys,
+) -> Result<Option<Parts>, StorageError> {
+    let Some(mut data) = load(storage, account, jid).await? else {
         return Ok(None);
     };
+    if keys == PasswordKeys::LeftOut {
+        data.credentials = Credentials::default();
+    }
     let [start, end] = write::document(jid.domain(), &data);
     if start.len() > PORTABLE_MAX_BYTES {
         return Err(too_large());

@@ -3,14 +3,16 @@
 use std::{
     cmp::{Ordering, Reverse},
     collections::HashMap,
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use parking_lot::Mutex;
 use protocol::Jid;
 use storage::{AccountId, Storage, StorageError};
 
-use crate::{Account, Hosts, Profile, database_timeout::within_timeout, peers::ClusterState, sharing::Sharing};
+use crate::{
+    Account, Hosts, NewRecipients, Profile, database_timeout::within_timeout, peers::ClusterState, sharing::Sharing,
+};
 
 /// Accounts that are added at least between two removals of unused ones. A removal reads all accounts.
 const ADDED_MIN: usize = 100;
@@ -27,6 +29,7 @@ pub struct Accounts {
     cluster_state: Arc<ClusterState>,
     sharing: Arc<Sharing>,
     cached: Mutex<Cache>,
+    pub(crate) sources: OnceLock<Arc<dyn NewRecipients>>,
 }
 
 /// Accounts in memory.
@@ -121,6 +124,7 @@ impl Accounts {
             cluster_state,
             sharing,
             cached: Mutex::new(Cache::new(capacity)),
+            sources: OnceLock::new(),
         }
     }
 

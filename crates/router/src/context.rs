@@ -246,6 +246,11 @@ impl Context {
         self.router.close_sessions(account, reason, spared);
     }
 
+    /// Closes the sessions of a device: [`Router::close_device`].
+    pub fn close_device(&self, account: &Jid, device: &storage::Device, reason: &StreamError, spared: Option<u64>) {
+        self.router.close_device(account, device, reason, spared);
+    }
+
     /// Makes all nodes read the profile of an account again: [`Router::reload_profile`].
     pub fn reload_profile(&self, account: &Account) {
         self.router.reload_profile(account.jid.as_str());

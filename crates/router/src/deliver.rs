@@ -57,11 +57,7 @@ async fn deliver_to_host(router: &Arc<Router>, flow: &Flow<'_>) -> bool {
 async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) -> Result<(), StanzaError> {
     let account = match router.directory().sessions(to.bare_str()).first() {
         Some(session) => Some(session.account.clone()),
-        None => router
-            .accounts()
-            .find(to)
-            .await
-            .map_err(|error| router.unavailable("looking up an account", &error))?,
+        None => router.find_recipient(flow, to).await?,
     };
     let is_admitted = match &account {
         Some(account) => filter_received(router, flow, account).await?,

@@ -49,11 +49,7 @@ enum Addressee {
 async fn account(router: &Arc<Router>, flow: &Flow<'_>, bare: &Jid) -> Result<Option<Arc<Account>>, StanzaError> {
     match flow.sender {
         Some(sender) if sender.account.jid == *bare => Ok(Some(sender.account.clone())),
-        _ => router
-            .accounts()
-            .find(bare)
-            .await
-            .map_err(|error| router.unavailable("looking up an account", &error)),
+        _ => router.find_recipient(flow, bare).await,
     }
 }
 

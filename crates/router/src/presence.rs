@@ -82,11 +82,7 @@ async fn handle_for_account(
     let session = router.directory().sessions(to.bare_str()).into_iter().next();
     let account = match session {
         Some(session) => Some(session.account.clone()),
-        None => router
-            .accounts()
-            .find(to)
-            .await
-            .map_err(|error| router.unavailable("looking up an account", &error))?,
+        None => router.find_recipient(flow, to).await?,
     };
     if account.is_none() {
         deliver::filter_for_unknown(router, flow)?;

@@ -130,6 +130,15 @@ struct End {
     ended: Notify,
 }
 
+impl ClientInfo {
+    /// Whether the client has logged in with a device password, or with the token of an issuer. It may chat, but not
+    /// take the account over (XEP-0493 §3).
+    #[must_use]
+    pub fn is_delegated(&self) -> bool {
+        self.mechanism == "OAUTHBEARER" || self.id.starts_with(storage::DevicePassword::CLIENT_PREFIX)
+    }
+}
+
 impl Session {
     /// Creates a session that has sent no presence yet.
     pub(crate) fn new(

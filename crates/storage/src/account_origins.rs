@@ -11,12 +11,12 @@ use crate::{AccountId, Accounts, NewAccount, StorageError};
 /// The way in which an account was created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum AccountSource {
+pub enum OriginKind {
     /// An administrator created it.
     Administrator,
     /// It was imported.
     Import,
-    /// It is in the directory (LDAP) of its host.
+    /// A source of accounts has it, such as an LDAP directory.
     Directory,
     /// Its user had an invitation of an administrator.
     Invitation,
@@ -30,7 +30,7 @@ pub enum AccountSource {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountOrigin {
     /// The way in which it was created.
-    pub source: AccountSource,
+    pub source: OriginKind,
     /// Person or program that made its invitation. The address of a deleted account is replaced by a note.
     pub invited_by: Option<String>,
     /// End of the limits for young accounts. It may be past. `None` if an administrator
@@ -79,7 +79,7 @@ impl AccountOrigin {
     /// Reads the three columns from `first` on. They are NULL for an account without a record.
     pub(crate) fn read(row: &Row, first: usize) -> Result<Option<Self>, StorageError> {
         let word = row.maybe_text(first)?;
-        let mut sources = AccountSource::ALL.into_iter();
+        let mut sources = OriginKind::ALL.into_iter();
         let Some(source) = sources.find(|source| word.as_deref() == Some(source.word())) else {
             return Ok(None);
         };
@@ -91,7 +91,7 @@ impl AccountOrigin {
     }
 }
 
-impl AccountSource {
+impl OriginKind {
     const ALL: [Self; 6] = [
         Self::Administrator,
         Self::Import,
@@ -115,12 +115,12 @@ impl AccountSource {
     }
 }
 
-impl Translatable for AccountSource {
+impl Translatable for OriginKind {
     fn text(&self) -> Text {
         match self {
             Self::Administrator => text!("created by an administrator"),
             Self::Import => text!("imported from another server"),
-            Self::Directory => text!("taken from the directory (LDAP)"),
+            Self::Directory => text!("taken from a source of accounts"),
             Self::Invitation => text!("invited by an administrator"),
             Self::UserInvitation => text!("invited by a user"),
             Self::OpenRegistration => text!("registered without an invitation"),

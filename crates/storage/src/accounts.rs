@@ -9,7 +9,7 @@ use crate::accounts_by_time::{self, NameRange};
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
 use crate::login_cache::LoginCache;
-use crate::{AskNodes, Clock, HostId, Log, StorageError, audit_erasure, deleted_accounts, pubsub, rooms};
+use crate::{AskNodes, Clock, HostId, Log, SourceLink, StorageError, audit_erasure, deleted_accounts, pubsub, rooms};
 
 /// The id of an account. Ids are never reused: a new account with the name of a deleted one gets a new id, and so
 /// inherits no data.
@@ -51,9 +51,8 @@ pub struct Account {
     pub last_status: Option<String>,
     /// Number of password changes. A login is valid until the next one.
     pub credentials_version: i64,
-    /// Whether the directory (LDAP) of the host knows the account. While the host has a directory, the keys that are
-    /// stored here do not count.
-    pub is_in_directory: bool,
+    /// Its tie to a source of accounts. While the host has that source, the keys that are stored here do not count.
+    pub link: SourceLink,
     /// Whether keys of a password are stored here.
     pub has_keys: bool,
 }
@@ -266,7 +265,7 @@ impl Accounts {
     async fn delete_row(&self, account: AccountId, address: &str) -> Result<(bool, u64), StorageError> {
         let row = self.get(account).await?;
         let mut tx = self.db.begin().await?;
-        let left = leave_groups(&mut tx, account).await?;
+        let left = mark_groups_changed(&mut tx, account).await?;
         rooms::forget_account(&mut tx, address).await?;
         tx.delete_log(account).await?;
         pubsub::leave_nodes(&mut tx, account).await?;
@@ -293,13 +292,14 @@ impl Accounts {
 }
 
 /// Number of columns that [`Account::read`] reads.
-pub(crate) const COLUMNS: usize = 13;
+pub(crate) const COLUMNS: usize = 17;
 
 macro_rules! select {
     ($more:expr, $rest:expr) => {
         concat!(
             "SELECT id, host_id, localpart, created_at, locked, lock_reason, locked_until, last_login, \
-             last_logout, last_status, credentials_version, in_directory, COALESCE(sha256_iterations, sha1_iterations)",
+             last_logout, last_status, credentials_version, COALESCE(sha256_iterations, sha1_iterations), \
+             in_directory, source_name, source_data, left_source_at, display_name",
             $more,
             " FROM accounts ",
             $rest
@@ -340,8 +340,8 @@ impl Account {
             last_logout: row.maybe_time(8)?,
             last_status: row.maybe_text(9)?,
             credentials_version: row.int(10)?,
-            is_in_directory: row.flag(11)?,
-            has_keys: row.maybe_int(12)?.is_some(),
+            link: SourceLink::read(row, 12)?,
+            has_keys: row.maybe_int(11)?.is_some(),
         })
     }
 }
@@ -368,8 +368,8 @@ fn prefix_end(prefix: &str) -> Option<String> {
     None
 }
 
-/// Marks the groups of an account as changed before it is deleted. Returns `false` if it is in no group.
-async fn leave_groups(tx: &mut Transaction, account: AccountId) -> Result<bool, StorageError> {
+/// Marks the groups of an account as changed, before it is deleted or renamed. Returns `false` if it is in no group.
+pub(crate) async fn mark_groups_changed(tx: &mut Transaction, account: AccountId) -> Result<bool, StorageError> {
     const LOCK: Sql = Sql::locking("SELECT id FROM accounts WHERE id = ?");
     // Lock order: groups before the account, as when a member is added. So look for groups before locking the account.
     if tx.row(IS_MEMBER, args![account]).await?.is_none() {

@@ -185,7 +185,9 @@ fn is_only(owners: &[Row], account: AccountId) -> Result<bool, StorageError> {
 }
 
 impl Role {
-    pub(crate) fn word(self) -> &'static str {
+    /// Its name in the database and in the audit log.
+    #[must_use]
+    pub fn word(self) -> &'static str {
         match self {
             Self::Owner => "owner",
             Self::Host(_) => "host",

@@ -40,7 +40,7 @@ pub struct ApiToken {
     pub account_role: Option<Role>,
     /// Domain of the administered host, if the account's role is [`Role::Host`].
     pub account_host: Option<String>,
-    /// `true` if the account is currently locked.
+    /// `true` if the account is currently locked, or its source does not let it in.
     pub is_locked: bool,
     /// Creation time.
     pub created_at: Timestamp,
@@ -173,7 +173,7 @@ macro_rules! select {
     ($which:literal) => {
         concat!(
             "SELECT t.name, a.localpart, h.domain, t.role, t.host_id, o.domain, d.role, d.host_id, p.domain, a.locked, \
-             a.locked_until, t.created_at, t.expires_at, t.used_at FROM api_tokens t \
+             a.locked_until, t.created_at, t.expires_at, t.used_at, a.left_source_at FROM api_tokens t \
              JOIN accounts a ON a.id = t.account_id JOIN hosts h ON h.id = a.host_id \
              LEFT JOIN hosts o ON o.id = t.host_id LEFT JOIN administrators d ON d.account_id = t.account_id \
              LEFT JOIN hosts p ON p.id = d.host_id ",
@@ -198,7 +198,8 @@ impl ApiToken {
             host: row.maybe_text(5)?,
             account_role,
             account_host: row.maybe_text(8)?,
-            is_locked: row.flag(9)? && row.maybe_time(10)?.is_none_or(|until| now < until),
+            is_locked: row.maybe_int(14)?.is_some()
+                || row.flag(9)? && row.maybe_time(10)?.is_none_or(|until| now < until),
             created_at: row.time(11)?,
             expires_at,
             used_at: row.maybe_time(13)?,

@@ -161,14 +161,13 @@ impl ConsoleSessions {
         Ok(removed > 0)
     }
 
-    /// Stores that the user of a session has proved their identity again.
+    /// Stores that the user of a session has proved their identity at this time.
     #[crate::boxed]
-    pub async fn prove(&self, token_hash: &[u8]) -> Result<(), StorageError> {
-        let now = self.clock.now();
+    pub async fn prove(&self, token_hash: &[u8], at: Timestamp) -> Result<(), StorageError> {
         self.db
             .execute(
                 "UPDATE console_sessions SET verified_at = ? WHERE token_hash = ?",
-                args![now, token_hash],
+                args![at, token_hash],
             )
             .await
             .map(|_| ())

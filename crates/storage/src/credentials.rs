@@ -42,6 +42,12 @@ impl fmt::Debug for ScramKeys {
 pub(crate) const COLUMNS: usize = 8;
 
 impl Credentials {
+    /// Whether there are no keys at all.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.sha1.is_none() && self.sha256.is_none()
+    }
+
     /// Values of the eight credential columns.
     pub(crate) fn values(&self) -> [Value<'_>; COLUMNS] {
         let [a, b, c, d] = ScramKeys::values(self.sha1.as_ref());
@@ -157,48 +163,9 @@ impl Accounts {
         tx.execute(SET_VERSION, args![current + 1, account]).await?;
         tx.end_push(account, spared).await?;
         tx.end_logins(account).await?;
+        tx.end_device_passwords(account).await?;
         tx.commit().await?;
         Ok(Some(current + 1))
-    }
-
-    /// Notes that the directory of the host knows the account. Revokes all tokens, ends all console sessions and deletes
-    /// all push registrations, because somebody else may have logged in with a password that is stored here.
-    #[crate::boxed]
-    pub async fn mark_in_directory(&self, account: AccountId) -> Result<(), StorageError> {
-        let change = self.move_to_directory(account);
-        self.logins.changing(Some(account), change).await
-    }
-
-    async fn move_to_directory(&self, account: AccountId) -> Result<(), StorageError> {
-        const MOVE: &str = "UPDATE accounts SET in_directory = 1, credentials_version = ? WHERE id = ?";
-        let mut tx = self.db.begin().await?;
-        let Some(version) = tx.lock_credentials(account).await? else {
-            return Ok(());
-        };
-        tx.execute(MOVE, args![version + 1, account]).await?;
-        tx.end_push(account, None).await?;
-        tx.end_logins(account).await?;
-        tx.commit().await
-    }
-
-    /// Revokes all tokens and ends all console sessions of an account whose directory has another password for it, or
-    /// does not let it in any more.
-    #[crate::boxed]
-    pub async fn end_logins(&self, account: AccountId) -> Result<(), StorageError> {
-        // Most accounts have none. A read then costs less than the transaction.
-        const FIND: &str = "SELECT account_id FROM tokens WHERE account_id = ? \
-                            UNION ALL SELECT account_id FROM console_sessions WHERE account_id = ?";
-        if self.db.row(FIND, args![account, account]).await?.is_none() {
-            return Ok(());
-        }
-        let change = async {
-            let mut tx = self.db.begin().await?;
-            if tx.lock_credentials(account).await?.is_some() {
-                tx.end_logins(account).await?;
-            }
-            tx.commit().await
-        };
-        self.logins.changing(Some(account), change).await
     }
 
     /// Replaces credentials by stronger ones for the same password. Returns `false` and changes nothing if they are no
@@ -240,11 +207,13 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Revokes everything that gives access to an account without its password.
-    async fn end_logins(&mut self, account: AccountId) -> Result<(), StorageError> {
+    /// Revokes the tokens, the logins in browsers, and the links for a new password.
+    pub(crate) async fn end_logins(&mut self, account: AccountId) -> Result<(), StorageError> {
         self.execute("DELETE FROM tokens WHERE account_id = ?", args![account])
             .await?;
         self.end_console_logins(account).await?;
+        self.execute("DELETE FROM user_sessions WHERE account_id = ?", args![account])
+            .await?;
         self.end_password_links(account).await.map(|_| ())
     }
 

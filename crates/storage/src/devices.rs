@@ -45,6 +45,8 @@ pub struct Device {
     pub knows_password: bool,
     /// Whether it has a valid login token (XEP-0484).
     pub has_token: bool,
+    /// Whether it has a [password of its own](crate::DevicePassword).
+    pub has_own_password: bool,
     /// Time of the first login.
     pub first_seen: Timestamp,
     /// Time of the last login, or of the end of its last session.
@@ -71,8 +73,8 @@ pub struct DeviceUse {
 /// The devices of all accounts.
 #[derive(Clone)]
 pub struct Devices {
-    db: Db,
-    clock: Arc<dyn Clock>,
+    pub(crate) db: Db,
+    pub(crate) clock: Arc<dyn Clock>,
     logins: LoginCache,
 }
 
@@ -125,8 +127,8 @@ impl Devices {
             many!("?"),
             ") GROUP BY account_id HAVING COUNT(*) > ?"
         );
-        const SURPLUS: &str = "SELECT id FROM devices WHERE account_id = ? ORDER BY last_seen DESC, id DESC \
-                               LIMIT 100 OFFSET ?";
+        const SURPLUS: &str = "SELECT id FROM devices WHERE account_id = ? AND password_hash IS NULL \
+                               ORDER BY last_seen DESC, id DESC LIMIT 100 OFFSET ?";
         let mut values = padded(accounts);
         values.push(Self::MAX_PER_ACCOUNT.into());
         for full in self.db.rows(FULL, &values).await? {
@@ -168,6 +170,9 @@ impl Devices {
         // Clients without an id differ only in their resources.
         const DELETE_PUSH: &str = "DELETE FROM push_services \
                                    WHERE account_id = ? AND (resource = ? OR (client = ? AND client <> ''))";
+        // The device password of a browser expires with its login at the page for users, which could make a new one.
+        const END_BROWSER: &str = "DELETE FROM user_sessions WHERE account_id = ? \
+                                   AND expires_at = (SELECT password_expires_at FROM devices WHERE id = ?)";
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         let row = tx.row(GET, args![self.clock.now(), account, id.0]).await?;
@@ -177,18 +182,22 @@ impl Devices {
         let (resource, client) = (device.resource.as_str(), device.client.as_str());
         tx.execute(DELETE_TOKENS, args![account, client]).await?;
         tx.execute(DELETE_PUSH, args![account, resource, client]).await?;
-        if !device.knows_password {
+        tx.execute(END_BROWSER, args![account, id.0]).await?;
+        if device.has_own_password || !device.knows_password {
             tx.execute(DELETE, args![id.0]).await?;
         }
         tx.commit().await?;
         Ok(Some(device))
     }
 
-    /// Deletes devices that were last used before this time. Returns their number.
+    /// Deletes devices that were last used before this time, unless they have their own passwords. Returns their number.
     #[crate::boxed]
     pub async fn delete_unused(&self, before: Timestamp) -> Result<u64, StorageError> {
         self.db
-            .execute("DELETE FROM devices WHERE last_seen < ?", args![before])
+            .execute(
+                "DELETE FROM devices WHERE last_seen < ? AND password_hash IS NULL",
+                args![before],
+            )
             .await
     }
 }
@@ -244,7 +253,7 @@ macro_rules! select {
          devices.credentials_version, accounts.credentials_version, \
          (SELECT COUNT(*) FROM tokens WHERE tokens.account_id = devices.account_id \
          AND tokens.client = devices.client AND tokens.expires_at > ?), \
-         devices.first_seen, devices.last_seen \
+         devices.first_seen, devices.last_seen, devices.password_source \
          FROM devices JOIN accounts ON accounts.id = devices.account_id WHERE devices.account_id = ?"
     };
 }
@@ -254,7 +263,7 @@ impl Device {
     /// Whether the device can log in without asking its user for the password.
     #[must_use]
     pub fn has_access(&self) -> bool {
-        self.knows_password || self.has_token
+        self.knows_password || self.has_token || self.has_own_password
     }
 
     fn read(row: &Row) -> Result<Self, StorageError> {
@@ -266,6 +275,7 @@ impl Device {
             name: row.maybe_text(4)?,
             knows_password: row.maybe_int(5)? == Some(row.int(6)?),
             has_token: row.int(7)? > 0,
+            has_own_password: row.maybe_text(10)?.is_some(),
             first_seen: row.time(8)?,
             last_seen: row.time(9)?,
         })

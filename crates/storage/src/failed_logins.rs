@@ -48,12 +48,14 @@ pub enum LoginFailure {
     Mechanism,
     /// There were too many failed logins from the client's address.
     Blocked,
-    /// The directory (LDAP) of the host no longer has the account.
-    NotInDirectory,
-    /// The account is disabled in the directory.
-    DisabledInDirectory,
-    /// The directory did not answer.
-    DirectoryUnavailable,
+    /// The source of accounts no longer has the account.
+    NotInSource,
+    /// The account is disabled at its source.
+    DisabledInSource,
+    /// The source of accounts did not answer.
+    SourceUnavailable,
+    /// The token of an issuer is not valid.
+    BadToken,
     /// A reason that only a newer version knows.
     Unknown,
 }
@@ -154,7 +156,7 @@ impl FailedLogin {
 }
 
 impl LoginFailure {
-    const WORDS: [(Self, &'static str); 11] = [
+    const WORDS: [(Self, &'static str); 12] = [
         (Self::WrongPassword, "wrong-password"),
         (Self::NoAccount, "no-account"),
         (Self::NoKey, "no-key"),
@@ -163,9 +165,10 @@ impl LoginFailure {
         (Self::NotApproved, "not-approved"),
         (Self::Mechanism, "mechanism"),
         (Self::Blocked, "blocked"),
-        (Self::NotInDirectory, "not-in-directory"),
-        (Self::DisabledInDirectory, "disabled-in-directory"),
-        (Self::DirectoryUnavailable, "directory-unavailable"),
+        (Self::NotInSource, "not-in-directory"),
+        (Self::DisabledInSource, "disabled-in-directory"),
+        (Self::SourceUnavailable, "directory-unavailable"),
+        (Self::BadToken, "bad-token"),
     ];
 
     /// The word in the database.
@@ -191,9 +194,10 @@ impl Translatable for LoginFailure {
             Self::NotApproved => text!("the account waits for approval"),
             Self::Mechanism => text!("the client used a login mechanism that this server does not offer"),
             Self::Blocked => text!("too many failed logins from this address"),
-            Self::NotInDirectory => text!("the directory no longer has the account"),
-            Self::DisabledInDirectory => text!("the account is disabled in the directory"),
-            Self::DirectoryUnavailable => text!("the directory did not answer"),
+            Self::NotInSource => text!("its source no longer has the account"),
+            Self::DisabledInSource => text!("the account is disabled at its source"),
+            Self::SourceUnavailable => text!("the source of accounts did not answer"),
+            Self::BadToken => text!("the token of the issuer is not valid"),
             Self::Unknown => text!("unknown"),
         }
     }

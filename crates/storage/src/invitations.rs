@@ -158,6 +158,14 @@ impl Invitations {
         Ok(InvitationAdded::Done(id))
     }
 
+    /// Whether a link for a new password of this account was made after this time, and is not used yet.
+    #[crate::boxed]
+    pub async fn has_password_link(&self, account: AccountId, since: Timestamp) -> Result<bool, StorageError> {
+        const FIND: &str = "SELECT id FROM invitations WHERE account_id = ? AND purpose = ? AND created_at > ? LIMIT 1";
+        let purpose = InvitationPurpose::Password.word();
+        Ok(self.db.row(FIND, args![account, purpose, since]).await?.is_some())
+    }
+
     /// Finds a valid invitation by the hash of its token.
     #[crate::boxed]
     pub async fn find(&self, token_hash: &[u8]) -> Result<Option<Invitation>, StorageError> {

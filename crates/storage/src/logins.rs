@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::accounts::{COLUMNS, select};
 use crate::db::args;
 use crate::{
-    Account, AccountId, AccountOrigin, AccountSource, Accounts, Credentials, HostId, Lock, StorageError, Token,
+    Account, AccountId, AccountOrigin, Accounts, Credentials, HostId, Lock, OriginKind, SourceLink, StorageError, Token,
 };
 
 /// The account data that a login needs.
@@ -29,8 +29,9 @@ pub struct Login {
     pub credentials: Credentials,
     /// Number of password changes.
     pub credentials_version: i64,
-    /// Whether the directory of the host knows the account: see [`Account::is_in_directory`].
-    pub is_in_directory: bool,
+    /// See [`Account::link`].
+    #[serde(with = "link_as_flag")]
+    pub link: SourceLink,
     /// See [`AccountOrigin::young_until`].
     pub young_until: Option<Timestamp>,
     /// Creation time of an account from an import or a directory, if it has never logged in here.
@@ -62,6 +63,31 @@ pub struct LoginQuery {
 pub struct LoginAnswer {
     found: Option<(Login, Vec<Token>)>,
     is_from_database: bool,
+    /// The whole [`Login::link`]. Nodes before schema 14 neither send nor read it.
+    #[serde(deserialize_with = "link_if_sent")]
+    link: Option<SourceLink>,
+}
+
+fn link_if_sent<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<Option<SourceLink>, D::Error> {
+    Ok(Option::deserialize(deserializer).unwrap_or_default())
+}
+
+/// Nodes before schema 14 only know whether an account is in a directory.
+mod link_as_flag {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use crate::SourceLink;
+
+    pub(super) fn serialize<S: Serializer>(link: &SourceLink, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bool(link.source.is_some())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SourceLink, D::Error> {
+        Ok(SourceLink {
+            source: bool::deserialize(deserializer)?.then(|| SourceLink::FIRST_SOURCE.to_owned()),
+            ..SourceLink::default()
+        })
+    }
 }
 
 /// Function that asks all other nodes. They answer with [`Accounts::answer_login_query`]; `None` is a node that
@@ -130,6 +156,7 @@ impl Accounts {
         let is_from_database = read.is_ok();
         let found = read.unwrap_or_else(|_| self.remembered(host, localpart, client));
         LoginAnswer {
+            link: found.as_ref().map(|(login, _)| login.link.clone()),
             found: found.map(|(login, tokens)| (Login::clone(&login), tokens)),
             is_from_database,
         }
@@ -276,7 +303,10 @@ fn best_source(
     let have_all_answered = answers.iter().all(Option::is_some);
     let mut candidates = Vec::from_iter(remembered);
     for answer in answers.into_iter().flatten() {
-        let found = answer.found.map(|(login, tokens)| (Arc::new(login), tokens));
+        let found = answer.found.map(|(login, tokens)| {
+            let link = answer.link.unwrap_or(login.link);
+            (Arc::new(Login { link, ..login }), tokens)
+        });
         if answer.is_from_database {
             return Ok(found);
         }
@@ -288,13 +318,13 @@ fn best_source(
 }
 
 fn login(account: Account, credentials: Credentials, origin: Option<&AccountOrigin>) -> Login {
-    let has_moved = origin.is_some_and(|it| matches!(it.source, AccountSource::Import | AccountSource::Directory));
+    let has_moved = origin.is_some_and(|it| matches!(it.source, OriginKind::Import | OriginKind::Directory));
     Login {
         account: account.id,
         lock: account.lock,
         credentials,
         credentials_version: account.credentials_version,
-        is_in_directory: account.is_in_directory,
+        link: account.link,
         young_until: origin.and_then(|origin| origin.young_until),
         moving_in_since: (has_moved && account.last_login.is_none()).then_some(account.created_at),
     }

@@ -7,8 +7,8 @@ use crate::db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, arg
 use crate::invitations::{Admission, admit};
 use crate::lookalikes::{add_missing_skeletons, find_lookalike, skeleton};
 use crate::{
-    AccountId, AccountSource, Accounts, Credentials, HostId, Lock, NewAccountData, NewRegistration, RegistrationLimit,
-    StorageError, account_origins, registrations,
+    AccountId, Accounts, Credentials, HostId, Lock, NewAccountData, NewRegistration, OriginKind, RegistrationLimit,
+    SourceLink, StorageError, account_origins, registrations,
 };
 
 /// An account to be created.
@@ -26,12 +26,12 @@ pub struct NewAccount<'a> {
     pub lookalikes: Lookalikes,
     /// SHA-256 of the token of an [`Invitation`](crate::Invitation) that the new account uses.
     pub invitation: Option<&'a [u8]>,
-    /// Whether the directory (LDAP) of the host knows the account.
-    pub is_in_directory: bool,
+    /// Its tie to a source of accounts.
+    pub link: Option<&'a SourceLink>,
     /// Data that the account has from the start.
     pub data: Option<&'a NewAccountData<'a>>,
     /// The way in which it is created.
-    pub source: AccountSource,
+    pub source: OriginKind,
     /// Set if its user creates it.
     pub registration: Option<&'a NewRegistration<'a>>,
 }
@@ -83,9 +83,9 @@ impl<'a> NewAccount<'a> {
             lock: None,
             lookalikes: Lookalikes::Allowed,
             invitation: None,
-            is_in_directory: false,
+            link: None,
             data: None,
-            source: AccountSource::Administrator,
+            source: OriginKind::Administrator,
             registration: None,
         }
     }
@@ -96,7 +96,8 @@ impl<'a> NewAccount<'a> {
     }
 
     /// Parameters of [`INSERT`]. `look` is the skeleton of the localpart.
-    pub(crate) fn values<'v>(&'v self, look: &'v str, now: Timestamp) -> [Value<'v>; 16] {
+    pub(crate) fn values<'v>(&'v self, look: &'v str, now: Timestamp) -> [Value<'v>; 19] {
+        let source = self.link.and_then(|link| link.source.as_deref());
         let [a, b, c, d, e, f, g, h] = self.credentials.values();
         [
             self.host.get().into(),
@@ -106,7 +107,10 @@ impl<'a> NewAccount<'a> {
             self.lock.is_some().into(),
             self.lock.and_then(|lock| lock.reason.as_deref()).into(),
             self.lock.and_then(|lock| lock.until).into(),
-            self.is_in_directory.into(),
+            source.is_some().into(),
+            source.unwrap_or(SourceLink::FIRST_SOURCE).into(),
+            self.link.map(|link| link.data.as_str()).into(),
+            self.link.map(|link| link.display_name.as_str()).into(),
             a,
             b,
             c,
@@ -122,9 +126,9 @@ impl<'a> NewAccount<'a> {
 /// Adds an account. Its last parameters are those of [`Credentials::values`].
 pub(crate) const INSERT: InsertRows = insert_rows!(
     "INSERT INTO accounts (host_id, localpart, skeleton, created_at, locked, lock_reason, locked_until, in_directory, \
-     sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, \
+     source_name, source_data, display_name, sha1_salt, sha1_iterations, sha1_stored_key, sha1_server_key, \
      sha256_salt, sha256_iterations, sha256_stored_key, sha256_server_key) VALUES ",
-    "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
+    "(?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
 );
 
 impl Accounts {
@@ -138,22 +142,6 @@ impl Accounts {
         credentials: &Credentials,
     ) -> Result<Option<AccountId>, StorageError> {
         Ok(self.add(&NewAccount::open(host, localpart, credentials)).await?.id())
-    }
-
-    /// Creates the account of somebody in the directory (LDAP) of the host. Returns `None` if the name is taken or
-    /// reserved.
-    #[crate::boxed]
-    pub async fn create_for_directory(&self, host: HostId, localpart: &str) -> Result<Option<AccountId>, StorageError> {
-        let no_keys = Credentials::default();
-        let new = NewAccount {
-            source: AccountSource::Directory,
-            ..NewAccount::open(host, localpart, &no_keys)
-        };
-        let id = self.add(&new).await?.id();
-        if id.is_some() {
-            tracing::info!(target: "ldap", localpart, "an account was created for somebody in a directory");
-        }
-        Ok(id)
     }
 
     /// Creates an account with its data in one transaction. If it has an invitation, that is used, and the account joins

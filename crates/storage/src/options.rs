@@ -200,6 +200,15 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
     {
         return Err(bad(&text!("the only value of its parameter pooling is session")));
     }
+    // The driver ignores a parameter that it does not know, and logs its value.
+    let is_unknown_secret = |parameter: &&str| {
+        let name = parameter.split('=').next().unwrap_or_default();
+        name != "password"
+            && ["pass", "pwd", "secret", "token"]
+                .iter()
+                .any(|word| name.to_lowercase().contains(word))
+    };
+    let others: Vec<&str> = others.into_iter().filter(|it| !is_unknown_secret(it)).collect();
     let url = format!("{address}?{}", others.join("&"));
     let options: PgConnectOptions = url.parse().map_err(|error| bad(&Text::untranslated(error)))?;
     // PgBouncer refuses a client that sets `extra_float_digits`. No column has a floating-point number.

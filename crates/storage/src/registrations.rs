@@ -11,7 +11,7 @@ use jiff::Timestamp;
 
 use crate::db::{Reader, Row, Sql, Transaction, args};
 use crate::deleted_accounts::is_name_reserved;
-use crate::{AccountId, AccountOrigin, AccountSource, Accounts, Creation, HostId, Lock, NewAccount, StorageError};
+use crate::{AccountId, AccountOrigin, Accounts, Creation, HostId, Lock, NewAccount, OriginKind, StorageError};
 
 /// Time for which a registration counts against the quota: one hour.
 const QUOTA_TIME: Duration = Duration::from_hours(1);
@@ -264,7 +264,7 @@ pub(crate) async fn refusal(
     };
     let (quota, hour) = (registration.quota, now - QUOTA_TIME);
     // Bots can fill what is open to everybody. The last quarter is for invited people and trusted networks.
-    let is_open = new.source == AccountSource::OpenRegistration && quota.is_some();
+    let is_open = new.source == OriginKind::OpenRegistration && quota.is_some();
     let usable = |total: u32| if is_open { total - total / 4 } else { total };
     let waiting = new.is_waiting().then(|| usable(Accounts::WAITING_MAX));
     let waiting_of_network = waiting.and(quota).map(|_| Accounts::WAITING_PER_NETWORK);

@@ -75,6 +75,7 @@ macro_rules! search {
             $full_name,
             ", ' ') AS full_name, COALESCE(n.nickname_folded, '') AS nick, COALESCE(n.email_folded, '') AS mail \
              FROM accounts a LEFT JOIN vcard_names n ON n.account_id = a.id WHERE a.host_id = ? AND a.id > ? \
+             AND a.left_source_at IS NULL \
              AND (n.account_id IS NOT NULL OR (a.locked = 0 AND a.localpart LIKE ? ESCAPE '!'))) people \
              WHERE COALESCE(NULLIF(full_name, ' '), localpart) LIKE ? ESCAPE '!' \
              AND COALESCE(NULLIF(full_name, ' '), localpart) LIKE ? ESCAPE '!' \

@@ -3,13 +3,13 @@
 use text::StaticText;
 
 use crate::db::{Db, Sql, args};
-use crate::{AccountId, HostId, StorageError};
+use crate::{AccountId, StorageError};
 
 /// Stores the vCard of an account. Parameters: account, XML.
 const SET: Sql = Sql::differing(
     "INSERT INTO vcards (account_id, xml) VALUES (?, ?) \
-     ON CONFLICT (account_id) DO UPDATE SET xml = excluded.xml",
-    "INSERT INTO vcards (account_id, xml) VALUES (?, ?) ON DUPLICATE KEY UPDATE xml = VALUES(xml)",
+     ON CONFLICT (account_id) DO UPDATE SET xml = excluded.xml, edited = 1",
+    "INSERT INTO vcards (account_id, xml) VALUES (?, ?) ON DUPLICATE KEY UPDATE xml = VALUES(xml), edited = 1",
 );
 
 /// The vCards of all accounts.
@@ -48,22 +48,11 @@ impl Vcards {
         self.db.execute(SET, args![account, xml]).await.map(|_| ())
     }
 
-    /// Reads a page of accounts that the directory of their host knows, and that have no vCard: ids and localparts.
+    /// Notes that the vCard has the profile from the account's source: see [`crate::SourceAccount::has_profile`].
     #[crate::boxed]
-    pub async fn missing(
-        &self,
-        host: HostId,
-        after: AccountId,
-        limit: u32,
-    ) -> Result<Vec<(AccountId, String)>, StorageError> {
-        const MISSING: &str = "SELECT a.id, a.localpart FROM accounts a WHERE a.host_id = ? AND a.in_directory = 1 \
-                               AND a.id > ? AND NOT EXISTS (SELECT 1 FROM vcards v WHERE v.account_id = a.id) \
-                               ORDER BY a.id LIMIT ?";
-        let rows = self
-            .db
-            .rows(MISSING, args![host.get(), after, i64::from(limit)])
-            .await?;
-        rows.iter().map(|row| Ok((row.account(0)?, row.text(1)?))).collect()
+    pub async fn mark_unedited(&self, account: AccountId) -> Result<(), StorageError> {
+        const MARK: &str = "UPDATE vcards SET edited = 0 WHERE account_id = ?";
+        self.db.execute(MARK, args![account]).await.map(|_| ())
     }
 
     /// Removes the account's vCard.

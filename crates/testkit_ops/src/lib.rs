@@ -15,7 +15,6 @@ use ops::{
     },
     chat_page::{ChatPage, ChatPageParts},
     cluster::{ClusterLive, Clustering, NoCluster, NodeReply},
-    directories::Directories,
     federation::{NoComponents, NoRemoteServers},
     invitations::Invitations,
     logins::{ConsoleSettings, Logins},
@@ -109,7 +108,8 @@ impl Parts {
             "node1".into(),
         );
         let public_url = Arc::new(PublicUrl::new(Some(443)));
-        let ldap = ldap::Directories::new(Arc::new(|| Err("there is no TLS".to_owned())));
+        let no_tls = Arc::new(|| Err("there is no TLS".to_owned()));
+        let sources = sources::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
         Services {
             account_counts: Default::default(),
             acme: Acme::new(storage.clone(), properties.clone(), Arc::new(NoFiles)),
@@ -123,7 +123,6 @@ impl Parts {
             clustering: Clustering::new(storage.clone(), properties.clone(), self.cluster),
             components: Arc::new(NoComponents),
             database_address: String::new(),
-            directories: Directories::new(storage.clone(), Arc::clone(&sessions), ldap),
             federation: Arc::new(NoRemoteServers),
             files: testkit::uploads::Uploads::new(&storage).files,
             invitations: Invitations {
@@ -150,6 +149,7 @@ impl Parts {
             properties,
             sealing,
             sessions,
+            sources,
             storage,
         }
     }

@@ -33,7 +33,6 @@ const POSITIONS: &[(&str, Position)] = &[
     ("files", Layer(2)),
     ("portable", Layer(2)),
     ("sealing", Layer(3)),
-    ("ldap", Layer(3)),
     ("router", Layer(3)),
     ("stream", Layer(3)),
     ("c2s", Layer(4)),
@@ -44,6 +43,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("pubsub", Layer(4)),
     ("backup", Layer(4)),
     ("coturn", Layer(4)),
+    ("sources", Layer(4)),
     ("ops", Layer(5)),
     ("features", Layer(5)),
     ("web", Layer(5)),
@@ -72,11 +72,12 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("instant-acme", &["certificates"]),
     ("openraft", &["cluster"]),
     ("object_store", &["files"]),
-    ("ldap3", &["ldap"]),
+    ("ldap3", &["sources"]),
+    ("jsonwebtoken", &["sources"]),
     ("lettre", &["mail"]),
     ("askama", &["console"]),
     ("axum", &["web", "console", "api", "certificates"]),
-    ("utoipa", &["setting", "ops", "api"]),
+    ("utoipa", &["setting", "sources", "ops", "api"]),
 ];
 
 /// Direct dependencies that a crate must not have, although its layer would allow them.

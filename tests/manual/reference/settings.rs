@@ -1,4 +1,4 @@
-//! The configuration keys, from the sample file, and the properties.
+//! The configuration keys, from the sample file, the properties, and the settings of sources.
 
 use std::fmt::Write as _;
 
@@ -82,5 +82,31 @@ fn snapshot_of_properties() -> Result<()> {
         }
     }
     check_page("properties.md", &page);
+    Ok(())
+}
+
+#[test]
+fn snapshot_of_the_settings_of_sources() -> Result<()> {
+    let mut page =
+        "# Settings of sources\n\nEach kind of [source of accounts](../sources.md) has these settings.\n".to_owned();
+    for kind in ops::sources::KINDS {
+        writeln!(
+            page,
+            "\n## {}\n\n{}.\n\n| setting | meaning | default |\n|---|---|---|",
+            kind.name, kind.label.0
+        )?;
+        for setting in kind.settings() {
+            let secret = if setting.is_secret {
+                " A secret: give it with `--file`."
+            } else {
+                ""
+            };
+            let meaning = prose(&format!("{}. {}{secret}", setting.label.0, setting.doc.0));
+            let default = Some(setting.default.to_string()).filter(|text| !text.is_empty());
+            let default = default.map(|text| prose(&format!("`{text}`"))).unwrap_or_default();
+            writeln!(page, "| `{}` | {meaning} | {default} |", setting.name)?;
+        }
+    }
+    check_page("sources.md", &page);
     Ok(())
 }

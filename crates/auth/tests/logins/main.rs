@@ -2,7 +2,6 @@
 #![allow(clippy::unwrap_used, clippy::expect_used)]
 
 mod authzid;
-mod directories;
 mod enumeration;
 mod guessing;
 mod locked;

@@ -2,13 +2,13 @@
 
 use auth::{ConnectionInfo, LoginKind, Settings};
 use protocol::sasl::FailureCondition;
-use storage::{AccountSource, NewAccount};
+use storage::{NewAccount, OriginKind};
 
 use crate::world::{HOUR, PASSWORD, World, address, fast_settings, summary, tls};
 
 impl World {
     /// Creates the accounts `user0`, `user1`, and so on.
-    async fn add_accounts(&self, count: u16, source: AccountSource) {
+    async fn add_accounts(&self, count: u16, source: OriginKind) {
         let keys = self.authenticator.make_credentials(PASSWORD).await.unwrap();
         let names: Vec<String> = (0..count).map(|number| format!("user{number}")).collect();
         let new = names.iter().map(|name| NewAccount {
@@ -37,7 +37,7 @@ impl World {
 #[tokio::test]
 async fn an_office_of_2000_logs_in_although_200_clients_have_an_old_password() {
     let world = World::new().await;
-    world.add_accounts(2_000, AccountSource::Import).await;
+    world.add_accounts(2_000, OriginKind::Import).await;
     // The first 50 come before anybody has succeeded.
     let has_old_password = |number: &u16| *number < 50 || number.is_multiple_of(13);
     for number in 0..2_000 {
@@ -58,9 +58,9 @@ async fn an_office_of_2000_logs_in_although_200_clients_have_an_old_password() {
 #[tokio::test]
 async fn an_attacker_gets_more_tries_only_at_accounts_that_are_moving_in() {
     for (source, age, expected) in [
-        (AccountSource::Administrator, 0, 20),
-        (AccountSource::Import, 31 * 24 * HOUR, 20),
-        (AccountSource::Import, 0, 100),
+        (OriginKind::Administrator, 0, 20),
+        (OriginKind::Import, 31 * 24 * HOUR, 20),
+        (OriginKind::Import, 0, 100),
     ] {
         let world = World::new().await;
         world.add_accounts(150, source).await;
@@ -76,7 +76,7 @@ async fn guesses_at_an_excused_account_are_limited_as_ever() {
         ..fast_settings()
     };
     let world = World::with(without_delay).await;
-    world.add_accounts(1, AccountSource::Import).await;
+    world.add_accounts(1, OriginKind::Import).await;
     for port in 1..=100 {
         assert_eq!(
             world.log_in_user(0, "guess", port).await,
@@ -92,7 +92,7 @@ async fn guesses_at_an_excused_account_are_limited_as_ever() {
 #[tokio::test]
 async fn only_different_users_for_whom_an_administrator_answers_earn_more_tries() {
     let world = World::new().await;
-    world.add_accounts(50, AccountSource::Administrator).await;
+    world.add_accounts(50, OriginKind::Administrator).await;
     for round in 0..5 {
         for number in 0..8 {
             world.log_in_user(number, PASSWORD, 1).await.unwrap();

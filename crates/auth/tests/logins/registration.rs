@@ -2,7 +2,7 @@
 
 use auth::{Applicant, Registered, RegistrationError, Settings};
 use protocol::{Jid, sasl::FailureCondition};
-use storage::{AccountId, AccountSource, InvitationPurpose, NewInvitation, RegistrationLimit, Role};
+use storage::{AccountId, InvitationPurpose, NewInvitation, OriginKind, RegistrationLimit, Role};
 
 use crate::world::{HOST, HOUR, PASSWORD, World, address, fast_settings, tls};
 
@@ -52,7 +52,7 @@ impl World {
 /// the registrations are limited and their accounts young.
 #[tokio::test]
 async fn only_an_administrators_invitation_or_a_trusted_network_passes_the_limits() {
-    use AccountSource::{Invitation, OpenRegistration, UserInvitation};
+    use OriginKind::{Invitation, OpenRegistration, UserInvitation};
     for (made_by, is_owner, from, source, is_limited) in [
         (None, false, "192.0.2.1", OpenRegistration, true),
         (None, false, "127.0.0.1", OpenRegistration, true),

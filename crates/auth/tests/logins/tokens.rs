@@ -9,7 +9,7 @@ use crate::world::{
     summary, tls,
 };
 
-pub(crate) const PHONE: &str = "d4565fa7-4d72-4749-b3d3-740edbf87770";
+const PHONE: &str = "d4565fa7-4d72-4749-b3d3-740edbf87770";
 const LAPTOP: &str = "a1b2c3d4-4d72-4749-b3d3-740edbf87770";
 const DAY: i64 = 24 * HOUR;
 
@@ -18,7 +18,7 @@ const JULIET: Result<&str, FailureCondition> = Ok("juliet@example.org");
 
 /// A login with a token.
 #[derive(Clone, Copy)]
-pub(crate) struct Login<'a> {
+struct Login<'a> {
     mechanism: &'a str,
     name: &'a str,
     token: &'a str,
@@ -28,7 +28,7 @@ pub(crate) struct Login<'a> {
 }
 
 impl<'a> Login<'a> {
-    pub(crate) fn new(token: &'a IssuedToken) -> Self {
+    fn new(token: &'a IssuedToken) -> Self {
         Self {
             mechanism: "HT-SHA-256-EXPR",
             name: "juliet",
@@ -39,7 +39,7 @@ impl<'a> Login<'a> {
         }
     }
 
-    pub(crate) async fn run(self, world: &World) -> Outcome {
+    async fn run(self, world: &World) -> Outcome {
         self.run_on(world, &tls()).await
     }
 
@@ -74,7 +74,7 @@ async fn log_in_with_password(world: &World) -> Authenticated {
         .unwrap()
 }
 
-pub(crate) fn token_request<'a>(client: &'a str, mechanism: &'a str) -> TokenRequest<'a> {
+fn token_request<'a>(client: &'a str, mechanism: &'a str) -> TokenRequest<'a> {
     TokenRequest {
         client: Some(client),
         mechanism: Some(mechanism),
@@ -90,11 +90,7 @@ async fn issue_token(world: &World, client: &str, mechanism: &str) -> IssuedToke
         .expect("a token was requested")
 }
 
-pub(crate) async fn update_tokens(
-    world: &World,
-    authenticated: &Authenticated,
-    request: TokenRequest<'_>,
-) -> Option<IssuedToken> {
+async fn update_tokens(world: &World, authenticated: &Authenticated, request: TokenRequest<'_>) -> Option<IssuedToken> {
     world.authenticator.update_tokens(authenticated, request).await.unwrap()
 }
 

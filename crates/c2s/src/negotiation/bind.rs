@@ -47,7 +47,26 @@ impl Negotiation {
         let authenticated = self.authenticated.as_ref().ok_or_else(not_authorized)?;
         let account = self.find_account(authenticated);
         let requested = resource.filter(|resource| !resource.is_empty());
-        let resource = requested.map_or_else(random_id, str::to_owned);
+        let mut resource = requested.map_or_else(random_id, str::to_owned);
+        // By this end, every node finds the sessions of a device password that is revoked.
+        if let Some(device) = authenticated
+            .device
+            .as_ref()
+            .filter(|device| !resource.ends_with(*device))
+        {
+            resource += device;
+        }
+        match self.server.authenticator.is_device_revoked(authenticated).await {
+            Ok(false) => {}
+            Ok(true) => return Err(outdated_login().into()),
+            Err(error) => {
+                return Ok(Err(self
+                    .server
+                    .router
+                    .context()
+                    .unavailable("checking a device", &error)));
+            }
+        }
         let full = match full_jid(&account.jid, &resource) {
             Ok(full) => full,
             Err(error) => return Ok(Err(error)),
@@ -78,9 +97,19 @@ impl Negotiation {
             }),
             page_origin: self.peer.page_origin.clone(),
             mechanism: authenticated.mechanism.as_str(),
-            id: self.user_agent.id().unwrap_or_default().into(),
+            id: authenticated
+                .device
+                .as_deref()
+                .or(self.user_agent.id())
+                .unwrap_or_default()
+                .into(),
             software: self.user_agent.software.clone(),
-            device: self.user_agent.device.clone(),
+            // A device with its own password keeps the name that its user has given it.
+            device: self
+                .user_agent
+                .device
+                .clone()
+                .filter(|_| authenticated.device.is_none()),
             bound_at_micros: SystemClock.now_micros(),
             credentials_version: authenticated.credentials_version,
             is_bind2: false,

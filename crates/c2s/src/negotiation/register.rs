@@ -166,7 +166,7 @@ fn refusal(error: &RegistrationError) -> StanzaError {
             with_text(Condition::ResourceConstraint)
         }
         RegistrationError::NotInvited | RegistrationError::Password(_) => with_text(Condition::NotAcceptable),
-        RegistrationError::NoDirectory => with_text(Condition::InternalServerError).of_type(ErrorType::Wait),
+        RegistrationError::NoSource => with_text(Condition::InternalServerError).of_type(ErrorType::Wait),
         RegistrationError::Storage(error) => unavailable(error),
     }
 }

@@ -44,7 +44,8 @@ impl UserAgent {
 }
 
 fn id(text: &str) -> Option<Box<str>> {
-    (1..=ID_MAX_BYTES).contains(&text.len()).then(|| text.into())
+    let is_reserved = text.starts_with(storage::DevicePassword::CLIENT_PREFIX);
+    ((1..=ID_MAX_BYTES).contains(&text.len()) && !is_reserved).then(|| text.into())
 }
 
 fn name(agent: &Element, element: &str) -> Option<Box<str>> {

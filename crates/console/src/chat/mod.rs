@@ -9,6 +9,8 @@
 
 mod files;
 
+use std::sync::Arc;
+
 use askama::Template;
 use axum::{
     Router,
@@ -16,21 +18,23 @@ use axum::{
     http::{
         HeaderMap, StatusCode,
         header::{CONTENT_SECURITY_POLICY, HOST},
+        request::Parts,
         uri::Authority,
     },
-    middleware::{Next, from_fn_with_state},
+    middleware::from_fn_with_state,
     response::{IntoResponse, Response},
     routing::get,
 };
-use ops::chat_page::ChatPage;
+use ops::{OpsError, chat_page::ChatPage, self_service::SelfService};
 
 use crate::{
     Channel, assets,
     cookies::Cookie,
     error_page::{self, rendered},
-    fields,
-    language::{self, filters, t},
-    request_checks,
+    fields::{self, Fields},
+    language::{self, filters, t, translate_message},
+    request_checks, self_service,
+    sign_on::{self, Link},
 };
 use files::Client;
 
@@ -38,6 +42,7 @@ use files::Client;
 #[derive(Clone)]
 struct ChatPages {
     page: ChatPage,
+    self_service: Arc<SelfService>,
     channel: Channel,
 }
 
@@ -55,6 +60,17 @@ struct Page<'a> {
     /// Language that the user has chosen on a page of this server. Empty: the client asks the browser, because it
     /// speaks more languages than these pages.
     language: &'a str,
+    has_account_page: bool,
+    providers: Vec<Link>,
+    signed_on: Option<SignedOn>,
+}
+
+/// The login of a user who has come by single sign-on. The client uses it without asking.
+struct SignedOn {
+    jid: String,
+    password: String,
+    /// CSRF token for logging out.
+    csrf: String,
 }
 
 /// Path of the page.
@@ -72,13 +88,17 @@ const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; 
 /// same address.
 ///
 /// [`invite_pages`]: crate::invite_pages
-pub fn chat_pages(page: ChatPage, channel: Channel) -> Router {
-    let state = ChatPages { page, channel };
+pub fn chat_pages(self_service: Arc<SelfService>, channel: Channel) -> Router {
+    let state = ChatPages {
+        page: self_service.services().chat_page.clone(),
+        self_service,
+        channel,
+    };
     Router::new()
         .route(PATH, get(show))
         .route(&format!("{PATH}/"), get(show))
         .route(&format!("{PATH}/{{version}}/{{*path}}"), get(files::send))
-        .route_layer(from_fn_with_state(channel, check))
+        .route_layer(from_fn_with_state(channel, self_service::check))
         .route_layer(from_fn_with_state(channel, language::set_language))
         .with_state(state)
 }
@@ -88,26 +108,21 @@ pub(crate) fn path(user: &str, contact: Option<&str>) -> String {
     fields::address(PATH, &[("user", user), ("with", contact.unwrap_or_default())])
 }
 
-/// Checks a request, and adds the security headers to its response.
-async fn check(State(channel): State<Channel>, request: Request, next: Next) -> Response {
-    let mut response = if request_checks::is_private(channel, &request) {
-        next.run(request).await
-    } else {
-        error_page::bare(
-            StatusCode::FORBIDDEN,
-            t("This page needs an encrypted connection: use an address that begins with https."),
-        )
-    };
-    request_checks::set_security_headers(response.headers_mut());
-    response
-}
-
-async fn show(State(pages): State<ChatPages>, headers: HeaderMap) -> Response {
-    let ChatPages { page, channel } = pages;
+async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
+    let (
+        ChatPages {
+            page,
+            self_service,
+            channel,
+        },
+        peer,
+    ) = (&pages, request_checks::client(&request));
+    let (Parts { headers, uri, .. }, _) = request.into_parts();
+    let query = Fields::parse(uri.query().unwrap_or_default().as_bytes());
     if !page.is_enabled() {
         return error_page::bare(StatusCode::NOT_FOUND, t("There is no page at this address."));
     }
-    let Some(client) = Client::find(&page).await else {
+    let Some(client) = Client::find(page).await else {
         return error_page::bare(
             StatusCode::NOT_FOUND,
             t(
@@ -119,6 +134,18 @@ async fn show(State(pages): State<ChatPages>, headers: HeaderMap) -> Response {
     let requested = requested_host(&headers);
     let domain = page.domain_at(requested.as_ref().map_or("", Authority::host));
     let uploads = page.origin(&domain);
+    let has_account_page = self_service.is_enabled() && peer.is_some_and(|peer| self_service.is_address_allowed(peer));
+    let signed_on = match pages.signed_on(&headers, query.raw("user")).await {
+        Ok(signed_on) => signed_on.filter(|_| has_account_page),
+        Err(error) if error.is_unavailable() => None,
+        Err(error) => return error_page::bare(error_page::status(&error), &translate_message(&error)),
+    };
+    let mut providers = sign_on::user_links(
+        self_service.services(),
+        &domain,
+        &fields::address(PATH, &[("with", query.raw("with"))]),
+    );
+    providers.retain(|_| has_account_page);
     let html = rendered(&Page {
         icon: assets::icon(),
         style: assets::chat_style(),
@@ -126,10 +153,32 @@ async fn show(State(pages): State<ChatPages>, headers: HeaderMap) -> Response {
         domain: &domain,
         files: &format!("{PATH}/{}", client.version),
         uploads: &uploads,
-        language: Cookie::Language.read(&headers, channel).unwrap_or_default(),
+        language: Cookie::Language.read(&headers, *channel).unwrap_or_default(),
+        has_account_page,
+        providers,
+        signed_on,
     });
     let policy = policy(requested.as_ref(), &page.upload_origins(&domain).join(" "));
     ([(CONTENT_SECURITY_POLICY, policy)], html).into_response()
+}
+
+impl ChatPages {
+    /// The login by single sign-on that this browser has, unless the link is for another user.
+    async fn signed_on(&self, headers: &HeaderMap, wanted: &str) -> Result<Option<SignedOn>, OpsError> {
+        let user = self_service::user(&self.self_service, self.channel, headers).await?;
+        let Some(user) = user.filter(|user| ["", user.jid.as_str()].contains(&wanted)) else {
+            return Ok(None);
+        };
+        let password = self
+            .self_service
+            .chat_password(&user, t("Chat page in a browser"))
+            .await?;
+        Ok(password.map(|password| SignedOn {
+            jid: user.jid.to_string(),
+            password,
+            csrf: user.token.csrf(),
+        }))
+    }
 }
 
 /// Host and port in the `Host` header. `None` if they have signs that could change the policy.

@@ -2,14 +2,14 @@
 //! login. The token in the link is all that they need. A GET request changes nothing, because chat apps load links to
 //! show previews.
 
-use std::{net::IpAddr, time::Duration};
+use std::net::IpAddr;
 
 use askama::Template;
 use axum::{
     Router,
     body::to_bytes,
     extract::{FromRef, Path, Request, State},
-    http::{HeaderMap, Method, StatusCode},
+    http::{HeaderMap, StatusCode},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::{get, post},
@@ -102,10 +102,8 @@ struct Wrong {
     other: Option<String>,
 }
 
-/// Longer than a registration needs, also while many passwords are hashed.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum size of a form in bytes.
-const FORM_BYTES_MAX: usize = 16 * 1024;
+pub(crate) const FORM_BYTES_MAX: usize = 16 * 1024;
 
 impl FromRef<InvitePages> for Channel {
     fn from_ref(pages: &InvitePages) -> Self {
@@ -134,23 +132,7 @@ pub fn invite_pages(invitations: Invitations, chat_page: ChatPage, channel: Chan
 
 /// Checks a request, and adds the security headers to its response.
 async fn check(State(channel): State<Channel>, request: Request, next: Next) -> Response {
-    let is_form = request.method() == Method::POST;
-    let mut response = if is_form && request_checks::is_cross_site(request.headers()) {
-        notice(
-            StatusCode::FORBIDDEN,
-            t("This form was sent by another site. Nothing was done."),
-        )
-    } else if !request_checks::is_private(channel, &request) {
-        notice(
-            StatusCode::FORBIDDEN,
-            t("This page needs an encrypted connection: use an address that begins with https."),
-        )
-    } else {
-        let response = tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await;
-        response.unwrap_or_else(|_| notice(StatusCode::GATEWAY_TIMEOUT, t("This took too long. Try again.")))
-    };
-    request_checks::set_security_headers(response.headers_mut());
-    response
+    request_checks::serve_public(channel, notice, request, next).await
 }
 
 async fn page(State(pages): State<InvitePages>, Path(token): Path<String>, headers: HeaderMap) -> Response {

@@ -273,7 +273,7 @@ impl FormErrors {
             match error {
                 OpsError::Password(_) => sorted.password = Some(translate_message(&error)),
                 OpsError::Exists(_)
-                | OpsError::InDirectory(_)
+                | OpsError::InSource(_)
                 | OpsError::Reserved(_)
                 | OpsError::LooksLike { .. }
                 | OpsError::NoAccountAddress(_)

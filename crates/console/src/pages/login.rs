@@ -1,15 +1,17 @@
-//! `/login`, `/logout`.
+//! `/login`, `/sign-on`, `/logout`.
+
+use std::time::Duration;
 
 use askama::Template;
 use axum::{
     extract::{Request, State},
-    http::{HeaderMap, StatusCode, header::SET_COOKIE},
+    http::{HeaderMap, StatusCode, header::SET_COOKIE, request::Parts},
     response::{IntoResponse, Redirect, Response},
 };
 use ops::{
     Needs, OpsError,
     accounts::Password,
-    logins::{LoginError, LoginStep, Token},
+    logins::{LOGIN_MAX, LoginError, LoginStep, Token},
 };
 
 use crate::{
@@ -22,6 +24,7 @@ use crate::{
     page_request::{Answer, PageRequest},
     request_checks,
     routes::Route,
+    sign_on::{self, Link, Site},
 };
 
 pub(crate) fn routes() -> Vec<Route> {
@@ -38,6 +41,7 @@ struct Page<'a> {
     next: &'a str,
     /// Fields of a form whose login had ended.
     kept: Vec<(String, String)>,
+    providers: Vec<Link>,
     error: Option<String>,
 }
 
@@ -73,38 +77,84 @@ pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> 
         Ok(form) => form,
         Err(response) => return response,
     };
-    let (headers, channel) = (&parts.headers, console.channel);
-    if !cookies::is_own_form(headers, channel, form.raw("csrf")) {
+    let headers = &parts.headers;
+    if !cookies::is_own_form(headers, console.channel, form.raw("csrf")) {
         let why = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(why));
     }
     let password = Password::new(form.raw("password").to_owned());
     let logins = &console.services.logins;
-    match logins.log_in(form.raw("address"), &password, client).await {
+    let step = logins.log_in(form.raw("address"), &password, client).await;
+    continue_login(&console, headers, step, &form).await
+}
+
+/// Leads to a provider. With `confirm`, the administrator has to prove their identity there again.
+pub(crate) async fn sign_on(State(console): State<Console>, parts: Parts) -> Response {
+    let query = Fields::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    let max_age = if query.is_set("confirm") {
+        Duration::ZERO
+    } else {
+        LOGIN_MAX
+    };
+    site(&console, &parts).begin(&query, Some(max_age)).await
+}
+
+/// Logs in somebody who comes back from a provider.
+pub(crate) async fn signed_on(State(console): State<Console>, parts: Parts) -> Response {
+    let arrival = match site(&console, &parts).finish(&parts).await {
+        Ok(arrival) => arrival,
+        Err(response) => return response,
+    };
+    let present = cookies::login(&parts.headers, console.channel);
+    let step = console
+        .services
+        .logins
+        .sign_on(&arrival.person, present, arrival.client)
+        .await;
+    let form = Fields::from(vec![("next".to_owned(), arrival.next)]);
+    cookies::with(
+        Cookie::SignOn.unset(console.channel),
+        continue_login(&console, &parts.headers, step, &form).await,
+    )
+}
+
+fn site<'a>(console: &'a Console, parts: &Parts) -> Site<'a> {
+    Site {
+        services: &console.services,
+        channel: console.channel,
+        origin: Some(request_checks::origin(console.channel, parts)),
+    }
+}
+
+/// Finishes a login, asks for the code, or shows the error.
+async fn continue_login(
+    console: &Console,
+    headers: &HeaderMap,
+    step: Result<LoginStep, LoginError>,
+    form: &Fields,
+) -> Response {
+    match step {
         Ok(LoginStep::In(token, actor)) => {
-            tracing::info!(%actor, address = %client, "administrator logged in");
-            finish_login(&console, headers, &token, &form).await
+            tracing::info!(%actor, address = actor.address().map(tracing::field::display), "administrator logged in");
+            finish_login(console, headers, &token, form).await
         }
         Ok(LoginStep::Code(token)) => {
-            let mut response = match KeptForm::read(&form) {
+            let response = match KeptForm::read(form) {
                 // A redirect would lose the kept form.
-                Some(_) => super::code::show(&console, headers, &form, StatusCode::OK, None),
+                Some(_) => super::code::show(console, headers, form, StatusCode::OK, None),
                 None => {
                     let url = address("/login/code", &[("next", safe_path(form.raw("next")))]);
                     Redirect::to(&url).into_response()
                 }
             };
-            if let Some(cookie) = Cookie::Code.set(&token.reveal(), channel) {
-                response.headers_mut().append(SET_COOKIE, cookie);
-            }
-            response
+            cookies::with(Cookie::Code.set(&token.reveal(), console.channel), response)
         }
         Err(error) => {
             let status = match error {
                 LoginError::NotNow(_) => StatusCode::SERVICE_UNAVAILABLE,
                 _ => StatusCode::UNAUTHORIZED,
             };
-            show(&console, headers, &form, status, Some(translate_message(&error)))
+            show(console, headers, form, status, Some(translate_message(&error)))
         }
     }
 }
@@ -112,7 +162,7 @@ pub(crate) async fn log_in(State(console): State<Console>, request: Request) -> 
 /// Sets the cookie of the new login, and ends the previous one. Continues with the page or the form that needed a login.
 pub(super) async fn finish_login(console: &Console, headers: &HeaderMap, token: &Token, form: &Fields) -> Response {
     let channel = console.channel;
-    if let Some(before) = cookies::login(headers, channel)
+    if let Some(before) = cookies::login(headers, channel).filter(|before| before != token)
         && let Err(error) = console.services.logins.forget(&before).await
     {
         tracing::warn!(%error, "could not end the previous login; it stays valid until it expires");
@@ -160,6 +210,7 @@ fn show(
         address: &fields.get("address"),
         next: safe_path(fields.raw("next")),
         kept: KeptForm::read(fields).map_or_else(Vec::new, |form| form.hidden()),
+        providers: sign_on::console_links(&console.services, None, safe_path(fields.raw("next"))),
         error,
     };
     let mut response = (status, rendered(&page)).into_response();

@@ -3,9 +3,9 @@
 use axum::{
     body::Body,
     http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
-    response::IntoResponse,
+    response::{IntoResponse, Response},
 };
-use ops::{Operation as _, accounts::ExportAccount};
+use ops::{Download, Operation as _, accounts::ExportAccount};
 
 use crate::{
     page_request::{Answer, PageRequest},
@@ -24,12 +24,17 @@ async fn export(request: PageRequest) -> Answer {
             jid: address.to_owned(),
         })
         .await?;
+    Ok(download(address, document))
+}
+
+/// The response with the document of an account.
+pub(crate) fn download(address: &str, document: Download) -> Response {
     let name = format!("attachment; filename=\"{}.xml\"", file_name(address));
     let headers = [
         (CONTENT_TYPE, "application/xml; charset=utf-8".to_owned()),
         (CONTENT_DISPOSITION, name),
     ];
-    Ok((headers, Body::from_stream(document)).into_response())
+    (headers, Body::from_stream(document)).into_response()
 }
 
 /// A file name from the account's address, without special characters.

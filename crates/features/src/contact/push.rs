@@ -47,6 +47,9 @@ pub(crate) fn item_for_client(jid: &str, item: Option<&RosterItem>, share: &Shar
     });
     let state = State::of(Some(&shown)).with_shared(share);
     shown.subscription = state.subscription();
+    if shown.name.is_empty() {
+        shown.name.clone_from(&share.name);
+    }
     shown.ask = state.pending_out;
     let added = share.groups.iter().filter(|group| !shown.groups.contains(group));
     let added: Vec<String> = added.cloned().collect();

@@ -98,12 +98,12 @@ impl Backend {
         };
         let links = Links::new(config, &web_addresses, &storage, &sealing, &certificates, &settings);
         let authenticator = wiring::authenticator(&storage, &settings, None).await?;
-        let directories = wiring::directories(&authenticator, &certificates, &settings);
+        let sources = wiring::sources(config, &storage, &sealing, &authenticator, &certificates, &settings);
         let services = wiring::services(wiring::ServiceParts {
             storage: &storage,
             properties: &properties,
             authenticator: &authenticator,
-            directories: &directories,
+            sources: &sources,
             router: None,
             live: Arc::new(NoSessions),
             cluster: Arc::new(NoCluster),

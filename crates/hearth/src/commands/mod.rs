@@ -25,7 +25,7 @@ use ::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags, flag
 use logs::Logs;
 
 /// The order of the commands in the help. Others come after these.
-const ORDER: &str = "run check health config account archive admin token invite registration file group host directory \
+const ORDER: &str = "run check health config account archive admin token invite registration file group host source \
                      lockout property session announce published room calls openfire s2s component report blocklist \
                      sender trace stranger certificate cluster warning job mail log backup restore completions man-pages";
 

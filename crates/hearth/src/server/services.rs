@@ -159,7 +159,7 @@ impl Startup<'_> {
             storage: &store.storage,
             properties: &store.properties,
             authenticator: &xmpp.authenticator,
-            directories: &xmpp.directories,
+            sources: &xmpp.sources,
             router: Some(Arc::clone(&xmpp.router)),
             live: Arc::new(LocalSessions(Arc::clone(&xmpp.router))),
             cluster: Arc::new(LocalCluster {
@@ -380,7 +380,6 @@ impl Startup<'_> {
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_sharing());
         background.spawn_until_stopped(Arc::clone(&xmpp.router).adopt_sessions());
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_blocklist());
-        background.spawn_until_stopped(services.directories.clone().follow_first_logins());
         background.spawn(|stop| maintenance::write_traces(Arc::clone(&xmpp.router), stop));
         self.start_jobs(services);
         background.spawn_until_stopped(node.health.clone().run(
@@ -395,6 +394,7 @@ impl Startup<'_> {
         ));
         background.spawn_until_stopped(node.health.clone().watch_limits(xmpp.authenticator.clone(), limiter));
         background.spawn_until_stopped(node.health.clone().watch_senders(Arc::clone(services)));
+        background.spawn_until_stopped(node.health.clone().watch_sources(Arc::clone(services)));
         background.spawn_until_stopped(checks::members::collect(Arc::clone(&node.cluster), node.health.clone()));
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
         background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));

@@ -4,7 +4,10 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use ::console::Channel;
-use ops::Services;
+use ops::{
+    Services,
+    self_service::{SelfService, SelfServiceSettings},
+};
 use transport::{Listener, TlsServer, TlsSettings, TrustAnchors};
 use web::{ClientListener, ClientPages, DirectTlsPorts};
 
@@ -33,11 +36,18 @@ impl Startup<'_> {
             files: self.links.files.clone(),
             http: Arc::clone(&self.http_settings),
         }));
+        let for_users = store.settings.live_from(|values| SelfServiceSettings {
+            allows_password_change: values.read::<features::Settings>().registration.password_change,
+            allowed: values.read::<c2s::Settings>().allowed,
+            ..values.read()
+        });
+        let self_service = Arc::new(SelfService::new(Arc::clone(services), for_users));
         for (listeners, tls, channel) in [(plain, None, Channel::Plain), (encrypted, Some(tls), Channel::Tls)] {
             let tasks = &self.background.tasks;
             let (invitations, chat_page) = (services.invitations.clone(), services.chat_page.clone());
-            let user_pages = ::console::invite_pages(invitations, chat_page.clone(), channel, tasks)
-                .merge(::console::chat_pages(chat_page.clone(), channel));
+            let user_pages = ::console::invite_pages(invitations, chat_page, channel, tasks)
+                .merge(::console::chat_pages(Arc::clone(&self_service), channel))
+                .merge(::console::account_pages(Arc::clone(&self_service), channel, tasks));
             let pages = ClientPages {
                 clients: Arc::clone(&xmpp.clients),
                 bosh: Arc::clone(&xmpp.bosh),
@@ -49,7 +59,7 @@ impl Startup<'_> {
                 others: web::file_routes(self.links.files.clone(), tasks)
                     .merge(user_pages)
                     .merge(provider_file.clone()),
-                for_browsers: ::console::start_pages(chat_page, channel),
+                for_browsers: ::console::start_pages(Arc::clone(&self_service), channel),
             };
             for listener in listeners {
                 let (pages, fence) = (pages.clone(), Arc::clone(self.node.cluster.fence()));

@@ -30,8 +30,7 @@ pub(super) struct Xmpp {
     pub(super) certificate_manager: CertificateManager,
     pub(super) tls: TlsServer,
     pub(super) authenticator: Authenticator,
-    /// Directories (LDAP) of hosts.
-    pub(super) directories: ldap::Directories,
+    pub(super) sources: Arc<sources::Sources>,
     /// Caches shared by the cluster.
     pub(super) caches: Caches,
     pub(super) failed_logins: FailedLogins,
@@ -67,7 +66,14 @@ impl Xmpp {
 
         let token_pepper = Arc::new(store.token_pepper.clone());
         let authenticator = wiring::authenticator(&store.storage, settings, Some(token_pepper)).await?;
-        let directories = wiring::directories(&authenticator, &certificate_manager, settings);
+        let sources = wiring::sources(
+            &configuration.config,
+            &store.storage,
+            &store.sealing,
+            &authenticator,
+            &certificate_manager,
+            settings,
+        );
         // Logins to accounts that do not exist imitate these counts. A job reads them again.
         if let Err(error) = authenticator.refresh_fake_credentials().await {
             tracing::warn!(%error, "could not read the iteration counts of passwords; retrying");
@@ -89,6 +95,7 @@ impl Xmpp {
         features.push(Arc::new(RoomAccounts::new(&rooms)));
         let router = Router::new(store.storage.clone(), store.hosts.clone(), features, settings.read());
         certificate_manager.router = Some(Arc::clone(&router));
+        sources.connect(&router);
         router.refresh_sharing().await.context("the groups cannot be read")?;
         let configured = Arc::clone(&router);
         settings.apply(move |values| configured.configure(values.read()));
@@ -133,7 +140,7 @@ impl Xmpp {
             certificate_manager,
             tls,
             authenticator,
-            directories,
+            sources,
             caches,
             failed_logins,
             commands,

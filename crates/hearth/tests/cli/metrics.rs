@@ -8,9 +8,6 @@ use testkit::snapshot;
 
 use crate::home::Home;
 
-/// Values of a label that the reference lists. Longer lists are the conditions of RFC 6120.
-const LISTED_VALUES_MAX: usize = 10;
-
 #[test]
 fn every_metric_is_there_from_the_start_with_its_help_text() {
     let home = Home::new();
@@ -104,8 +101,9 @@ fn the_snapshot_of_the_metrics_is_up_to_date() {
 }
 
 fn describe(label: &Label) -> String {
-    match label.values.len() {
-        1..=LISTED_VALUES_MAX => format!("`{}`: {}", label.name, label.values.join(", ")),
-        _ => format!("`{}`", label.name),
+    // The page refers to RFC 6120 for the long lists of conditions.
+    if label.values.is_empty() || label.name == "condition" {
+        return format!("`{}`", label.name);
     }
+    format!("`{}`: {}", label.name, label.values.join(", "))
 }

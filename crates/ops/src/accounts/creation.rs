@@ -1,7 +1,7 @@
 //! Creation of accounts.
 
 use protocol::Jid;
-use storage::{AccountId, AccountSource, Creation, Credentials, HostId, Lookalikes, NewAccount};
+use storage::{AccountId, Creation, Credentials, HostId, Lookalikes, NewAccount, OriginKind};
 
 use super::{Account, ShowAccount};
 use crate::{Success, accounts::Password, lookup::account_address, operation::prelude::*};
@@ -124,7 +124,7 @@ impl Candidate {
     pub(super) fn to_new(&self) -> NewAccount<'_> {
         NewAccount {
             lock: self.lock.as_ref(),
-            source: AccountSource::Import,
+            source: OriginKind::Import,
             ..NewAccount::open(self.host, &self.local, &self.credentials)
         }
     }
@@ -147,8 +147,8 @@ impl<'a> Creator<'a> {
             return Err(OpsError::Exists(jid));
         }
         // While the directory does not answer, an administrator may need a new account to repair its settings.
-        if self.cx.authenticator.is_in_directory(jid.domain(), &local).await == Some(true) {
-            return Err(OpsError::InDirectory(jid));
+        if self.cx.authenticator.is_in_source(&jid).await == Some(true) {
+            return Err(OpsError::InSource(jid));
         }
         if self.refuses_lookalikes()
             && let Some(other) = self.cx.storage.accounts().find_lookalike(host, &local).await?

@@ -3,7 +3,7 @@
 use storage::DeviceId;
 
 use super::account_change;
-use crate::{operation::prelude::*, sessions::CloseReason};
+use crate::{lookup::FoundAccount, operation::prelude::*};
 
 /// List the clients that can log in to an account, the last used first.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -38,6 +38,8 @@ pub struct Device {
     pub knows_password: bool,
     /// Whether it has a token, with which it can log in without the password.
     pub has_token: bool,
+    /// Whether it has a password of its own, from single sign-on.
+    pub has_own_password: bool,
     /// Time of the first login.
     pub first_seen: Timestamp,
     /// Time of the last login, or of the end of its last session.
@@ -51,15 +53,8 @@ impl Operation for ListDevices {
     type Output = DeviceList;
 
     async fn run(self, cx: Call<'_>) -> Result<DeviceList, OpsError> {
-        let found = cx.account(&self.jid).await?;
-        let stored = cx.storage.devices().list(found.account.id).await?;
-        let devices = stored.into_iter().filter_map(|device| {
-            let full = found.jid.with_resource(&device.resource);
-            let is_connected = full.is_ok_and(|full| cx.sessions.is_bound(&full));
-            (device.has_access() || is_connected).then(|| Device::of(device, is_connected))
-        });
         Ok(DeviceList {
-            devices: devices.collect(),
+            devices: cx.account(&self.jid).await?.devices(&cx).await?,
         })
     }
 }
@@ -77,6 +72,7 @@ impl Command for ListDevices {
         ];
         Printout::table(&list.devices, headings, |device| {
             let access = match (device.knows_password, device.has_token) {
+                _ if device.has_own_password => "its own password",
                 (true, true) => "password, token",
                 (true, false) => "password",
                 (false, true) => "token",
@@ -95,7 +91,7 @@ impl Command for ListDevices {
     }
 }
 
-/// Log a client out: delete its token, and end its session.
+/// Log a client out: delete its token or its own password, and end its session.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeDevice {
     /// Address, such as alice@localhost.
@@ -126,16 +122,7 @@ impl Operation for RevokeDevice {
     async fn run(self, cx: Call<'_>) -> Result<RevokedDevice, OpsError> {
         let id = DeviceId::new(parse_id(&self.device, "device")?);
         let found = cx.account_to_change(&self.jid).await?;
-        let device = cx.storage.devices().revoke(found.account.id, id).await?;
-        let device = device.ok_or(OpsError::NoDevice)?;
-        // Its push registrations are gone, too.
-        cx.sessions.profile_changed(&found.jid);
-        if let Ok(full) = found.jid.with_resource(&device.resource) {
-            cx.sessions.close(&full, &CloseReason::LoggedOut);
-        }
-        Ok(RevokedDevice {
-            knows_password: device.knows_password,
-        })
+        found.revoke_device(&cx, id).await
     }
 }
 
@@ -145,6 +132,31 @@ impl Command for RevokeDevice {
             true => "the device is logged out; it knows the password: set a new one to keep it out".into(),
             false => "the device is logged out".into(),
         }
+    }
+}
+
+impl FoundAccount {
+    /// The devices that can log in or have a session, the last used first.
+    pub(crate) async fn devices(&self, services: &Services) -> Result<Vec<Device>, OpsError> {
+        let stored = services.storage.devices().list(self.account.id).await?;
+        let devices = stored.into_iter().filter_map(|device| {
+            let full = self.jid.with_resource(&device.resource);
+            let is_connected = full.is_ok_and(|full| services.sessions.is_bound(&full));
+            (device.has_access() || is_connected).then(|| Device::of(device, is_connected))
+        });
+        Ok(devices.collect())
+    }
+
+    /// Logs a device out.
+    pub(crate) async fn revoke_device(&self, services: &Services, id: DeviceId) -> Result<RevokedDevice, OpsError> {
+        let device = services.storage.devices().revoke(self.account.id, id).await?;
+        let device = device.ok_or(OpsError::NoDevice)?;
+        // Its push registrations are gone, too.
+        services.sessions.profile_changed(&self.jid);
+        services.sessions.close_device(&self.jid, &device);
+        Ok(RevokedDevice {
+            knows_password: device.knows_password,
+        })
     }
 }
 
@@ -158,6 +170,7 @@ impl Device {
             is_connected,
             knows_password: device.knows_password,
             has_token: device.has_token,
+            has_own_password: device.has_own_password,
             first_seen: device.first_seen,
             last_seen: device.last_seen,
         }

@@ -100,7 +100,7 @@ fn text(role: &Role, waiting: &[Registration]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{AccountSource, accounts::AccountOrigin};
+    use crate::{OriginKind, accounts::AccountOrigin};
 
     #[test]
     fn administrators_hear_of_the_accounts_that_they_can_approve() {
@@ -109,7 +109,7 @@ mod tests {
             registered_at: Timestamp::UNIX_EPOCH,
             is_waiting: true,
             origin: AccountOrigin {
-                source: AccountSource::OpenRegistration,
+                source: OriginKind::OpenRegistration,
                 invited_by: None,
                 address: None,
                 young_until: None,

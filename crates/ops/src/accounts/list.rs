@@ -31,7 +31,7 @@ pub struct Account {
     pub lock: Option<AccountLock>,
     /// Whether the account has a session, on any server.
     pub is_online: bool,
-    /// Whether the account has a password, here or in the directory (LDAP) of its host.
+    /// Whether the account has a password, here or at its source of accounts.
     pub has_password: bool,
     /// The last failed login. Only in the response to a request for one account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -42,9 +42,12 @@ pub struct Account {
     /// Whether it is locked until an administrator approves it.
     #[serde(skip)]
     pub is_waiting: bool,
-    /// Whether the password is in the directory (LDAP) of its host, and can be changed only there.
-    #[serde(skip)]
-    pub is_in_directory: bool,
+    /// Name of the source of accounts that has it. None: its password is stored here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// Time since which that source does not let the person in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_source_at: Option<Timestamp>,
 }
 
 /// A failed login.
@@ -354,7 +357,7 @@ impl Operation for ListLockedAccounts {
 impl Account {
     fn of(cx: Call<'_>, domain: &str, account: &storage::Account, names: &HashMap<AccountId, PersonNames>) -> Self {
         let jid = Jid::from_parts(Some(&account.localpart), domain, None);
-        let is_in_directory = account.is_in_directory && cx.authenticator.directories_of(domain).is_some();
+        let source = cx.authenticator.source_of(domain, &account.link);
         let [first, last, _nickname, email] = names.get(&account.id).cloned().unwrap_or_default();
         Self {
             jid: format!("{}@{domain}", account.localpart),
@@ -368,11 +371,12 @@ impl Account {
                 until: lock.until,
             }),
             is_online: jid.is_ok_and(|jid| cx.sessions.is_online(&jid)),
-            has_password: account.has_keys || is_in_directory,
+            has_password: account.has_keys || source.is_some(),
             last_failed_login: None,
             origin: None,
             is_waiting: account.lock.as_ref().is_some_and(storage::Lock::is_until_approval),
-            is_in_directory,
+            source: source.map(str::to_owned),
+            left_source_at: source.and(account.link.left_at),
         }
     }
 

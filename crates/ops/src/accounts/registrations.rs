@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use storage::{AccountId, AccountSource, Lock, RegistrationFilter};
+use storage::{AccountId, Lock, OriginKind, RegistrationFilter};
 use transport::Network;
 
 use super::{account_change, change::delete};
@@ -22,7 +22,7 @@ pub struct AccountOrigin {
     /// `open-registration`.
     #[schema(value_type = String)]
     #[schema(example = "open-registration")]
-    pub source: AccountSource,
+    pub source: OriginKind,
     /// Person or program that made its invitation. None: it had none.
     pub invited_by: Option<String>,
     /// IP address from which it was registered. None: it was not, or `registration.address_days` are over.

@@ -104,11 +104,23 @@ impl Operation for SetVcard {
 
     async fn run(self, cx: Call<'_>) -> Result<Vcard, OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
-        let xml = cx.storage.vcards().get(found.account.id).await?;
+        found.change_vcard(&cx, |_| self.body).await?;
+        cx.call(ShowVcard { jid: self.jid }).await
+    }
+}
+
+impl crate::lookup::FoundAccount {
+    /// Changes the fields of the vCard, as the account's own client would.
+    pub(crate) async fn change_vcard(
+        &self,
+        services: &Services,
+        change: impl FnOnce(VcardFields) -> VcardFields,
+    ) -> Result<(), OpsError> {
+        let xml = services.storage.vcards().get(self.account.id).await?;
         let stored = xml.as_deref().and_then(|xml| tree::parse(xml, "").ok());
         let stored = stored.unwrap_or_else(|| Element::new("vCard", ns::VCARD));
-        found.send(cx, self.body.put_into(&stored)).await?;
-        cx.call(ShowVcard { jid: self.jid }).await
+        let changed = change(VcardFields::read(&stored)).put_into(&stored);
+        services.sessions.change(&self.jid, self.account.id, changed).await
     }
 }
 

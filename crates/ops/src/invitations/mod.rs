@@ -301,8 +301,8 @@ impl Operation for CreatePasswordLink {
         let days = in_range(self.days.unwrap_or(PASSWORD_LINK_DAYS), PASSWORD_LINK_DAYS_MAX)?;
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
         cx.require_account_opening(&account).await?;
-        if account.is_in_directory && cx.authenticator.directories_of(jid.domain()).is_some() {
-            return Err(PasswordError::InDirectory.into());
+        if let Some(source) = cx.authenticator.source_of(jid.domain(), &account.link) {
+            return Err(PasswordError::InSource(source.to_owned()).into());
         }
         let new = for_one(cx, account.host, InvitationPurpose::Password, days);
         add(
@@ -356,13 +356,48 @@ impl Operation for MailPasswordLink {
                 days,
             })
             .await?;
-        let sent = send_link(cx, &address, &account, &links, days.unwrap_or(PASSWORD_LINK_DAYS)).await;
-        if sent.is_err() {
-            // Nobody has this link.
-            cx.call(RevokeInvitation { id: links.id }).await?;
-        }
-        sent.map(|()| SentPasswordLink { jid: account, address })
+        let period = counted(days.unwrap_or(PASSWORD_LINK_DAYS), "day", "days");
+        send_or_revoke(cx, &address, &account, links, &period).await?;
+        Ok(SentPasswordLink { jid: account, address })
     }
+}
+
+/// Send a link for a new password that its user has asked for. Anybody can ask, so it lasts only an hour.
+pub(crate) struct MailResetLink {
+    pub(crate) found: FoundAccount,
+    /// The mail address.
+    pub(crate) to: String,
+}
+
+impl Operation for MailResetLink {
+    const NAME: &str = "invitation.password.reset";
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let FoundAccount { jid, account } = self.found;
+        let new = NewInvitation {
+            account: Some(account.id),
+            expires_at: storage::later(cx.now(), HOUR),
+            ..for_one(cx, account.host, InvitationPurpose::Password, 0)
+        };
+        send_or_revoke(cx, &self.to, jid.as_str(), add(cx, new).await?, "an hour").await
+    }
+}
+
+async fn send_or_revoke(
+    cx: Call<'_>,
+    to: &str,
+    account: &str,
+    links: CreatedInvitation,
+    period: &str,
+) -> Result<(), OpsError> {
+    let sent = send_link(cx, to, account, &links, period).await;
+    if sent.is_err() {
+        // Nobody has this link.
+        cx.call(RevokeInvitation { id: links.id }).await?;
+    }
+    sent
 }
 
 async fn send_link(
@@ -370,20 +405,19 @@ async fn send_link(
     to: &str,
     account: &str,
     links: &CreatedInvitation,
-    days: u32,
+    period: &str,
 ) -> Result<(), OpsError> {
     if links.is_local {
         return Err(OpsError::Refused(text!(
             "only browsers on the server's own machine can open the link: set http.public_url first"
         )));
     }
-    let text = password_text(account, &links.page, days);
+    let text = password_text(account, &links.page, period);
     cx.mailer.send(&[to.to_owned()], "Your new password", &text).await?;
     Ok(())
 }
 
-fn password_text(account: &str, link: &str, days: u32) -> String {
-    let period = counted(days, "day", "days");
+fn password_text(account: &str, link: &str, period: &str) -> String {
     format!(
         "With this link you can set a new password for your chat account {account}:\n\n{link}\n\n\
          It works once, within {period}. Until then, your old password is valid.\n\
@@ -438,7 +472,7 @@ async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsE
     })
 }
 
-/// The localpart of a new account. The directory of the host must not have it, nor a deleted account.
+/// The localpart of a new account. No source of accounts may have it, nor a deleted account.
 async fn new_name(cx: Call<'_>, host: HostId, address: &str) -> Result<String, OpsError> {
     let (jid, local) = account_address(address)?;
     let (accounts, settings) = (cx.storage.accounts(), cx.authenticator.settings());
@@ -452,8 +486,8 @@ async fn new_name(cx: Call<'_>, host: HostId, address: &str) -> Result<String, O
             host = jid.domain()
         )));
     }
-    match cx.authenticator.is_in_directory(jid.domain(), &local).await {
-        Some(true) => Err(OpsError::InDirectory(jid)),
+    match cx.authenticator.is_in_source(&jid).await {
+        Some(true) => Err(OpsError::InSource(jid)),
         _ => Ok(local),
     }
 }

@@ -27,6 +27,11 @@ impl Logins {
     pub async fn log_in(&self, address: &str, password: &Password, from: IpAddr) -> Result<LoginStep, LoginError> {
         let parts = self.split_address(address).await?;
         let account = self.check_administrator(&parts, password, from).await?;
+        self.enter_or_wait(account, from).await
+    }
+
+    /// Starts a login, or asks for a code if the account has a second factor.
+    pub(super) async fn enter_or_wait(&self, account: AccountId, from: IpAddr) -> Result<LoginStep, LoginError> {
         let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
         if factor.is_none_or(|factor| factor.confirmed_at.is_none()) {
             let (token, actor) = self.enter(account, from).await?;
@@ -89,7 +94,7 @@ impl Logins {
         }
         self.storage
             .console_sessions()
-            .prove(&token.hash())
+            .prove(&token.hash(), self.storage.now())
             .await
             .map_err(unavailable)
     }

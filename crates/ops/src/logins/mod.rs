@@ -4,6 +4,7 @@
 //! |---|---|
 //! | active logins, and logging out | here |
 //! | logging in, and confirming the identity | `login` |
+//! | single sign-on | `sign_on` |
 //! | tokens in cookies | `token` |
 //! | commands from chat clients: allowed networks and second factor | `chat` |
 //! | recovery codes of second factors | `recovery` |
@@ -18,6 +19,7 @@ mod install;
 mod login;
 pub(crate) mod recovery;
 mod setup;
+mod sign_on;
 mod token;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -25,6 +27,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use arc_swap::ArcSwap;
 use auth::Authenticator;
 use jiff::Timestamp;
+use limits::KeyedRate;
 use setting::{Check, Choice, Properties, StaticText};
 use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
 use text::{Text, Translatable, text};
@@ -36,6 +39,7 @@ pub(crate) use access::address_blocked;
 pub use install::{CheckResults, Configured, Finding, Install, Written};
 pub(crate) use recovery::code as random_code;
 pub use setup::{Applied, Setup, SetupInfo};
+pub(crate) use sign_on::SIGN_ONS;
 pub use token::Token;
 
 use crate::{
@@ -93,7 +97,7 @@ impl Choice for SecondFactorRule {
 }
 
 /// Maximum duration of a login, even without idle time.
-const LOGIN_MAX: Duration = Duration::from_secs(12 * 3600);
+pub const LOGIN_MAX: Duration = Duration::from_secs(12 * 3600);
 
 /// Operations on console logins.
 #[derive(Clone)]
@@ -103,6 +107,7 @@ pub struct Logins {
     audit: Audit,
     settings: Arc<ArcSwap<ConsoleSettings>>,
     failed: FailedLogins,
+    sign_ons: Arc<KeyedRate<IpAddr>>,
     sealing: Sealing,
 }
 
@@ -146,6 +151,8 @@ pub struct LoginInfo {
 pub enum LoginError {
     /// Wrong address or password, or an account without a role. The client does not learn which.
     Wrong,
+    /// Somebody who has signed on at a provider has no role. The value is the address.
+    NoRole(String),
     /// Wrong code, or one that was used before.
     WrongCode,
     /// No login with this token waits for a code.
@@ -158,6 +165,7 @@ impl Translatable for LoginError {
     fn text(&self) -> Text {
         match self {
             Self::Wrong => text!("this address and password do not belong to an administrator"),
+            Self::NoRole(account) => text!("{account} is not an administrator"),
             Self::WrongCode => text!("this code is wrong, or has been used: wait for the next one"),
             Self::TooLate => text!("this took too long: enter your password again"),
             Self::NotNow(why) => why.clone(),
@@ -179,6 +187,7 @@ impl Logins {
     ) -> Self {
         Self {
             sealing,
+            sign_ons: Arc::new(KeyedRate::new(&SIGN_ONS)),
             failed: FailedLogins::new(audit.clone()),
             storage,
             authenticator,

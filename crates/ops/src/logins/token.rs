@@ -1,4 +1,4 @@
-//! Random tokens for console logins and for the API.
+//! Random tokens for logins in browsers, and for the API.
 
 use std::fmt;
 
@@ -47,6 +47,16 @@ impl Token {
     /// Hash for the database, for API tokens.
     pub(crate) fn api_hash(&self) -> [u8; 32] {
         self.derived(b"api")
+    }
+
+    /// Hash for the database, for logins at the page for users.
+    pub(crate) fn user_hash(&self) -> [u8; 32] {
+        self.derived(b"user")
+    }
+
+    /// Secret from which the chat page's password is made. The login token cannot be computed from it.
+    pub(crate) fn chat_key(&self) -> [u8; 32] {
+        self.derived(b"chat")
     }
 
     fn derived(&self, purpose: &[u8]) -> [u8; 32] {

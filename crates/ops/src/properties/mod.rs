@@ -28,7 +28,7 @@ use storage::{Audit, Scope, Storage};
 
 pub(crate) use self::dependent::{change_list, read_and_set};
 pub use self::{change::*, effective::*, history::*, loss::*, secrets::*};
-use crate::{cluster, directories::DIRECTORIES, logins::address_blocked, operation::prelude::*};
+use crate::{cluster, logins::address_blocked, operation::prelude::*};
 use sealing::Sealing;
 use setting::{Applies, Catalogue, Definition, Kind, Value, nearest};
 
@@ -274,7 +274,7 @@ impl Properties {
     /// Checks a value, including whether the change would lock out the actor, or give rights that outlast it.
     fn check_value_for(&self, actor: &Actor, name: &str, text: &str) -> Result<(&Definition, Value), OpsError> {
         let (definition, value) = self.check_value(name, text)?;
-        if [CERTIFICATE_ACCOUNTS, DIRECTORIES].contains(&definition.name) {
+        if definition.name == CERTIFICATE_ACCOUNTS || sources::Settings::PROPERTIES.contains(&definition.name) {
             actor.require_lasting()?;
         }
         match address_blocked(actor, definition.name, &value) {
@@ -330,6 +330,21 @@ fn no_property(catalogue: &Catalogue, name: &str) -> OpsError {
 }
 
 impl Property {
+    /// A setting that is no system property, for a form. Without a value, it has its default.
+    pub(crate) fn with_value(definition: &Definition, value: Option<Value>) -> Self {
+        let held = EffectiveValue {
+            source: if value.is_some() {
+                Source::Cluster
+            } else {
+                Source::Default
+            },
+            value: value.unwrap_or_else(|| definition.default.clone()),
+            is_secret: definition.is_secret,
+            problem: None,
+        };
+        Self::of(definition, held)
+    }
+
     fn of(definition: &Definition, held: EffectiveValue) -> Self {
         let is_shown = !held.is_secret || held.source == Source::Default;
         let (source, pinned_by) = match held.source {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use jobs::{Job, Report};
 
 use crate::{
-    Services, accounts, audit, certificates, directories, invitations,
+    Services, accounts, audit, certificates, invitations,
     operation::{micros, prelude::*},
 };
 
@@ -129,10 +129,10 @@ impl Services {
             audit::job(self),
             certificates::job(self),
             self.clustering.history_job(),
-            directories::job(self),
             invitations::job(self),
             super::warning_messages::job(self),
         ]);
+        jobs.extend(self.sources.jobs());
         jobs
     }
 }

@@ -29,6 +29,9 @@ pub trait SessionControl: Send + Sync {
     /// Closes the sessions of a bare or full JID. Returns their number.
     fn close(&self, jid: &Jid, why: &CloseReason) -> usize;
 
+    /// Closes the sessions of a device that was logged out.
+    fn close_device(&self, _account: &Jid, _device: &storage::Device) {}
+
     /// Prepares the deletion of an account: notifies its contacts while it still exists, and closes its sessions.
     fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a>;
 
@@ -105,10 +108,6 @@ pub enum CloseReason {
     Locked,
     /// The account was deleted.
     Deleted,
-    /// The directory (LDAP) no longer has an active account with this name.
-    NotInDirectory,
-    /// The device was logged out.
-    LoggedOut,
     /// An operator closed the session. The value is the text for the client.
     Operator(String),
 }
@@ -197,6 +196,11 @@ impl SessionControl for LocalSessions {
         let remote = self.0.remote_sessions(jid);
         let matching = remote.iter().filter(|entry| jid.is_bare() || entry.jid == *jid);
         self.0.close_sessions(jid, &why.error(), None) + matching.count()
+    }
+
+    fn close_device(&self, account: &Jid, device: &storage::Device) {
+        let reason = StreamError::with_text(StreamCondition::NotAuthorized, "this device was logged out");
+        self.0.close_device(account, device, &reason, None);
     }
 
     fn announce_deletion<'a>(&'a self, account: &'a Jid, id: AccountId) -> Notified<'a> {
@@ -305,11 +309,6 @@ impl CloseReason {
                 StreamCondition::NotAuthorized,
                 "the account has been deleted".to_owned(),
             ),
-            Self::NotInDirectory => (
-                StreamCondition::NotAuthorized,
-                "the directory has no active account with this name".to_owned(),
-            ),
-            Self::LoggedOut => (StreamCondition::NotAuthorized, "this device was logged out".to_owned()),
             Self::Operator(text) => (StreamCondition::PolicyViolation, text.clone()),
         };
         StreamError::with_text(condition, text)

@@ -2,7 +2,6 @@ use crate::lock_of;
 use ops::{
     OpsError,
     accounts::{ListDevices, Password, RevokeDevice, SetPassword},
-    sessions::CloseReason,
 };
 use storage::{DeviceUse, PushDevice};
 
@@ -56,8 +55,8 @@ async fn a_device_is_logged_out() {
         .unwrap()
         .knows_password;
     assert!(knows_password);
-    let closed = fixture.live.closed.lock().unwrap().clone();
-    assert_eq!(closed, [("a@one.example/x".to_owned(), CloseReason::LoggedOut)]);
+    let closed = fixture.live.logged_out.lock().unwrap().clone();
+    assert_eq!(closed, ["a@one.example/x"]);
     let unknown = fixture
         .call(
             &local(),

@@ -15,7 +15,7 @@ use ops::{
 };
 use storage::GroupConfig;
 
-use crate::{Fixture, administrator, console::FROM, fixture, local, password, portable::OnlyAlice};
+use crate::{Fixture, administrator, console::FROM, fixture, local, password};
 
 struct World {
     fixture: Fixture,
@@ -146,7 +146,7 @@ async fn an_invitation_with_a_name_reserves_it() {
 #[tokio::test]
 async fn a_new_account_cannot_have_the_name_of_somebody_in_the_directory() {
     let world = world().await;
-    world.authenticator.use_directories(Arc::new(OnlyAlice));
+    world.fixture.add_source_with_alice();
     let added = world
         .call(
             &local(),
@@ -157,13 +157,13 @@ async fn a_new_account_cannot_have_the_name_of_somebody_in_the_directory() {
             },
         )
         .await;
-    assert!(matches!(added, Err(OpsError::InDirectory(_))), "{added:?}");
+    assert!(matches!(added, Err(OpsError::InSource(_))), "{added:?}");
     let named = CreateInvitation {
         name: "alice".into(),
         ..new()
     };
     let invited = world.call(&local(), named).await;
-    assert!(matches!(invited, Err(OpsError::InDirectory(_))), "{invited:?}");
+    assert!(matches!(invited, Err(OpsError::InSource(_))), "{invited:?}");
     let token = world.token(&new()).await;
     let registered = world.register(&token, "alice").await;
     assert!(matches!(registered, Err(OpsError::NameTaken)), "{registered:?}");
@@ -173,21 +173,18 @@ async fn a_new_account_cannot_have_the_name_of_somebody_in_the_directory() {
 #[tokio::test]
 async fn a_password_in_the_directory_is_not_changed_with_a_link() {
     let world = world().await;
-    world.authenticator.use_directories(Arc::new(OnlyAlice));
-    let storage = &world.fixture.storage;
-    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
-    let account = storage.accounts().find(host, "a").await.unwrap().unwrap();
-    storage.accounts().mark_in_directory(account.id).await.unwrap();
+    world.fixture.add_source_with_alice();
+    world.fixture.add_alice_by_source().await;
     let refused = world
         .call(
             &local(),
             CreatePasswordLink {
-                jid: "a@one.example".to_owned(),
+                jid: "alice@one.example".to_owned(),
                 days: Some(2),
             },
         )
         .await;
-    let is_right = matches!(refused, Err(OpsError::Password(PasswordError::InDirectory)));
+    let is_right = matches!(refused, Err(OpsError::Password(PasswordError::InSource(_))));
     assert!(is_right, "{refused:?}");
 }
 

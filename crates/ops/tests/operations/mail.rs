@@ -199,3 +199,47 @@ async fn only_owners_send_test_mails() {
         .unwrap();
     assert!(received.recv().await.unwrap().contains("Subject: Test mail"));
 }
+
+#[tokio::test]
+async fn a_forgotten_password_is_reset_by_mail_but_not_that_of_an_administrator() {
+    let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
+    send_to(&fixture, port);
+    let (storage, from) = (&fixture.storage, [192, 0, 2, 1].into());
+    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
+    for name in ["a", "owner", "locked"] {
+        fixture.add(&format!("{name}@one.example")).await;
+        let account = storage.accounts().find(host, name).await.unwrap().unwrap().id;
+        let card = format!("<vCard xmlns='vcard-temp'><EMAIL><USERID>{name}@home.example</USERID></EMAIL></vCard>");
+        storage.vcards().set(account, card.as_bytes(), 1000).await.unwrap();
+        if name == "owner" {
+            storage
+                .administrators()
+                .grant(account, storage::Role::Owner, "test")
+                .await
+                .unwrap();
+        }
+    }
+    fixture
+        .call(&local(), crate::lock_of("locked@one.example", &crate::FOR_GOOD))
+        .await
+        .unwrap();
+    let users = ops::self_service::SelfService::new(Arc::new(fixture.services.clone()), Arc::default());
+    for name in ["owner", "locked", "unknown", "A", "a"] {
+        users.send_reset_link("one.example", name, from).await;
+    }
+    let mail = received.try_recv().unwrap();
+    assert!(mail.contains("RCPT TO:<a@home.example>"), "{mail}");
+    assert!(received.try_recv().is_err(), "one mail for each account at a time");
+
+    let text = text(&mail);
+    let token = text
+        .split_once("/invite/")
+        .unwrap()
+        .1
+        .split_whitespace()
+        .next()
+        .unwrap();
+    let new = crate::password("a new and long one");
+    fixture.invitations.set_password(token, &new).await.unwrap();
+    users.log_in("one.example", "a", &new, from).await.unwrap();
+}

@@ -12,7 +12,6 @@ mod cluster_views;
 mod components;
 mod console;
 mod devices;
-mod directories;
 mod files;
 mod groups;
 mod hosts;
@@ -32,6 +31,7 @@ mod rooms;
 mod second_factor;
 mod secrets;
 mod senders;
+mod sources;
 mod tokens;
 mod transfer;
 mod warnings;
@@ -64,6 +64,7 @@ struct Fixture {
 #[derive(Default)]
 struct FakeSessions {
     closed: Mutex<Vec<(String, CloseReason)>>,
+    logged_out: Mutex<Vec<String>>,
     left: Mutex<Vec<String>>,
     forgotten: Mutex<Vec<String>>,
     reloaded: Mutex<Vec<String>>,
@@ -97,6 +98,13 @@ impl SessionControl for FakeSessions {
     fn close(&self, jid: &Jid, why: &CloseReason) -> usize {
         self.closed.lock().unwrap().push((jid.to_string(), why.clone()));
         1
+    }
+
+    fn close_device(&self, account: &Jid, device: &storage::Device) {
+        self.logged_out
+            .lock()
+            .unwrap()
+            .push(format!("{account}/{}", device.resource));
     }
 
     fn announce_deletion<'a>(&'a self, account: &'a Jid, _: AccountId) -> Notified<'a> {
@@ -151,6 +159,7 @@ impl SessionControl for FakeSessions {
             to: true,
             from: true,
             groups: vec!["Staff".to_owned()],
+            name: String::new(),
         };
         vec![("shared@one.example".parse().unwrap(), share)]
     }

@@ -1,8 +1,5 @@
 //! Malicious import documents: they are refused, and nothing of them is imported.
 
-use std::sync::Arc;
-
-use auth::{Directories, DirectoryAnswer, DirectoryReply};
 use ops::accounts::{ImportAccounts, ListAccounts, PORTABLE_MAX_BYTES, ShowAccount};
 
 use crate::{fixture, local};
@@ -157,24 +154,6 @@ async fn portable_import_refuses_names_that_are_not_accounts() {
     assert_eq!((imported.created, imported.refused.len()), (0, 1));
 }
 
-/// A directory of the host `one.example` that has only Alice.
-pub(crate) struct OnlyAlice;
-
-impl Directories for OnlyAlice {
-    fn has(&self, host: &str) -> bool {
-        host == "one.example"
-    }
-
-    fn ask<'a>(&'a self, _: &'a str, localpart: &'a str, _: Option<&'a str>) -> DirectoryReply<'a> {
-        Box::pin(std::future::ready(Some(match localpart {
-            "alice" => DirectoryAnswer::Accepted {
-                password_changed_at: None,
-            },
-            _ => DirectoryAnswer::Unknown,
-        })))
-    }
-}
-
 #[tokio::test]
 async fn people_in_a_directory_are_imported_without_a_password() {
     let fixture = fixture().await;
@@ -183,7 +162,9 @@ async fn people_in_a_directory_are_imported_without_a_password() {
         "<server-data xmlns='urn:xmpp:pie:0'><host jid='one.example'><user name='Alice'>{contact}</user>\
          <user name='carol' password='carol'/><user name='eve'/></host><host jid='two.example'><user name='bob'/></host></server-data>"
     );
-    fixture.authenticator.use_directories(Arc::new(OnlyAlice));
+    fixture.add_source_with_alice();
+    // The source was connected before the import.
+    fixture.add_alice_by_source().await;
     let imported = fixture
         .call(
             &local(),
@@ -202,7 +183,7 @@ async fn people_in_a_directory_are_imported_without_a_password() {
     assert_eq!(imported.without_password, ["bob@two.example"]);
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
     let alice = fixture.storage.accounts().find(host, "alice").await.unwrap().unwrap();
-    assert!(alice.is_in_directory);
+    assert!(alice.lock.is_none());
     fixture.add("dave@two.example").await;
     for (address, expected) in [
         ("alice@one.example", (true, true)),
@@ -218,7 +199,7 @@ async fn people_in_a_directory_are_imported_without_a_password() {
             )
             .await
             .unwrap();
-        assert_eq!((account.has_password, account.is_in_directory), expected, "{address}");
+        assert_eq!((account.has_password, account.source.is_some()), expected, "{address}");
     }
     let (contacts, _) = fixture.storage.roster().load(alice.id).await.unwrap();
     assert_eq!(contacts.len(), 1);

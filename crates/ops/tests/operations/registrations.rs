@@ -9,7 +9,7 @@ use ops::{
     Page,
     accounts::{APPROVAL_DAYS, ListRegistrations, ShowAccount, UnlockAccount},
 };
-use storage::{AccountSource, Clock, Credentials, Lock, NewAccount, NewRegistration, Options, Storage, SystemClock};
+use storage::{Clock, Credentials, Lock, NewAccount, NewRegistration, Options, OriginKind, Storage, SystemClock};
 
 use crate::{fixture, local};
 
@@ -51,7 +51,7 @@ async fn accounts_that_nobody_approves_and_old_addresses_expire() {
         clock.0.store(age, Ordering::Relaxed);
         let new = NewAccount {
             lock: waits.then_some(&lock),
-            source: AccountSource::OpenRegistration,
+            source: OriginKind::OpenRegistration,
             registration: Some(&registration),
             ..NewAccount::open(host, name, &no_keys)
         };
@@ -83,7 +83,7 @@ async fn accounts_that_nobody_approves_and_old_addresses_expire() {
         .unwrap()
         .origin
         .unwrap();
-    assert_eq!((old.source, old.address), (AccountSource::OpenRegistration, None));
+    assert_eq!((old.source, old.address), (OriginKind::OpenRegistration, None));
 }
 
 #[tokio::test]
@@ -99,7 +99,7 @@ async fn the_young_days_begin_when_an_account_that_waits_is_unlocked() {
     };
     let new = NewAccount {
         lock: Some(&lock),
-        source: AccountSource::OpenRegistration,
+        source: OriginKind::OpenRegistration,
         registration: Some(&registration),
         ..NewAccount::open(host, "bot", &no_keys)
     };

@@ -20,6 +20,8 @@ pub enum Mechanism {
     External,
     /// RFC 4616.
     Plain,
+    /// RFC 7628: a token of an issuer.
+    OAuthBearer,
     /// RFC 4505.
     Anonymous,
     /// `HT-SHA-256-…` with this channel binding; `None` for `HT-SHA-256-NONE`.
@@ -33,7 +35,7 @@ pub struct UnknownMechanism;
 
 impl Mechanism {
     /// All mechanisms, in order of preference.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::External,
         Self::Scram {
             hash: Hash::Sha256,
@@ -52,6 +54,7 @@ impl Mechanism {
             plus: false,
         },
         Self::Plain,
+        Self::OAuthBearer,
         Self::Anonymous,
         Self::HashedToken(Some(ChannelBinding::TlsExporter)),
         Self::HashedToken(Some(ChannelBinding::TlsServerEndPoint)),
@@ -80,6 +83,7 @@ impl Mechanism {
             } => "SCRAM-SHA-1",
             Self::External => "EXTERNAL",
             Self::Plain => "PLAIN",
+            Self::OAuthBearer => "OAUTHBEARER",
             Self::Anonymous => "ANONYMOUS",
             Self::HashedToken(Some(ChannelBinding::TlsExporter)) => "HT-SHA-256-EXPR",
             Self::HashedToken(Some(ChannelBinding::TlsServerEndPoint)) => "HT-SHA-256-ENDP",

@@ -9,6 +9,7 @@
 //! | SCRAM client and server, and its keys | [`scram`] |
 //! | PLAIN, EXTERNAL, ANONYMOUS | [`plain`], [`external`], [`anonymous`] |
 //! | HT-SHA-256-…, for tokens (XEP-0484) | [`hashed_token`] |
+//! | OAUTHBEARER | [`oauth_bearer`] |
 //! | failures | [`Failure`] |
 
 pub mod anonymous;
@@ -18,6 +19,7 @@ pub mod external;
 mod failure;
 pub mod hashed_token;
 mod mechanism;
+pub mod oauth_bearer;
 pub mod payload;
 pub mod plain;
 mod prepare;

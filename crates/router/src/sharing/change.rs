@@ -17,7 +17,7 @@ pub struct SharingChange {
     pub before: Arc<SharingIndex>,
     /// Index after the change.
     pub after: Arc<SharingIndex>,
-    /// Accounts that were added to a group or removed from one.
+    /// Accounts that were added to a group, removed from one, or renamed.
     changed_members: HashSet<Jid>,
     /// Numbers of groups that were created, deleted, renamed, or are shown to others.
     changed_groups: HashSet<i64>,
@@ -56,6 +56,8 @@ impl SharingChange {
             }
             let [was, is] = [was, is].map(|group| group.members.iter().collect::<HashSet<_>>());
             changed_members.extend(was.symmetric_difference(&is).map(|jid| (*jid).clone()));
+            let is_renamed = |jid: &&Jid| before.names.get(jid.as_str()) != after.names.get(jid.as_str());
+            changed_members.extend(is.into_iter().filter(is_renamed).cloned());
         }
         Self {
             before,

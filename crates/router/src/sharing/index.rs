@@ -18,6 +18,8 @@ pub struct SharingIndex {
     memberships: HashMap<Jid, SmallVec<[usize; 2]>, RandomState>,
     /// Positions of the groups that all accounts of a host see.
     host_groups: HashMap<String, Vec<usize>>,
+    /// See [`SharedGroups::names`].
+    pub(super) names: HashMap<String, String>,
 }
 
 /// A group. Other groups are named by their positions in the index.
@@ -44,6 +46,8 @@ pub struct Share {
     pub from: bool,
     /// Names of the groups with which the other is in the account's roster, sorted.
     pub groups: Vec<String>,
+    /// Name of the other from a source of accounts; may be empty.
+    pub name: String,
 }
 
 /// Contacts that groups add to one account's roster.
@@ -67,6 +71,7 @@ impl SharingIndex {
             .collect();
         let mut index = Self {
             version: shared.version,
+            names: shared.names.clone(),
             groups: shared
                 .groups
                 .iter()
@@ -123,6 +128,12 @@ impl SharingIndex {
             .collect();
         Share {
             to: !names.is_empty(),
+            name: self
+                .names
+                .get(other)
+                .filter(|_| !names.is_empty())
+                .cloned()
+                .unwrap_or_default(),
             from: self.sees(other, account),
             groups: names.into_iter().map(str::to_owned).collect(),
         }
@@ -150,6 +161,7 @@ impl SharingIndex {
         }
         for (contact, share) in &mut contacts {
             share.to = true;
+            share.name = self.names.get(contact.as_str()).cloned().unwrap_or_default();
             share.from = self.sees(contact.as_str(), bare);
         }
         View {

@@ -77,7 +77,7 @@ fn has_mode(url: &str) -> bool {
 
 /// Explains why the first connection to a database server failed. If the reason is the encryption, the message says
 /// what to write into the URL.
-pub(super) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError {
+pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError {
     let parameters = match DatabaseKind::of(url) {
         Some(DatabaseKind::Mysql) => MYSQL,
         _ => POSTGRES,

@@ -79,8 +79,8 @@ pub struct Group {
     pub members: u64,
     /// Creation time.
     pub created_at: Timestamp,
-    /// Whether the group comes from the directory (LDAP) of the host.
-    pub is_in_directory: bool,
+    /// Name of the source of accounts from which the group comes.
+    pub source: Option<String>,
 }
 
 /// The groups of all hosts.
@@ -197,11 +197,11 @@ impl Groups {
         Ok(true)
     }
 
-    /// Notes that a group comes from the directory of the host.
+    /// Notes that a group comes from this source of accounts.
     #[crate::boxed]
-    pub async fn mark_in_directory(&self, group: GroupNumber) -> Result<(), StorageError> {
-        const MARK: &str = "UPDATE roster_groups SET in_directory = 1 WHERE id = ?";
-        self.db.execute(MARK, args![group.get()]).await.map(|_| ())
+    pub async fn set_source(&self, group: GroupNumber, source: &str) -> Result<(), StorageError> {
+        const MARK: &str = "UPDATE roster_groups SET in_directory = 1, source_name = ? WHERE id = ?";
+        self.db.execute(MARK, args![source, group.get()]).await.map(|_| ())
     }
 
     /// Deletes a group. Returns `false` if it does not exist. The accounts of its members stay.
@@ -242,7 +242,7 @@ macro_rules! select {
     ($rest:literal) => {
         concat!(
             "SELECT g.id, g.name, g.display_name, g.description, g.shown_to, g.created_at, g.in_directory, \
-             (SELECT COUNT(*) FROM roster_group_members m WHERE m.group_id = g.id) FROM roster_groups g ",
+             (SELECT COUNT(*) FROM roster_group_members m WHERE m.group_id = g.id), g.source_name FROM roster_groups g ",
             $rest
         )
     };
@@ -345,7 +345,7 @@ impl Group {
             name: row.text(1)?,
             config,
             created_at: row.time(5)?,
-            is_in_directory: row.flag(6)?,
+            source: row.flag(6)?.then_some(row.text(8)?),
             members: u64::try_from(row.int(7)?).unwrap_or(0),
         })
     }

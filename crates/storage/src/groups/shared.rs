@@ -13,6 +13,8 @@ pub struct SharedGroups {
     pub version: i64,
     /// Groups that are shown in rosters, and groups whose members see them. Sorted by id.
     pub groups: Vec<SharedGroup>,
+    /// Names that members have from a source of accounts, by bare JID.
+    pub names: HashMap<String, String>,
 }
 
 /// A group that affects rosters.
@@ -54,7 +56,7 @@ impl Groups {
                               JOIN hosts h ON h.id = g.host_id WHERE g.shown_to <> 'nobody' \
                               OR EXISTS (SELECT 1 FROM roster_group_viewers v WHERE v.viewer_id = g.id) ORDER BY g.id";
         const VIEWERS: &str = "SELECT group_id, viewer_id FROM roster_group_viewers ORDER BY group_id, viewer_id";
-        const MEMBERS: &str = "SELECT m.group_id, a.localpart FROM roster_group_members m \
+        const MEMBERS: &str = "SELECT m.group_id, a.localpart, a.display_name FROM roster_group_members m \
                                JOIN accounts a ON a.id = m.account_id";
         let mut tx = self.db.begin().await?;
         let counter = tx.row(HOLD, args![]).await?;
@@ -78,12 +80,17 @@ impl Groups {
                 groups[*position].viewers.push(GroupNumber(row.int(1)?));
             }
         }
+        let mut names = HashMap::new();
         for row in tx.rows(MEMBERS, args![]).await? {
             if let Some(position) = positions.get(&row.int(0)?) {
-                groups[*position].members.push(row.text(1)?);
+                let (group, localpart) = (&mut groups[*position], row.text(1)?);
+                if let Some(name) = row.maybe_text(2)?.filter(|name| !name.is_empty()) {
+                    names.insert(format!("{localpart}@{}", group.domain), name);
+                }
+                group.members.push(localpart);
             }
         }
         tx.commit().await?;
-        Ok(SharedGroups { version, groups })
+        Ok(SharedGroups { version, groups, names })
     }
 }

@@ -14,7 +14,7 @@ fn login(account: i64) -> Arc<Login> {
         lock: None,
         credentials: Credentials::default(),
         credentials_version: 0,
-        is_in_directory: false,
+        link: crate::SourceLink::default(),
         young_until: None,
         moving_in_since: None,
     })

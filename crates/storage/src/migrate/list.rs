@@ -60,6 +60,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(11, "push devices", "0011_push_devices.sql", needs HEARTH_0_1_0),
     migration!(12, "message traces", "0012_message_traces.sql", needs HEARTH_0_1_0),
     migration!(13, "failover", "0013_failover.sql", needs HEARTH_0_1_0),
+    migration!(14, "account sources", "0014_account_sources.sql", needs HEARTH_0_1_0),
 ];
 
 impl Migration {

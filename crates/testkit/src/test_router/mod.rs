@@ -139,7 +139,7 @@ impl Harness {
             reserved_since: storage::time(0),
         };
         let new = storage::NewAccount {
-            source: storage::AccountSource::OpenRegistration,
+            source: storage::OriginKind::OpenRegistration,
             registration: Some(&registration),
             ..storage::NewAccount::open(host, jid.local().expect("an account has a name"), &no_keys)
         };

@@ -72,6 +72,7 @@ async fn a_device_keeps_its_place_and_what_is_known(g: Fixture) {
         name: first.name,
         knows_password: true,
         has_token: false,
+        has_own_password: false,
         first_seen: storage::time(START),
         last_seen: storage::time(START + 2),
     };

@@ -2,7 +2,7 @@
 
 use storage::{
     AccountId, Creation, Credentials, InvitationPurpose, ListQuota, Lock, Lookalikes, NewAccount, NewAccountData,
-    NewInvitation, PersonNames, RosterItem, RosterSince, StorageError,
+    NewInvitation, PersonNames, RosterItem, RosterSince, SourceLink, StorageError,
 };
 
 use crate::Fixture;
@@ -55,10 +55,16 @@ async fn many_accounts_are_created_with_their_data(g: Fixture) {
         names: Some(&names),
         ..NO_DATA
     };
+    let link = SourceLink {
+        source: Some("staff".to_owned()),
+        data: "{}".to_owned(),
+        left_at: None,
+        display_name: "Juliet".to_owned(),
+    };
     let localparts: Vec<String> = (0..60).map(|number| format!("user{number}")).collect();
     let new = localparts.iter().map(|localpart| NewAccount {
         lock: Some(&lock),
-        is_in_directory: true,
+        link: Some(&link),
         data: Some(&data),
         ..NewAccount::open(g.host, localpart, &keys)
     });
@@ -75,7 +81,7 @@ async fn many_accounts_are_created_with_their_data(g: Fixture) {
             .await
             .unwrap()
             .unwrap();
-        assert_eq!((login.account, login.is_in_directory), (id, true));
+        assert_eq!((login.account, &login.link), (id, &link));
         assert_eq!((login.lock.as_ref(), &login.credentials), (Some(&lock), &keys));
         let (stored, version) = g.storage.roster().load(id).await.unwrap();
         assert_eq!(stored, contacts);

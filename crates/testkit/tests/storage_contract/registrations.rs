@@ -5,7 +5,7 @@ use std::time::Duration;
 use std::net::IpAddr;
 
 use storage::{
-    AccountId, AccountSource, Creation, Credentials, HostId, Lock, Lookalikes, NewAccount, NewRegistration, Options,
+    AccountId, Creation, Credentials, HostId, Lock, Lookalikes, NewAccount, NewRegistration, Options, OriginKind,
     RegistrationFilter, RegistrationLimit, RegistrationQuota, Storage, YoungUse,
 };
 
@@ -45,7 +45,7 @@ async fn add(storage: &Storage, host: HostId, name: &str, how: &NewRegistration<
     let new = NewAccount {
         lock,
         lookalikes: Lookalikes::Refused,
-        source: AccountSource::OpenRegistration,
+        source: OriginKind::OpenRegistration,
         registration: Some(how),
         ..NewAccount::open(host, name, &no_keys)
     };
@@ -117,7 +117,7 @@ async fn registrations_are_limited_by_address_network_and_server(g: Fixture) {
 
 #[tokio::test]
 async fn bots_leave_a_quarter_of_both_totals_to_invited_people_and_trusted_networks() {
-    use AccountSource::{OpenRegistration, UserInvitation};
+    use OriginKind::{OpenRegistration, UserInvitation};
     let (lock, no_keys) = (Lock::until_approval(), Credentials::default());
     for (limit, per_server, total) in [
         (RegistrationLimit::Server, 100, 100),
@@ -220,7 +220,7 @@ async fn the_address_of_a_registration_is_found_until_it_is_forgotten(g: Fixture
     );
     assert_eq!(accounts.registration(juliet).await.unwrap(), None);
     let origin = accounts.origin(juliet).await.unwrap().unwrap();
-    assert_eq!(origin.source, AccountSource::OpenRegistration, "the rest stays");
+    assert_eq!(origin.source, OriginKind::OpenRegistration, "the rest stays");
     let young_until = async || {
         accounts
             .for_login(g.host, "juliet", true)

@@ -130,7 +130,7 @@ async fn a_password_confirmation_applies_to_one_login(g: Fixture) {
     let proven = async |token: u8| sessions.find(&[token; 32], LIMITS).await.unwrap().unwrap().proven_at;
     let begun = proven(1).await;
     g.time.advance(60 * SECOND);
-    sessions.prove(&[1; 32]).await.unwrap();
+    sessions.prove(&[1; 32], g.storage.now()).await.unwrap();
     assert_eq!(
         (proven(1).await, proven(2).await),
         (begun + Duration::from_mins(1), begun)

@@ -33,7 +33,7 @@ const STORIES: &str = "package(tests) & binary(stories)";
 const TESTS_PER_CORE: usize = 2;
 
 /// Tests that have a long form.
-const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | binary(simulation) | test(simulation_tests) | (binary(hostile) & test(cycles)) | (package(bench) & test(come_back))";
+const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | binary(simulation) | test(simulation_tests) | (binary(hostile) & test(cycles)) | (package(bench) & test(come_back)) | (binary(servers) & test(/^directory::/))";
 
 /// Sizes of the long form: environment variables that the tests read.
 const LONG_SIZES: &[(&str, &str)] = &[
@@ -47,6 +47,7 @@ const LONG_SIZES: &[(&str, &str)] = &[
     ("HEARTH_CLUSTER_STARTS", "20"),
     ("HEARTH_CLUSTER_TOGGLES", "50"),
     ("HEARTH_CYCLES", "1000000"),
+    ("HEARTH_DIRECTORY_PEOPLE", "20000"),
     ("HEARTH_KILL_PAIRS", "200"),
     ("HEARTH_KILL_ROUNDS", "50"),
     ("HEARTH_SIM_WORLDS", "1000"),

@@ -1,4 +1,4 @@
-//! Debian packages for the tests: database servers, another XMPP server, an LDAP server, a load balancer, an HTTP proxy,
+//! Debian packages for the tests: database servers, another XMPP server, LDAP servers, a load balancer, an HTTP proxy,
 //! a browser, network tools, a terminal multiplexer, clients, and Java.
 
 use std::path::Path;
@@ -11,6 +11,8 @@ const NEEDED: &[(&str, &str)] = &[
     ("/usr/lib/galera/libgalera_smm.so", "galera-4"),
     ("/usr/lib/python3/dist-packages/aioxmpp", "python3-aioxmpp"),
     ("/usr/lib/python3/dist-packages/slixmpp", "python3-slixmpp"),
+    ("/usr/share/doc/samba-dsdb-modules", "samba-dsdb-modules"),
+    ("/usr/share/samba/setup/provision.ldif", "samba-ad-provision"),
     ("certutil", "libnss3-tools"),
     ("chromedriver", "chromium-driver"),
     ("chromium", "chromium"),
@@ -21,6 +23,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("ip", "iproute2"),
     ("iptables", "iptables"),
     ("javac", "default-jdk-headless"),
+    ("ldbmodify", "ldb-tools"),
     ("lsof", "lsof"),
     ("mariadbd", "mariadb-server"),
     ("mvn", "maven"),
@@ -32,6 +35,7 @@ const NEEDED: &[(&str, &str)] = &[
     ("prosody", "prosody"),
     ("python3", "python3"),
     ("rsync", "rsync"),
+    ("samba", "samba"),
     ("setpriv", "util-linux"),
     ("slapd", "slapd"),
     ("tmux", "tmux"),

@@ -27,6 +27,7 @@ const OLDEST_NODE: (u32, u32) = (20, 10);
 const JAVASCRIPT: &[&str] = &[
     "@xmpp/client@0.14.0",
     "axe-core@4.14.1",
+    "oidc-provider@8.8.1",
     "stanza@12.22.1",
     "strophe.js@5.0.0",
     // Strophe.js needs these where there is no browser.

@@ -154,6 +154,7 @@ pub(super) const NAMES: &[(u16, &str)] = &[
     (478, "Stream Limits Advertisement"),
     (480, "SASL Upgrade Tasks"),
     (484, "Fast Authentication Streamlining Tokens"),
+    (493, "OAuth Client Login"),
     (485, "PubSub Server Information"),
     (486, "MUC Avatars"),
     (487, "Host Meta 2 - One Method To Rule Them All"),

@@ -5,7 +5,6 @@
 
 use std::{mem, thread};
 
-use auth::DirectoryAnswer;
 use futures_util::future::try_join_all;
 use portable::{AccountData, Omissions, PORTABLE_MAX_BYTES, too_large};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
@@ -30,7 +29,6 @@ const BEFORE_CREATION: i64 = 60_000_000;
 /// An account of a document that can be created.
 struct Prepared {
     candidate: Candidate,
-    is_in_directory: bool,
     has_password: bool,
     is_sha_1_only: bool,
     /// Names in the vCard.
@@ -76,7 +74,8 @@ impl Prepared {
 }
 
 impl Creator<'_> {
-    /// Creates the accounts of a document. Existing accounts do not change.
+    /// Creates the accounts of a document. Existing accounts do not change, unless a source has made them and nobody has
+    /// used them yet.
     pub(in crate::accounts) async fn import_document(&self, xml: &str) -> Result<ImportResult, OpsError> {
         if xml.len() > PORTABLE_MAX_BYTES {
             return Err(too_large().into());
@@ -128,8 +127,8 @@ impl Creator<'_> {
     async fn prepare(&self, address: &str, mut data: AccountData) -> Result<Prepared, OpsError> {
         let (jid, local) = account_address(address)?;
         let host = self.cx.host(jid.domain()).await?;
-        let is_in_directory = self.is_in_directory(&jid, &local, &data).await?;
-        if data.has_name_as_password && !is_in_directory {
+        let is_in_source = self.is_in_source(&jid, &data).await?;
+        if data.has_name_as_password && !is_in_source {
             data.left_out.add(text!(
                 "the password, because it is the name of the account: give it a new one, or send its user a link for that"
             ));
@@ -147,34 +146,28 @@ impl Creator<'_> {
                 credentials,
                 lock: data.lock.take(),
             },
-            is_in_directory,
-            has_password: is_in_directory || data.has_password(),
+            has_password: is_in_source || data.has_password(),
             is_sha_1_only: data.has_only_sha_1_keys(),
             names: card.map(|card| names_in_vcard(&card)),
             data,
         })
     }
 
-    /// Returns `true` if a user comes without a password because it is in the directory (LDAP) of the host.
+    /// Returns `true` if a user comes without a password because a source of accounts has it.
     ///
     /// # Errors
-    /// If the directory does not have the user, or does not answer.
-    async fn is_in_directory(&self, jid: &Jid, local: &str, data: &AccountData) -> Result<bool, OpsError> {
+    /// If the sources of the host do not have the user, or do not answer.
+    async fn is_in_source(&self, jid: &Jid, data: &AccountData) -> Result<bool, OpsError> {
         let host = jid.domain();
-        let Some(directories) = self
-            .cx
-            .authenticator
-            .directories_of(host)
-            .filter(|_| !data.has_password())
-        else {
+        if data.has_password() || !self.cx.sources.can_look_up(host) {
             return Ok(false);
-        };
-        match directories.ask(host, local, None).await {
-            Some(DirectoryAnswer::Unknown) => Err(OpsError::Record(text!(
-                "neither a password nor keys, and the directory of {host} does not have the name"
+        }
+        match self.cx.authenticator.is_in_source(jid).await {
+            Some(true) => Ok(true),
+            Some(false) => Err(OpsError::Record(text!(
+                "neither a password nor keys, and no source of {host} has the name"
             ))),
-            Some(_) => Ok(true),
-            None => Err(OpsError::Record(text!("the directory did not answer"))),
+            None => Err(OpsError::Record(text!("a source of accounts did not answer"))),
         }
     }
 
@@ -190,7 +183,7 @@ impl Creator<'_> {
             let result = match prepared {
                 Ok(account) => {
                     let made = made.next().expect("each prepared account has a result");
-                    self.finish(&jid, account, made, imported).await
+                    self.finish(&jid, account, made, quotas, imported).await
                 }
                 Err(error) => Err(error),
             };
@@ -221,7 +214,6 @@ impl Creator<'_> {
                 let is_incomplete = self.is_created_incomplete(account);
                 let new = NewAccount {
                     lock: if is_incomplete { Some(&mark) } else { lock },
-                    is_in_directory: account.is_in_directory,
                     data: Some(data),
                     ..account.candidate.to_new()
                 };
@@ -241,11 +233,16 @@ impl Creator<'_> {
         address: &str,
         account: Prepared,
         made: Made,
+        quotas: ImportQuotas,
         imported: &mut ImportResult,
     ) -> Result<(), OpsError> {
         let (id, is_incomplete) = match made? {
             Some(id) => (Some(id), self.is_created_incomplete(&account)),
-            None => (self.find_incomplete(&account.candidate).await?, true),
+            None => (
+                self.find_incomplete(&account.candidate, &account.first_data(quotas))
+                    .await?,
+                true,
+            ),
         };
         let Some(id) = id else {
             imported.add_existing(address);

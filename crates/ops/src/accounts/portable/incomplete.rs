@@ -4,7 +4,7 @@
 //! Nobody can log in meanwhile, so the user has no newer data that could be overwritten. The account is not deleted,
 //! because it may have got messages from others. An administrator who removes the lock keeps the account as it is.
 
-use storage::{AccountId, Lock, StorageError};
+use storage::{AccountId, Lock, NewAccountData, StorageError};
 
 use crate::accounts::creation::{Candidate, Creator};
 
@@ -19,11 +19,23 @@ pub(super) fn lock() -> Lock {
 }
 
 impl Creator<'_> {
-    /// Finds an existing account whose import was interrupted.
-    pub(super) async fn find_incomplete(&self, candidate: &Candidate) -> Result<Option<AccountId>, StorageError> {
+    /// Finds an existing account whose import was interrupted. An unused account that a source has made becomes one: it
+    /// gets `data` and the mark.
+    pub(super) async fn find_incomplete(
+        &self,
+        candidate: &Candidate,
+        data: &NewAccountData<'_>,
+    ) -> Result<Option<AccountId>, StorageError> {
         let accounts = self.cx.storage.accounts();
         let found = accounts.find(candidate.host, &candidate.local).await?;
-        let found = found.filter(|account| account.last_login.is_none() && account.lock == Some(lock()));
-        Ok(found.map(|account| account.id))
+        let Some(account) = found.filter(|account| account.last_login.is_none()) else {
+            return Ok(None);
+        };
+        let is_incomplete = if account.link.source.is_some() && account.lock.is_none() {
+            accounts.fill_unused(account.id, data, &lock()).await?
+        } else {
+            account.lock == Some(lock())
+        };
+        Ok(is_incomplete.then_some(account.id))
     }
 }

@@ -1,6 +1,6 @@
 //! Export and import of accounts with all their data (XEP-0227). The crate `portable` reads and writes the documents.
 //!
-//! Users without a password get an account without one. If the host has a directory (LDAP), it must have them.
+//! Users without a password get an account without one. If the host has sources with passwords, one must have them.
 //!
 //! An account is refused only if its keys cannot be used, if the directory does not have it, or if its name, roster or
 //! block list cannot be stored. Of all other data, an import leaves out what is not valid or not supported, and notes it.
@@ -38,7 +38,13 @@ impl Operation for ExportAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
         let found = cx.account(&self.jid).await?;
-        let parts = portable::export(&cx.storage, found.account.id, &found.jid).await?;
+        let parts = portable::export(
+            &cx.storage,
+            found.account.id,
+            &found.jid,
+            portable::PasswordKeys::Included,
+        )
+        .await?;
         Ok(parts.ok_or(OpsError::NoAccount(found.jid))?.err_into().boxed())
     }
 }

@@ -115,11 +115,16 @@ pub struct Exchange {
 }
 
 impl Exchange {
+    /// Expects the proof of another password from now on. Its keys must have the salt of the challenge.
+    pub fn replace_keys(&mut self, keys: &Keys<'_>) {
+        (self.stored_key, self.server_key) = (keys.stored_key.to_vec(), keys.server_key.to_vec());
+    }
+
     /// Checks the client-final-message. Returns the server-final-message if the client has proved the password.
     ///
     /// # Errors
     /// `malformed-request` if the message violates the grammar, otherwise `not-authorized`.
-    pub fn finish(self, message: &[u8]) -> Result<String, Failure> {
+    pub fn finish(&self, message: &[u8]) -> Result<String, Failure> {
         let message = std::str::from_utf8(message).map_err(|_| Failure::malformed("the message is not UTF-8"))?;
         let last = Final::parse(message)?;
         let binding = STANDARD

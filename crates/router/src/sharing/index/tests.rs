@@ -15,7 +15,11 @@ fn group(number: i64, shown_to: ShownTo, viewers: &[i64], members: &[&str]) -> S
 }
 
 fn index(groups: Vec<SharedGroup>) -> SharingIndex {
-    SharingIndex::of(&SharedGroups { version: 7, groups })
+    SharingIndex::of(&SharedGroups {
+        version: 7,
+        groups,
+        names: HashMap::new(),
+    })
 }
 
 fn jid(local: &str) -> Jid {

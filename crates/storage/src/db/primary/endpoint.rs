@@ -49,7 +49,7 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn host(&self) -> &str {
+    pub(crate) fn host(&self) -> &str {
         match self {
             Self::Postgres { options, .. } => options.get_host(),
             Self::Mysql(options) => options.get_host(),

@@ -1,0 +1,55 @@
+//! XEP-0493: OAuth Client Login. A client logs in with a token of an issuer (JWT), by OAUTHBEARER or as its password.
+
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use protocol::sasl::{Failure, FailureCondition, Mechanism, oauth_bearer};
+
+use crate::account_lookup::AccountLookup;
+use crate::exchange::{Exchange, Progress};
+use crate::lockout::Guess;
+use crate::{Authenticated, Proof};
+
+impl Exchange {
+    pub(crate) async fn oauth_bearer(&self, message: &[u8]) -> Result<Progress, Failure> {
+        let message = oauth_bearer::Message::parse(message)?;
+        let (host, sources) = (&self.connection.host, self.inner.sources.get());
+        let sources = sources.ok_or(FailureCondition::InvalidMechanism)?;
+        let login = async {
+            let jid = sources.name_in_token(host, message.token)?;
+            let lookup = self.look_up_account(jid.local().unwrap_or_default()).await?;
+            self.check_block(&lookup)?;
+            // Libraries for mail send the name without the domain.
+            let authzid = message.authzid.as_deref().filter(|name| *name != lookup.name);
+            self.bearer_login(&lookup, message.token, authzid).await
+        };
+        match login.await {
+            Ok(authenticated) => Ok(Progress::Done(Box::new(authenticated))),
+            // The client should keep its token.
+            Err(failure) if failure.condition == FailureCondition::TemporaryAuthFailure => Err(failure),
+            // RFC 7628 §3.2.2: a challenge has the error. The failure follows the client's response.
+            Err(failure) => Ok(Progress::Refusal(sources.token_challenge(host), failure)),
+        }
+    }
+
+    /// Checks a token for the account of `lookup`.
+    pub(crate) async fn bearer_login(
+        &self,
+        lookup: &AccountLookup,
+        token: &str,
+        authzid: Option<&str>,
+    ) -> Result<Authenticated, Failure> {
+        let found = self
+            .source_login(lookup, Proof::Token(token), Guess::Secret(token))
+            .await?;
+        Ok(Authenticated {
+            mechanism: Mechanism::OAuthBearer,
+            ..self.authorize(lookup, found.ok_or(Failure::not_authorized())?, authzid)?
+        })
+    }
+}
+
+/// Whether a password has the form of a JWT (RFC 7519 §7.2).
+pub(crate) fn is_token(password: &str) -> bool {
+    let mut parts = password.split('.');
+    let header = URL_SAFE_NO_PAD.decode(parts.next().unwrap_or_default());
+    parts.count() == 2 && header.is_ok_and(|header| header.starts_with(b"{") && header.trim_ascii().ends_with(b"}"))
+}

@@ -1,0 +1,208 @@
+//! `/sources/edit`: the form of one source of accounts, with its test. The fields come from the settings of its kind.
+
+use askama::Template;
+use ops::{
+    Operation as _, OpsError,
+    accounts::Password,
+    setting::Value,
+    sources::{Kind, ListSources, SetSource, Source, SourceChange, SourceReport, TestSource},
+};
+
+use super::sources;
+use crate::{
+    error_page::rendered_with,
+    fields::{Choice, Fields},
+    frame::Frame,
+    language::{Label, filters, t, t1, t2, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+    setting_field::{SettingField, sent_value},
+    sign_on,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/sources/edit", SetSource::NEEDS, page),
+        Route::post("/sources/edit", SetSource::NEEDS, save),
+        Route::post("/sources/test", TestSource::NEEDS, test),
+    ]
+}
+
+/// Fields that the form shows at first. Each kind declares its most important settings first.
+const MAIN_FIELDS: usize = 5;
+
+#[derive(Template)]
+#[template(path = "source.html")]
+struct Page {
+    frame: Frame,
+    source: Source,
+    is_new: bool,
+    positions: Vec<Choice>,
+    fields: Vec<SettingField>,
+    more_fields: Vec<SettingField>,
+    /// Whether one of `more_fields` differs from its default.
+    has_more: bool,
+    /// Addresses that a provider of single sign-on must know.
+    callbacks: Vec<String>,
+    person: String,
+    report: Option<SourceReport>,
+    error: Option<String>,
+}
+
+/// The source that a request is about.
+struct Edited {
+    source: Source,
+    is_new: bool,
+    /// Names of the host's other sources, in their order.
+    others: Vec<String>,
+}
+
+async fn page(request: PageRequest) -> Answer {
+    show(&request, Edited::find(&request, &request.query).await?, None).await
+}
+
+async fn save(request: PageRequest) -> Answer {
+    let edited = Edited::find(&request, &request.form).await?;
+    let Source { host, name, .. } = edited.source.clone();
+    let saved = match edited.change(&request.form) {
+        Ok(body) => request.call(SetSource { host, name, body }).await,
+        Err(error) => Err(error),
+    };
+    match saved {
+        Ok(()) => Ok(request.done(&sources::path(&edited.source.host), Label("The source was saved."))),
+        Err(error) => show(&request, edited, Some(Err(error))).await,
+    }
+}
+
+async fn test(request: PageRequest) -> Answer {
+    let (edited, form) = (Edited::find(&request, &request.form).await?, &request.form);
+    let Source { host, name, .. } = edited.source.clone();
+    let password = Some(form.raw("test-password"))
+        .filter(|text| !text.is_empty())
+        .map(|text| Password::new(text.to_owned()));
+    let report = match edited.change(form) {
+        Ok(change) => {
+            request
+                .call(TestSource {
+                    host,
+                    name,
+                    change,
+                    person: form.get("test-person"),
+                    password,
+                })
+                .await
+        }
+        Err(error) => Err(error),
+    };
+    show(&request, edited, Some(report)).await
+}
+
+impl Edited {
+    /// A request with a kind is about a new source.
+    async fn find(request: &PageRequest, fields: &Fields) -> Result<Self, OpsError> {
+        let ((_, host), name, kind) = (request.hosts().await?, fields.get("name"), fields.get("kind"));
+        let mut all = request
+            .call(ListSources {
+                host: Some(host.clone()),
+            })
+            .await?
+            .sources;
+        if kind.is_empty() {
+            let place = all.iter().position(|source| source.name == name && !source.is_local());
+            let source = all.remove(place.ok_or(OpsError::NoSource(name))?);
+            return Ok(Self {
+                source,
+                is_new: false,
+                others: all.into_iter().map(|other| other.name).collect(),
+            });
+        }
+        let comes_first = Kind::named(&kind).map_err(OpsError::Field)?.comes_first;
+        let mut others: Vec<String> = all.into_iter().map(|other| other.name).collect();
+        others.extend(others.is_empty().then(|| Source::LOCAL.to_owned()));
+        let position = 1 + others
+            .iter()
+            .position(|other| comes_first && other == Source::LOCAL)
+            .unwrap_or(others.len());
+        let name = fields.sent("name").map_or_else(|| kind.clone(), |_| name);
+        Ok(Self {
+            source: Source {
+                host,
+                name,
+                kind,
+                position,
+                ..Source::default()
+            },
+            is_new: true,
+            others,
+        })
+    }
+
+    /// The change that a form sends.
+    fn change(&self, form: &Fields) -> Result<SourceChange, OpsError> {
+        if self.others.contains(&self.source.name) {
+            return Err(OpsError::Field(text::text!("another source has this name")));
+        }
+        let sent = self.source.fields().into_iter().filter_map(|info| {
+            let value = sent_value(form, &info.name, &info)?;
+            Some((info.name, Value::Text(value)))
+        });
+        Ok(SourceChange {
+            kind: Some(self.source.kind.clone()),
+            position: form.raw("position").parse().ok(),
+            settings: sent.collect(),
+        })
+    }
+
+    fn positions(&self, chosen: usize) -> Vec<Choice> {
+        let after = self.others.iter().map(|other| match other.as_str() {
+            Source::LOCAL => t("After the accounts of this server").to_owned(),
+            other => t1("After {0}", other),
+        });
+        let labels = [t("First").to_owned()].into_iter().chain(after);
+        let choice = |(position, label): (usize, String)| Choice {
+            value: position.to_string(),
+            label,
+            is_selected: position == chosen,
+        };
+        (1..).zip(labels).map(choice).collect()
+    }
+}
+
+/// Shows the form. After a test or an error, the fields keep what was typed.
+async fn show(request: &PageRequest, edited: Edited, result: Option<Result<SourceReport, OpsError>>) -> Answer {
+    let (source, form) = (&edited.source, &request.form);
+    let field = |info: ops::properties::Property| {
+        let id = info.name.clone();
+        SettingField::new(info, &id).with_sent(form)
+    };
+    let mut fields: Vec<SettingField> = source.fields().into_iter().map(field).collect();
+    let more_fields = fields.split_off(MAIN_FIELDS.min(fields.len()));
+    let is_changed = |field: &SettingField| {
+        sent_value(form, &field.id, &field.info).unwrap_or_else(|| field.was.clone()) != field.info.default.to_string()
+    };
+    let origins = [
+        request.services().chat_page.origin(&source.host),
+        request.origin.clone(),
+    ];
+    let (report, error) = result.map_or((None, None), |result| (result.clone().ok(), result.err()));
+    let page = Page {
+        frame: request
+            .frame(&t2("{0} for {1}", sources::kind_label(&source.kind), &source.host))
+            .await,
+        positions: edited.positions(form.raw("position").parse().unwrap_or(source.position)),
+        has_more: more_fields.iter().any(is_changed),
+        callbacks: origins
+            .into_iter()
+            .filter(|_| source.kind == "oidc")
+            .map(|origin| origin + sign_on::CALLBACK)
+            .collect(),
+        person: form.get("test-person"),
+        error: error.as_ref().map(translate_message),
+        is_new: edited.is_new,
+        source: edited.source,
+        fields,
+        more_fields,
+        report,
+    };
+    Ok(rendered_with(&page, error.as_ref()))
+}

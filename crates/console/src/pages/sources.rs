@@ -1,0 +1,90 @@
+//! `/sources`: the sources of accounts of a host, in their order.
+
+use askama::Template;
+use ops::{
+    Operation as _,
+    sources::{CompareSource, KINDS, Kind, ListSources, RemoveSource, Source},
+};
+
+use crate::{
+    error_page::rendered,
+    fields::address,
+    format,
+    frame::Frame,
+    language::{Label, filters, t, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/sources", ListSources::NEEDS, page),
+        Route::post("/sources/compare", CompareSource::NEEDS, compare),
+        Route::post("/sources/remove", RemoveSource::NEEDS, remove),
+    ]
+}
+
+/// Time for which the page waits for a comparison, in seconds.
+const WAIT_SECS: u64 = 10;
+
+#[derive(Template)]
+#[template(path = "sources.html")]
+struct Page {
+    frame: Frame,
+    hosts: Vec<String>,
+    host: String,
+    sources: Vec<Source>,
+    kinds: &'static [Kind],
+}
+
+async fn page(request: PageRequest) -> Answer {
+    let (hosts, host) = request.hosts().await?;
+    let sources = request
+        .call(ListSources {
+            host: Some(host.clone()),
+        })
+        .await?
+        .sources;
+    Ok(rendered(&Page {
+        frame: request.frame(t("Sources of accounts")).await,
+        hosts,
+        host,
+        sources,
+        kinds: KINDS,
+    }))
+}
+
+async fn compare(request: PageRequest) -> Answer {
+    let (host, name) = (request.form.get("host"), request.form.get("name"));
+    let next = path(&host);
+    let notice = match request
+        .call(CompareSource {
+            host,
+            name,
+            wait_secs: WAIT_SECS,
+        })
+        .await?
+        .report
+    {
+        Some(_) => Label("The comparison has ended. Its result is below."),
+        None => Label("The comparison is running. Open this page again for its result."),
+    };
+    Ok(request.done(&next, notice))
+}
+
+async fn remove(request: PageRequest) -> Answer {
+    let (host, name) = (request.form.get("host"), request.form.get("name"));
+    let next = path(&host);
+    request.call(RemoveSource { host, name }).await?;
+    Ok(request.done(&next, Label("The source was removed.")))
+}
+
+/// Path of the page for a host.
+pub(crate) fn path(host: &str) -> String {
+    address("/sources", &[("host", host)])
+}
+
+/// The name of a kind of source, for people.
+pub(super) fn kind_label(kind: &str) -> String {
+    Kind::named(kind).map_or_else(|_| kind.to_owned(), |kind| translate_message(kind.label))
+}

@@ -1,0 +1,132 @@
+//! Logging in at the page for users, and a forgotten password. No answer tells whether an account exists.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::{
+    http::StatusCode,
+    response::{IntoResponse, Redirect, Response},
+};
+use ops::{OpsError, self_service::User};
+
+use super::{Answer, PATH, Visit, error_text};
+use crate::{
+    assets,
+    cookies::{self, Cookie},
+    error_page::{self, rendered},
+    language::filters,
+    sign_on::{self, Link, Site},
+};
+
+#[derive(Template)]
+#[template(path = "user_login.html")]
+struct LoginPage<'a> {
+    style: &'static str,
+    icon: &'static str,
+    host: &'a str,
+    address: String,
+    providers: Vec<Link>,
+    error: Option<String>,
+}
+
+#[derive(Template)]
+#[template(path = "user_forgot.html")]
+struct ForgotPage<'a> {
+    style: &'static str,
+    icon: &'static str,
+    host: &'a str,
+    /// Whether this server sends such links.
+    is_offered: bool,
+    is_sent: bool,
+}
+
+/// The login form.
+pub(super) fn show(visit: &Visit, status: StatusCode, error: Option<String>) -> Response {
+    let page = LoginPage {
+        style: assets::style(),
+        icon: assets::icon(),
+        host: &visit.host,
+        address: visit.fields.get("address"),
+        providers: sign_on::user_links(visit.ops().services(), &visit.host, PATH),
+        error,
+    };
+    (status, rendered(&page)).into_response()
+}
+
+pub(super) async fn log_in(visit: Visit) -> Answer {
+    let (address, password) = (visit.fields.get("address"), visit.password("password"));
+    Ok(
+        match visit.ops().log_in(&visit.host, &address, &password, visit.client).await {
+            Ok(token) => visit.enter(&token, PATH),
+            Err(error @ OpsError::Refused(_)) => show(&visit, StatusCode::UNAUTHORIZED, Some(error_text(&error))),
+            Err(error) => show(&visit, error_page::status(&error), Some(error_text(&error))),
+        },
+    )
+}
+
+pub(super) async fn log_out(visit: Visit, user: User) -> Answer {
+    visit.ops().log_out(&user).await?;
+    Ok(cookies::with(
+        Cookie::User.unset(visit.pages.channel),
+        Redirect::to(PATH),
+    ))
+}
+
+/// Leads to a provider.
+pub(super) async fn sign_on(visit: Visit) -> Answer {
+    Ok(site(&visit).begin(&visit.fields, None).await)
+}
+
+/// Logs in somebody who comes back from a provider. An earlier login of this browser ends.
+pub(super) async fn signed_on(visit: Visit) -> Answer {
+    let arrival = match site(&visit).finish(&visit.parts).await {
+        Ok(arrival) => arrival,
+        Err(response) => return Ok(response),
+    };
+    if let Some(before) = visit.user().await? {
+        visit.ops().log_out(&before).await?;
+    }
+    let token = visit.ops().sign_on(&arrival.source, &arrival.person).await?;
+    Ok(cookies::with(
+        Cookie::SignOn.unset(visit.pages.channel),
+        visit.enter(&token, &arrival.next),
+    ))
+}
+
+fn site(visit: &Visit) -> Site<'_> {
+    Site {
+        services: visit.ops().services(),
+        channel: visit.pages.channel,
+        origin: None,
+    }
+}
+
+pub(super) async fn forgot_page(visit: Visit) -> Answer {
+    Ok(show_forgot(&visit, false))
+}
+
+/// Answers at once, and looks for the account afterwards.
+pub(super) async fn forgot(visit: Visit) -> Answer {
+    visit.ops().admit_reset(visit.client)?;
+    let (ops, host, address, client) = (
+        Arc::clone(&visit.pages.ops),
+        visit.host.clone(),
+        visit.fields.get("address"),
+        visit.client,
+    );
+    visit
+        .pages
+        .changes
+        .spawn(async move { ops.send_reset_link(&host, &address, client).await });
+    Ok(show_forgot(&visit, true))
+}
+
+fn show_forgot(visit: &Visit, is_sent: bool) -> Response {
+    rendered(&ForgotPage {
+        style: assets::style(),
+        icon: assets::icon(),
+        host: &visit.host,
+        is_offered: visit.ops().offers_reset(),
+        is_sent,
+    })
+}

@@ -1,0 +1,83 @@
+//! Single sign-on: the return of a browser from its provider, and the login at the console after it.
+
+use std::{net::IpAddr, time::Instant};
+
+use limits::{Bound, Limit, Rate, Unit};
+use sources::{Attempt, SignedOn, SourceError};
+use text::{Translatable, text};
+
+use super::{LoginError, LoginStep, Logins, Token, login::unavailable};
+use crate::Services;
+
+/// Enough for an office behind one address.
+const RATE: Rate = Rate::per_second(2, 100);
+
+pub(crate) const SIGN_ONS: Limit = Limit {
+    name: "sign_ons",
+    subject: "Browsers that come back from a provider of single sign-on",
+    unit: Unit::Count,
+    bounds: &[("IP address, at each server", Bound::Rate(RATE))],
+    excess: "The page says to try again.",
+};
+
+impl Services {
+    /// Checks the query with which a browser has come back. Anybody can make one up, and each costs a question to the
+    /// provider.
+    ///
+    /// # Errors
+    /// As [`sources::Sources::finish_sign_on`], and if this IP address has come too often.
+    #[crate::boxed]
+    pub async fn finish_sign_on(&self, attempt: &Attempt, query: &str, from: IpAddr) -> Result<SignedOn, SourceError> {
+        let allowed = self
+            .logins
+            .sign_ons
+            .try_spend(&transport::client_network(from), RATE, Instant::now(), 1);
+        allowed.map_err(|_| SourceError::Entry(text!("too many logins from this address; try again in a minute")))?;
+        self.sources.finish_sign_on(attempt, query).await
+    }
+}
+
+impl Logins {
+    /// Starts a login after single sign-on, or asks for a code. If the browser has the login `present` of the same
+    /// administrator, and that needs no code, it is confirmed instead.
+    ///
+    /// # Errors
+    /// If the person has no role, or the database fails.
+    #[crate::boxed]
+    pub async fn sign_on(
+        &self,
+        person: &SignedOn,
+        present: Option<Token>,
+        from: IpAddr,
+    ) -> Result<LoginStep, LoginError> {
+        if !person.has_role {
+            self.failed
+                .record_failure(from, person.jid.as_str(), self.storage.now())
+                .await;
+            return Err(LoginError::NoRole(person.jid.to_string()));
+        }
+        let login = match &present {
+            Some(token) => self
+                .find(token, from, true)
+                .await
+                .map_err(|error| LoginError::NotNow(error.text()))?,
+            None => None,
+        };
+        let login = login.filter(|login| login.actor.to_string() == person.jid.as_str() && !login.has_second_factor);
+        let step = match present.zip(login) {
+            Some((token, login)) => LoginStep::In(token, login.actor),
+            None => self.enter_or_wait(person.account.id, from).await?,
+        };
+        if let LoginStep::In(token, _) = &step {
+            // A provider that lets an open browser through has not seen a proof now.
+            let now = self.storage.now();
+            let (hash, proven_at) = (token.hash(), person.proven_at.unwrap_or(now).min(now));
+            self.storage
+                .console_sessions()
+                .prove(&hash, proven_at)
+                .await
+                .map_err(unavailable)?;
+        }
+        Ok(step)
+    }
+}

@@ -1,0 +1,322 @@
+//! What users do themselves in a browser, at the page for users. Their logins are in the database, so any node serves
+//! them.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | logging in and out; the export | here |
+//! | devices, and their own passwords after single sign-on | `devices` |
+//! | the password: changing it, and a link by mail if it is forgotten | `password` |
+
+mod devices;
+mod password;
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use arc_swap::ArcSwap;
+use futures_util::{StreamExt, TryStreamExt};
+use limits::{Bound, KeyedRate, Limit, Rate, Unit};
+use protocol::{Jid, sasl::FailureCondition};
+use setting::Properties;
+use sources::SignedOn;
+use storage::{AccountId, UserSession};
+use transport::Network;
+
+pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
+
+use crate::{
+    accounts::{Device, Password},
+    logins::Token,
+    lookup::{FoundAccount, prepared_or_same},
+    operation::prelude::*,
+};
+
+/// Duration of a login with a password.
+const PASSWORD_LOGIN_LASTS: Duration = Duration::from_hours(1);
+/// Duration of a login by single sign-on. The chat page depends on it.
+const SIGN_ON_LASTS: Duration = Duration::from_hours(12);
+
+const EXPORT_RATE: Rate = Rate::per(1, 1200, 3);
+
+pub(crate) const EXPORTS: Limit = Limit {
+    name: "account_exports",
+    subject: "Exports of their own data by users",
+    unit: Unit::Count,
+    bounds: &[("account, at each server", Bound::Rate(EXPORT_RATE))],
+    excess: "The page says to try again later.",
+};
+
+/// Settings of the page for users.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct SelfServiceSettings {
+    /// Whether there is a page at /account, on the listeners for web clients. Users manage their devices and their password
+    /// there. Single sign-on at the chat page needs it.
+    #[property("http.account_page", "Offer a page for users")]
+    #[default(true)]
+    pub is_enabled: bool,
+    /// Whether users who have forgotten their password can get a link by mail, at the address in their vCard. It needs a
+    /// mail server, and never applies to administrators.
+    #[property("passwords.reset_by_mail", "Users can reset a forgotten password")]
+    #[default(true)]
+    pub allows_reset: bool,
+    /// Whether users may change their password, as in their chat clients.
+    #[default(true)]
+    pub allows_password_change: bool,
+    /// Networks from which users can log in, as with their chat clients. Empty: all networks.
+    pub allowed: Vec<Network>,
+}
+
+/// The operations of the page for users.
+pub struct SelfService {
+    services: Arc<Services>,
+    settings: Arc<ArcSwap<SelfServiceSettings>>,
+    exports: KeyedRate<AccountId>,
+    reset_requests: KeyedRate<IpAddr>,
+    reset_mails: KeyedRate<()>,
+}
+
+/// A user who is logged in.
+pub struct User {
+    /// Bare JID.
+    pub jid: Jid,
+    /// Token of the login.
+    pub token: Token,
+    session: UserSession,
+}
+
+/// All that the page shows about an account.
+pub struct OwnAccount {
+    /// The devices, the last used first.
+    pub devices: Vec<Device>,
+    /// Whether a source of accounts has the password.
+    pub is_in_source: bool,
+    /// Whether the user may change the password here.
+    pub can_change_password: bool,
+    /// Whether the user can get a password for one device.
+    pub can_add_device: bool,
+    /// Mail address for a forgotten password; may be empty. `None` if the user cannot get such a mail.
+    pub reset_address: Option<String>,
+}
+
+impl SelfService {
+    /// Serves the accounts of these services.
+    #[must_use]
+    pub fn new(services: Arc<Services>, settings: Arc<ArcSwap<SelfServiceSettings>>) -> Self {
+        Self {
+            services,
+            settings,
+            exports: KeyedRate::new(&EXPORTS),
+            reset_requests: KeyedRate::new(&RESET_REQUESTS),
+            reset_mails: KeyedRate::new(&RESET_MAILS),
+        }
+    }
+
+    /// The parts of the server.
+    #[must_use]
+    pub fn services(&self) -> &Services {
+        &self.services
+    }
+
+    /// Whether the page exists.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        self.settings.load().is_enabled
+    }
+
+    /// Whether users may log in from this IP address.
+    #[must_use]
+    pub fn is_address_allowed(&self, from: IpAddr) -> bool {
+        let allowed = &self.settings.load().allowed;
+        allowed.is_empty() || allowed.iter().any(|network| network.contains(from))
+    }
+
+    /// Checks a password, and starts a login. An address without a domain belongs to `host`.
+    ///
+    /// # Errors
+    /// If the login is refused. The error does not tell whether the account exists.
+    #[crate::boxed]
+    pub async fn log_in(
+        &self,
+        host: &str,
+        address: &str,
+        password: &Password,
+        from: IpAddr,
+    ) -> Result<Token, OpsError> {
+        let (name, host) = self.split_address(host, address);
+        let account = self.check_password(&host, name, password, from).await?;
+        let account = account.ok_or_else(|| OpsError::Refused(text!("the address or the password is wrong")))?;
+        self.start_login(account, None).await
+    }
+
+    /// Starts a login for somebody who has signed on at the provider `source`.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn sign_on(&self, source: &str, SignedOn { account, .. }: &SignedOn) -> Result<Token, OpsError> {
+        self.start_login((account.id, account.credentials_version), Some(source))
+            .await
+    }
+
+    /// Finds the login with this token.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn find(&self, token: Token) -> Result<Option<User>, OpsError> {
+        let providers = self.services.sources.providers();
+        let has_provider = |session: &UserSession| {
+            let is_offered = |name: &String| {
+                providers
+                    .iter()
+                    .any(|it| it.host == session.domain && it.source == *name)
+            };
+            session.source.as_ref().is_none_or(is_offered)
+        };
+        let session = self
+            .services
+            .storage
+            .accounts()
+            .user_session(&token.user_hash())
+            .await?;
+        Ok(session.filter(has_provider).and_then(|session| {
+            let jid = Jid::from_parts(Some(&session.account.localpart), &session.domain, None).ok()?;
+            Some(User { jid, token, session })
+        }))
+    }
+
+    /// Ends a login, and the chat in the same browser.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn log_out(&self, user: &User) -> Result<(), OpsError> {
+        self.services
+            .storage
+            .accounts()
+            .remove_user_session(&user.token.user_hash())
+            .await?;
+        self.end_chat(user).await
+    }
+
+    /// Reads what the page shows.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn show(&self, user: &User) -> Result<OwnAccount, OpsError> {
+        let (found, is_in_source) = (user.found(), self.is_in_source(user));
+        Ok(OwnAccount {
+            devices: found.devices(&self.services).await?,
+            is_in_source,
+            can_change_password: !is_in_source && self.settings.load().allows_password_change,
+            can_add_device: is_in_source && user.session.source.is_some(),
+            reset_address: self.reset_address(&found).await?,
+        })
+    }
+
+    /// The data of a user as a document of XEP-0227, without the keys of the password.
+    ///
+    /// # Errors
+    /// If the user has asked too often, the data is too large, or the database fails.
+    #[crate::boxed]
+    pub async fn export(&self, user: &User) -> Result<Download, OpsError> {
+        let account = user.session.account.id;
+        let allowed = self.exports.try_spend(&account, EXPORT_RATE, Instant::now(), 1);
+        allowed.map_err(|_| {
+            OpsError::Refused(text!(
+                "you have exported your data several times; try again in 20 minutes"
+            ))
+        })?;
+        let parts = portable::export(
+            &self.services.storage,
+            account,
+            &user.jid,
+            portable::PasswordKeys::LeftOut,
+        )
+        .await?;
+        Ok(parts
+            .ok_or_else(|| OpsError::NoAccount(user.jid.clone()))?
+            .err_into()
+            .boxed())
+    }
+
+    fn is_in_source(&self, user: &User) -> bool {
+        self.services
+            .authenticator
+            .source_of(user.jid.domain(), &user.session.account.link)
+            .is_some()
+    }
+
+    /// Name and host in an address. A name of a source may have an `@` of its own.
+    fn split_address<'a>(&self, host: &str, address: &'a str) -> (&'a str, String) {
+        let address = address.trim();
+        let parts = address
+            .rsplit_once('@')
+            .map(|(name, domain)| (name, prepared_or_same(domain)));
+        let parts = parts.filter(|(_, domain)| self.services.chat_page.domain_at(domain) == *domain);
+        parts.unwrap_or_else(|| (address, host.to_owned()))
+    }
+
+    /// The account with the version of its credentials; `None` if the name or the password is wrong.
+    async fn check_password(
+        &self,
+        host: &str,
+        name: &str,
+        password: &Password,
+        from: IpAddr,
+    ) -> Result<Option<(AccountId, i64)>, OpsError> {
+        match self
+            .services
+            .authenticator
+            .check_user_password(host, name, password.reveal(), from)
+            .await
+        {
+            Ok(login) => Ok(login.account_id.map(|account| (account, login.credentials_version))),
+            Err(failure) => match failure.condition {
+                FailureCondition::TemporaryAuthFailure
+                    if self
+                        .services
+                        .authenticator
+                        .is_address_blocked(auth::LoginKind::Xmpp, from) =>
+                {
+                    Err(OpsError::TooManyTries)
+                }
+                FailureCondition::TemporaryAuthFailure => Err(OpsError::Refused(text!(
+                    "the server cannot check passwords now; try again later"
+                ))),
+                // Only the correct password gets this answer.
+                FailureCondition::AccountDisabled => Err(OpsError::Refused(text!("the account is locked"))),
+                _ => Ok(None),
+            },
+        }
+    }
+
+    async fn start_login(&self, account: (AccountId, i64), source: Option<&str>) -> Result<Token, OpsError> {
+        let (token, lasts) = (Token::new(), source.map_or(PASSWORD_LOGIN_LASTS, |_| SIGN_ON_LASTS));
+        let (accounts, expires_at) = (
+            self.services.storage.accounts(),
+            storage::later(self.services.now(), lasts),
+        );
+        if !accounts
+            .add_user_session(&token.user_hash(), account, source, expires_at)
+            .await?
+        {
+            return Err(auth::PasswordError::OutdatedLogin.into());
+        }
+        // An import must not replace the data of an account that is in use.
+        accounts.record_login(account.0);
+        Ok(token)
+    }
+}
+
+impl User {
+    fn found(&self) -> FoundAccount {
+        FoundAccount {
+            jid: self.jid.clone(),
+            account: self.session.account.clone(),
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! OAUTHBEARER (RFC 7628, XEP-0493). It contains a token, so it is allowed with TLS only.
+
+use super::Failure;
+
+/// Client's first message (RFC 7628 §3.1).
+#[derive(Clone, PartialEq, Eq)]
+pub struct Message<'a> {
+    /// Authorization identity, if the client requests one.
+    pub authzid: Option<String>,
+    /// The token; empty if the client asks where to get one.
+    pub token: &'a str,
+}
+
+impl<'a> Message<'a> {
+    /// Parses the client's first message.
+    ///
+    /// # Errors
+    /// `malformed-request` if it violates the grammar.
+    pub fn parse(message: &'a [u8]) -> Result<Self, Failure> {
+        let parsed = std::str::from_utf8(message).ok().and_then(Self::parse_text);
+        parsed.ok_or_else(|| Failure::malformed("OAUTHBEARER needs a GS2 header and auth=Bearer with a token"))
+    }
+
+    fn parse_text(text: &'a str) -> Option<Self> {
+        let mut parts = text.strip_suffix("\u{1}\u{1}")?.split('\u{1}');
+        let header = parts.next()?.strip_prefix(['n', 'y'])?.strip_prefix(',')?;
+        let authzid = match header.strip_suffix(',')? {
+            "" | "a=" => None,
+            name => Some(name.strip_prefix("a=")?.replace("=2C", ",").replace("=3D", "=")),
+        };
+        let auth = parts.find_map(|part| part.strip_prefix("auth="))?;
+        let (scheme, token) = auth.split_once(' ').unwrap_or((auth, ""));
+        let token = token.trim();
+        (auth.is_empty() || scheme.eq_ignore_ascii_case("bearer")).then_some(Self { authzid, token })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_has_a_header_and_a_token() {
+        for (text, expected) in [
+            ("n,,^auth=Bearer abc^^", Some((None, "abc"))),
+            ("y,a=a=2Cb@c,^host=c^auth=bearer abc^^", Some((Some("a,b@c"), "abc"))),
+            ("n,,^auth=^^", Some((None, ""))),
+            ("n,,^auth=Bearer ^^", Some((None, ""))),
+            ("n,,^auth=Basic abc^^", None),
+            ("p=tls-exporter,,^auth=Bearer abc^^", None),
+            ("n,x,^auth=Bearer abc^^", None),
+            ("n,,^auth=Bearer abc", None),
+            ("n,,^^", None),
+            ("^", None),
+        ] {
+            let bytes = text.replace('^', "\u{1}").into_bytes();
+            let parsed = Message::parse(&bytes).ok();
+            assert_eq!(
+                parsed.as_ref().map(|it| (it.authzid.as_deref(), it.token)),
+                expected,
+                "{text}"
+            );
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Tokens of an issuer (JWT), which clients send as their password or by OAUTHBEARER.
+
+use async_trait::async_trait;
+use jsonwebtoken::DecodingKey;
+use setting::{Catalogue, Check, Properties, Values};
+use text::{StaticText, Text, text};
+
+use super::{Kind, Network, Opened, TEXT, required};
+use crate::{
+    AccountSource, SourceError,
+    issuer::{ClaimSettings, Issuer, KeySource},
+    json_client::URL,
+};
+
+pub(super) const KIND: Kind = Kind {
+    name: "jwt",
+    label: StaticText("Tokens of an issuer (JWT)"),
+    checks_passwords: false,
+    comes_first: false,
+    settings: Catalogue::with::<Settings>,
+    open,
+};
+
+#[derive(Properties)]
+struct Settings {
+    /// The claim iss of the tokens, such as https://app.example.org. Its keys are found at this address, by OpenID
+    /// Connect Discovery.
+    #[property("issuer", "Issuer", text = TEXT)]
+    issuer: String,
+    /// The claim aud must have this value, so that tokens for other services do not count.
+    #[property("audience", "Audience", text = TEXT)]
+    audience: String,
+    /// For an issuer without discovery.
+    #[property("keys_url", "Address of the keys (JWKS)", text = URL)]
+    keys_url: String,
+    /// For an issuer without public keys, which signs with HS256, HS384 or HS512.
+    #[property("secret", "Shared secret", text = SECRET)]
+    secret: String,
+    /// People must not be able to change its value themselves.
+    #[property("name_claim", "Claim with the name of the account", text = TEXT)]
+    #[default("sub".to_owned())]
+    name_claim: String,
+    /// Most apps prefer SCRAM, with which a token cannot be the password. Turn this off if yours choose PLAIN or
+    /// OAUTHBEARER themselves.
+    #[property("hide_scram", "Do not offer SCRAM at this host")]
+    #[default(true)]
+    hides_scram: bool,
+    #[properties]
+    claims: ClaimSettings,
+}
+
+/// RFC 7518 §3.2. With one token, anybody can try to guess the secret.
+const SECRET: Check = Check {
+    allowed: StaticText("random texts of at least 32 characters"),
+    is_allowed: |text| text.is_empty() || text.len() >= 32,
+};
+
+pub(crate) struct Jwt {
+    pub(crate) issuer: Issuer,
+    pub(crate) hides_scram: bool,
+}
+
+fn open(values: &Values, network: Network) -> Opened {
+    let settings: Settings = values.read();
+    required("issuer", &settings.issuer)?;
+    required("audience", &settings.audience)?;
+    let keys = match (settings.keys_url.as_str(), settings.secret.as_str()) {
+        ("", "") => KeySource::Discovery,
+        (url, "") => KeySource::Url(url.to_owned()),
+        ("", secret) => KeySource::Secret(DecodingKey::from_secret(secret.as_bytes()).map_err(Text::untranslated)?),
+        _ => return Err(text!("set keys_url or secret, not both")),
+    };
+    let names = [&*settings.issuer, &settings.audience, &settings.name_claim];
+    Ok(Box::new(Jwt {
+        issuer: Issuer::new(names, keys, settings.claims, network)?,
+        hides_scram: settings.hides_scram,
+    }))
+}
+
+#[async_trait]
+impl AccountSource for Jwt {
+    /// It also drops the keys that the issuer has withdrawn.
+    async fn probe(&self) -> Result<(), SourceError> {
+        Ok(self.issuer.fetch().await.map(drop)?)
+    }
+}

@@ -1,0 +1,170 @@
+//! Entries of a directory. Names of attributes are compared in any case.
+
+use data_encoding::HEXLOWER_PERMISSIVE;
+use jiff::Timestamp;
+use ldap3::SearchEntry;
+
+/// Attributes that say whether an account is disabled: of Active Directory, 389 Directory Server, OpenLDAP and Unix.
+pub(super) const STATUS: [&str; 5] = [
+    "userAccountControl",
+    "accountExpires",
+    "nsAccountLock",
+    "pwdAccountLockedTime",
+    "shadowExpire",
+];
+
+/// Attributes with the time at which the password was changed: of Active Directory, OpenLDAP with password policies, 389
+/// Directory Server and FreeIPA. Without them, any change of the entry counts.
+pub(super) const PASSWORD_CHANGED: [&str; 6] = [
+    "pwdLastSet",
+    "pwdChangedTime",
+    "pwdUpdateTime",
+    "krbLastPwdChange",
+    "entryCSN",
+    "modifyTimestamp",
+];
+
+/// Attributes for [`is_built_in`].
+pub(super) const KIND: [&str; 2] = ["objectClass", "isCriticalSystemObject"];
+
+/// Values of an attribute that are text.
+pub(super) fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a [String] {
+    let found = entry
+        .attrs
+        .iter()
+        .find(|(name, _)| name.eq_ignore_ascii_case(attribute));
+    found.map_or(&[][..], |(_, values)| values.as_slice())
+}
+
+/// The first value of an attribute; empty if there is none.
+pub(super) fn value<'a>(entry: &'a SearchEntry, attribute: &str) -> &'a str {
+    values(entry, attribute).first().map_or("", String::as_str)
+}
+
+/// The value of the first of these attributes that the entry has; empty if there is none.
+pub(super) fn first_value<'a>(entry: &'a SearchEntry, attributes: &[impl AsRef<str>]) -> &'a str {
+    let mut all = attributes.iter().map(|attribute| value(entry, attribute.as_ref()));
+    all.find(|value| !value.is_empty()).unwrap_or_default()
+}
+
+/// The first value of an attribute with binary data.
+pub(super) fn bytes(entry: &SearchEntry, attribute: &str) -> Option<Vec<u8>> {
+    let binary = entry.bin_attrs.iter();
+    let mut binary = binary.filter(|(name, _)| name.eq_ignore_ascii_case(attribute));
+    binary.next().and_then(|(_, values)| values.first().cloned())
+}
+
+/// Moves the values of an attribute such as `member;range=0-1499` to `members`. Returns whether more follow.
+pub(super) fn take_range(entry: &mut SearchEntry, members: &mut Vec<String>) -> bool {
+    let mut ranges = entry
+        .attrs
+        .iter_mut()
+        .filter(|(name, _)| name.to_lowercase().starts_with("member;range="));
+    ranges.any(|(name, values)| {
+        members.append(values);
+        !name.ends_with('*')
+    })
+}
+
+/// Whether an entry is a computer in Active Directory, which counts as a person there, or one of its own groups.
+pub(super) fn is_built_in(entry: &SearchEntry) -> bool {
+    let is_a = |class: &str| {
+        values(entry, KIND[0])
+            .iter()
+            .any(|known| known.eq_ignore_ascii_case(class))
+    };
+    is_a("computer") || (value(entry, KIND[1]) == "TRUE" && !is_a("person"))
+}
+
+/// Whether an administrator of the directory has disabled the account, or it has expired.
+pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
+    /// `ACCOUNTDISABLE`
+    const DISABLED: u32 = 0x2;
+    /// A lock without end. Other times are short locks after wrong passwords.
+    const LOCKED_FOR_EVER: &str = "000001010000Z";
+    /// Active Directory counts 100 ns since 1601.
+    const SECS_UNTIL_1970: i64 = 11_644_473_600;
+    let [control, expires, lock, locked_since, last_day] = STATUS.map(|attribute| value(entry, attribute));
+    let positive = |text: &str| text.parse::<i64>().ok().filter(|number| *number > 0);
+    control.parse::<u32>().is_ok_and(|control| control & DISABLED != 0)
+        || positive(expires).is_some_and(|time| time / 10_000_000 - SECS_UNTIL_1970 <= now.as_second())
+        || lock.eq_ignore_ascii_case("true")
+        || locked_since == LOCKED_FOR_EVER
+        || positive(last_day).is_some_and(|day| day <= now.as_second() / setting::DAY)
+}
+
+/// DN in a form for comparisons. Servers differ in the case of letters, in spaces, and in escapes (RFC 4514 §2.4).
+pub(super) fn comparable_dn(dn: &str) -> String {
+    let (mut plain, mut rest) = (Vec::with_capacity(dn.len()), dn.as_bytes());
+    while let [first, after @ ..] = rest {
+        let (byte, length) = match (first, after) {
+            (b'\\', [next, ..]) => {
+                let hex = after
+                    .get(..2)
+                    .and_then(|digits| HEXLOWER_PERMISSIVE.decode(digits).ok());
+                hex.map_or((*next, 2), |bytes| (bytes[0], 3))
+            }
+            (b',' | b'=' | b'+', _) => (0, 1),
+            _ => (*first, 1),
+        };
+        plain.push(byte);
+        rest = &rest[length..];
+    }
+    let plain = String::from_utf8_lossy(&plain).to_lowercase();
+    plain.split('\0').map(str::trim).collect::<Vec<_>>().join("\0")
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub(in super::super) fn entry(dn: &str, attributes: &[(&str, &str)]) -> SearchEntry {
+        let attributes = attributes
+            .iter()
+            .map(|&(name, value)| (name.to_owned(), vec![value.to_owned()]));
+        SearchEntry {
+            dn: dn.to_owned(),
+            attrs: attributes.collect(),
+            bin_attrs: std::collections::HashMap::new(),
+        }
+    }
+
+    #[test]
+    fn accounts_are_disabled_as_each_server_says_it() {
+        let now = Timestamp::constant(1_764_266_400, 0);
+        for (attribute, value, expected) in [
+            ("userAccountControl", "512", false),
+            ("userAccountControl", "514", true),
+            ("useraccountcontrol", "66050", true),
+            ("accountExpires", "134087400000000000", true),
+            ("accountExpires", "134087400010000000", false),
+            ("accountExpires", "9223372036854775807", false),
+            ("accountExpires", "0", false),
+            ("nsAccountLock", "TRUE", true),
+            ("nsAccountLock", "false", false),
+            ("pwdAccountLockedTime", "000001010000Z", true),
+            ("pwdAccountLockedTime", "20261128120000Z", false),
+            ("shadowExpire", "1", true),
+            ("shadowExpire", "-1", false),
+            ("description", "disabled", false),
+        ] {
+            assert_eq!(
+                is_disabled(&entry("", &[(attribute, value)]), now),
+                expected,
+                "{attribute}={value}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_same_dn_can_be_written_in_several_ways() {
+        for (one, other, is_same) in [
+            ("cn=admins,dc=org", "CN = Admins, DC=org", true),
+            (r"cn=Smith\, Mary,dc=org", r"cn=Smith\2C Mary,dc=org", true),
+            ("cn=Zoë", r"cn=zo\C3\AB", true),
+            (r"cn=a\,ou\=b,dc=org", "cn=a,ou=b,dc=org", false),
+        ] {
+            assert_eq!(comparable_dn(one) == comparable_dn(other), is_same, "{one}");
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! The groups of a directory. Servers say in different ways who is in one: by DN or by name in the entry of the group, or
+//! by `memberOf` or the number of a primary group in the entry of the member. A group can be a member, too.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use ldap3::SearchEntry;
+
+use super::entry::{comparable_dn, value, values};
+
+pub(super) const ANY_GROUP: &str =
+    "(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup)(objectClass=group))";
+/// Attributes of a group.
+pub(super) const ATTRIBUTES: [&str; 8] = [
+    "description",
+    "member",
+    "uniqueMember",
+    "memberUid",
+    "memberOf",
+    "gidNumber",
+    "primaryGroupToken",
+    "isCriticalSystemObject",
+];
+/// Attributes of a person.
+pub(super) const OF_MEMBER: [&str; 4] = ["memberOf", "uid", "gidNumber", "primaryGroupID"];
+
+#[derive(Default)]
+pub(super) struct Groups {
+    /// Name and description of the wanted groups, by DN. Two groups with the same name are one group here.
+    wanted: HashMap<String, (String, String)>,
+    /// DNs of the groups that have a member.
+    containing: HashMap<Member, Vec<String>>,
+}
+
+#[derive(PartialEq, Eq, Hash)]
+enum Member {
+    Dn(String),
+    Name(String),
+    /// Everybody who has this value in this attribute.
+    With(&'static str, String),
+}
+
+/// The attribute of a group with its number, and that of people whose primary group it is.
+const PRIMARY: [(&str, &str); 2] = [("gidNumber", "gidNumber"), ("primaryGroupToken", "primaryGroupID")];
+
+impl Groups {
+    pub(super) fn add(&mut self, group: &SearchEntry, is_wanted: bool) {
+        let dn = comparable_dn(&group.dn);
+        let by_dn = values(group, "member").iter().chain(values(group, "uniqueMember"));
+        // RFC 4517 §3.3.21: a unique member can have an id after its DN.
+        let by_dn = by_dn.map(|member| Member::Dn(comparable_dn(member.split("#'").next().unwrap_or_default())));
+        let by_name = values(group, "memberUid")
+            .iter()
+            .map(|name| Member::Name(name.to_lowercase()));
+        let by_number = PRIMARY
+            .iter()
+            .filter_map(|(own, theirs)| Some(Member::With(theirs, values(group, own).first()?.clone())));
+        for member in by_dn.chain(by_name).chain(by_number) {
+            self.containing.entry(member).or_default().push(dn.clone());
+        }
+        self.containing
+            .entry(Member::Dn(dn.clone()))
+            .or_default()
+            .extend(member_of(group));
+        if is_wanted {
+            self.wanted.insert(
+                dn,
+                (value(group, "cn").to_owned(), value(group, "description").to_owned()),
+            );
+        }
+    }
+
+    /// Names of all groups of a person, also of those around them.
+    pub(super) fn of(&self, person: &SearchEntry, name: &str) -> Vec<String> {
+        let containing = |member: Member| self.containing.get(&member).into_iter().flatten().cloned();
+        let name = values(person, "uid").first().map_or(name, String::as_str);
+        let identities = [Member::Dn(comparable_dn(&person.dn)), Member::Name(name.to_lowercase())];
+        let numbers = PRIMARY.map(|(_, attribute)| Member::With(attribute, value(person, attribute).to_owned()));
+        let mut open: Vec<String> = identities
+            .into_iter()
+            .chain(numbers)
+            .flat_map(containing)
+            .chain(member_of(person))
+            .collect();
+        let mut found = BTreeSet::new();
+        while let Some(dn) = open.pop() {
+            if found.insert(dn.clone()) {
+                open.extend(containing(Member::Dn(dn)));
+            }
+        }
+        found
+            .iter()
+            .filter_map(|dn| Some(self.wanted.get(dn)?.0.clone()))
+            .collect()
+    }
+
+    pub(super) fn into_descriptions(self) -> BTreeMap<String, String> {
+        self.wanted.into_values().collect()
+    }
+}
+
+fn member_of(entry: &SearchEntry) -> impl Iterator<Item = String> {
+    values(entry, "memberOf").iter().map(|dn| comparable_dn(dn))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::entry::tests::entry, *};
+
+    #[test]
+    fn members_are_found_as_each_server_names_them_and_through_other_groups() {
+        let mut groups = Groups::default();
+        for (name, attribute, member) in [
+            ("a", "member", "UID=Juliet, dc=x"),
+            ("b", "uniqueMember", "uid=juliet,dc=x#'01'B"),
+            ("c", "memberUid", "Juliet"),
+            ("d", "description", "by memberOf"),
+            ("e", "gidNumber", "100"),
+            ("unwanted", "member", "cn=a,dc=x"),
+            ("f", "member", "cn=unwanted,dc=x"),
+            // A loop.
+            ("a", "member", "cn=f,dc=x"),
+            ("others", "member", "uid=romeo,dc=x"),
+            ("inner", "memberOf", "cn=a,dc=x"),
+        ] {
+            groups.add(
+                &entry(&format!("cn={name},dc=x"), &[("cn", name), (attribute, member)]),
+                name != "unwanted",
+            );
+        }
+        let juliet = entry("uid=juliet,dc=x", &[("memberOf", "CN=d,DC=x"), ("gidNumber", "100")]);
+        assert_eq!(groups.of(&juliet, "juliet"), ["a", "b", "c", "d", "e", "f"]);
+    }
+}

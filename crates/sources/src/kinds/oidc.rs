@@ -1,0 +1,248 @@
+//! Single sign-on at an OpenID provider: the authorization code flow (OpenID Connect Core §3.1) with PKCE (RFC 7636).
+
+use async_trait::async_trait;
+use data_encoding::{BASE64, BASE64URL_NOPAD};
+use serde::Deserialize;
+use setting::{Catalogue, Properties, Values};
+use sha2::{Digest, Sha256};
+use storage::{HostId, Role};
+use text::{StaticText, Text, text};
+
+use super::{Kind, Network, Opened, TEXT, required};
+use crate::{
+    AccountSource, Attempt, SourceError,
+    issuer::{ClaimSettings, Claims, Issuer, KeySource},
+    json_client::URL,
+};
+
+pub(super) const KIND: Kind = Kind {
+    name: "oidc",
+    label: StaticText("Single sign-on (OpenID Connect)"),
+    checks_passwords: false,
+    comes_first: false,
+    settings: Catalogue::with::<Settings>,
+    open,
+};
+
+#[derive(Properties)]
+struct Settings {
+    /// Such as https://login.example.org/realms/staff.
+    #[property("issuer", "Address of the provider (issuer)", text = URL)]
+    issuer: String,
+    /// The name under which Hearth is registered at the provider.
+    #[property("client_id", "Client ID", text = TEXT)]
+    client_id: String,
+    /// The provider gives it with the client ID.
+    #[property("client_secret", "Client secret", text = TEXT)]
+    client_secret: String,
+    /// The login pages say "Log in with" and this name. Empty: the host name of the provider.
+    #[property("label", "Name on the button", text = TEXT)]
+    label: String,
+    /// People must not be able to change its value themselves.
+    #[property("name_claim", "Claim with the name of the account", text = TEXT)]
+    #[default("preferred_username".to_owned())]
+    name_claim: String,
+    /// Such as groups, or realm_access.roles with Keycloak.
+    #[property("roles_claim", "Claim with the roles", text = TEXT)]
+    #[default("groups".to_owned())]
+    roles_claim: String,
+    /// People with one of these values in the claim with the roles may do everything in the console.
+    #[property("owners", "Roles of owners", list = TEXT)]
+    owners: Vec<String>,
+    /// People with one of these values administer this host.
+    #[property("host_administrators", "Roles of administrators of this host", list = TEXT)]
+    host_administrators: Vec<String>,
+    /// People with one of these values can see everything in the console, and change nothing.
+    #[property("readers", "Roles of read-only administrators", list = TEXT)]
+    readers: Vec<String>,
+    /// With offline_access, Hearth can ask later whether the provider still has a person.
+    #[property("scopes", "Scopes", text = TEXT)]
+    #[default("openid profile email offline_access".to_owned())]
+    scopes: String,
+    /// They are added to the address of the provider's login page. Many providers grant offline_access only with
+    /// prompt=consent.
+    #[property("parameters", "Further parameters", text = TEXT)]
+    #[default("prompt=consent".to_owned())]
+    parameters: String,
+    /// Apps can log in with access tokens of this provider whose claim aud has this value (XEP-0493). Empty: they cannot.
+    #[property("audience", "Audience", text = TEXT)]
+    audience: String,
+    #[properties]
+    claims: ClaimSettings,
+}
+
+pub(crate) struct Provider {
+    pub(crate) issuer: Issuer,
+    pub(crate) label: String,
+    settings: Settings,
+}
+
+/// RFC 6749 §5.1.
+#[derive(Deserialize)]
+pub(crate) struct Tokens {
+    access_token: String,
+    id_token: Option<String>,
+    pub(crate) refresh_token: Option<String>,
+}
+
+fn open(values: &Values, network: Network) -> Opened {
+    let settings: Settings = values.read();
+    required("issuer", &settings.issuer)?;
+    required("client_id", &settings.client_id)?;
+    let names = [&*settings.issuer, &settings.audience, &settings.name_claim];
+    let issuer = Issuer::new(names, KeySource::Discovery, settings.claims.clone(), network)?;
+    let label = match settings.label.as_str() {
+        "" => issuer
+            .client
+            .checked(&issuer.id)?
+            .host_str()
+            .unwrap_or_default()
+            .to_owned(),
+        label => label.to_owned(),
+    };
+    Ok(Box::new(Provider {
+        issuer,
+        label,
+        settings,
+    }))
+}
+
+#[async_trait]
+impl AccountSource for Provider {
+    async fn probe(&self) -> Result<(), SourceError> {
+        Ok(self.issuer.fetch().await.map(drop)?)
+    }
+}
+
+impl Provider {
+    /// Address of the provider's login page (§3.1.2.1). An earlier login there counts for `max_age_secs`.
+    pub(crate) async fn login_url(&self, attempt: &Attempt, max_age_secs: Option<u64>) -> Result<String, Text> {
+        let published = self.issuer.published().await?;
+        let mut url = self.issuer.client.checked(&published.metadata.authorization_endpoint)?;
+        url.query_pairs_mut()
+            .extend_pairs([
+                ("response_type", "code"),
+                ("client_id", &self.settings.client_id),
+                ("redirect_uri", &attempt.redirect_uri),
+                ("scope", &self.settings.scopes),
+                ("state", &attempt.derived("state")),
+                ("nonce", &attempt.derived("nonce")),
+                (
+                    "code_challenge",
+                    &BASE64URL_NOPAD.encode(&Sha256::digest(attempt.derived("verifier"))),
+                ),
+                ("code_challenge_method", "S256"),
+            ])
+            .extend_pairs(max_age_secs.map(|secs| ("max_age", secs.to_string())))
+            .extend_pairs(form_urlencoded::parse(self.settings.parameters.as_bytes()));
+        Ok(url.into())
+    }
+
+    /// Exchanges the code with which a browser has come back (§3.1.3).
+    pub(crate) async fn redeem(&self, attempt: &Attempt, code: &str) -> Result<(Claims, Tokens), SourceError> {
+        let verifier = attempt.derived("verifier");
+        let form = [
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", &attempt.redirect_uri),
+            ("code_verifier", &verifier),
+        ];
+        let tokens = self.request_tokens(&form).await?;
+        let tokens = tokens.ok_or_else(|| SourceError::Entry(text!("the provider refuses the code of this login")))?;
+        let Some(id_token) = &tokens.id_token else {
+            return Err(text!("the provider has sent no ID token: is openid among the scopes?").into());
+        };
+        let claims = self.claims(&tokens).await?;
+        if Claims::unverified(id_token).text("nonce") != attempt.derived("nonce") {
+            return Err(SourceError::Entry(text!(
+                "the answer of the provider belongs to another login"
+            )));
+        }
+        Ok((claims, tokens))
+    }
+
+    /// Asks whether the provider still has a person (§12). `None` if it has dropped them.
+    pub(crate) async fn refresh(&self, refresh_token: &str) -> Result<Option<Tokens>, SourceError> {
+        self.request_tokens(&[("grant_type", "refresh_token"), ("refresh_token", refresh_token)])
+            .await
+    }
+
+    /// All that the provider says about the owner of these tokens.
+    pub(crate) async fn claims(&self, tokens: &Tokens) -> Result<Claims, SourceError> {
+        let client_id = &self.settings.client_id;
+        let identity = match &tokens.id_token {
+            Some(token) => Some(self.issuer.verify(token, client_id).await?),
+            None => None,
+        };
+        let mut details: Option<Claims> = None;
+        if let Some(url) = &self.issuer.published().await?.metadata.userinfo_endpoint {
+            let bearer = format!("Bearer {}", tokens.access_token);
+            details = Some(self.issuer.client.send(url, Some(&bearer), None).await?.success()?);
+        }
+        // §3.1.3.7, §5.3.2.
+        let is_foreign = identity.as_ref().is_some_and(|identity| {
+            identity.text("sub").is_empty()
+                || !["", client_id].contains(&identity.text("azp"))
+                || details
+                    .as_ref()
+                    .is_some_and(|details| details.text("sub") != identity.text("sub"))
+        });
+        if is_foreign {
+            return Err(SourceError::Entry(text!(
+                "the answer of the provider belongs to another login"
+            )));
+        }
+        // COMPAT(Keycloak): only the access token has the roles. It needs no check, because it came from the provider.
+        let mut all = Claims::unverified(&tokens.access_token);
+        all.0
+            .extend(details.into_iter().chain(identity).flat_map(|claims| claims.0));
+        Ok(all)
+    }
+
+    /// The role at the console that these claims give.
+    pub(crate) fn role(&self, claims: &Claims, host: HostId) -> Option<Role> {
+        let (settings, held) = (&self.settings, claims.list(&self.settings.roles_claim));
+        let roles = [
+            (&settings.owners, Role::Owner),
+            (&settings.host_administrators, Role::Host(host)),
+            (&settings.readers, Role::ReadOnly),
+        ];
+        let found = roles
+            .into_iter()
+            .find(|(values, _)| values.iter().any(|value| held.contains(value)));
+        found.map(|(_, role)| role)
+    }
+
+    /// `None` if the code or the refresh token is not valid (RFC 6749 §5.2).
+    async fn request_tokens(&self, form: &[(&str, &str)]) -> Result<Option<Tokens>, SourceError> {
+        let (id, secret) = (&*self.settings.client_id, &*self.settings.client_secret);
+        let metadata = &self.issuer.published().await?.metadata;
+        let methods = metadata.token_endpoint_auth_methods_supported.as_ref();
+        let (mut form, mut basic) = (form.to_vec(), None);
+        if secret.is_empty() {
+            form.push(("client_id", id));
+        } else if methods.is_none_or(|methods| methods.iter().any(|it| it == "client_secret_basic")) {
+            // RFC 6749 §2.3.1.
+            let parts = [id, secret].map(|part| form_urlencoded::byte_serialize(part.as_bytes()).collect::<String>());
+            basic = Some(format!("Basic {}", BASE64.encode(parts.join(":").as_bytes())));
+        } else {
+            form.extend([("client_id", id), ("client_secret", secret)]);
+        }
+        let body = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs(form)
+            .finish();
+        let body = Some(("application/x-www-form-urlencoded", body));
+        let reply = self
+            .issuer
+            .client
+            .send(&metadata.token_endpoint, basic.as_deref(), body)
+            .await?;
+        let refusal: Option<Claims> = reply.json().ok().filter(|_| reply.status.is_client_error());
+        match refusal.as_ref().map(|refusal| refusal.text("error")) {
+            None | Some("") => Ok(Some(reply.success()?)),
+            Some("invalid_grant") => Ok(None),
+            Some("invalid_client" | "unauthorized_client") => Err(text!("the provider refuses this server: check client_id and client_secret, and that it may use refresh tokens").into()),
+            Some(error) => Err(SourceError::Entry(text!("the provider answers: {error}", error = crate::vcard::clean(error)))),
+        }
+    }
+}

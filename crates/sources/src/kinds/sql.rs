@@ -1,0 +1,180 @@
+//! Accounts in the SQL database of another program. The queries are those of Openfire's JDBC providers.
+
+use async_trait::async_trait;
+use futures_util::{StreamExt, stream};
+use setting::{Catalogue, Check, Properties, Values};
+use storage::{ForeignDatabase, ForeignRow};
+use text::{StaticText, Translatable, text};
+
+use super::{Kind, Network, Opened, TEXT, required};
+use crate::{
+    AccountSource, Answer, LeftOut, Listing, Person, Profile, SourceError,
+    account_source::ENTRIES_MAX,
+    password_hash::{self, PasswordChecker},
+};
+
+pub(super) const KIND: Kind = Kind {
+    name: "sql",
+    label: StaticText("SQL database"),
+    checks_passwords: true,
+    comes_first: false,
+    settings: Catalogue::with::<Settings>,
+    open,
+};
+
+#[derive(Properties)]
+struct Settings {
+    /// Such as postgres://reader@db.example.org/shop, mysql://reader@db.example.org/shop or sqlite:/srv/shop.db.
+    #[property("url", "Address of the database", text = URL)]
+    url: String,
+    /// The password of the user in the address. That user needs only the right to read.
+    #[property("password", "Password for the database", text = TEXT)]
+    password: String,
+    /// Returns the stored password of the name ?, as in SELECT password FROM users WHERE name = ?. A further column with
+    /// the name disabled can keep the person out. One with the name login has the name as it is stored; without it, MySQL
+    /// also accepts zoe for zoë.
+    #[property("password_query", "Query for the password", text = TEXT, lines)]
+    password_query: String,
+    /// With auto, the stored hash must name its method: bcrypt, Argon2, PBKDF2 or SHA-crypt. Several types are applied
+    /// one after another, as in Openfire.
+    #[property("password_type", "Type of the stored passwords", list = password_hash::TYPE)]
+    #[default(vec!["auto".to_owned()])]
+    password_type: Vec<String>,
+    /// Returns all names, as in SELECT name FROM users. Without it, people get their accounts with their first login or
+    /// message.
+    #[property("users_query", "Query for all names", text = TEXT, lines)]
+    users_query: String,
+    /// Returns the full name and the email address of the name ?, in this order.
+    #[property("profile_query", "Query for the profile", text = TEXT, lines)]
+    profile_query: String,
+    /// Returns the groups of the name ?, one in each row. Members of a group see each other in their rosters.
+    #[property("groups_query", "Query for the groups", text = TEXT, lines)]
+    groups_query: String,
+}
+
+const URL: Check = Check {
+    allowed: StaticText("addresses of databases, without a password"),
+    is_allowed: |url| {
+        let user = url.split_once("//").and_then(|(_, rest)| rest.rsplit_once('@'));
+        user.is_none_or(|(user, _)| !user.contains(':')) && !url.contains("password=")
+    },
+};
+
+/// People that a comparison reads at the same time.
+const READ_AT_ONCE: usize = 2;
+
+struct Sql {
+    settings: Settings,
+    database: ForeignDatabase,
+    passwords: PasswordChecker,
+}
+
+fn open(values: &Values, _: Network) -> Opened {
+    let settings: Settings = values.read();
+    required("url", &settings.url)?;
+    required("password_query", &settings.password_query)?;
+    for query in [
+        &settings.password_query,
+        &settings.profile_query,
+        &settings.groups_query,
+    ] {
+        if !query.is_empty() && !query.replace("'?'", "").contains('?') {
+            return Err(text!(
+                "this query needs a ? without quotes in the place of the name: {query}"
+            ));
+        }
+    }
+    Ok(Box::new(Sql {
+        database: ForeignDatabase::new(&settings.url, &settings.password)?,
+        passwords: PasswordChecker::new(settings.password_type.clone()),
+        settings,
+    }))
+}
+
+#[async_trait]
+impl AccountSource for Sql {
+    async fn find(&self, name: &str, password: Option<&str>) -> Result<Answer, SourceError> {
+        let rows = self.database.rows(&self.settings.password_query, name, 2).await?;
+        if rows.len() > 1 {
+            return Err(SourceError::ambiguous(name));
+        }
+        let stored = rows.first().map(|row| column(row, 0));
+        let is_correct = match password {
+            Some(password) => self.passwords.is_correct(password, stored.as_deref()).await?,
+            None => true,
+        };
+        Ok(match stored {
+            None => Answer::Unknown,
+            Some(_) if is_disabled(&rows[0]) => Answer::Disabled,
+            Some(_) if !is_correct => Answer::Wrong,
+            Some(stored) => {
+                let login = rows[0].iter().skip(1).find(|(column, _)| column == "login");
+                let name = login.map_or(name, |(_, written)| written);
+                Answer::Accepted(Box::new(self.person(name, &stored).await?))
+            }
+        })
+    }
+
+    async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
+        let Some(rows) = self.rows(&self.settings.users_query, "", ENTRIES_MAX + 1).await? else {
+            return Ok(());
+        };
+        if rows.len() > ENTRIES_MAX {
+            return Err(SourceError::too_many());
+        }
+        let answers = stream::iter(rows).map(|row| async move {
+            let name = column(&row, 0);
+            (self.find(&name, None).await, name)
+        });
+        let mut answers = answers.buffered(READ_AT_ONCE);
+        while let Some((answer, name)) = answers.next().await {
+            match answer {
+                Ok(Answer::Accepted(person)) => listing.people.push(*person),
+                Ok(_) => listing.disabled.push(name),
+                Err(error @ SourceError::Entry(_)) => listing.left_out.push(LeftOut::new(&name, error.text())),
+                Err(error) => return Err(error),
+            }
+        }
+        listing.is_complete = true;
+        Ok(())
+    }
+}
+
+impl Sql {
+    async fn person(&self, name: &str, stored_password: &str) -> Result<Person, SourceError> {
+        let profile = self.rows(&self.settings.profile_query, name, 2).await?;
+        let profile = profile.into_iter().flatten().next().unwrap_or_default();
+        let groups = self
+            .rows(&self.settings.groups_query, name, storage::Groups::MAX_PER_HOST)
+            .await?;
+        self.passwords.note_example(stored_password);
+        Ok(Person {
+            name: name.to_owned(),
+            profile: Profile {
+                full_name: column(&profile, 0),
+                email: column(&profile, 1),
+                ..Profile::default()
+            },
+            groups: Some(groups.iter().flatten().map(|row| column(row, 0)).collect()),
+            password_version: Some(password_hash::version(stored_password)),
+            ..Person::default()
+        })
+    }
+
+    /// `None` if the query is not set.
+    async fn rows(&self, query: &str, name: &str, max: usize) -> Result<Option<Vec<ForeignRow>>, SourceError> {
+        match query {
+            "" => Ok(None),
+            _ => Ok(Some(self.database.rows(query, name, max).await?)),
+        }
+    }
+}
+
+fn column(row: &ForeignRow, position: usize) -> String {
+    row.get(position).map(|(_, value)| value.clone()).unwrap_or_default()
+}
+
+fn is_disabled(row: &ForeignRow) -> bool {
+    let is_false = |value: &str| ["", "0", "f", "false", "n", "no"].contains(&&*value.to_lowercase());
+    row.iter().any(|(name, value)| name == "disabled" && !is_false(value))
+}

@@ -1,0 +1,257 @@
+//! The sources of all hosts, and the rule for who has a name.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock, Weak},
+};
+
+use arc_swap::ArcSwap;
+use http_client::TlsSource;
+use limits::KeyedRate;
+use protocol::Jid;
+use router::Router;
+use sealing::Sealing;
+use storage::{Account, AccountId, HostId, Login, SourceLink, Storage};
+use text::{Text, text};
+use tokio::sync::Semaphore;
+
+use crate::{
+    AccountSource, Settings, SourceConfig, SourceError, logins,
+    source::{CommonSettings, Source},
+};
+
+/// The sources of accounts of all hosts.
+pub struct Sources {
+    pub(crate) storage: Storage,
+    pub(crate) sealing: Sealing,
+    pub(crate) tls: TlsSource,
+    /// Name of this server, for the audit log.
+    pub(crate) node: String,
+    pub(crate) hosts: ArcSwap<BTreeMap<String, Arc<Order>>>,
+    /// Questions about recipients without an account.
+    pub(crate) lookup_rate: KeyedRate<String>,
+    pub(crate) lookups: Semaphore,
+    router: OnceLock<Weak<Router>>,
+}
+
+/// The sources of one host, in their order.
+#[derive(Default)]
+pub(crate) struct Order(pub(crate) Vec<Arc<Source>>);
+
+/// An account, as far as sources care.
+#[derive(Clone)]
+pub(crate) struct Existing {
+    pub(crate) id: AccountId,
+    pub(crate) link: SourceLink,
+    has_keys: bool,
+}
+
+impl Sources {
+    /// No sources yet. `tls` has the authorities that may certify their servers. `node` is the name of this server.
+    #[must_use]
+    pub fn new(storage: Storage, sealing: Sealing, tls: TlsSource, node: String) -> Arc<Self> {
+        Arc::new(Self {
+            storage,
+            sealing,
+            tls,
+            node,
+            hosts: ArcSwap::default(),
+            lookup_rate: KeyedRate::new(&logins::LOOKUPS),
+            lookups: Semaphore::new(logins::LOOKUPS_AT_ONCE),
+            router: OnceLock::new(),
+        })
+    }
+
+    /// Lets changes reach the sessions of this router, and answers its questions about recipients.
+    pub fn connect(self: &Arc<Self>, router: &Arc<Router>) {
+        let _ = self.router.set(Arc::downgrade(router));
+        router.use_sources(Arc::<Self>::clone(self));
+    }
+
+    /// Uses these sources from now on. Those that have not changed keep their connections and keys.
+    pub fn configure(&self, settings: &Settings) {
+        let hosts = settings.by_host().into_iter();
+        let hosts = hosts.map(|(host, configs)| (host, Arc::new(self.order_of(&configs))));
+        self.hosts.store(Arc::new(hosts.collect()));
+    }
+
+    /// Uses these sources and no others, before the own accounts of this host. It is for tests.
+    pub fn configure_with(&self, host: &str, sources: Vec<(&str, Box<dyn AccountSource>)>) {
+        let local = SourceConfig::local(host);
+        let named = sources.into_iter().map(|(name, source)| {
+            let config = SourceConfig {
+                name: name.to_owned(),
+                ..local.clone()
+            };
+            Arc::new(Source::new(&config, CommonSettings::default(), true, source))
+        });
+        let order = Order(named.chain(self.order_of(std::slice::from_ref(&local)).0).collect());
+        self.hosts.store(Arc::new([(host.to_owned(), Arc::new(order))].into()));
+    }
+
+    /// Checks the settings of a source, without connecting to it.
+    ///
+    /// # Errors
+    /// For the first setting that is wrong or missing.
+    pub fn check(&self, config: &SourceConfig) -> Result<(), Text> {
+        Source::open(config, &self.tls).map(drop)
+    }
+
+    /// The reason why a source does not answer this server now.
+    #[must_use]
+    pub fn outage(&self, host: &str, name: &str) -> Option<Text> {
+        self.order(host).named(name)?.outage()
+    }
+
+    /// Whether a host has a source that can be asked about names.
+    #[must_use]
+    pub fn can_look_up(&self, host: &str) -> bool {
+        !self.order(host).with_passwords().is_empty()
+    }
+
+    pub(crate) fn order_of(&self, configs: &[SourceConfig]) -> Order {
+        let open = |config: &SourceConfig| {
+            let known = self
+                .order(&config.host)
+                .0
+                .iter()
+                .find(|known| known.config == *config)
+                .cloned();
+            known.unwrap_or_else(|| {
+                Arc::new(Source::open(config, &self.tls).unwrap_or_else(|why| Source::unusable(config, why)))
+            })
+        };
+        Order(configs.iter().map(open).collect())
+    }
+
+    pub(crate) fn order(&self, host: &str) -> Arc<Order> {
+        self.hosts.load().get(host).cloned().unwrap_or_default()
+    }
+
+    /// All sources but Hearth's own accounts, each with those of its host.
+    pub(crate) fn all(&self) -> Vec<(Arc<Order>, Arc<Source>)> {
+        let hosts = self.hosts.load();
+        let all = hosts
+            .values()
+            .flat_map(|order| order.0.iter().map(|source| (Arc::clone(order), Arc::clone(source))));
+        all.filter(|(_, source)| !source.config.is_local()).collect()
+    }
+
+    /// `None` in a process without a running server.
+    pub(crate) fn router(&self) -> Option<Arc<Router>> {
+        self.router.get()?.upgrade()
+    }
+
+    pub(crate) async fn host_id(&self, host: &str) -> Result<HostId, SourceError> {
+        let found = self.storage.hosts().find(host).await?;
+        Ok(found.ok_or_else(|| text!("the host {host} does not exist"))?)
+    }
+
+    pub(crate) async fn account(&self, jid: &Jid) -> Result<Option<Account>, SourceError> {
+        let host = self.host_id(jid.domain()).await?;
+        Ok(self
+            .storage
+            .accounts()
+            .find(host, jid.local().unwrap_or_default())
+            .await?)
+    }
+
+    /// Fails with a [`SourceError::Entry`] if a source may not have the account at this address.
+    pub(crate) async fn require_claim(
+        &self,
+        order: &Order,
+        source: &Source,
+        jid: &Jid,
+        account: Option<&Existing>,
+    ) -> Result<(), SourceError> {
+        let taken = |other: &Source| {
+            SourceError::Entry(text!(
+                "the name belongs to the source {source}, which comes first",
+                source = other.name()
+            ))
+        };
+        match account.zip(order.holder(account)) {
+            Some((_, holder)) if holder.name() == source.name() => return Ok(()),
+            Some((_, holder)) if order.before(source).any(|it| it.name() == holder.name()) => {
+                return Err(taken(holder));
+            }
+            Some((account, holder)) if self.is_protected(account, holder).await? => {
+                return Err(SourceError::Entry(text!(
+                    "an administrator has this name, with a password of this server"
+                )));
+            }
+            _ => {}
+        }
+        for earlier in order.before(source).filter(|earlier| earlier.checks_passwords) {
+            let answer = earlier.knows(jid).await;
+            if answer.map_err(|_| {
+                text!(
+                    "new people must wait until the source {source} answers",
+                    source = earlier.name()
+                )
+            })? {
+                return Err(taken(earlier));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether no source can take an account. Somebody could otherwise get a role by choosing its name in a shop's sign-up
+    /// form. And an administrator must be able to repair a source that is away.
+    pub(crate) async fn is_protected(&self, account: &Existing, holder: &Source) -> Result<bool, SourceError> {
+        Ok(holder.config.is_local() && self.storage.administrators().role(account.id).await?.is_some())
+    }
+}
+
+impl Order {
+    pub(crate) fn named(&self, name: &str) -> Option<&Source> {
+        self.0.iter().find(|source| source.name() == name).map(Arc::as_ref)
+    }
+
+    /// The source that has an account. An account with neither a source nor a password is free for all of them.
+    pub(crate) fn holder(&self, account: Option<&Existing>) -> Option<&Source> {
+        let account = account?;
+        let linked = account.link.source.as_deref().and_then(|name| self.named(name));
+        linked.or_else(|| self.named(SourceConfig::LOCAL).filter(|_| account.has_keys))
+    }
+
+    pub(crate) fn before(&self, source: &Source) -> std::slice::Iter<'_, Arc<Source>> {
+        let position = self.0.iter().position(|other| other.name() == source.name());
+        self.0[..position.unwrap_or_default()].iter()
+    }
+
+    /// The sources that know people by name.
+    pub(crate) fn with_passwords(&self) -> Vec<&Source> {
+        self.0
+            .iter()
+            .map(Arc::as_ref)
+            .filter(|source| source.checks_passwords)
+            .collect()
+    }
+}
+
+impl Existing {
+    pub(crate) fn belongs_to(&self, source: &Source) -> bool {
+        self.link.source.as_deref() == Some(source.name())
+    }
+}
+
+impl From<&Login> for Existing {
+    fn from(login: &Login) -> Self {
+        Self {
+            id: login.account,
+            link: login.link.clone(),
+            has_keys: !login.credentials.is_empty(),
+        }
+    }
+}
+
+impl From<Account> for Existing {
+    fn from(account: Account) -> Self {
+        Self {
+            id: account.id,
+            link: account.link,
+            has_keys: account.has_keys,
+        }
+    }
+}

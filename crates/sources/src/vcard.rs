@@ -1,0 +1,164 @@
+//! Profiles in vCards (XEP-0054). The parts that a source has follow it. Users keep all others.
+
+use data_encoding::BASE64;
+use protocol::{Element, ErrorType, Jid, ns, stream::tree};
+use storage::AccountId;
+
+use crate::{Profile, SourceError, Sources};
+
+/// Maximum size of a photo. Greater ones are left out.
+const PHOTO_BYTES_MAX: usize = 100 * 1024;
+/// Maximum length of a text from a source, in characters.
+const TEXT_CHARS_MAX: usize = 200;
+
+impl Sources {
+    /// Puts a changed profile into a vCard, and a changed photo if there is one. Returns `false` if that must be repeated.
+    pub(crate) async fn update_vcard(
+        &self,
+        jid: &Jid,
+        account: AccountId,
+        [before, after]: [&Profile; 2],
+        photo: Option<Option<Vec<u8>>>,
+    ) -> Result<bool, SourceError> {
+        let Some(router) = self.router() else { return Ok(false) };
+        let stored = self.storage.vcards().get(account).await?;
+        let stored = stored.and_then(|xml| tree::parse(&xml, "").ok());
+        let mut card = with_profile(stored.clone().unwrap_or_else(|| element("vCard")), before, after);
+        match photo.map(|photo| photo.as_deref().map(photo_element)) {
+            Some(Some(None)) => {
+                tracing::info!(target: "sources", account = %jid, "a photo is left out: it is neither JPEG nor PNG, or above 100 KiB")
+            }
+            Some(photo) => card = replaced(&card, "PHOTO", photo.flatten()),
+            None => {}
+        }
+        // As a request of the user, so that contacts learn of the new name and avatar.
+        if stored.as_ref() != Some(&card)
+            && let Err(error) = router
+                .request_as_owner(&router.accounts().get_or_insert(account, jid), card)
+                .await
+        {
+            tracing::warn!(target: "sources", account = %jid, ?error, "could not put a profile into a vCard");
+            return Ok(error.kind != ErrorType::Wait);
+        }
+        self.storage.vcards().mark_unedited(account).await?;
+        Ok(true)
+    }
+}
+
+impl Profile {
+    pub(crate) fn cleaned(&self) -> Self {
+        let [full_name, given_name, family_name, email] =
+            [&self.full_name, &self.given_name, &self.family_name, &self.email].map(|text| clean(text));
+        let full_name = if full_name.is_empty() {
+            clean(&format!("{given_name} {family_name}"))
+        } else {
+            full_name
+        };
+        Self {
+            full_name,
+            given_name,
+            family_name,
+            email,
+        }
+    }
+
+    /// The elements of a vCard that it decides about. A full name decides about its parts, too.
+    fn elements(&self) -> Vec<(&'static str, Option<Element>)> {
+        let mut elements = Vec::new();
+        if !self.full_name.is_empty() {
+            let parts = [("FAMILY", &self.family_name), ("GIVEN", &self.given_name)].into_iter();
+            let parts: Vec<_> = parts
+                .filter(|(_, text)| !text.is_empty())
+                .map(|(name, text)| element(name).text(text))
+                .collect();
+            elements.push(("FN", Some(element("FN").text(&self.full_name))));
+            elements.push(("N", (!parts.is_empty()).then(|| element("N").children_from(parts))));
+        }
+        if !self.email.is_empty() {
+            elements.push((
+                "EMAIL",
+                Some(element("EMAIL").child(element("USERID").text(&self.email))),
+            ));
+        }
+        elements
+    }
+}
+
+/// A text of a source, as XML and a log line can have it.
+pub(crate) fn clean(text: &str) -> String {
+    let usable = text
+        .chars()
+        .filter(|it| !it.is_control() && !matches!(it, '\u{fffe}' | '\u{ffff}'));
+    usable.take(TEXT_CHARS_MAX).collect::<String>().trim().to_owned()
+}
+
+/// The vCard after a change of the profile.
+pub(crate) fn with_profile(card: Element, before: &Profile, after: &Profile) -> Element {
+    let mut changes = after.elements();
+    for (name, _) in before.elements() {
+        if changes.iter().all(|(other, _)| *other != name) {
+            changes.push((name, None));
+        }
+    }
+    changes
+        .into_iter()
+        .fold(card, |card, (name, part)| replaced(&card, name, part))
+}
+
+/// Replaces or removes the first element with this name.
+fn replaced(card: &Element, name: &str, part: Option<Element>) -> Element {
+    let mut parts: Vec<Element> = card.elements().cloned().collect();
+    match parts.iter().position(|old| old.is(name, ns::VCARD)) {
+        Some(position) => drop(parts.splice(position..=position, part)),
+        None => parts.extend(part),
+    }
+    element("vCard").children_from(parts)
+}
+
+/// `None` if the photo is too large, or of another kind.
+fn photo_element(photo: &[u8]) -> Option<Element> {
+    let kinds: [(&[u8], _); 2] = [(&[0xff, 0xd8, 0xff], "image/jpeg"), (b"\x89PNG", "image/png")];
+    let (_, kind) = kinds
+        .into_iter()
+        .find(|(start, _)| photo.starts_with(start) && photo.len() <= PHOTO_BYTES_MAX)?;
+    Some(
+        element("PHOTO")
+            .child(element("TYPE").text(kind))
+            .child(element("BINVAL").text(BASE64.encode(photo))),
+    )
+}
+
+fn element(name: &str) -> Element {
+    Element::new(name, ns::VCARD)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_of_the_source_follow_it_and_others_stay() {
+        let profile = |full_name: &str, email: &str| {
+            Profile {
+                full_name: full_name.to_owned(),
+                email: email.to_owned(),
+                ..Profile::default()
+            }
+            .cleaned()
+        };
+        let own = element("vCard")
+            .child(element("FN").text("Boss"))
+            .child(element("NICKNAME").text("Jule"));
+        let (first, second) = (profile("Juliet", "j@x"), profile("Juliet\u{1} M.", ""));
+        let card = with_profile(own, &Profile::default(), &first);
+        assert!(
+            card.to_xml()
+                .ends_with("<FN>Juliet</FN><NICKNAME>Jule</NICKNAME><EMAIL><USERID>j@x</USERID></EMAIL></vCard>")
+        );
+        assert!(
+            with_profile(card, &first, &second)
+                .to_xml()
+                .ends_with("<FN>Juliet M.</FN><NICKNAME>Jule</NICKNAME></vCard>")
+        );
+    }
+}

@@ -1,0 +1,138 @@
+//! Passwords for one device, which people get after single sign-on.
+
+use std::time::Duration;
+
+use auth::{DeviceSecret, PasswordError};
+use serde_json::json;
+use storage::Account;
+
+use crate::{
+    sign_on::start,
+    world::{HOST, PASSWORD, REFUSED, World, connection, expect},
+};
+
+async fn add_device(world: &World, account: &Account, number: u8) -> DeviceSecret {
+    let secret = DeviceSecret::new(&[number; 32]);
+    world
+        .authenticator
+        .add_device_password(account, "oidc", "Phone", &secret, None)
+        .await
+        .unwrap();
+    secret
+}
+
+/// Tries a password with each mechanism.
+async fn check(world: &World, name: &str, password: &str, expected: Result<&str, &str>) {
+    world.check(name, password, expected).await;
+    for mechanism in ["SCRAM-SHA-1", "SCRAM-SHA-256"] {
+        expect(&world.scram(mechanism, name, password).await, expected, mechanism);
+    }
+}
+
+#[tokio::test]
+async fn each_device_logs_in_until_it_is_revoked() {
+    let (world, provider) = start(&[]).await;
+    let juliet = provider.sign_on(&world).await.unwrap().account;
+    let (phone, tablet) = (
+        add_device(&world, &juliet, 1).await,
+        add_device(&world, &juliet, 2).await,
+    );
+    for device in [&phone, &tablet] {
+        check(&world, "juliet", device.reveal(), Ok("juliet")).await;
+        check(&world, "romeo", device.reveal(), Err(REFUSED)).await;
+    }
+    check(&world, "juliet", DeviceSecret::new(&[3; 32]).reveal(), Err(REFUSED)).await;
+    check(&world, "juliet", PASSWORD, Err(REFUSED)).await;
+    check(&world, "romeo", PASSWORD, Ok("romeo")).await;
+
+    let login = world.scram("SCRAM-SHA-256", "juliet", phone.reveal()).await.unwrap();
+    assert_eq!(login.device, Some(phone.client()));
+    assert!(!world.authenticator.is_device_revoked(&login).await.unwrap());
+    let devices = world.storage.devices().list(juliet.id).await.unwrap();
+    let device = devices.iter().find(|device| device.client == phone.client()).unwrap();
+    world.storage.devices().revoke(juliet.id, device.id).await.unwrap();
+    assert!(world.authenticator.is_device_revoked(&login).await.unwrap());
+    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+    check(&world, "juliet", tablet.reveal(), Ok("juliet")).await;
+}
+
+#[tokio::test]
+async fn a_device_password_opens_only_the_chat_and_ends_with_its_source() {
+    let (world, provider) = start(&[]).await;
+    let phone = add_device(&world, &provider.sign_on(&world).await.unwrap().account, 1).await;
+    let login = world.plain("juliet", phone.reveal()).await.unwrap();
+    assert_eq!(world.fast_token(&login).await, None, "it would outlast the password");
+    let at_console = world
+        .authenticator
+        .check_password(HOST, "juliet", phone.reveal(), connection().address);
+    assert!(at_console.await.is_err());
+
+    world.configure(&[provider.jwt(&[("hide_scram", "false")])]);
+    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+}
+
+#[tokio::test]
+async fn device_passwords_end_for_good_when_the_provider_drops_the_person() {
+    let (world, provider) = start(&[]).await;
+    let juliet = provider.sign_on(&world).await.unwrap().account;
+    let phone = add_device(&world, &juliet, 1).await;
+    world.compare("oidc").await;
+    check(&world, "juliet", phone.reveal(), Ok("juliet")).await;
+
+    let person = provider.state.lock().person.take();
+    world.compare("oidc").await;
+    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+    let late = world
+        .authenticator
+        .add_device_password(&juliet, "oidc", "Late", &phone, None)
+        .await;
+    assert!(matches!(late, Err(PasswordError::OutdatedLogin)), "{late:?}");
+
+    provider.state.lock().person = person;
+    provider.sign_on(&world).await.unwrap();
+    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+}
+
+#[tokio::test]
+async fn an_own_account_keeps_its_password_beside_those_of_its_devices() {
+    let (world, provider) = start(&[("accounts_of", "local")]).await;
+    provider.change_person(json!({"preferred_username": "romeo"}));
+    let phone = add_device(&world, &provider.sign_on(&world).await.unwrap().account, 1).await;
+    check(&world, "romeo", phone.reveal(), Ok("romeo")).await;
+    check(&world, "romeo", PASSWORD, Ok("romeo")).await;
+
+    provider.state.lock().person = None;
+    world.compare("oidc").await;
+    check(&world, "romeo", phone.reveal(), Err(REFUSED)).await;
+    check(&world, "romeo", PASSWORD, Ok("romeo")).await;
+}
+
+#[tokio::test]
+async fn the_password_of_a_browser_expires() {
+    let (world, provider) = start(&[]).await;
+    let (juliet, secret) = (
+        provider.sign_on(&world).await.unwrap().account,
+        DeviceSecret::new(&[1; 32]),
+    );
+    let end = storage::later(world.storage.now(), Duration::from_hours(1));
+    world
+        .authenticator
+        .add_device_password(&juliet, "oidc", "Browser", &secret, Some(end))
+        .await
+        .unwrap();
+    world.check("juliet", secret.reveal(), Ok("juliet")).await;
+    world.skip(Duration::from_hours(1));
+    world.check("juliet", secret.reveal(), Err(REFUSED)).await;
+}
+
+#[tokio::test]
+async fn no_source_sees_a_device_password() {
+    let world = World::new().await;
+    let [directory] = world.fakes(["directory"]);
+    directory.set("juliet", Some("capulet"));
+    world.check("juliet", "capulet", Ok("juliet")).await;
+    world
+        .check("juliet", DeviceSecret::new(&[1; 32]).reveal(), Err(REFUSED))
+        .await;
+    assert_eq!(directory.state.lock().seen_passwords, ["capulet"]);
+}

@@ -1,0 +1,113 @@
+//! An LDAP server whose answers a test writes (RFC 4511). It does not evaluate filters.
+
+use std::sync::Arc;
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+};
+
+const BIND: u8 = 0x60;
+
+pub(crate) enum Request<'a> {
+    Bind {
+        dn: &'a [u8],
+        password: &'a [u8],
+    },
+    /// Its bytes.
+    Search(&'a [u8]),
+}
+
+pub(crate) enum Reply {
+    Operations(Vec<Vec<u8>>),
+    Raw(Vec<u8>),
+}
+
+/// Starts the server, and returns its URL.
+pub(crate) async fn start(answer: impl Fn(Request<'_>) -> Reply + Send + Sync + 'static) -> String {
+    let (listener, answer) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(answer));
+    let url = format!("ldap://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            let answer = Arc::clone(&answer);
+            tokio::spawn(async move { serve(socket, &*answer).await });
+        }
+    });
+    url
+}
+
+async fn serve(mut socket: TcpStream, answer: &impl Fn(Request<'_>) -> Reply) -> std::io::Result<()> {
+    let mut received = Vec::new();
+    while socket.read_buf(&mut received).await? > 0 {
+        let Some((message, _)) = first_value(&received) else {
+            continue;
+        };
+        let (id, operation) = first_value(message).unwrap();
+        let (contents, _) = first_value(operation).unwrap();
+        let request = if operation[0] == BIND {
+            let (dn, rest) = first_value(first_value(contents).unwrap().1).unwrap();
+            let (password, _) = first_value(rest).unwrap();
+            Request::Bind { dn, password }
+        } else {
+            Request::Search(contents)
+        };
+        let bytes = match answer(request) {
+            Reply::Operations(all) => all
+                .into_iter()
+                .flat_map(|it| value(0x30, [value(2, id), it].concat()))
+                .collect(),
+            Reply::Raw(bytes) => bytes,
+        };
+        socket.write_all(&bytes).await?;
+        received.clear();
+    }
+    Ok(())
+}
+
+/// The answer to a bind, with this result code.
+pub(crate) fn bound(code: u8) -> Reply {
+    Reply::Operations(vec![result(0x61, code)])
+}
+
+/// The answer to a search, with this result code.
+pub(crate) fn found(mut entries: Vec<Vec<u8>>, code: u8) -> Reply {
+    entries.push(result(0x65, code));
+    Reply::Operations(entries)
+}
+
+pub(crate) fn entry(dn: &str, attributes: &[(&str, &[&str])]) -> Vec<u8> {
+    let attribute = |(name, values): &(&str, &[&str])| {
+        let values: Vec<u8> = values.iter().flat_map(|text| value(4, text)).collect();
+        value(0x30, [value(4, name), value(0x31, values)].concat())
+    };
+    let attributes: Vec<u8> = attributes.iter().flat_map(attribute).collect();
+    value(0x64, [value(4, dn), value(0x30, attributes)].concat())
+}
+
+fn result(tag: u8, code: u8) -> Vec<u8> {
+    value(tag, [value(0x0a, [code]), value(4, ""), value(4, "")].concat())
+}
+
+pub(crate) fn value(tag: u8, contents: impl AsRef<[u8]>) -> Vec<u8> {
+    let length = u32::try_from(contents.as_ref().len()).unwrap().to_be_bytes();
+    [&[tag, 0x84], &length[..], contents.as_ref()].concat()
+}
+
+/// The contents of the first value, and the bytes after it. `None` if it is not complete.
+fn first_value(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = match usize::from(*bytes.get(1)?) {
+        short @ ..0x80 => (short, &bytes[2..]),
+        long => {
+            let (digits, rest) = bytes[2..].split_at_checked(long - 0x80)?;
+            (
+                digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)),
+                rest,
+            )
+        }
+    };
+    rest.split_at_checked(length)
+}
+
+pub(crate) fn contains(bytes: &[u8], text: &str) -> bool {
+    bytes.windows(text.len()).any(|part| part == text.as_bytes())
+}

@@ -1,0 +1,17 @@
+//! Sources of accounts, with real logins and a real database in one process. Real directories are in `tests/servers`.
+#![allow(clippy::unwrap_used)]
+
+mod comparison;
+mod device_passwords;
+mod fake_directory;
+mod fake_provider;
+mod fake_source;
+mod fake_web;
+mod http;
+mod ldap;
+mod order;
+mod outages;
+mod sign_on;
+mod sql;
+mod tokens;
+mod world;

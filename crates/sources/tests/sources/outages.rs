@@ -1,0 +1,102 @@
+//! Sources that are away or slow.
+
+use futures_util::future::join_all;
+use setting::{Value, Values};
+
+use crate::world::{HOST, NO_ANSWER, PASSWORD, REFUSED, World, assert_has, connection, expect, problems};
+
+#[tokio::test]
+async fn no_answer_never_counts_as_a_wrong_password() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    let names: Vec<String> = (0..120).map(|number| format!("p{number}")).collect();
+    names.iter().for_each(|name| staff.set(name, Some("secret")));
+    world.compare("staff").await;
+
+    let office = connection();
+    staff.state.lock().is_away = true;
+    for name in names.iter().map(String::as_str).chain(["p0"; 20]).chain(["nobody"]) {
+        expect(
+            &world.plain_at(&office, name, "secret").await,
+            Err("no usable answer"),
+            name,
+        );
+    }
+    assert!(world.authenticator.limited_sources().is_empty());
+    expect(
+        &world.plain_at(&office, "romeo", PASSWORD).await,
+        Ok("romeo"),
+        "own account",
+    );
+    let warnings = world.sources.warnings().await;
+    assert_has(
+        &warnings[0].0.to_string(),
+        "the source staff of hearth.test does not answer: the cable is cut",
+    );
+
+    staff.state.lock().is_away = false;
+    expect(&world.plain_at(&office, "p0", "secret").await, Ok("p0"), "back");
+    assert_eq!(world.sources.warnings().await, []);
+
+    // As many wrong passwords do count.
+    for name in &names {
+        world.plain_at(&office, name, "wrong").await.unwrap_err();
+    }
+    assert!(!world.authenticator.limited_sources().is_empty());
+}
+
+#[tokio::test]
+async fn a_slow_source_delays_only_its_own_logins() {
+    let world = World::new().await;
+    let [slow, quick] = world.fakes(["slow", "quick"]);
+    slow.set("juliet", Some("capulet"));
+    quick.set("nurse", Some("angelica"));
+    world.compare("slow").await;
+    world.compare("quick").await;
+
+    let (gate, before) = (slow.gate.write().await, slow.state.lock().questions);
+    // More than a source is asked at the same time.
+    let waiting = join_all((0..20).map(|_| world.check("juliet", "capulet", Ok("juliet"))));
+    let others = async {
+        while slow.state.lock().questions < before + 16 {
+            tokio::task::yield_now().await;
+        }
+        world.check("nurse", "angelica", Ok("nurse")).await;
+        world.check("romeo", PASSWORD, Ok("romeo")).await;
+        assert_eq!(slow.state.lock().questions, before + 16);
+        drop(gate);
+    };
+    // If the others had waited for the slow source, its own logins would have timed out.
+    tokio::join!(waiting, others);
+}
+
+#[tokio::test]
+async fn a_later_source_cannot_take_names_while_an_earlier_one_is_away() {
+    let world = World::new().await;
+    let [staff, shop] = world.fakes(["staff", "shop"]);
+    staff.set("boss", Some("secret"));
+    shop.set("boss", Some("shopping"));
+    staff.state.lock().is_away = true;
+    world.check("boss", "shopping", Err(NO_ANSWER)).await;
+    assert_has(
+        &problems(&world.sources.compare(HOST, "shop").await),
+        "must wait until the source staff answers",
+    );
+    staff.state.lock().is_away = false;
+    world.check("boss", "shopping", Err(REFUSED)).await;
+    assert!(world.people_of("shop").await.is_empty());
+}
+
+#[tokio::test]
+async fn a_source_with_unusable_settings_keeps_its_accounts() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    staff.set("romeo", Some("montague"));
+    world.compare("staff").await;
+    let list = format!(r#"[{{"host": "{HOST}", "name": "staff", "kind": "ldap"}}]"#);
+    world
+        .sources
+        .configure(&Values([("sources.list", Value::Text(list))].into()).read());
+    world.check("romeo", PASSWORD, Err(NO_ANSWER)).await;
+    assert_eq!(world.outage("staff"), "the setting url is missing");
+}

@@ -1,0 +1,159 @@
+//! Accounts that belong to a source of accounts, such as an LDAP directory.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::accounts::{COLUMNS, mark_groups_changed, select};
+use crate::db::{Row, Sql, Transaction, args};
+use crate::{Account, AccountId, Accounts, HostId, Lock, NewAccountData, StorageError};
+
+/// The tie between an account and the sources of its host.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceLink {
+    /// Name of the source that has the account. The host may no longer have that source.
+    pub source: Option<String>,
+    /// The last answers of sources, encoded by the crate `sources`.
+    pub data: String,
+    /// Time since which the source does not let the person in.
+    pub left_at: Option<Timestamp>,
+    /// Name in shared rosters; may be empty.
+    pub display_name: String,
+}
+
+/// An account, as a comparison with a source needs it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SourceAccount {
+    /// The account.
+    pub account: Account,
+    /// Whether it has a vCard that was not edited since the source has put its profile into it.
+    pub has_profile: bool,
+}
+
+impl SourceLink {
+    /// Name of the only source that a host could have before schema 14.
+    pub const FIRST_SOURCE: &str = "ldap";
+
+    /// Reads the five columns that start at `first`.
+    pub(crate) fn read(row: &Row, first: usize) -> Result<Self, StorageError> {
+        Ok(Self {
+            source: row.flag(first)?.then_some(row.text(first + 1)?),
+            data: row.maybe_text(first + 2)?.unwrap_or_default(),
+            left_at: row.maybe_time(first + 3)?,
+            display_name: row.maybe_text(first + 4)?.unwrap_or_default(),
+        })
+    }
+}
+
+impl Accounts {
+    /// Reads a page of all accounts of a host whose localparts sort after `after`.
+    #[crate::boxed]
+    pub async fn for_comparison(
+        &self,
+        host: HostId,
+        after: &str,
+        limit: u32,
+    ) -> Result<Vec<SourceAccount>, StorageError> {
+        const PAGE: &str = select!(
+            ", edited",
+            "LEFT JOIN vcards ON account_id = id WHERE host_id = ? AND localpart > ? ORDER BY localpart LIMIT ?"
+        );
+        let read = |row: &Row| {
+            Ok(SourceAccount {
+                account: Account::read(row)?,
+                has_profile: row.maybe_int(COLUMNS)? == Some(0),
+            })
+        };
+        let rows = self.db.rows(PAGE, args![host.get(), after, i64::from(limit)]).await?;
+        rows.iter().map(read).collect()
+    }
+
+    /// Replaces the link of an account. Returns `false` and changes nothing if it is no longer equal to `from`.
+    ///
+    /// If the account gets another source, or the person has left, all access ends: earlier logins, tokens, device
+    /// passwords and push registrations. With `has_new_password`, tokens and logins in browsers end.
+    #[crate::boxed]
+    pub async fn relink(
+        &self,
+        account: AccountId,
+        from: &SourceLink,
+        to: &SourceLink,
+        has_new_password: bool,
+    ) -> Result<bool, StorageError> {
+        const LOCK: Sql = Sql::locking(select!("", "WHERE id = ?"));
+        const SET: &str = "UPDATE accounts SET in_directory = ?, source_name = ?, source_data = ?, left_source_at = ?, \
+                           display_name = ? WHERE id = ?";
+        let change = async {
+            let mut tx = self.db.begin().await?;
+            let is_renamed = from.display_name != to.display_name && mark_groups_changed(&mut tx, account).await?;
+            let row = tx.row(LOCK, args![account]).await?;
+            if row
+                .as_ref()
+                .map(Account::read)
+                .transpose()?
+                .is_none_or(|now| now.link != *from)
+            {
+                return Ok(false);
+            }
+            let source = to.source.as_deref().unwrap_or(SourceLink::FIRST_SOURCE);
+            let (data, name) = (to.data.as_str(), to.display_name.as_str());
+            tx.execute(SET, args![to.source.is_some(), source, data, to.left_at, name, account])
+                .await?;
+            if from.source != to.source || (from.left_at.is_none() && to.left_at.is_some()) {
+                tx.end_all_access(account).await?;
+            } else if has_new_password {
+                tx.end_logins(account).await?;
+            }
+            tx.commit().await?;
+            if is_renamed {
+                self.db.notify().await;
+            }
+            Ok(true)
+        };
+        self.logins.changing(Some(account), change).await
+    }
+
+    /// Gives imported data and a lock to an account that a source has made. Returns `false` and changes nothing if the
+    /// account was used or imported before.
+    #[crate::boxed]
+    pub async fn fill_unused(
+        &self,
+        account: AccountId,
+        data: &NewAccountData<'_>,
+        lock: &Lock,
+    ) -> Result<bool, StorageError> {
+        const LOCK: &str = "UPDATE accounts SET locked = 1, lock_reason = ?, locked_until = ? \
+                            WHERE id = ? AND last_login IS NULL AND locked = 0 \
+                            AND NOT EXISTS (SELECT 1 FROM rosters WHERE account_id = ?)";
+        const IMPORT: &str =
+            "UPDATE account_origins SET source = 'import' WHERE account_id = ? AND source = 'directory'";
+        let change = async {
+            let mut tx = self.db.begin().await?;
+            let locked = tx
+                .execute(LOCK, args![lock.reason.as_deref(), lock.until, account, account])
+                .await?;
+            if locked == 0 || tx.execute(IMPORT, args![account]).await? == 0 {
+                return Ok(false);
+            }
+            if data.card.is_some() {
+                tx.execute("DELETE FROM vcards WHERE account_id = ?", args![account])
+                    .await?;
+            }
+            tx.add_data(&[(account, data)]).await?;
+            tx.execute("UPDATE vcards SET edited = 1 WHERE account_id = ?", args![account])
+                .await?;
+            tx.commit().await.map(|()| true)
+        };
+        self.logins.changing(Some(account), change).await
+    }
+}
+
+impl Transaction {
+    /// Ends all that has come from earlier logins to an account.
+    pub(crate) async fn end_all_access(&mut self, account: AccountId) -> Result<(), StorageError> {
+        const NEXT: &str = "UPDATE accounts SET credentials_version = credentials_version + 1 WHERE id = ?";
+        self.execute(NEXT, args![account]).await?;
+        self.end_push(account, None).await?;
+        self.end_logins(account).await?;
+        self.end_device_passwords(account).await
+    }
+}

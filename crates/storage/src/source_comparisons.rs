@@ -1,0 +1,62 @@
+//! Requests and results of the comparisons of accounts with their sources. All servers see them.
+
+use crate::db::{Row, Sql, args};
+use crate::{Accounts, HostId, StorageError};
+
+/// State of the comparisons with one source.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SourceComparison {
+    /// Domain of the host.
+    pub domain: String,
+    /// Name of the source.
+    pub source: String,
+    /// Number of comparisons that administrators have asked for.
+    pub requests: i64,
+    /// Result of the last comparison, encoded by the crate `sources`.
+    pub report: Option<Vec<u8>>,
+}
+
+impl Accounts {
+    /// Reads the state of all sources that were ever compared.
+    #[crate::boxed]
+    pub async fn comparisons(&self) -> Result<Vec<SourceComparison>, StorageError> {
+        const ALL: &str = "SELECT h.domain, c.source_name, c.requests, c.report FROM source_comparisons c \
+                           JOIN hosts h ON h.id = c.host_id";
+        let read = |row: &Row| {
+            Ok(SourceComparison {
+                domain: row.text(0)?,
+                source: row.text(1)?,
+                requests: row.int(2)?,
+                report: row.maybe_bytes(3)?,
+            })
+        };
+        self.db.rows(ALL, args![]).await?.iter().map(read).collect()
+    }
+
+    /// Counts a request for a comparison.
+    #[crate::boxed]
+    pub async fn request_comparison(&self, host: HostId, source: &str) -> Result<(), StorageError> {
+        const REQUEST: Sql = Sql::differing(
+            "INSERT INTO source_comparisons (host_id, source_name, requests) VALUES (?, ?, 1) \
+             ON CONFLICT (host_id, source_name) DO UPDATE SET requests = source_comparisons.requests + 1",
+            "INSERT INTO source_comparisons (host_id, source_name, requests) VALUES (?, ?, 1) \
+             ON DUPLICATE KEY UPDATE requests = requests + 1",
+        );
+        self.db.execute(REQUEST, args![host.get(), source]).await.map(|_| ())
+    }
+
+    /// Stores the result of a comparison.
+    #[crate::boxed]
+    pub async fn report_comparison(&self, host: HostId, source: &str, report: &[u8]) -> Result<(), StorageError> {
+        const REPORT: Sql = Sql::differing(
+            "INSERT INTO source_comparisons (host_id, source_name, requests, report) VALUES (?, ?, 0, ?) \
+             ON CONFLICT (host_id, source_name) DO UPDATE SET report = excluded.report",
+            "INSERT INTO source_comparisons (host_id, source_name, requests, report) VALUES (?, ?, 0, ?) \
+             ON DUPLICATE KEY UPDATE report = VALUES(report)",
+        );
+        self.db
+            .execute(REPORT, args![host.get(), source, report])
+            .await
+            .map(|_| ())
+    }
+}

@@ -1,0 +1,176 @@
+//! The page for users, with passwords. `sign_on` has single sign-on.
+
+use anyhow::Result;
+use protocol::Jid;
+use testkit::client::{Client, Connect};
+use tests::support::process::DOMAIN;
+use tokio::task::block_in_place;
+
+use crate::{
+    browser::{Answer, Browser},
+    fixture::{Fixture, OTHER, PASSWORD, eventually},
+    sources::shop,
+};
+
+const NEW_PASSWORD: &str = "Und Bäche durch des Frühlings";
+
+fn log_in(browser: &mut Browser, address: &str, password: &str) -> Answer {
+    browser.post_raw("/account/login", &[("address", address), ("password", password)])
+}
+
+impl Fixture {
+    fn user(&self, address: &str) -> Result<Browser> {
+        let mut browser = self.guest()?;
+        log_in(&mut browser, address, PASSWORD).redirects_to("/account");
+        Ok(browser)
+    }
+
+    async fn alices_phone(&self, password: &str) -> Option<Client> {
+        let jid: Jid = format!("alice@{DOMAIN}").parse().unwrap();
+        let unbound = Connect::DirectTls(self.server.addresses().c2s_tls)
+            .log_in(&jid, password)
+            .await;
+        unbound.ok()?.bind("phone").await.ok()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Result<()> {
+    let fixture = block_in_place(Fixture::start)?;
+    let mut phone = fixture.alices_phone(PASSWORD).await.unwrap();
+    phone
+        .ask(
+            "set",
+            None,
+            "<query xmlns='jabber:iq:roster'><item jid='nurse@capulet.example'/></query>",
+        )
+        .await;
+    let (mut alice, mut thief, mut carol) = (
+        fixture.user("alice")?,
+        fixture.user("Alice@localhost")?,
+        fixture.user(&format!("carol@{OTHER}"))?,
+    );
+    eventually(|| alice.get("/account").body.contains("Log out phone"))?;
+    let id = alice.get("/account").field("id");
+    let device = [("id", id.as_str())];
+    carol
+        .post("/account", "/account/devices/end", &device)
+        .says(404, "Not done");
+    alice
+        .post_raw("/account/devices/end", &device)
+        .says(401, "nothing was done");
+    alice
+        .post("/account", "/account/devices/end", &device)
+        .redirects_to("/account?done=known-device");
+    assert!(phone.end().await.unwrap().to_xml().contains("logged out"));
+    alice
+        .post("/account", "/account/devices", &[("name", "x")])
+        .says(422, "your usual password");
+
+    for _ in 0..3 {
+        let export = alice.post("/account", "/account/export", &[]);
+        export.says(200, "nurse@capulet.example");
+        assert!(!export.body.contains("scram"), "{}", export.body);
+    }
+    alice
+        .post("/account", "/account/export", &[])
+        .says(422, "try again in 20 minutes");
+
+    let mut phone = fixture.alices_phone(PASSWORD).await.unwrap();
+    let mut change = |present, new, again| {
+        alice.post(
+            "/account",
+            "/account/password",
+            &[("present", present), ("password", new), ("again", again)],
+        )
+    };
+    change("guess", NEW_PASSWORD, NEW_PASSWORD).says(422, "your present password is wrong");
+    change(PASSWORD, NEW_PASSWORD, "x").says(422, "the two passwords differ");
+    change(PASSWORD, "", "").says(422, "Not done");
+    change(PASSWORD, NEW_PASSWORD, NEW_PASSWORD).redirects_to("/account?done=password");
+    assert!(
+        phone
+            .end()
+            .await
+            .unwrap()
+            .to_xml()
+            .contains("password has been changed")
+    );
+    alice
+        .get("/account?done=password")
+        .says(200, "Your password is changed");
+    thief.get("/account").says(200, "I forgot my password");
+    assert!(fixture.alices_phone(PASSWORD).await.is_none() && fixture.alices_phone(NEW_PASSWORD).await.is_some());
+
+    let mut copy = alice.clone();
+    alice.post("/account", "/account/logout", &[]).redirects_to("/account");
+    copy.get("/account").says(200, "I forgot my password");
+    fixture.hearth(&["account", "lock", &format!("carol@{OTHER}")])?;
+    carol.get("/account").says(200, "I forgot my password");
+    Ok(())
+}
+
+#[test]
+fn no_answer_tells_which_accounts_exist() -> Result<()> {
+    let (fixture, directory) = (
+        Fixture::start_with("HEARTH_PROPERTIES__MAIL__SERVER", "127.0.0.1")?,
+        tempfile::tempdir()?,
+    );
+    let settings = [
+        &format!("url={}", shop(directory.path())?),
+        "password_type=plain",
+        "password_query=SELECT password FROM users WHERE name = ?",
+    ];
+    fixture.hearth(&[&["source", "set", DOMAIN, "sql"][..], &settings].concat())?;
+    fixture.hearth(&["account", "lock", &format!("bob@{DOMAIN}")])?;
+    let mut guest = fixture.guest()?;
+    for path in ["/account/login", "/account/forgot"] {
+        let mut answer = |name: &str| {
+            let answer = guest.post_raw(path, &[("address", name), ("password", "guess")]);
+            let typed = format!("value=\"{}\"", answer.field("address"));
+            (answer.status, answer.body.replace(&typed, ""))
+        };
+        let unknown = answer("nobody");
+        for name in ["alice@localhost", "bob", "owner", "o'brien", "x@elsewhere.example"] {
+            assert_eq!(answer(name), unknown, "{path} {name}");
+        }
+    }
+    guest
+        .post_raw("/account/forgot", &[])
+        .says(200, "If this account exists");
+    assert!((0..10).any(|_| guest.post_raw("/account/forgot", &[]).status == 429));
+
+    log_in(&mut guest, "o'brien", "neirb'o").redirects_to("/account");
+    guest.get("/account").says(200, "Your organisation manages your password");
+    Ok(())
+}
+
+#[test]
+fn the_page_follows_the_rules_for_chat_clients_and_opens_no_console() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let mut owner = fixture.user("owner")?;
+    let mut console = fixture.stranger();
+    console
+        .cookies
+        .insert("hearth-console".to_owned(), owner.cookies["hearth-user"].clone());
+    console.get("/").redirects_to("/login");
+    let foreign = [("Sec-Fetch-Site", "cross-site")];
+    owner
+        .send("POST", "/account/login", &foreign, "")
+        .says(403, "another site");
+
+    fixture.hearth(&["property", "set", "registration.password_change", "false"])?;
+    eventually(|| owner.get("/account").body.contains("Only an administrator can change"))?;
+    let change = [
+        ("present", PASSWORD),
+        ("password", NEW_PASSWORD),
+        ("again", NEW_PASSWORD),
+    ];
+    owner
+        .post("/account", "/account/password", &change)
+        .says(422, "only an administrator");
+    fixture.hearth(&["property", "set", "c2s.allowed", "192.0.2.0/24"])?;
+    eventually(|| owner.get("/account").status == 403)?;
+    fixture.hearth(&["property", "set", "http.account_page", "false"])?;
+    eventually(|| owner.get("/account").status == 404)
+}

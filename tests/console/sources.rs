@@ -1,0 +1,146 @@
+//! The page and the commands for sources of accounts, with the SQLite database of a shop.
+
+use std::path::Path;
+
+use anyhow::Result;
+use tests::support::{child, process::DOMAIN};
+
+use crate::fixture::{Fixture, OTHER, TIMEOUT, eventually};
+
+const QUERY: &str = "SELECT password FROM users WHERE name = ?";
+
+/// Makes the database of a shop, and returns its URL. Each password is the name, backwards.
+pub(crate) fn shop(directory: &Path) -> Result<String> {
+    const SCRIPT: &str = r#"
+import sqlite3, sys
+with sqlite3.connect(sys.argv[1]) as shop:
+    shop.execute("CREATE TABLE users (name, password)")
+    shop.executemany("INSERT INTO users VALUES (?, ?)", [(it, it[::-1]) for it in ["o'brien", "alice", " <b>"]])
+"#;
+    let file = directory.join("shop.db");
+    child::run(child::bounded("python3", TIMEOUT).arg("-").arg(&file), SCRIPT)?;
+    Ok(format!("sqlite:{}", file.display()))
+}
+
+#[test]
+fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
+    let (fixture, directory) = (Fixture::start()?, tempfile::tempdir()?);
+    let (url, mut owner) = (shop(directory.path())?, fixture.logged_in("owner"));
+    let list = format!("/sources?host={DOMAIN}");
+    owner
+        .get(&list)
+        .says(200, "have their passwords on this server")
+        .says(200, "kind=sql");
+    owner.get("/sources/edit?kind=sql").says(200, "Query for the password");
+    let mut send = |path: &str, more: &[(&str, &str)]| {
+        let form = [
+            ("host", DOMAIN),
+            ("kind", "sql"),
+            ("name", "shop"),
+            ("url", &url),
+            ("password_query", QUERY),
+            ("password_type", "plain"),
+            ("users_query", "SELECT name FROM users"),
+        ];
+        owner.post("/", path, &[more, &form].concat())
+    };
+
+    send("/sources/test", &[])
+        .says(200, "1 person")
+        .says(200, "2 entries are left out")
+        .says(
+            200,
+            "<code>alice</code>: the name belongs to the source local, which comes first",
+        )
+        .says(
+            200,
+            "<code>&#60;b&#62;</code>: the name cannot be a part of a chat address",
+        )
+        .says(200, "SELECT name FROM users</textarea>");
+    send("/sources/test", &[("position", "1")]).says(200, "It takes over 1 existing account");
+    send("/sources/test", &[("test-person", "o'brien"), ("test-password", "x")]).says(200, "Wrong password");
+    send(
+        "/sources/test",
+        &[("password_query", "SELECT secret FROM users WHERE name = ?")],
+    )
+    .says(200, "no such column");
+    send("/sources/edit", &[("password_query", "")]).says(422, "the setting password_query is missing");
+    send("/sources/edit", &[("name", "My shop")]).says(422, "small letters");
+    assert!(
+        !fixture.hearth(&["source", "list"])?.contains("shop"),
+        "tests and errors change nothing"
+    );
+
+    send("/sources/edit", &[]).confirms(&list, "The source was saved.");
+    send("/sources/edit", &[]).says(422, "another source has this name");
+    let source = [("host", DOMAIN), ("name", "shop")];
+    owner
+        .post("/", "/sources/compare", &source)
+        .confirms(&list, "The comparison has ended. Its result is below.");
+    owner.get(&list).says(200, "2. shop").says(200, "1 person");
+    owner
+        .get("/accounts?text=brien")
+        .says(200, "<span class=\"chip calm\">shop</span>");
+
+    fixture.hearth(&["source", "set", DOMAIN, "shop", "url=sqlite:/nowhere/shop.db"])?;
+    eventually(|| {
+        fixture
+            .hearth(&["warning", "list"])
+            .is_ok_and(|list| list.contains("the source shop of localhost does not answer"))
+    })?;
+    owner.get(&list).says(200, "It does not answer this server");
+    owner
+        .post("/", "/sources/remove", &source)
+        .confirms(&list, "The source was removed.");
+    eventually(|| {
+        fixture
+            .hearth(&["warning", "list"])
+            .is_ok_and(|list| !list.contains("shop"))
+    })
+}
+
+#[test]
+fn a_secret_is_never_shown_and_goes_only_to_its_own_server() -> Result<()> {
+    const SECRET: &str = "hush-hush";
+    let fixture = Fixture::start()?;
+    let set = |more: &[&str]| {
+        fixture
+            .server
+            .home()
+            .hearth(&[&["source", "set", OTHER, "http"], more].concat(), SECRET)
+    };
+    let refusal = |more: &[&str]| set(more).unwrap_err().to_string();
+    assert!(refusal(&["url=http://127.0.0.1:9/", "token=x"]).contains("--file token=FILE"));
+    assert!(refusal(&[&format!("url=https://me:{SECRET}@a.example/")]).contains("without a password"));
+    set(&["url=http://127.0.0.1:9/", "--file", "token=-"])?;
+    set(&["timeout_secs=3"])?;
+    assert!(refusal(&["url=http://127.0.0.1:10/"]).contains("enter the setting token again"));
+
+    let mut owner = fixture.logged_in("owner");
+    let form = owner.get(&format!("/sources/edit?host={OTHER}&name=http"));
+    let (dots, source) = (form.field("token"), [("host", OTHER), ("name", "http")]);
+    let sent = |url| [&source[..], &[("url", url), ("token", &dots)]].concat();
+    owner
+        .post("/", "/sources/test", &sent("http://127.0.0.1:10/"))
+        .says(422, "enter the setting token again");
+    assert_eq!(
+        owner.post("/", "/sources/edit", &sent("http://127.0.0.1:9/")).status,
+        303
+    );
+    let shown = fixture.hearth(&["source", "show", OTHER, "http"])?;
+    assert!(
+        shown.contains("timeout_secs=3") && shown.contains(&format!("token={dots}")),
+        "{shown}"
+    );
+    let pages = ["/audit", "/history", "/settings/sources"].map(|path| owner.get(path).body);
+    for text in pages.into_iter().chain([form.body, shown, fixture.server.home().log()]) {
+        assert!(!text.contains(SECRET), "{text}");
+    }
+
+    fixture.hearth(&["host", "delete", OTHER, "--confirm", OTHER])?;
+    assert!(
+        !fixture.hearth(&["source", "list"])?.contains(OTHER),
+        "the sources go with their host"
+    );
+    Ok(())
+}
