@@ -9,6 +9,7 @@
 //! | one server and a cluster in one table | [`cluster`] |
 //! | the cost of pages from a large archive | [`archive`] |
 //! | the cost of phones that sleep | [`sleep`] |
+//! | logins with tokens, and during a comparison with a source of accounts | [`sources`] |
 //! | response times of the console's pages | [`console`] |
 
 pub mod archive;
@@ -31,4 +32,5 @@ pub mod scan;
 pub mod scenario;
 pub mod scram;
 pub mod sleep;
+pub mod sources;
 pub mod wire;

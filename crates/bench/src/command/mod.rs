@@ -9,6 +9,7 @@ use crate::cluster::{Cluster, Growth};
 use crate::compare::Compare;
 use crate::console::Console;
 use crate::sleep::Sleep;
+use crate::sources::Sources;
 use clap::{Parser, Subcommand};
 
 /// Benchmarks of XMPP servers.
@@ -40,6 +41,8 @@ enum Subcommands {
     Console(Console),
     /// Measure the memory and the writes for phones that sleep in rooms.
     Sleep(Sleep),
+    /// Measure logins with tokens of an issuer, and logins during a comparison with a source of accounts.
+    Sources(Sources),
     #[command(hide = true)]
     Under(under::Under),
 }
@@ -56,6 +59,7 @@ impl Command {
             Subcommands::Archive(archive) => archive.execute(),
             Subcommands::Console(console) => console.execute(),
             Subcommands::Sleep(sleep) => sleep.execute(),
+            Subcommands::Sources(sources) => sources.execute(),
             Subcommands::Under(under) => under.execute(),
         }
     }

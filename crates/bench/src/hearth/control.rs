@@ -1,6 +1,7 @@
 //! Client of Hearth's REST API on the control socket. Sends the requests of `hearth cluster …` without starting a
 //! process for each.
 
+use super::DOMAIN;
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -85,6 +86,23 @@ impl Control {
         entries.context("there is no cache of sessions").map(Some)
     }
 
+    /// Adds a source of accounts, or changes it. A change starts a comparison.
+    pub(crate) fn set_source(&mut self, kind: &str, settings: &Value) -> anyhow::Result<()> {
+        let body = format!("{{\"settings\":{settings}}}");
+        self.ask("PUT", &format!("sources/{DOMAIN}/{kind}"), &body).map(drop)
+    }
+
+    /// Requests a comparison with a source, without waiting for it.
+    pub(crate) fn compare_source(&mut self, kind: &str) -> anyhow::Result<()> {
+        self.ask("POST", &format!("sources/{DOMAIN}/{kind}/compare"), "")
+            .map(drop)
+    }
+
+    /// Report of the last comparison with a source; null before the first one.
+    pub(crate) fn last_comparison(&mut self, kind: &str) -> anyhow::Result<Value> {
+        Ok(self.ask("GET", &format!("sources/{DOMAIN}/{kind}"), "")?["last_comparison"].take())
+    }
+
     fn ask(&mut self, method: &str, path: &str, body: &str) -> anyhow::Result<Value> {
         let request = format!(
             "{method} /api/v1/{path} HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
@@ -110,6 +128,9 @@ impl Control {
             "{method} {path} failed: {}",
             String::from_utf8_lossy(&answer)
         );
+        if answer.is_empty() {
+            return Ok(Value::Null);
+        }
         serde_json::from_slice(&answer).with_context(|| format!("no answer to {method} {path}"))
     }
 

@@ -4,7 +4,9 @@ use super::RunContext;
 use super::login_cycles::{Continue, LoginCycles};
 use super::meter::Meter;
 use crate::client::Goal;
+use crate::process::Server;
 use crate::report::Report;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Options of the login scenario.
@@ -43,24 +45,44 @@ impl Login {
     /// Every account logs in once as a warm-up, then the measurement starts.
     pub fn run(&self, context: &mut RunContext<'_>) -> anyhow::Result<Report> {
         let server = context.server;
-        let goal = if self.available {
+        let mut cycles = LoginCycles::new(context, self.accounts, self.goal())?;
+        cycles.run(self.in_flight, |started| Continue::until(started, self.accounts))?;
+        cycles.fleet.traffic.latency.clear();
+        cycles.fleet.binds.clear();
+        self.measure(cycles, server, |_, elapsed| elapsed.as_secs_f64() >= self.seconds)
+    }
+
+    /// Measures without a warm-up until `is_over` is set, instead of for a fixed time. It makes at least one login.
+    pub(crate) fn run_until(&self, context: &mut RunContext<'_>, is_over: &AtomicBool) -> anyhow::Result<Report> {
+        let server = context.server;
+        let cycles = LoginCycles::new(context, self.accounts, self.goal())?;
+        self.measure(cycles, server, |started, _| {
+            started > 0 && is_over.load(Ordering::Relaxed)
+        })
+    }
+
+    fn goal(&self) -> Goal {
+        if self.available {
             Goal::Available {
                 stream_management: false,
             }
         } else {
             Goal::Bind
-        };
-        let mut cycles = LoginCycles::new(context, self.accounts, goal)?;
-        cycles.run(self.in_flight, |started| Continue::until(started, self.accounts))?;
-        cycles.fleet.traffic.latency.clear();
-        cycles.fleet.binds.clear();
-        let reached = cycles.fleet.reached;
+        }
+    }
 
+    /// `is_over` gets the number of logins started so far, and the time since the start.
+    fn measure(
+        &self,
+        mut cycles: LoginCycles<'_>,
+        server: &Server,
+        is_over: impl Fn(usize, Duration) -> bool,
+    ) -> anyhow::Result<Report> {
+        let reached = cycles.fleet.reached;
         let meter = Meter::start(server)?;
         let start = Instant::now();
-        let end = start + Duration::from_secs_f64(self.seconds);
         cycles.run(self.in_flight, |started| {
-            if Instant::now() >= end {
+            if is_over(started, start.elapsed()) {
                 Continue::No
             } else if self.is_due(started, start.elapsed()) {
                 Continue::Yes
