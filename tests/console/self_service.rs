@@ -84,7 +84,7 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
             &[("present", present), ("password", new), ("again", again)],
         )
     };
-    change("guess", NEW_PASSWORD, NEW_PASSWORD).says(422, "your present password is wrong");
+    change("guess", NEW_PASSWORD, NEW_PASSWORD).says(422, "your current password is wrong");
     change(PASSWORD, NEW_PASSWORD, "x").says(422, "the two passwords differ");
     change(PASSWORD, "", "").says(422, "Not done");
     change(PASSWORD, NEW_PASSWORD, NEW_PASSWORD).redirects_to("/account?done=password");
@@ -124,7 +124,7 @@ fn no_answer_tells_which_accounts_exist() -> Result<()> {
     fixture.hearth(&[&["source", "set", DOMAIN, "sql"][..], &settings].concat())?;
     fixture.hearth(&["account", "lock", &format!("bob@{DOMAIN}")])?;
     let mut guest = fixture.guest()?;
-    for path in ["/account/login", "/account/forgot"] {
+    let check = |guest: &mut Browser, path| {
         let mut answer = |name: &str| {
             let answer = guest.post_raw(path, &[("address", name), ("password", "guess")]);
             let typed = format!("value=\"{}\"", answer.field("address"));
@@ -134,14 +134,21 @@ fn no_answer_tells_which_accounts_exist() -> Result<()> {
         for name in ["alice@localhost", "bob", "owner", "o'brien", "x@elsewhere.example"] {
             assert_eq!(answer(name), unknown, "{path} {name}");
         }
-    }
+    };
+    check(&mut guest, "/account/login");
+    check(&mut guest, "/account/forgot");
     guest
         .post_raw("/account/forgot", &[])
         .says(200, "If this account exists");
     assert!((0..10).any(|_| guest.post_raw("/account/forgot", &[]).status == 429));
 
     log_in(&mut guest, "o'brien", "neirb'o").redirects_to("/account");
-    guest.get("/account").says(200, "Your organisation manages your password");
+    guest
+        .get("/account")
+        .says(200, "Your organisation manages your password");
+
+    fixture.hearth(&["source", "set", DOMAIN, "sql", "url=sqlite:/nowhere/shop.db"])?;
+    check(&mut fixture.guest()?, "/account/login");
     Ok(())
 }
 

@@ -157,6 +157,10 @@ async fn a_person_uses_console_chat_page_and_phone_until_the_provider_drops_them
 
     // The provider knows this browser by now.
     browser.open(&format!("{users}/chat?with=owner@{DOMAIN}")).await?;
+    for screen in SCREENS {
+        browser.emulate(*screen).await?;
+        browser.until("Log in with Staff").await?;
+    }
     browser.click("converse-footer .btn").await?;
     let mut owner = organisation
         .client("owner", PASSWORD)
@@ -254,6 +258,20 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
         .client("kim", &password)
         .await
         .context("the device password works")?;
+    let commands = format!(
+        "<command xmlns='{}' node='http://jabber.org/protocol/admin#add-user'/>",
+        ns::COMMANDS
+    );
+    first
+        .home()
+        .hearth(&["admin", "grant", "kim@localhost", "--role", "owner"], "")?;
+    assert!(
+        phone
+            .ask("set", Some(DOMAIN), &commands)
+            .await
+            .to_xml()
+            .contains("forbidden")
+    );
     kim.address = web(first).address;
     let id = kim.get("/account").field("id");
     kim.post("/account", "/account/devices/end", &[("id", &id)])
@@ -320,5 +338,17 @@ async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() ->
     assert_eq!(compare(&mut browser).status, 303);
     browser.get("/").redirects_to("/login");
     assert!(!server.home().hearth(&["admin", "list"], "")?.contains("ada@"));
+
+    // Somebody else may have made an account with that name.
+    server.home().add_account("cto", PASSWORD)?;
+    server
+        .home()
+        .hearth(&["source", "set", DOMAIN, "oidc", "accounts_of=local"], "")?;
+    organisation
+        .provider
+        .set_person("cto", json!({"groups": ["chat-owners"]}))?;
+    organisation.sign_on(&mut browser, "cto", "/")?.redirects_to("/");
+    let refused = Browser::new(browser.address).log_in("cto@localhost", PASSWORD);
+    assert!(refused.body.contains("comes from single sign-on"), "{refused:?}");
     Ok(())
 }

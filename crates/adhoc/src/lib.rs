@@ -98,7 +98,11 @@ impl Commands {
         let actor = services.administrator(&session.account.jid, address).await;
         // RFC 6120 §10.3.3: without a recipient, it is for the sender's own account.
         let at = request.stanza.to.clone().unwrap_or_else(|| session.account.jid.clone());
-        let actor = match actor.map_err(|error| failed(&error))? {
+        // A device password and the token of an issuer are for chat only.
+        let actor = match actor
+            .map_err(|error| failed(&error))?
+            .filter(|_| !session.client.is_delegated())
+        {
             Some(actor) => {
                 let allowed = services.logins.check_address(&actor);
                 allowed.map_err(|error| failed(&error))?;

@@ -113,6 +113,11 @@ impl Exchange {
             self.report(lookup, reason);
             return Err(Failure::new(FailureCondition::AccountDisabled, text));
         }
+        // Removing a source does not let in those whom it has dropped.
+        let link = &found.login.link;
+        if link.left_at.is_some() && self.inner.source_of(&self.connection.host, link).is_none() {
+            return Err(self.not_in_source(lookup, LoginFailure::NotInSource));
+        }
         if authzid.is_some_and(|authzid| !is_same(authzid, &found.jid)) {
             return Err(Failure::new(
                 FailureCondition::InvalidAuthzid,

@@ -17,6 +17,7 @@ use crate::failure_report;
 use crate::fake_credentials::FakeCredentials;
 use crate::key_derivation::KeyDerivationPool;
 use crate::lockout::{Attempt, Guess, LimitedSource, Lockout, LoginKind, LoginSource};
+use crate::refusal_time::RefusalTime;
 use crate::token::{TokenPepper, TokenUse};
 use crate::{
     Authenticated, ConnectionInfo, PasswordRules, Random, Settings, SharedFailures, Sources, Step, Upgrade,
@@ -47,6 +48,7 @@ pub(crate) struct Inner {
     pub(crate) lockout: Lockout,
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
     pub(crate) sources: OnceLock<Arc<dyn Sources>>,
+    pub(crate) refusal_time: RefusalTime,
     /// Cache of host ids. The id of a host never changes; the cache is replaced when hosts are added or deleted.
     hosts: RwLock<HashMap<String, HostId>>,
 }
@@ -80,6 +82,7 @@ impl Authenticator {
             lockout: Lockout::new(secret.clone()),
             failure_reports: Batcher::new(&failure_report::UNWRITTEN, failure_report::UNWRITTEN_MAX),
             sources: OnceLock::new(),
+            refusal_time: RefusalTime::default(),
             fake_credentials: FakeCredentials::new(secret),
             iterations_changed: Notify::new(),
             token_secret,

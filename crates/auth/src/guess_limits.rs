@@ -28,8 +28,8 @@ impl Exchange {
     }
 
     /// Delays the check of a password if the account was guessed at from the client's address; otherwise returns at
-    /// once.
-    pub(crate) async fn wait_for_turn(&self, lookup: &AccountLookup) -> Result<(), Failure> {
+    /// once. Returns whether it has waited.
+    pub(crate) async fn wait_for_turn(&self, lookup: &AccountLookup) -> Result<bool, Failure> {
         let now = self.inner.clock.now_micros();
         let turn = self
             .inner
@@ -41,7 +41,7 @@ impl Exchange {
             tokio::time::sleep(delay).await;
         }
         // Other logins from the same address may have failed meanwhile.
-        self.check_block(lookup)
+        self.check_block(lookup).map(|()| !delay.is_zero())
     }
 
     /// Counts a wrong password. Returns the same failure for every cause, so that an attacker learns nothing more.

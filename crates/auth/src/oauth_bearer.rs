@@ -2,11 +2,12 @@
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use protocol::sasl::{Failure, FailureCondition, Mechanism, oauth_bearer};
+use storage::LoginFailure;
 
 use crate::account_lookup::AccountLookup;
 use crate::exchange::{Exchange, Progress};
 use crate::lockout::Guess;
-use crate::{Authenticated, Proof};
+use crate::{Authenticated, Decision, Proof};
 
 impl Exchange {
     pub(crate) async fn oauth_bearer(&self, message: &[u8]) -> Result<Progress, Failure> {
@@ -37,12 +38,23 @@ impl Exchange {
         token: &str,
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
-        let found = self
-            .source_login(lookup, Proof::Token(token), Guess::Secret(token))
-            .await?;
+        let decision = self.decide(lookup, Proof::Token(token)).await;
+        if decision == Decision::NoAnswer {
+            return Err(self.no_answer(lookup));
+        }
+        self.wait_for_turn(lookup).await?;
+        let Decision::Accepted(change) = decision else {
+            let failure = self.fail_because(lookup, Guess::Secret(token), LoginFailure::BadToken);
+            return Err(if let Decision::BadToken(why) = decision {
+                why
+            } else {
+                failure
+            });
+        };
+        let found = self.account_after(lookup, change).await?;
         Ok(Authenticated {
             mechanism: Mechanism::OAuthBearer,
-            ..self.authorize(lookup, found.ok_or(Failure::not_authorized())?, authzid)?
+            ..self.authorize(lookup, found, authzid)?
         })
     }
 }

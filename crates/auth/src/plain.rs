@@ -2,14 +2,16 @@
 
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use protocol::sasl::{Failure, FailureCondition, plain, saslprep};
+use storage::LoginFailure;
 use subtle::ConstantTimeEq;
+use tokio::time::Instant;
 
 use crate::account_lookup::AccountLookup;
 use crate::exchange::Exchange;
 use crate::key_derivation::KeyDerivationParams;
 use crate::lockout::Guess;
 use crate::oauth_bearer::is_token;
-use crate::{Authenticated, DeviceSecret, LoginKind, Proof, scram};
+use crate::{Authenticated, Decision, DeviceSecret, LoginKind, Proof, scram};
 
 impl Exchange {
     pub(crate) async fn plain(&self, message: &[u8]) -> Result<Authenticated, Failure> {
@@ -35,23 +37,67 @@ impl Exchange {
                     .await;
             }
         }
-        // Without SASLprep, because other systems have hashed the password as it was typed.
-        if let Some(found) = self
-            .source_login(&lookup, Proof::Password(message.password), guess)
-            .await?
-        {
-            return self.authorize(&lookup, found, authzid);
+        if !needs.is_some_and(|needs| needs.sees_passwords) {
+            return self.password_login(&lookup, message.password, authzid, false).await;
         }
-        let Ok(password) = saslprep(message.password) else {
-            return Err(self.fail(&lookup, guess));
+        // A source must not get the guesses above the limit: it may lock its account for them.
+        let (has_waited, began) = (self.wait_for_turn(&lookup).await?, Instant::now());
+        let login = self
+            .password_login(&lookup, message.password, authzid, has_waited)
+            .await;
+        if login.is_err() {
+            self.inner.refusal_time.wait(began).await;
+        }
+        login
+    }
+
+    /// With `has_waited`, this login has had its turn at the account.
+    async fn password_login(
+        &self,
+        lookup: &AccountLookup,
+        password: &str,
+        authzid: Option<&str>,
+        has_waited: bool,
+    ) -> Result<Authenticated, Failure> {
+        let (guess, began) = (Guess::Secret(password), Instant::now());
+        // Without SASLprep, because other systems have hashed the password as it was typed.
+        let decision = self
+            .decide(lookup, Proof::Password(password, self.connection.address))
+            .await;
+        let mut correct = None;
+        match &decision {
+            Decision::NoAnswer => return Err(self.no_answer(lookup)),
+            Decision::Local => {
+                let Ok(prepared) = saslprep(password) else {
+                    return Err(self.fail(lookup, guess));
+                };
+                correct = self.is_correct_password(lookup, &prepared).await?.then_some(prepared);
+            }
+            // A name that no source has costs this time, too.
+            Decision::Refused(_) => drop(self.is_correct_password(lookup, "-").await?),
+            _ => {}
+        }
+        if matches!(
+            decision,
+            Decision::Accepted(_) | Decision::Refused(LoginFailure::WrongPassword)
+        ) {
+            self.inner.refusal_time.note(began);
+        }
+        if has_waited {
+            self.check_block(lookup)?;
+        } else {
+            self.wait_for_turn(lookup).await?;
+        }
+        let found = match (decision, correct.zip(lookup.found.clone())) {
+            (Decision::Accepted(change), _) => self.account_after(lookup, change).await?,
+            (Decision::Refused(reason), _) => return Err(self.fail_because(lookup, guess, reason)),
+            (_, Some((password, found))) => {
+                self.upgrade_keys(&found, &password);
+                found
+            }
+            _ => return Err(self.fail(lookup, guess)),
         };
-        let is_correct = self.is_correct_password(&lookup, &password).await?;
-        self.wait_for_turn(&lookup).await?;
-        let Some(found) = lookup.found.clone().filter(|_| is_correct) else {
-            return Err(self.fail(&lookup, guess));
-        };
-        self.upgrade_keys(&found, &password);
-        self.authorize(&lookup, found, authzid)
+        self.authorize(lookup, found, authzid)
     }
 
     /// Checks the password against the account's keys. Takes the same time if the account does not exist: as long as

@@ -1,6 +1,7 @@
 //! Logins at hosts with sources of accounts, such as an LDAP directory. The crate `sources` has the sources, and the
 //! rules for which of them decides. A password that is stored here does not count for the account of a source.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -12,7 +13,6 @@ use crate::PasswordError;
 use crate::account_lookup::{AccountLookup, FoundAccount};
 use crate::authenticator::{Authenticator, Inner};
 use crate::exchange::Exchange;
-use crate::lockout::Guess;
 
 /// The sources of accounts of all hosts.
 #[async_trait]
@@ -51,8 +51,8 @@ pub struct SourceNeeds {
 /// The proof that a client gives.
 #[derive(Clone, Copy)]
 pub enum Proof<'a> {
-    /// A password, as it was typed.
-    Password(&'a str),
+    /// A password as it was typed, and the address of the client.
+    Password(&'a str, IpAddr),
     /// A token of an issuer (JWT).
     Token(&'a str),
     /// One that this server has checked: a login token, a certificate or a device password.
@@ -138,34 +138,6 @@ impl Inner {
 }
 
 impl Exchange {
-    /// Lets the sources check a password or a token. `None` if the keys that are stored here decide.
-    pub(crate) async fn source_login(
-        &self,
-        lookup: &AccountLookup,
-        proof: Proof<'_>,
-        guess: Guess<'_>,
-    ) -> Result<Option<FoundAccount>, Failure> {
-        match self.decide(lookup, proof).await {
-            Decision::Local => Ok(None),
-            Decision::NoAnswer => Err(self.no_answer(lookup)),
-            Decision::Accepted(change) => {
-                self.wait_for_turn(lookup).await?;
-                self.account_after(lookup, change).await.map(Some)
-            }
-            Decision::Refused(reason) => {
-                // A name that no source has costs this time, too.
-                self.is_correct_password(lookup, "-").await?;
-                self.wait_for_turn(lookup).await?;
-                Err(self.fail_because(lookup, guess, reason))
-            }
-            Decision::BadToken(failure) => {
-                self.wait_for_turn(lookup).await?;
-                self.fail_because(lookup, guess, LoginFailure::BadToken);
-                Err(failure)
-            }
-        }
-    }
-
     /// Checks that its source still has an account whose client logs in without the password.
     pub(crate) async fn require_in_source(&self, lookup: &AccountLookup) -> Result<AccountChange, Failure> {
         match self.decide(lookup, Proof::Checked).await {
@@ -173,14 +145,17 @@ impl Exchange {
             Decision::Accepted(change) => Ok(change),
             Decision::NoAnswer => Err(self.no_answer(lookup)),
             Decision::BadToken(failure) => Err(failure),
-            Decision::Refused(reason) => {
-                self.report(lookup, reason);
-                Err(Failure::new(
-                    FailureCondition::AccountDisabled,
-                    "your organisation has no active account with this name",
-                ))
-            }
+            Decision::Refused(reason) => Err(self.not_in_source(lookup, reason)),
         }
+    }
+
+    /// The refusal for a client that has proved its identity.
+    pub(crate) fn not_in_source(&self, lookup: &AccountLookup, reason: LoginFailure) -> Failure {
+        self.report(lookup, reason);
+        Failure::new(
+            FailureCondition::AccountDisabled,
+            "your organisation has no active account with this name",
+        )
     }
 
     /// The account as it is after the sources have accepted a login.
@@ -203,7 +178,7 @@ impl Exchange {
         }
     }
 
-    async fn decide(&self, lookup: &AccountLookup, proof: Proof<'_>) -> Decision {
+    pub(crate) async fn decide(&self, lookup: &AccountLookup, proof: Proof<'_>) -> Decision {
         let host = &self.connection.host;
         let Some(sources) = self.inner.sources.get().filter(|it| it.needs(host).is_some()) else {
             return Decision::Local;
@@ -215,11 +190,17 @@ impl Exchange {
         sources.decide(&jid, login, proof).await
     }
 
-    fn no_answer(&self, lookup: &AccountLookup) -> Failure {
+    pub(crate) fn no_answer(&self, lookup: &AccountLookup) -> Failure {
         self.report(lookup, LoginFailure::SourceUnavailable);
-        Failure::new(
-            FailureCondition::TemporaryAuthFailure,
-            "the server gets no usable answer from its source of accounts; try again later",
-        )
+        no_source_answer()
     }
+}
+
+/// The failure of a login for which a source has given no usable answer.
+#[must_use]
+pub fn no_source_answer() -> Failure {
+    Failure::new(
+        FailureCondition::TemporaryAuthFailure,
+        "the server gets no usable answer from its source of accounts; try again later",
+    )
 }

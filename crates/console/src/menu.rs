@@ -271,7 +271,7 @@ mod tests {
             ("create group", "/groups"),
             ("kick user", "/sessions"),
             ("restart server", "/cluster"),
-            ("active directory", "/hosts"),
+            ("active directory", "/sources"),
             ("system properties", "/settings"),
             ("broadcast", "/sessions/announce"),
             ("message to everybody", "/sessions/announce"),

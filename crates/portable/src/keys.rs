@@ -74,7 +74,7 @@ impl fmt::Debug for Keys {
 const SHA1: (&str, usize) = ("SCRAM-SHA-1", 20);
 const SHA256: (&str, usize) = ("SCRAM-SHA-256", 32);
 
-/// Reads how the user logs in. Without a password and keys, only a directory (LDAP) can know the user.
+/// Reads how the user logs in. Without a password and keys, only a source of accounts can know the user.
 ///
 /// # Errors
 /// If there are keys, but none that can be used.

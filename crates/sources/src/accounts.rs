@@ -25,7 +25,8 @@ struct Remembered {
     name: String,
     profile: Profile,
     photo_version: String,
-    password_version: String,
+    /// `None` until the source has told it, as in accounts from before schema 14.
+    password_version: Option<String>,
     /// Digest of the groups at the last login.
     groups: String,
     /// Ids of the person, by issuer.
@@ -85,7 +86,7 @@ impl Sources {
             let remembered = Remembered {
                 name: person.name.clone(),
                 profile: person.profile.cleaned(),
-                password_version: person.password_version.clone().unwrap_or_default(),
+                password_version: person.password_version.clone(),
                 subjects: person.subject.iter().cloned().collect(),
                 ..Remembered::default()
             };
@@ -167,19 +168,20 @@ impl Sources {
                     (profile, photo_version.unwrap_or(&before.photo_version).clone());
             }
         }
-        if occasion == Occasion::Login {
-            after.password_version = person.password_version.clone().unwrap_or(after.password_version);
-            if let Some(groups) = &person.groups {
-                after.groups = digest(&groups.join("\0"));
-                if after.groups != before.groups || account.link.left_at.is_some() {
-                    Box::pin(self.update_groups_of(source, account.id, groups)).await?;
-                }
+        // A list may be older than the last login.
+        if occasion == Occasion::Login || before.password_version.is_none() {
+            after.password_version = person.password_version.clone().or(after.password_version);
+        }
+        if let Some(groups) = person.groups.as_ref().filter(|_| occasion == Occasion::Login) {
+            after.groups = digest(&groups.join("\0"));
+            if after.groups != before.groups || account.link.left_at.is_some() {
+                Box::pin(self.update_groups_of(source, account.id, groups)).await?;
             }
         }
         if after == before && !is_taken_over && account.link.left_at.is_none() {
             return Ok(Some(AccountChange::SameCredentials));
         }
-        let has_new_password = after.password_version != before.password_version;
+        let has_new_password = before.password_version.is_some() && after.password_version != before.password_version;
         if !self
             .storage
             .accounts()
@@ -241,20 +243,16 @@ impl Sources {
         {
             return Err(changed_meanwhile());
         }
-        self.close_after_leaving(source, jid);
-        Ok(())
-    }
-
-    pub(crate) fn close_after_leaving(&self, source: &Source, jid: &Jid) {
         tracing::info!(target: "sources", account = %jid, source = source.name(), "a source has dropped a person; their sessions end");
         self.close(
             jid,
             StreamCondition::NotAuthorized,
             "your organisation has no active account with this name",
         );
+        Ok(())
     }
 
-    fn close(&self, jid: &Jid, condition: StreamCondition, text: &'static str) {
+    pub(crate) fn close(&self, jid: &Jid, condition: StreamCondition, text: &'static str) {
         if let Some(router) = self.router() {
             // The push registrations are gone.
             router.reload_profile(jid.as_str());

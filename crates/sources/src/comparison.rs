@@ -12,7 +12,10 @@ use futures_util::{StreamExt, stream};
 use protocol::Jid;
 use storage::{Group, Groups, HostId};
 use text::{Text, Translatable, text};
-use tokio::task::coop::consume_budget;
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, timeout_at},
+};
 
 use crate::{
     Answer, Listing, Person, SourceConfig, SourceError, SourceReport, Sources,
@@ -29,16 +32,16 @@ use crate::{
 const LIST_TIMEOUT: Duration = Duration::from_mins(10);
 /// Time for a whole test. A page of the console may take 20 s.
 const TEST_TIMEOUT: Duration = Duration::from_secs(18);
-/// Time for the list in a test.
-const TEST_LIST_TIMEOUT: Duration = Duration::from_secs(14);
+/// Time after which a test shows the people that it has read so far. Two thirds of it are for the list.
+const TEST_READ_TIME: Duration = Duration::from_secs(15);
 /// Accounts that one transaction creates. Other writers wait for it.
 const CREATED_AT_ONCE: usize = 50;
 /// Questions to a source at the same time. Logins have the other requests.
 pub(crate) const ASKED_AT_ONCE: usize = 4;
-/// Unanswered questions in a row after which a source counts as away.
+/// Unanswered questions after which a source counts as away.
 const FAILURES_MAX: usize = 8;
 /// If a source has lost all of more than so many people, its settings or rights are probably wrong.
-const VANISHED_MAX: usize = 5;
+pub(crate) const VANISHED_MAX: usize = 5;
 
 struct Comparison<'a> {
     sources: &'a Sources,
@@ -53,6 +56,8 @@ struct Comparison<'a> {
     memberships: Memberships,
     stored_groups: Vec<Group>,
     report: SourceReport,
+    /// For a test: the time at which it stops reading.
+    deadline: Option<Instant>,
 }
 
 impl Sources {
@@ -72,7 +77,7 @@ impl Sources {
                 self.confirm_sign_ons(&order, source, provider, host, &mut comparison.report)
                     .await?;
             } else if source.checks_passwords {
-                comparison.read(host, LIST_TIMEOUT).await?;
+                comparison.read(host).await?;
                 comparison.write(host).await?;
             }
             Ok(())
@@ -96,6 +101,7 @@ impl Sources {
             return SourceReport::default();
         };
         let mut comparison = Comparison::new(self, &order, source);
+        comparison.deadline = Some(Instant::now() + TEST_READ_TIME);
         let result = guarded(TEST_TIMEOUT, async {
             source.request(source.inner.probe()).await?;
             if let Some(provider) = source.provider() {
@@ -107,9 +113,7 @@ impl Sources {
             if !person.is_empty() || password.is_some() {
                 comparison.try_person(person, password).await?;
             } else if source.checks_passwords {
-                comparison
-                    .read(self.host_id(source.host()).await?, TEST_LIST_TIMEOUT)
-                    .await?;
+                comparison.read(self.host_id(source.host()).await?).await?;
             }
             Ok(())
         });
@@ -130,6 +134,7 @@ impl<'a> Comparison<'a> {
             memberships: Memberships::default(),
             stored_groups: Vec::new(),
             report: SourceReport::default(),
+            deadline: None,
         }
     }
 
@@ -145,20 +150,21 @@ impl<'a> Comparison<'a> {
 
     async fn try_person(&mut self, name: &str, password: Option<&str>) -> Result<(), SourceError> {
         let source = self.source;
-        let person =
-            match (source.token_issuer(), password) {
-                (Some(issuer), Some(token)) => person_in_token(source, issuer, token).await?.1,
-                _ if !source.checks_passwords => return Err(text!(
+        let person = match (source.token_issuer(), password) {
+            (Some(issuer), Some(token)) => person_in_token(source, issuer, token).await?.1,
+            _ if !source.checks_passwords => {
+                return Err(text!(
                     "this source cannot be asked about a name; if it has an audience, enter a token as the password"
                 )
-                .into()),
-                _ => match source.find(&source.address_of(name)?, name, password).await? {
-                    Answer::Accepted(person) => *person,
-                    Answer::Wrong => return Err(text!("wrong password").into()),
-                    Answer::Disabled => return Err(disabled().into()),
-                    Answer::Unknown => return Err(text!("the source has nobody with this name").into()),
-                },
-            };
+                .into());
+            }
+            _ => match source.find(&source.address_of(name)?, name, password).await? {
+                Answer::Accepted(person) => *person,
+                Answer::Wrong => return Err(text!("wrong password").into()),
+                Answer::Disabled => return Err(disabled().into()),
+                Answer::Unknown => return Err(text!("the source has nobody with this name").into()),
+            },
+        };
         let jid = source.address_of(&person.name)?;
         let account = self.sources.account(&jid).await?.map(Existing::from);
         if source
@@ -170,25 +176,49 @@ impl<'a> Comparison<'a> {
                 .await?;
         }
         self.report.add_person(&jid, &person);
-        self.report.groups = person.groups.iter().flatten().map(|name| clean(name)).collect();
+        self.report.verdict = Some(match password {
+            Some(_) => text!("this login works"),
+            None => text!("the source has this person; no password was tried"),
+        });
+        let stored = self
+            .sources
+            .storage
+            .groups()
+            .list(self.sources.host_id(source.host()).await?)
+            .await?;
+        for name in person.groups.iter().flatten().map(|name| clean(name)) {
+            match self.sources.check_group(source, &stored, &name) {
+                Ok(()) => self.report.groups.push(name),
+                Err(why) => self.report.leave_out(&name, why),
+            }
+        }
         self.report.group_count = self.report.groups.len() as u64;
         Ok(())
     }
 
-    async fn read(&mut self, host: HostId, limit: Duration) -> Result<(), SourceError> {
+    async fn read(&mut self, host: HostId) -> Result<(), SourceError> {
         // Before the list, so that its answers do not overwrite newer ones.
         self.read_accounts(host).await?;
         let mut listing = Listing::default();
-        if let Err(error) = guarded(limit, self.source.inner.list(&mut listing)).await {
-            self.report.add_problem(text!("its list is not complete: {error}"));
+        let list = guarded(LIST_TIMEOUT, self.source.inner.list(&mut listing));
+        match before(self.deadline.map(|end| end - TEST_READ_TIME / 3), list).await {
+            Some(Ok(())) => {}
+            Some(Err(error)) if listing.is_complete => self.report.add_problem(error.text()),
+            Some(Err(error)) => self.report.add_problem(text!("its list is not complete: {error}")),
+            None => self.report.is_sample = true,
         }
         self.report.is_complete = listing.is_complete;
         for entry in listing.left_out {
             self.report.leave_out(&entry.name, entry.why);
         }
         self.name_people(listing.people).await;
-        self.ask_about_missing(&listing.disabled).await;
-        if self.people.is_empty() && listing.disabled.is_empty() {
+        let asked = before(
+            self.deadline.map(|end| end - TEST_READ_TIME / 6),
+            self.ask_about_missing(&listing.disabled),
+        )
+        .await;
+        self.report.is_sample |= asked.is_none();
+        if self.people.is_empty() && listing.disabled.is_empty() && !self.report.is_sample {
             let nobody =
                 text!("it has nobody who may log in: check its settings, and the rights of the account that reads it");
             if self.refused.len() > VANISHED_MAX {
@@ -197,7 +227,8 @@ impl<'a> Comparison<'a> {
                 self.report.add_problem(nobody);
             }
         }
-        self.keep_own_people().await;
+        let kept = before(self.deadline, self.keep_own_people()).await;
+        self.report.is_sample |= kept.is_none();
         self.stored_groups = self.sources.storage.groups().list(host).await?;
         self.find_groups(listing.groups);
         for name in &listing.disabled {
@@ -294,7 +325,7 @@ impl<'a> Comparison<'a> {
                     .own_account(&jid)
                     .is_some_and(|account| account.link.left_at.is_none()) =>
                 {
-                    self.refused.push(jid)
+                    self.refused.push(jid);
                 }
                 _ => {}
             }
@@ -387,9 +418,10 @@ impl<'a> Comparison<'a> {
             }
         }
         self.create_accounts(host).await?;
+        let mut failures = 0;
         for (jid, (account, has_profile)) in &self.accounts {
             let person = self.people.get(jid);
-            if let Some(person) = person {
+            if let Some(person) = person.filter(|_| failures < FAILURES_MAX) {
                 match sources
                     .update(
                         source,
@@ -403,7 +435,12 @@ impl<'a> Comparison<'a> {
                     .await
                 {
                     Err(SourceError::Entry(why)) => self.report.leave_out(&person.name, why),
-                    result => drop(result?),
+                    // A photo that cannot be read must not keep those who have left in their groups.
+                    Err(SourceError::Failed(why)) => {
+                        failures += 1;
+                        self.report.add_problem(why);
+                    }
+                    Ok(_) => {}
                 }
             }
             let is_outside = !account.belongs_to(source) || account.link.left_at.is_some();
@@ -447,6 +484,14 @@ impl<'a> Comparison<'a> {
             tracing::info!(target: "sources", host = self.source.host(), source = self.source.name(), count = new.len(), "a source has new people");
         }
         Ok(())
+    }
+}
+
+/// `None` if the work has not ended by the deadline.
+async fn before<T>(deadline: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, work).await.ok(),
+        None => Some(work.await),
     }
 }
 

@@ -244,8 +244,8 @@ impl Issuer {
     pub(crate) fn person(&self, claims: &Claims) -> Result<Person, Text> {
         self.require_allowed(claims)?;
         let (groups, text) = (&self.settings.groups_claim, |claim| claims.text(claim).to_owned());
-        let subject = Some(text("sub")).filter(|subject| !subject.is_empty() && self.name_claim != "sub");
-        // COMPAT(Keycloak): it sends the path of a group.
+        let subject = Some(text("sub")).filter(|subject| !subject.is_empty());
+        // COMPAT(Keycloak, 26): it sends the path of a group.
         let group = |name: String| name.trim_start_matches('/').to_owned();
         Ok(Person {
             name: self.name_in(claims)?.to_owned(),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use hyper::{Request, StatusCode, header};
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use setting::Check;
 use text::{StaticText, Text, text};
 use url::Url;
@@ -112,8 +113,18 @@ impl Reply {
 
     /// The body, which must be an object. The error does not repeat it, because it may have secrets.
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Text> {
-        let parsed = serde_json::from_slice(&self.body).ok();
-        let parsed = parsed.filter(|_| self.body.trim_ascii_start().starts_with(b"{"));
-        parsed.ok_or_else(|| text!("the answer of {url} is not the expected JSON", url = self.url))
+        let url = &self.url;
+        let Ok(object @ Value::Object(_)) = serde_json::from_slice(&self.body) else {
+            return Err(text!("the answer of {url} is not the expected JSON"));
+        };
+        serde_path_to_error::deserialize(object).map_err(|error| {
+            let (field, error) = (error.path().to_string(), error.into_inner().to_string());
+            let why = if error.starts_with("missing field") {
+                &*error
+            } else {
+                "wrong type or value"
+            };
+            text!("the answer of {url} is not the expected JSON: {why} at {field}")
+        })
     }
 }

@@ -13,13 +13,14 @@
 //! | one source in use: names, limits, outages | `source` |
 //! | the sources of all hosts, and who has a name | `registry` |
 //! | logins, and stanzas for people without an account | `logins` |
-//! | single sign-on, and roles from it | `sign_on`, `roles` |
+//! | single sign-on, the later questions to the provider, and roles | `sign_on`, `confirmation`, `roles` |
 //! | the regular comparison, its schedule, and its result | `comparison`, `schedule`, `report` |
 //! | writing accounts, vCards and groups | `accounts`, `vcard`, `groups` |
 
 mod account_source;
 mod accounts;
 mod comparison;
+mod confirmation;
 mod groups;
 mod issuer;
 mod json_client;

@@ -1,6 +1,9 @@
 //! Logins, and stanzas for people who have no account yet.
 
-use std::time::{Duration, Instant};
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
 use async_trait::async_trait;
 use auth::{AccountChange, Decision, Proof, SourceNeeds};
@@ -74,7 +77,7 @@ impl auth::Sources for Sources {
     async fn decide(&self, jid: &Jid, login: Option<&Login>, proof: Proof<'_>) -> Decision {
         let (order, account) = (self.order(jid.domain()), login.map(Existing::from));
         let decision = match proof {
-            Proof::Password(password) => self.log_in(&order, jid, account.as_ref(), Some(password)).await,
+            Proof::Password(password, from) => self.log_in(&order, jid, account.as_ref(), Some((password, from))).await,
             Proof::Checked => self.log_in(&order, jid, account.as_ref(), None).await,
             Proof::Token(token) => match self.log_in_by_token(&order, jid, account, token).await {
                 Err(SourceError::Entry(why)) => Ok(Decision::BadToken(bad_token(&why))),
@@ -84,11 +87,11 @@ impl auth::Sources for Sources {
         decision.unwrap_or_else(|error| {
             match error {
                 SourceError::Entry(_) => {
-                    tracing::info!(target: "sources", account = %jid, %error, "a source cannot check a login")
+                    tracing::info!(target: "sources", account = %jid, %error, "a source cannot check a login");
                 }
                 // The outage of a source is logged for all logins together.
                 SourceError::Failed(_) => {
-                    tracing::debug!(target: "sources", account = %jid, %error, "a login got no answer")
+                    tracing::debug!(target: "sources", account = %jid, %error, "a login got no answer");
                 }
             }
             Decision::NoAnswer
@@ -112,7 +115,7 @@ impl router::NewRecipients for Sources {
         let sources = order.with_passwords();
         if sources.is_empty() {
             return Some(false);
-        } else if sources.iter().any(|source| source.outage().is_some()) {
+        } else if self.has_outage(recipient.domain()) {
             return None;
         }
         self.lookup_rate.try_spend(payer, LOOKUP_RATE, Instant::now(), 1).ok()?;
@@ -132,7 +135,7 @@ impl Sources {
         order: &Order,
         jid: &Jid,
         account: Option<&Existing>,
-        password: Option<&str>,
+        password: Option<(&str, IpAddr)>,
     ) -> Result<Decision, SourceError> {
         let Some(source) = self
             .decider(order, jid, account)
@@ -149,7 +152,11 @@ impl Sources {
                 (None, None) => Decision::Accepted(AccountChange::SameCredentials),
             });
         }
-        Ok(match source.find(jid, &known_name(own), password).await? {
+        let answer = match password {
+            Some((password, from)) => source.check_password(jid, &known_name(own), password, from).await?,
+            None => source.find(jid, &known_name(own), None).await?,
+        };
+        Ok(match answer {
             Answer::Accepted(person) => Decision::Accepted(self.admit(source, jid, account.cloned(), &person).await?),
             Answer::Wrong => Decision::Refused(LoginFailure::WrongPassword),
             Answer::Disabled => Decision::Refused(LoginFailure::DisabledInSource),
@@ -164,7 +171,10 @@ impl Sources {
         jid: &Jid,
         account: Option<&Existing>,
     ) -> Result<Option<&'a Source>, SourceError> {
-        let Some((account, holder)) = account.zip(order.holder(account)) else {
+        let Some(holder) = order.holder(account) else {
+            if self.is_protected(account).await? {
+                return Ok(None);
+            }
             for source in order.with_passwords() {
                 if source.knows(jid).await? {
                     return Ok(Some(source));
@@ -173,10 +183,7 @@ impl Sources {
             return Ok(None);
         };
         for earlier in order.before(holder) {
-            if earlier.checks_passwords
-                && earlier.knows_at_once(jid).await
-                && !self.is_protected(account, holder).await?
-            {
+            if earlier.checks_passwords && earlier.knows_at_once(jid).await && !self.is_protected(account).await? {
                 return Ok(Some(earlier));
             }
         }

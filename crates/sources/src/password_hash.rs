@@ -5,7 +5,6 @@ use std::sync::Arc;
 use argon2::PasswordVerifier;
 use aws_lc_rs::pbkdf2;
 use data_encoding::{BASE64_NOPAD, HEXLOWER, HEXLOWER_PERMISSIVE};
-use parking_lot::Mutex;
 use setting::Check;
 use sha2::{Digest, Sha256, Sha512};
 use subtle::ConstantTimeEq;
@@ -33,8 +32,6 @@ const KEY_BYTES_MIN: usize = 16;
 pub(crate) struct PasswordChecker {
     types: Arc<[String]>,
     processors: Arc<Semaphore>,
-    /// A stored password. An unknown name is checked against it, so that the time does not show who exists.
-    example: Mutex<String>,
 }
 
 impl PasswordChecker {
@@ -43,33 +40,38 @@ impl PasswordChecker {
         Self {
             types: types.into(),
             processors: Arc::new(Semaphore::new(processors.div_ceil(2))),
-            example: Mutex::default(),
         }
     }
 
-    pub(crate) fn note_example(&self, stored: &str) {
-        if names_its_method(stored) {
-            stored.clone_into(&mut self.example.lock());
+    /// Whether a stored password may have one of the types. It is not checked in full, which would take long.
+    pub(crate) fn is_plausible(&self, stored: &str) -> bool {
+        match self.types.last().map(|last| (last, digest(last, ""))) {
+            _ if names_its_method(stored) => true,
+            Some((last, Some(example))) => last == "plain" || example.len() == stored.trim_end().len(),
+            _ => false,
         }
     }
 
-    /// Compares a password with the stored one; that is `None` for an unknown name.
-    pub(crate) async fn is_correct(&self, password: &str, stored: Option<&str>) -> Result<bool, SourceError> {
-        let compared = stored.map_or_else(|| self.example.lock().clone(), str::to_owned);
-        let (types, password) = (Arc::clone(&self.types), password.to_owned());
+    /// Compares a password with the stored one.
+    pub(crate) async fn is_correct(&self, password: &str, stored: &str) -> Result<bool, SourceError> {
+        let (types, password, stored) = (Arc::clone(&self.types), password.to_owned(), stored.to_owned());
         let permit = Arc::clone(&self.processors).acquire_owned().await;
         let result = tokio::task::spawn_blocking(move || {
             let _permit = permit;
-            verify(&types, &password, &compared)
+            verify(&types, &password, &stored)
         });
-        match (result.await.ok().flatten(), stored) {
-            (_, None) => Ok(false),
-            (Some(is_correct), _) => Ok(is_correct),
-            (None, _) => Err(SourceError::Entry(text!(
-                "the stored password has an unknown form, or is too expensive to check: is password_type right?"
-            ))),
-        }
+        result
+            .await
+            .ok()
+            .flatten()
+            .ok_or_else(|| SourceError::Entry(unknown_form()))
     }
+}
+
+pub(crate) fn unknown_form() -> text::Text {
+    text!(
+        "the stored password has an unknown form, or is too expensive to check: is it the first column, and is password_type right?"
+    )
 }
 
 /// A text that changes with a stored password. It has only 16 bits, so that it does not help to guess the password.

@@ -13,10 +13,12 @@ use router::Router;
 use sealing::Sealing;
 use storage::{Account, AccountId, HostId, Login, SourceLink, Storage};
 use text::{Text, text};
-use tokio::sync::Semaphore;
+use tokio::sync::{RwLock, Semaphore};
 
 use crate::{
-    AccountSource, Settings, SourceConfig, SourceError, logins,
+    AccountSource, Settings, SourceConfig, SourceError,
+    issuer::Issuer,
+    logins,
     source::{CommonSettings, Source},
 };
 
@@ -31,6 +33,9 @@ pub struct Sources {
     /// Questions about recipients without an account.
     pub(crate) lookup_rate: KeyedRate<String>,
     pub(crate) lookups: Semaphore,
+    /// It is shared from the use of a refresh token until the next one is stored. A comparison that is cancelled in
+    /// between would lose the person, because a provider accepts each token only once.
+    pub(crate) refreshes: RwLock<()>,
     router: OnceLock<Weak<Router>>,
 }
 
@@ -58,6 +63,7 @@ impl Sources {
             hosts: ArcSwap::default(),
             lookup_rate: KeyedRate::new(&logins::LOOKUPS),
             lookups: Semaphore::new(logins::LOOKUPS_AT_ONCE),
+            refreshes: RwLock::default(),
             router: OnceLock::new(),
         })
     }
@@ -107,6 +113,31 @@ impl Sources {
     #[must_use]
     pub fn can_look_up(&self, host: &str) -> bool {
         !self.order(host).with_passwords().is_empty()
+    }
+
+    /// Whether a source of a host that checks passwords does not answer this server now.
+    #[must_use]
+    pub fn has_outage(&self, host: &str) -> bool {
+        self.order(host)
+            .with_passwords()
+            .iter()
+            .any(|source| source.outage().is_some())
+    }
+
+    /// Whether an issuer can log in to the accounts whose passwords are stored here.
+    #[must_use]
+    pub fn shares_own_accounts(&self, host: &str) -> bool {
+        let is_shared = |issuer: &Issuer| {
+            issuer
+                .settings
+                .accounts_of
+                .iter()
+                .any(|name| name == SourceConfig::LOCAL)
+        };
+        self.order(host)
+            .0
+            .iter()
+            .any(|source| source.issuer().is_some_and(is_shared))
     }
 
     pub(crate) fn order_of(&self, configs: &[SourceConfig]) -> Order {
@@ -175,12 +206,12 @@ impl Sources {
             Some((_, holder)) if order.before(source).any(|it| it.name() == holder.name()) => {
                 return Err(taken(holder));
             }
-            Some((account, holder)) if self.is_protected(account, holder).await? => {
-                return Err(SourceError::Entry(text!(
-                    "an administrator has this name, with a password of this server"
-                )));
-            }
             _ => {}
+        }
+        if self.is_protected(account).await? {
+            return Err(SourceError::Entry(text!(
+                "an administrator has this name: the source gets the account only if its role is revoked"
+            )));
         }
         for earlier in order.before(source).filter(|earlier| earlier.checks_passwords) {
             let answer = earlier.knows(jid).await;
@@ -198,8 +229,12 @@ impl Sources {
 
     /// Whether no source can take an account. Somebody could otherwise get a role by choosing its name in a shop's sign-up
     /// form. And an administrator must be able to repair a source that is away.
-    pub(crate) async fn is_protected(&self, account: &Existing, holder: &Source) -> Result<bool, SourceError> {
-        Ok(holder.config.is_local() && self.storage.administrators().role(account.id).await?.is_some())
+    pub(crate) async fn is_protected(&self, account: Option<&Existing>) -> Result<bool, SourceError> {
+        // An account that has never had a password waits for its first source.
+        let Some(account) = account.filter(|it| it.has_keys || it.link.source.is_some()) else {
+            return Ok(false);
+        };
+        Ok(self.storage.administrators().role(account.id).await?.is_some())
     }
 }
 

@@ -19,6 +19,11 @@ pub struct SourceReport {
     pub at: Timestamp,
     /// Whether the source has listed everybody. Otherwise only people with an account are counted.
     pub is_complete: bool,
+    /// Whether a test has run out of time, and has read only a part of the source. A comparison has more time.
+    pub is_sample: bool,
+    /// The result of a test for one person, if it is good.
+    #[schema(value_type = Option<String>)]
+    pub verdict: Option<Text>,
     /// Number of people who may log in.
     pub people_count: u64,
     /// Some of them, with their profiles.

@@ -1,7 +1,7 @@
 //! Roles at the console that come from the claims of a provider. A role that an administrator has granted is left alone.
 
 use protocol::Jid;
-use storage::{AccountId, NewAuditEntry, Role, RoleChange};
+use storage::{AccountId, Administrators, NewAuditEntry, Role, RoleChange};
 
 use crate::{SourceConfig, SourceError, Sources};
 
@@ -26,7 +26,8 @@ impl Sources {
         {
             return Ok(true);
         } else if administrators.is_last_owner(account).await? {
-            tracing::warn!(target: "sources", account = %jid, "the last owner has lost the role at the provider; add another owner with `hearth admin add`");
+            tracing::warn!(target: "sources", account = %jid, "the last owner has lost the role at the provider; add another owner with `hearth admin grant`");
+            self.storage.console_sessions().remove_all(account).await?;
             return Ok(false);
         }
         let entry = NewAuditEntry {
@@ -57,11 +58,7 @@ impl Sources {
     }
 
     /// Revokes the roles that a removed source has granted.
-    ///
-    /// # Errors
-    /// If the database fails.
-    #[crate::boxed]
-    pub async fn revoke_roles(&self, source: &SourceConfig) -> Result<(), SourceError> {
+    pub(crate) async fn revoke_roles(&self, source: &SourceConfig) -> Result<(), SourceError> {
         for holder in self.storage.administrators().list().await? {
             if holder.granted_by == granter(source)
                 && let Ok(jid) = Jid::from_parts(Some(&holder.localpart), &holder.domain, None)
@@ -74,5 +71,5 @@ impl Sources {
 }
 
 fn granter(source: &SourceConfig) -> String {
-    format!("source {} of {}", source.name, source.host)
+    format!("{}{} of {}", Administrators::BY_SOURCE, source.name, source.host)
 }

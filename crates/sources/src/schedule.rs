@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use storage::{SourceComparison, StorageError};
 use text::{StaticText, Text, text};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::task::JoinHandle;
+use tokio_util::task::TaskTracker;
 
 use crate::{SourceError, SourceReport, Sources, accounts::digest, registry::Order, source::Source};
 
@@ -16,7 +17,7 @@ use crate::{SourceError, SourceReport, Sources, accounts::digest, registry::Orde
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which each server checks that the sources answer.
 const PROBE_INTERVAL: Duration = Duration::from_secs(20);
-/// Time until a comparison that has found nobody is repeated.
+/// Time until a comparison is repeated during which the source was away.
 const RETRY_DELAY: Duration = MINUTE;
 
 /// A report, and what it was made for.
@@ -26,17 +27,33 @@ struct Stored {
     request: i64,
     /// Digest of the settings.
     settings: String,
+    was_away: bool,
     report: SourceReport,
 }
 
-/// Running comparisons by host and source, each with the digest of its settings.
-type Running = Mutex<HashMap<(String, String), (String, AbortOnDropHandle<()>)>>;
+/// The comparisons at this server. Each is a task, because a slow source must not hold up others.
+struct Running {
+    /// By host and source.
+    comparisons: Mutex<HashMap<(String, String), JoinHandle<()>>>,
+    tasks: TaskTracker,
+    may_go_on: Box<dyn Fn() -> bool + Send + Sync>,
+}
 
 impl Sources {
-    /// The jobs of this crate.
+    /// The jobs of this crate. Comparisons run in `tasks`. They end when `may_go_on` is false: this server stops, or is
+    /// no longer the senior one.
     #[must_use]
-    pub fn jobs(self: &Arc<Self>) -> [Job; 3] {
-        let context = (Arc::clone(self), Arc::new(Running::default()));
+    pub fn jobs(
+        self: &Arc<Self>,
+        tasks: TaskTracker,
+        may_go_on: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> [Job; 3] {
+        let running = Running {
+            comparisons: Mutex::default(),
+            tasks,
+            may_go_on: Box::new(may_go_on),
+        };
+        let context = (Arc::clone(self), Arc::new(running));
         let compare = Job::new(
             StaticText("Compare accounts with their sources"),
             POLL_INTERVAL,
@@ -134,14 +151,11 @@ impl Sources {
         all.iter().filter_map(|(_, source)| warning(source)).collect()
     }
 
-    /// Starts the comparisons that are due, each as a task: a slow source must not hold up others. Returns whether
-    /// there were any.
-    async fn start_comparisons(self: &Arc<Self>, running: &Running) -> Result<bool, StorageError> {
-        running.lock().retain(|(host, _), (settings, task)| {
-            !task.is_finished() && *settings == settings_digest(&self.order(host))
-        });
+    /// Starts the comparisons that are due. Returns whether there were any.
+    async fn start_comparisons(self: &Arc<Self>, running: &Arc<Running>) -> Result<bool, StorageError> {
+        running.comparisons.lock().retain(|_, task| !task.is_finished());
         let mut idle = self.all();
-        idle.retain(|(_, source)| !running.lock().contains_key(&key(source)));
+        idle.retain(|(_, source)| !running.comparisons.lock().contains_key(&key(source)));
         if idle.is_empty() {
             return Ok(false);
         }
@@ -150,11 +164,11 @@ impl Sources {
             let ((request, last), settings) =
                 (state_of(&stored, source.host(), source.name()), settings_digest(&order));
             let is_current = |last: &Stored| {
-                let has_failed = !last.report.problems.is_empty() && last.report.people_count == 0;
-                let interval = source
-                    .common
-                    .refresh_interval
-                    .min(if has_failed { RETRY_DELAY } else { Duration::MAX });
+                let interval =
+                    source
+                        .common
+                        .refresh_interval
+                        .min(if last.was_away { RETRY_DELAY } else { Duration::MAX });
                 last.request == request
                     && last.settings == settings
                     && self.storage.now() < storage::later(last.report.at, interval)
@@ -162,28 +176,29 @@ impl Sources {
             if !last.as_ref().is_some_and(is_current)
                 && let Some(host) = self.storage.hosts().find(source.host()).await?
             {
-                let task = tokio::spawn(Arc::clone(self).compare_and_report(
-                    Arc::clone(&source),
-                    host,
-                    request,
-                    settings.clone(),
-                ));
-                running
-                    .lock()
-                    .insert(key(&source), (settings, AbortOnDropHandle::new(task)));
+                let (sources, shared, key) = (Arc::clone(self), Arc::clone(running), key(&source));
+                let task = running.tasks.spawn(async move {
+                    tokio::select! {
+                        () = sources.compare_and_report(&source, host, request, &settings) => {}
+                        () = sources.until_unwanted(&shared, source.host(), &settings) => {}
+                    }
+                });
+                running.comparisons.lock().insert(key, task);
                 has_started = true;
             }
         }
         Ok(has_started)
     }
 
-    async fn compare_and_report(
-        self: Arc<Self>,
-        source: Arc<Source>,
-        host_id: storage::HostId,
-        request: i64,
-        settings: String,
-    ) {
+    /// Returns when a comparison for these settings should end, and can be cancelled.
+    async fn until_unwanted(&self, running: &Running, host: &str, settings: &str) {
+        while (running.may_go_on)() && settings_digest(&self.order(host)) == settings {
+            tokio::time::sleep(POLL_INTERVAL / 10).await;
+        }
+        drop(self.refreshes.write().await);
+    }
+
+    async fn compare_and_report(&self, source: &Source, host_id: storage::HostId, request: i64, settings: &str) {
         let (host, name) = (source.host(), source.name());
         let report = self.compare(host, name).await;
         if let Some(problem) = report.problems.first().filter(|_| source.outage().is_none()) {
@@ -191,7 +206,8 @@ impl Sources {
         }
         let bytes = postcard::to_allocvec(&Stored {
             request,
-            settings,
+            settings: settings.to_owned(),
+            was_away: source.outage().is_some(),
             report,
         })
         .expect("it has only texts and numbers");

@@ -137,6 +137,7 @@ impl Settings {
         }
         let host = settings.remove("host").unwrap_or_default();
         let password = parse::<Secrets>(&self.directory_passwords).and_then(|mut passwords| passwords.remove(&host));
+        let password = password.filter(|password| !password.is_empty());
         settings.extend(password.map(|password| ("bind_password".to_owned(), password)));
         settings.insert("refresh_secs".to_owned(), self.directory_refresh_secs.to_string());
         SourceConfig {
@@ -223,6 +224,8 @@ fn write<T: Default + PartialEq + Serialize>(value: &T) -> String {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
 
     #[test]

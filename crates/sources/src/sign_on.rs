@@ -1,31 +1,20 @@
-//! Single sign-on: the login of a browser at a provider, and the later questions whether the person is still there.
-
-use std::time::Duration;
+//! Single sign-on: the login of a browser at a provider.
 
 use data_encoding::BASE64URL_NOPAD;
-use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use protocol::{Jid, sasl::scram::Hash};
 use sha2::{Digest, Sha256};
-use storage::{Account, AccountId, HostId, SignOn};
+use storage::{Account, AccountId};
 use subtle::ConstantTimeEq;
-use text::{Text, Translatable, text};
+use text::{Text, text};
 
 use crate::{
-    SourceError, SourceReport, Sources,
-    comparison::ASKED_AT_ONCE,
-    issuer::Claims,
+    SourceError, Sources,
     kinds::oidc::{Provider, Tokens},
     registry::{Existing, Order},
     source::Source,
     vcard::clean,
 };
-
-/// Time for which somebody keeps access if the provider cannot be asked about them.
-const UNCONFIRMED_MAX: Duration = storage::days(7);
-
-/// People that are read together. If the provider answers for none of them, the comparison ends.
-const SIGN_ONS_AT_ONCE: u32 = 16;
 
 /// A provider, as login pages offer it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -131,7 +120,13 @@ impl Sources {
         })
     }
 
-    async fn keep_tokens(&self, source: &Source, account: AccountId, tokens: &Tokens) -> Result<(), SourceError> {
+    /// Notes that the provider knows a person now. Returns their new refresh token, encrypted.
+    pub(crate) async fn keep_tokens(
+        &self,
+        source: &Source,
+        account: AccountId,
+        tokens: &Tokens,
+    ) -> Result<Option<Vec<u8>>, SourceError> {
         let sealed = match &tokens.refresh_token {
             Some(token) => Some(
                 self.sealing
@@ -141,118 +136,11 @@ impl Sources {
             ),
             None => None,
         };
-        Ok(self
-            .storage
+        self.storage
             .accounts()
             .confirm_sign_on(account, source.name(), sealed.as_deref())
-            .await?)
-    }
-
-    /// Asks the provider about everybody who has signed on.
-    pub(crate) async fn confirm_sign_ons(
-        &self,
-        order: &Order,
-        source: &Source,
-        provider: &Provider,
-        host: HostId,
-        report: &mut SourceReport,
-    ) -> Result<(), SourceError> {
-        let mut after = AccountId::new(0);
-        loop {
-            let page = self
-                .storage
-                .accounts()
-                .sign_ons(host, source.name(), after, SIGN_ONS_AT_ONCE)
-                .await?;
-            let Some(last) = page.last() else { return Ok(()) };
-            after = last.account;
-            // Each question is finished: a provider accepts a refresh token only once.
-            let answers = stream::iter(page).map(|sign_on| self.confirm(order, source, provider, sign_on));
-            let answers: Vec<_> = answers.buffer_unordered(ASKED_AT_ONCE).collect().await;
-            let is_away = answers.iter().all(Result::is_err) && source.outage().is_some();
-            for answer in answers {
-                match answer {
-                    Ok(Some(jid)) => report.add_person(&jid, &crate::Person::default()),
-                    Ok(None) => {}
-                    Err(error) => report.add_problem(error.text()),
-                }
-            }
-            if is_away {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Returns the address if the provider still has the person.
-    async fn confirm(
-        &self,
-        order: &Order,
-        source: &Source,
-        provider: &Provider,
-        sign_on: SignOn,
-    ) -> Result<Option<Jid>, SourceError> {
-        let accounts = self.storage.accounts();
-        let Some(account) = accounts.get(sign_on.account).await? else {
-            return Ok(None);
-        };
-        let jid = Jid::from_parts(Some(&account.localpart), source.host(), None).map_err(Text::untranslated)?;
-        let (host, account) = (account.host, Existing::from(account));
-        let is_overdue = storage::later(sign_on.confirmed_at, UNCONFIRMED_MAX) < self.storage.now();
-        let is_shared = order
-            .holder(Some(&account))
-            .is_some_and(|it| provider.issuer.settings.accounts_of.contains(&it.config.name));
-        let claims = match self.ask_again(source, provider, &sign_on).await {
-            Err(SourceError::Entry(_)) if is_overdue => None,
-            answer => answer?,
-        };
-        let claims = claims.filter(|claims| provider.issuer.require_allowed(claims).is_ok());
-        if let Some(claims) = claims.filter(|_| is_shared || account.belongs_to(source)) {
-            self.follow_role(&source.config, account.id, &jid, provider.role(&claims, host))
-                .await?;
-            if let Some(person) = provider
-                .issuer
-                .person(&claims)
-                .ok()
-                .filter(|_| account.belongs_to(source))
-            {
-                self.admit(source, &jid, Some(account), &person).await?;
-            }
-            return Ok(Some(jid));
-        }
-        self.follow_role(&source.config, account.id, &jid, None).await?;
-        if account.belongs_to(source) {
-            self.mark_left(source, &jid, &account).await?;
-            self.update_groups_of(source, account.id, &[]).await?;
-        }
-        accounts.end_sign_on(account.id, source.name()).await?;
-        if !account.belongs_to(source) {
-            self.close_after_leaving(source, &jid);
-        }
-        Ok(None)
-    }
-
-    /// The present claims of a person. `None` if the provider has dropped them.
-    async fn ask_again(
-        &self,
-        source: &Source,
-        provider: &Provider,
-        sign_on: &SignOn,
-    ) -> Result<Option<Claims>, SourceError> {
-        let Some(sealed) = &sign_on.refresh_token else {
-            return Err(SourceError::Entry(text!(
-                "the provider gives no refresh tokens, so device passwords end 7 days after the last sign-on: allow offline_access there"
-            )));
-        };
-        let token = self.sealing.open(&context(source, sign_on.account), sealed).await;
-        let token = token.map_err(|error| SourceError::Entry(text!("a refresh token cannot be read: {error}")))?;
-        let Some(tokens) = source
-            .request(provider.refresh(&String::from_utf8_lossy(&token)))
-            .await?
-        else {
-            return Ok(None);
-        };
-        self.keep_tokens(source, sign_on.account, &tokens).await?;
-        source.request(provider.claims(&tokens)).await.map(Some)
+            .await?;
+        Ok(sealed)
     }
 }
 
@@ -286,7 +174,7 @@ fn code_in(query: &str, attempt: &Attempt, provider: &Provider) -> Result<String
 }
 
 /// A refresh token is encrypted for one account and one issuer. No other issuer gets it.
-fn context(source: &Source, account: AccountId) -> String {
+pub(crate) fn context(source: &Source, account: AccountId) -> String {
     format!(
         "sign-on {} {}",
         account.get(),

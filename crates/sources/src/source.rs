@@ -1,6 +1,13 @@
 //! One source in use. It adds what all kinds need: names, limits, and the record of outages.
 
-use std::{any::Any, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{
+    any::Any,
+    hash::{BuildHasher, RandomState},
+    net::IpAddr,
+    panic::AssertUnwindSafe,
+    sync::Arc,
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
@@ -26,12 +33,25 @@ use crate::{
 };
 
 const REQUESTS_MAX: usize = 16;
+/// Requests with a password. The others are for comparisons, which strangers must not be able to hold up.
+const PASSWORDS_MAX: usize = 12;
+/// Requests with a password from one network.
+const PASSWORDS_OF_NETWORK_MAX: usize = 4;
+/// Number of queues that the networks share.
+const NETWORK_QUEUES: usize = 256;
 
 pub(crate) const REQUESTS: Limit = Limit {
     name: "source_requests",
     subject: "Requests to a source of accounts at the same time",
     unit: Unit::Count,
-    bounds: &[("source", Bound::Fixed(REQUESTS_MAX))],
+    bounds: &[
+        ("source", Bound::Fixed(REQUESTS_MAX)),
+        ("source, with a password", Bound::Fixed(PASSWORDS_MAX)),
+        (
+            "source and IP address, with a password",
+            Bound::Fixed(PASSWORDS_OF_NETWORK_MAX),
+        ),
+    ],
     excess: "They wait. After the timeout of the source, the login gets a temporary error.",
 };
 
@@ -73,6 +93,9 @@ pub(crate) struct Source {
     pub(crate) checks_passwords: bool,
     pub(crate) inner: Box<dyn AccountSource>,
     requests: Semaphore,
+    passwords: Semaphore,
+    /// A network has the one at its hash.
+    networks: (RandomState, Vec<Semaphore>),
     /// The reason why the last request has failed, and the number of failures in a row.
     outage: Mutex<Option<(Text, u64)>>,
     slow_until: Mutex<Option<Instant>>,
@@ -137,6 +160,13 @@ impl Source {
             checks_passwords,
             inner,
             requests: Semaphore::new(REQUESTS_MAX),
+            passwords: Semaphore::new(PASSWORDS_MAX),
+            networks: (
+                RandomState::new(),
+                (0..NETWORK_QUEUES)
+                    .map(|_| Semaphore::new(PASSWORDS_OF_NETWORK_MAX))
+                    .collect(),
+            ),
             outage: Mutex::default(),
             slow_until: Mutex::default(),
         }
@@ -217,6 +247,25 @@ impl Source {
             }
         }
         Ok(Answer::Unknown)
+    }
+
+    /// [`Self::find`] for a client at `from`. A queue of logins is no outage of the source.
+    pub(crate) async fn check_password(
+        &self,
+        jid: &Jid,
+        known_name: &str,
+        password: &str,
+        from: IpAddr,
+    ) -> Result<Answer, SourceError> {
+        let (hasher, queues) = &self.networks;
+        let hash = hasher.hash_one(transport::client_network(from)).to_le_bytes();
+        let own = &queues[usize::from(hash[0]) % NETWORK_QUEUES];
+        let turn = async { (own.acquire().await, self.passwords.acquire().await) };
+        let _turn = timeout(self.common.timeout, turn).await.map_err(|_| {
+            REQUESTS.count_refusal();
+            SourceError::Failed(text!("too many logins wait for the source"))
+        })?;
+        self.find(jid, known_name, Some(password)).await
     }
 
     /// Whether this source has an address. It is not given a password.

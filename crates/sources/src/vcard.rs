@@ -26,7 +26,7 @@ impl Sources {
         let mut card = with_profile(stored.clone().unwrap_or_else(|| element("vCard")), before, after);
         match photo.map(|photo| photo.as_deref().map(photo_element)) {
             Some(Some(None)) => {
-                tracing::info!(target: "sources", account = %jid, "a photo is left out: it is neither JPEG nor PNG, or above 100 KiB")
+                tracing::info!(target: "sources", account = %jid, "a photo is left out: it is neither JPEG nor PNG, or above 100 KiB");
             }
             Some(photo) => card = replaced(&card, "PHOTO", photo.flatten()),
             None => {}

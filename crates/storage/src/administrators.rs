@@ -60,6 +60,8 @@ pub struct Administrators {
 impl Administrators {
     /// Maximum length of the list, far above any real number.
     const LIST_MAX: i64 = 1_000;
+    /// Beginning of [`Administrator::granted_by`] for a role from the claims of a provider.
+    pub const BY_SOURCE: &str = "source ";
 
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
         Self { db, clock }
@@ -91,6 +93,20 @@ impl Administrators {
     pub async fn role(&self, account: AccountId) -> Result<Option<Role>, StorageError> {
         let row = self.db.row(ROLE_OF, args![account]).await?;
         row.map(|row| Role::read(&row, 0)).transpose()
+    }
+
+    /// Returns `true` if the role of an account comes from the claims of a provider. It then counts only after single
+    /// sign-on: somebody else may know a password of the account.
+    #[crate::boxed]
+    pub async fn needs_sign_on(&self, account: AccountId) -> Result<bool, StorageError> {
+        const BY: &str = "SELECT granted_by FROM administrators WHERE account_id = ?";
+        let by = self
+            .db
+            .row(BY, args![account])
+            .await?
+            .map(|row| row.text(0))
+            .transpose()?;
+        Ok(by.is_some_and(|by| by.starts_with(Self::BY_SOURCE)))
     }
 
     /// Returns `true` if this account is the only owner.

@@ -146,7 +146,8 @@ impl Accounts {
         condition: Option<Condition<'_>>,
         to: &Credentials,
     ) -> Result<Option<i64>, StorageError> {
-        const SET_VERSION: &str = "UPDATE accounts SET credentials_version = ? WHERE id = ?";
+        // A new password also lets somebody in whom a source had dropped before it was removed.
+        const SET_VERSION: &str = "UPDATE accounts SET credentials_version = ?, left_source_at = NULL WHERE id = ?";
         let mut tx = self.db.begin().await?;
         let Some(current) = tx.lock_credentials(account).await? else {
             return Ok(None);

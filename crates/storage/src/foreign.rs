@@ -124,7 +124,8 @@ impl ForeignDatabase {
             Target::SqliteFile(path) => {
                 let options = SqliteConnectOptions::new().filename(path).read_only(true);
                 let connection = options.disable_statement_logging().connect().await;
-                return connection.map(Connection::Sqlite).map_err(failed);
+                let unreadable = |error: sqlx::Error| text!("{file} cannot be read: {error}", file = path.display());
+                return connection.map(Connection::Sqlite).map_err(unreadable);
             }
             Target::Servers(endpoints) => {
                 for endpoint in endpoints {

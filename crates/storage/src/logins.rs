@@ -329,3 +329,37 @@ fn login(account: Account, credentials: Credentials, origin: Option<&AccountOrig
         moving_in_since: (has_moved && account.last_login.is_none()).then_some(account.created_at),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    /// [`Login`] and [`LoginAnswer`] as nodes before schema 14 have them.
+    type EarlierLogin = (
+        AccountId,
+        Option<Lock>,
+        Credentials,
+        i64,
+        bool,
+        Option<Timestamp>,
+        Option<Timestamp>,
+    );
+    type EarlierAnswer = (Option<(EarlierLogin, Vec<Token>)>, bool);
+
+    #[test]
+    fn nodes_before_schema_14_exchange_logins_with_this_one() {
+        let login = (AccountId::new(7), None, Credentials::default(), 3, true, None, None);
+        let earlier: EarlierAnswer = (Some((login, Vec::new())), true);
+        let mut answer: LoginAnswer = postcard::from_bytes(&postcard::to_allocvec(&earlier).unwrap()).unwrap();
+        let link = &answer.found.as_ref().unwrap().0.link;
+        assert_eq!((link.source.as_deref(), &answer.link), (Some("ldap"), &None));
+
+        answer.link = Some(link.clone());
+        let sent = postcard::to_allocvec(&answer).unwrap();
+        let (read, _) = postcard::from_bytes::<EarlierAnswer>(&sent).unwrap();
+        assert_eq!(read.unwrap().0, earlier.0.unwrap().0);
+        assert_eq!(postcard::from_bytes::<LoginAnswer>(&sent).unwrap().link, answer.link);
+    }
+}

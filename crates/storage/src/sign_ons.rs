@@ -70,15 +70,33 @@ impl Accounts {
         rows.iter().map(read).collect()
     }
 
-    /// Ends the access of somebody whom a provider has dropped: earlier logins, tokens, device passwords and push
-    /// registrations.
+    /// Whether this is still the refresh token of a person. A new sign-on replaces it.
+    #[crate::boxed]
+    pub async fn is_current_sign_on(&self, sign_on: &SignOn, source: &str) -> Result<bool, StorageError> {
+        const TOKEN: &str = "SELECT refresh_token FROM sign_ons WHERE account_id = ? AND source_name = ?";
+        let row = self.db.row(TOKEN, args![sign_on.account, source]).await?;
+        Ok(row.map(|row| row.maybe_bytes(0)).transpose()?.as_ref() == Some(&sign_on.refresh_token))
+    }
+
+    /// Ends the access that has come from a provider: logins in browsers, and its device passwords with their push
+    /// registrations. Devices with another password keep theirs.
     #[crate::boxed]
     pub async fn end_sign_on(&self, account: AccountId, source: &str) -> Result<(), StorageError> {
-        const END: &str = "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?";
+        const END_PUSH: &str = "DELETE FROM push_services WHERE account_id = ? AND client IN \
+                                (SELECT client FROM devices WHERE account_id = ? AND password_source = ?)";
+        const END: [&str; 3] = [
+            "DELETE FROM devices WHERE account_id = ? AND password_source = ?",
+            "DELETE FROM user_sessions WHERE account_id = ? AND source_name = ?",
+            "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?",
+        ];
         let change = async {
             let mut tx = self.db.begin().await?;
-            tx.end_all_access(account).await?;
-            tx.execute(END, args![account, source]).await?;
+            tx.outdate_logins(account).await?;
+            tx.end_console_logins(account).await?;
+            tx.execute(END_PUSH, args![account, account, source]).await?;
+            for statement in END {
+                tx.execute(statement, args![account, source]).await?;
+            }
             tx.commit().await
         };
         self.logins.changing(Some(account), change).await

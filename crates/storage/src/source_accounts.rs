@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::accounts::{COLUMNS, mark_groups_changed, select};
 use crate::db::{Row, Sql, Transaction, args};
-use crate::{Account, AccountId, Accounts, HostId, Lock, NewAccountData, StorageError};
+use crate::roster_row::columns;
+use crate::{Account, AccountId, Accounts, HostId, Lock, NewAccountData, RosterItem, StorageError, Subscription};
 
 /// The tie between an account and the sources of its host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,8 +113,50 @@ impl Accounts {
         self.logins.changing(Some(account), change).await
     }
 
+    /// Ends the logins, tokens and push registrations of all accounts that a source has. Returns their localparts.
+    #[crate::boxed]
+    pub async fn end_access_by_source(&self, host: HostId, source: &str) -> Result<Vec<String>, StorageError> {
+        macro_rules! own {
+            ($start:literal, $end:literal) => {
+                concat!(
+                    $start,
+                    " WHERE host_id = ? AND in_directory = 1 AND source_name = ?",
+                    $end
+                )
+            };
+        }
+        const END: [&str; 5] = [
+            own!("UPDATE accounts SET credentials_version = credentials_version + 1", ""),
+            own!("DELETE FROM tokens WHERE account_id IN (SELECT id FROM accounts", ")"),
+            own!(
+                "DELETE FROM push_services WHERE account_id IN (SELECT id FROM accounts",
+                ")"
+            ),
+            own!(
+                "DELETE FROM user_sessions WHERE account_id IN (SELECT id FROM accounts",
+                ")"
+            ),
+            own!(
+                "DELETE FROM console_sessions WHERE account_id IN (SELECT id FROM accounts",
+                ")"
+            ),
+        ];
+        let change = async {
+            let mut tx = self.db.begin().await?;
+            for statement in END {
+                tx.execute(statement, args![host.get(), source]).await?;
+            }
+            let rows = tx
+                .rows(own!("SELECT localpart FROM accounts", ""), args![host.get(), source])
+                .await?;
+            tx.commit().await?;
+            rows.iter().map(|row| row.text(0)).collect()
+        };
+        self.logins.changing(None, change).await
+    }
+
     /// Gives imported data and a lock to an account that a source has made. Returns `false` and changes nothing if the
-    /// account was used or imported before.
+    /// account was used or imported before. Contact requests that it has got meanwhile stay.
     #[crate::boxed]
     pub async fn fill_unused(
         &self,
@@ -123,7 +166,7 @@ impl Accounts {
     ) -> Result<bool, StorageError> {
         const LOCK: &str = "UPDATE accounts SET locked = 1, lock_reason = ?, locked_until = ? \
                             WHERE id = ? AND last_login IS NULL AND locked = 0 \
-                            AND NOT EXISTS (SELECT 1 FROM rosters WHERE account_id = ?)";
+                            AND NOT EXISTS (SELECT 1 FROM roster_items WHERE account_id = ? AND listed = 1)";
         const IMPORT: &str =
             "UPDATE account_origins SET source = 'import' WHERE account_id = ? AND source = 'directory'";
         let change = async {
@@ -138,7 +181,8 @@ impl Accounts {
                 tx.execute("DELETE FROM vcards WHERE account_id = ?", args![account])
                     .await?;
             }
-            tx.add_data(&[(account, data)]).await?;
+            let contacts = &tx.take_requests(account, data.contacts).await?;
+            tx.add_data(&[(account, &NewAccountData { contacts, ..*data })]).await?;
             tx.execute("UPDATE vcards SET edited = 1 WHERE account_id = ?", args![account])
                 .await?;
             tx.commit().await.map(|()| true)
@@ -150,10 +194,44 @@ impl Accounts {
 impl Transaction {
     /// Ends all that has come from earlier logins to an account.
     pub(crate) async fn end_all_access(&mut self, account: AccountId) -> Result<(), StorageError> {
-        const NEXT: &str = "UPDATE accounts SET credentials_version = credentials_version + 1 WHERE id = ?";
-        self.execute(NEXT, args![account]).await?;
+        self.outdate_logins(account).await?;
         self.end_push(account, None).await?;
         self.end_logins(account).await?;
         self.end_device_passwords(account).await
+    }
+
+    /// Lets logins that are under way fail: they can no longer bind a resource, or get a token or a device password.
+    pub(crate) async fn outdate_logins(&mut self, account: AccountId) -> Result<(), StorageError> {
+        const NEXT: &str = "UPDATE accounts SET credentials_version = credentials_version + 1 WHERE id = ?";
+        self.execute(NEXT, args![account]).await.map(|_| ())
+    }
+
+    /// Deletes a roster that has only requests of others. Returns them together with `contacts`.
+    async fn take_requests(
+        &mut self,
+        account: AccountId,
+        contacts: &[RosterItem],
+    ) -> Result<Vec<RosterItem>, StorageError> {
+        const LOCK: Sql = Sql::locking("SELECT version FROM rosters WHERE account_id = ?");
+        const REQUESTS: &str = concat!(
+            "SELECT ",
+            columns!(),
+            " FROM roster_items i WHERE i.account_id = ? AND i.removed = 0"
+        );
+        self.row(LOCK, args![account]).await?;
+        let mut all = contacts.to_vec();
+        for row in self.rows(REQUESTS, args![account]).await? {
+            let request = RosterItem::read(&row, 0)?;
+            match all.iter_mut().find(|contact| contact.jid == request.jid) {
+                Some(contact) if matches!(contact.subscription, Subscription::From | Subscription::Both) => {}
+                Some(contact) => contact.pending_in = request.pending_in,
+                None => all.push(request),
+            }
+        }
+        self.execute("DELETE FROM roster_items WHERE account_id = ?", args![account])
+            .await?;
+        self.execute("DELETE FROM rosters WHERE account_id = ?", args![account])
+            .await?;
+        Ok(all)
     }
 }

@@ -350,6 +350,11 @@ impl Startup<'_> {
             Background::clone(background),
         );
         let is_senior = move || clustering.is_senior();
+        let may_compare = {
+            let (is_senior, stop) = (is_senior.clone(), stop.clone());
+            move || is_senior() && !stop.is_cancelled()
+        };
+        jobs.extend(services.sources.jobs(tasks.clone(), may_compare));
         // A server that cannot join its cluster needs its certificates, too: for its console, and for its first clients.
         runner.start(vec![shared.job(changes())], is_senior.clone(), &tasks, &stop);
         background.spawn_until_stopped(async move {

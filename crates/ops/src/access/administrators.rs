@@ -205,7 +205,8 @@ impl Command for RevokeRole {
 }
 
 impl Services {
-    /// Returns the account as an actor with its present role; none if it has no role.
+    /// Returns the account of a chat session as an actor with its present role; none if it has no role, or one that needs
+    /// single sign-on.
     ///
     /// # Errors
     /// If the database fails.
@@ -216,6 +217,9 @@ impl Services {
             Err(OpsError::Storage(error)) => return Err(error.into()),
             Err(_) => return Ok(None),
         };
+        if self.storage.administrators().needs_sign_on(account).await? {
+            return Ok(None);
+        }
         let role = present_role(&self.storage, account).await?;
         Ok(role.map(|role| Actor::Account {
             jid: jid.to_bare(),

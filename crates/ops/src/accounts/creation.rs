@@ -146,7 +146,7 @@ impl<'a> Creator<'a> {
         if self.cx.storage.accounts().find(host, &local).await?.is_some() {
             return Err(OpsError::Exists(jid));
         }
-        // While the directory does not answer, an administrator may need a new account to repair its settings.
+        // While a source does not answer, an administrator may need a new account to repair its settings.
         if self.cx.authenticator.is_in_source(&jid).await == Some(true) {
             return Err(OpsError::InSource(jid));
         }

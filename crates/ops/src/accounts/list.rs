@@ -324,6 +324,8 @@ impl Command for ShowAccount {
             ("last login", or_dash(account.last_login.map(time_text))),
             ("last logout", or_dash(account.last_logout.map(time_text))),
             ("password", if account.has_password { "yes" } else { "none" }.to_owned()),
+            ("source", or_dash(account.source.clone())),
+            ("left its source", or_dash(account.left_source_at.map(time_text))),
             ("locked", or_dash(account.lock.as_ref().map(AccountLock::line))),
             (
                 "last failed login",
@@ -376,7 +378,7 @@ impl Account {
             origin: None,
             is_waiting: account.lock.as_ref().is_some_and(storage::Lock::is_until_approval),
             source: source.map(str::to_owned),
-            left_source_at: source.and(account.link.left_at),
+            left_source_at: account.link.left_at,
         }
     }
 

@@ -128,7 +128,12 @@ impl Logins {
             None => None,
         };
         match (account, role) {
-            (Some(account), Some(_)) => Ok(account),
+            (Some(account), Some(_)) => match self.storage.administrators().needs_sign_on(account).await {
+                Ok(true) => Err(LoginError::NotNow(text!(
+                    "your role comes from single sign-on, so use that"
+                ))),
+                answer => answer.map(|_| account).map_err(unavailable),
+            },
             _ => {
                 self.record_failed_login(local, domain, from).await;
                 Err(LoginError::Wrong)

@@ -69,9 +69,10 @@ impl Logins {
             None => self.enter_or_wait(person.account.id, from).await?,
         };
         if let LoginStep::In(token, _) = &step {
-            // A provider that lets an open browser through has not seen a proof now.
+            // A provider that lets an open browser through has not seen a proof now. It tells no time if somebody has
+            // removed `max_age` from the address of its page.
             let now = self.storage.now();
-            let (hash, proven_at) = (token.hash(), person.proven_at.unwrap_or(now).min(now));
+            let (hash, proven_at) = (token.hash(), person.proven_at.unwrap_or_default().min(now));
             self.storage
                 .console_sessions()
                 .prove(&hash, proven_at)

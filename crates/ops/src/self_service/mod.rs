@@ -146,7 +146,13 @@ impl SelfService {
     ) -> Result<Token, OpsError> {
         let (name, host) = self.split_address(host, address);
         let account = self.check_password(&host, name, password, from).await?;
-        let account = account.ok_or_else(|| OpsError::Refused(text!("the address or the password is wrong")))?;
+        // One text for all names: only some of them depend on the source that is away.
+        let account = account.ok_or_else(|| match self.services.sources.has_outage(&host) {
+            true => OpsError::Refused(text!(
+                "the address or the password is wrong, or the server of your organisation does not answer now"
+            )),
+            false => OpsError::Refused(text!("the address or the password is wrong")),
+        })?;
         self.start_login(account, None).await
     }
 
@@ -275,6 +281,8 @@ impl SelfService {
             .await
         {
             Ok(login) => Ok(login.account_id.map(|account| (account, login.credentials_version))),
+            // It would tell that the name is not one of this server's own accounts.
+            Err(failure) if failure == auth::no_source_answer() => Ok(None),
             Err(failure) => match failure.condition {
                 FailureCondition::TemporaryAuthFailure
                     if self

@@ -135,10 +135,10 @@ impl SelfService {
         match self.try_reset(&jid).await {
             Ok(None) => {}
             Ok(Some(true)) => {
-                tracing::info!(account = %jid, address = %from, "a link for a forgotten password was sent")
+                tracing::info!(account = %jid, address = %from, "a link for a forgotten password was sent");
             }
             Ok(Some(false)) => {
-                tracing::info!(account = %jid, address = %from, "no link for a forgotten password was sent: the account has no mail address, may not reset its password, or has just got a link")
+                tracing::info!(account = %jid, address = %from, "no link for a forgotten password was sent: the account has no mail address, may not reset its password, or has just got a link");
             }
             Err(error) => tracing::warn!(account = %jid, %error, "could not send a link for a forgotten password"),
         }
@@ -179,11 +179,16 @@ impl SelfService {
         FoundAccount { jid, account }: &FoundAccount,
     ) -> Result<Option<String>, OpsError> {
         let Services {
-            authenticator, storage, ..
+            authenticator,
+            sources,
+            storage,
+            ..
         } = &*self.services;
         let has_own_password = account.has_keys && authenticator.source_of(jid.domain(), &account.link).is_none();
-        // Whoever reads an administrator's mail must not get the role.
+        // Whoever reads an administrator's mail must not get the role. And a login that is for chat only can change the
+        // vCard, but must not get the password.
         if !(self.offers_reset() && has_own_password)
+            || sources.shares_own_accounts(jid.domain())
             || account.is_locked(storage.now())
             || storage.administrators().role(account.id).await?.is_some()
         {
@@ -204,6 +209,6 @@ impl SelfService {
             .await?;
         checked
             .map(|(_, version)| version)
-            .ok_or_else(|| OpsError::Refused(text!("your present password is wrong")))
+            .ok_or_else(|| OpsError::Refused(text!("your current password is wrong")))
     }
 }

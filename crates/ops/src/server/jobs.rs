@@ -132,7 +132,6 @@ impl Services {
             invitations::job(self),
             super::warning_messages::job(self),
         ]);
-        jobs.extend(self.sources.jobs());
         jobs
     }
 }

@@ -138,7 +138,7 @@ impl Operation for RemoveSource {
             Ok(())
         })
         .await?;
-        Ok(cx.sources.revoke_roles(&removed).await?)
+        Ok(cx.sources.forget(&removed).await?)
     }
 }
 

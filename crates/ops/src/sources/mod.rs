@@ -288,7 +288,11 @@ pub fn printout(report: &SourceReport) -> Printout {
             report.taken_over_count
         ));
     }
-    if report.problems.is_empty() && !report.is_complete {
+    if let Some(verdict) = &report.verdict {
+        lines.push(verdict.to_string());
+    } else if report.is_sample {
+        lines.push("the source is too large or too slow for a test, so this is only a part".to_owned());
+    } else if report.problems.is_empty() && !report.is_complete {
         lines.push("the source answers; others get their accounts with their first login".to_owned());
     }
     let problems: Vec<String> = report.problems.iter().map(Text::to_string).collect();

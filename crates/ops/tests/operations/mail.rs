@@ -242,4 +242,16 @@ async fn a_forgotten_password_is_reset_by_mail_but_not_that_of_an_administrator(
     let new = crate::password("a new and long one");
     fixture.invitations.set_password(token, &new).await.unwrap();
     users.log_in("one.example", "a", &new, from).await.unwrap();
+
+    // A login with a token is for chat only, but can change the address in the vCard.
+    let issuer = serde_json::json!([{"host": "one.example", "name": "app", "kind": "jwt", "settings": {
+        "issuer": "app", "audience": "chat", "secret": "x".repeat(32), "accounts_of": "local",
+    }}]);
+    let values = setting::Values([("sources.list", setting::Value::Text(issuer.to_string()))].into());
+    fixture.sources.configure(&values.read());
+    users.send_reset_link("one.example", "a", from).await;
+    assert!(received.try_recv().is_err());
+    fixture.sources.configure(&sources::Settings::default());
+    users.send_reset_link("one.example", "a", from).await;
+    assert!(received.try_recv().is_ok());
 }

@@ -192,7 +192,7 @@ impl Provider {
                 "the answer of the provider belongs to another login"
             )));
         }
-        // COMPAT(Keycloak): only the access token has the roles. It needs no check, because it came from the provider.
+        // COMPAT(Keycloak, 26): only the access token has the roles. It needs no check, because it came from the provider.
         let mut all = Claims::unverified(&tokens.access_token);
         all.0
             .extend(details.into_iter().chain(identity).flat_map(|claims| claims.0));
@@ -242,7 +242,11 @@ impl Provider {
             None | Some("") => Ok(Some(reply.success()?)),
             Some("invalid_grant") => Ok(None),
             Some("invalid_client" | "unauthorized_client") => Err(text!("the provider refuses this server: check client_id and client_secret, and that it may use refresh tokens").into()),
-            Some(error) => Err(SourceError::Entry(text!("the provider answers: {error}", error = crate::vcard::clean(error)))),
+            Some(error) => {
+                let details = refusal.as_ref().map_or("", |refusal| refusal.text("error_description"));
+                let error = crate::vcard::clean(if details.is_empty() { error } else { details });
+                Err(SourceError::Entry(text!("the provider answers: {error}")))
+            }
         }
     }
 }

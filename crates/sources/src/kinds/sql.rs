@@ -11,6 +11,7 @@ use crate::{
     AccountSource, Answer, LeftOut, Listing, Person, Profile, SourceError,
     account_source::ENTRIES_MAX,
     password_hash::{self, PasswordChecker},
+    report::EXAMPLES_MAX,
 };
 
 pub(super) const KIND: Kind = Kind {
@@ -94,29 +95,32 @@ fn open(values: &Values, _: Network) -> Opened {
 #[async_trait]
 impl AccountSource for Sql {
     async fn find(&self, name: &str, password: Option<&str>) -> Result<Answer, SourceError> {
-        let rows = self.database.rows(&self.settings.password_query, name, 2).await?;
-        if rows.len() > 1 {
-            return Err(SourceError::ambiguous(name));
-        }
-        let stored = rows.first().map(|row| column(row, 0));
-        let is_correct = match password {
-            Some(password) => self.passwords.is_correct(password, stored.as_deref()).await?,
-            None => true,
+        let rows = self
+            .rows("password_query", &self.settings.password_query, name, 2)
+            .await?
+            .unwrap_or_default();
+        let row = match &rows[..] {
+            [] => return Ok(Answer::Unknown),
+            [row] if is_disabled(row) => return Ok(Answer::Disabled),
+            [row] => row,
+            _ => return Err(SourceError::ambiguous(name)),
         };
-        Ok(match stored {
-            None => Answer::Unknown,
-            Some(_) if is_disabled(&rows[0]) => Answer::Disabled,
-            Some(_) if !is_correct => Answer::Wrong,
-            Some(stored) => {
-                let login = rows[0].iter().skip(1).find(|(column, _)| column == "login");
-                let name = login.map_or(name, |(_, written)| written);
-                Answer::Accepted(Box::new(self.person(name, &stored).await?))
-            }
-        })
+        let stored = column(row, 0);
+        if let Some(password) = password
+            && !self.passwords.is_correct(password, &stored).await?
+        {
+            return Ok(Answer::Wrong);
+        }
+        let login = row.iter().skip(1).find(|(column, _)| column == "login");
+        let name = login.map_or(name, |(_, written)| written);
+        Ok(Answer::Accepted(Box::new(self.person(name, &stored).await?)))
     }
 
     async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
-        let Some(rows) = self.rows(&self.settings.users_query, "", ENTRIES_MAX + 1).await? else {
+        let Some(rows) = self
+            .rows("users_query", &self.settings.users_query, "", ENTRIES_MAX + 1)
+            .await?
+        else {
             return Ok(());
         };
         if rows.len() > ENTRIES_MAX {
@@ -130,24 +134,49 @@ impl AccountSource for Sql {
         while let Some((answer, name)) = answers.next().await {
             match answer {
                 Ok(Answer::Accepted(person)) => listing.people.push(*person),
+                Ok(Answer::Unknown) => listing
+                    .left_out
+                    .push(LeftOut::new(&name, text!("password_query does not find this name"))),
                 Ok(_) => listing.disabled.push(name),
                 Err(error @ SourceError::Entry(_)) => listing.left_out.push(LeftOut::new(&name, error.text())),
                 Err(error) => return Err(error),
             }
         }
         listing.is_complete = true;
-        Ok(())
+        self.check_examples(&listing.people).await
     }
 }
 
 impl Sql {
+    /// Fails if the first people have passwords, and none of them can be checked.
+    async fn check_examples(&self, people: &[Person]) -> Result<(), SourceError> {
+        let mut stored = Vec::new();
+        for person in people.iter().take(EXAMPLES_MAX) {
+            let rows = self
+                .database
+                .rows(&self.settings.password_query, &person.name, 2)
+                .await?;
+            stored.extend(rows.iter().map(|row| column(row, 0)).filter(|it| !it.is_empty()));
+        }
+        let is_usable = stored.is_empty() || stored.iter().any(|it| self.passwords.is_plausible(it));
+        is_usable
+            .then_some(())
+            .ok_or_else(|| SourceError::Entry(password_hash::unknown_form()))
+    }
+
     async fn person(&self, name: &str, stored_password: &str) -> Result<Person, SourceError> {
-        let profile = self.rows(&self.settings.profile_query, name, 2).await?;
+        let profile = self
+            .rows("profile_query", &self.settings.profile_query, name, 2)
+            .await?;
         let profile = profile.into_iter().flatten().next().unwrap_or_default();
         let groups = self
-            .rows(&self.settings.groups_query, name, storage::Groups::MAX_PER_HOST)
+            .rows(
+                "groups_query",
+                &self.settings.groups_query,
+                name,
+                storage::Groups::MAX_PER_HOST,
+            )
             .await?;
-        self.passwords.note_example(stored_password);
         Ok(Person {
             name: name.to_owned(),
             profile: Profile {
@@ -162,10 +191,19 @@ impl Sql {
     }
 
     /// `None` if the query is not set.
-    async fn rows(&self, query: &str, name: &str, max: usize) -> Result<Option<Vec<ForeignRow>>, SourceError> {
+    async fn rows(
+        &self,
+        setting: &str,
+        query: &str,
+        name: &str,
+        max: usize,
+    ) -> Result<Option<Vec<ForeignRow>>, SourceError> {
         match query {
             "" => Ok(None),
-            _ => Ok(Some(self.database.rows(query, name, max).await?)),
+            _ => match self.database.rows(query, name, max).await {
+                Ok(rows) => Ok(Some(rows)),
+                Err(why) => Err(text!("{why} (in {setting})").into()),
+            },
         }
     }
 }

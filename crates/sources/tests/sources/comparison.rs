@@ -1,13 +1,24 @@
 //! The comparison, and stanzas for people whom it has not seen yet.
 
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use jobs::Runner;
 use protocol::Jid;
-use storage::GroupConfig;
+use sources::SourceConfig;
+use storage::{GroupConfig, SourceLink};
 use testkit::{
     client::{Client, Connect},
     server::Server,
 };
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::world::{HOST, REFUSED, World, assert_has, left_out, problems};
+use crate::world::{HOST, REFUSED, World, assert_has, expect, left_out, problems};
 
 async fn client(server: &Server, name: &str) -> Client {
     let jid = Jid::from_parts(Some(name), HOST, None).unwrap();
@@ -71,7 +82,7 @@ async fn the_report_names_who_was_left_out_and_why() {
     }
     staff.set("gone", None);
     staff.edit("ann", |ann| {
-        ann.groups = Some(vec!["admins".to_owned(), "staff".to_owned()])
+        ann.groups = Some(vec!["admins".to_owned(), "staff".to_owned()]);
     });
     let report = world.compare("staff").await;
     for (name, why) in [
@@ -125,4 +136,102 @@ async fn the_vcard_gets_its_name_back_and_keeps_what_the_user_has_added() {
     let card = ann.ask("get", None, "<vCard xmlns='vcard-temp'/>").await.to_xml();
     assert_has(&card, "<FN>Ann Archer</FN>");
     assert_has(&card, "<NICKNAME>Annie</NICKNAME>");
+}
+
+#[tokio::test]
+async fn a_photo_follows_the_source_and_a_failing_one_stops_nothing_else() {
+    let (world, _server) = World::with_server().await;
+    let [staff] = world.fakes(["staff"]);
+    staff.set("ann", Some("secret"));
+    staff.edit("ann", |ann| {
+        (ann.photo_version, ann.groups) = (Some("1".to_owned()), Some(vec!["sales".to_owned()]));
+    });
+    assert_eq!(problems(&world.sources.compare(HOST, "staff").await), "no photos today");
+    assert_eq!(world.groups_of("ann").await, ["sales"]);
+
+    staff.state.lock().photo = Some(b"\xff\xd8\xff a JPEG".to_vec());
+    world.compare("staff").await;
+    assert_has(&world.vcard("ann").await, "<TYPE>image/jpeg</TYPE>");
+    staff.state.lock().photo = None;
+    world.compare("staff").await;
+}
+
+#[tokio::test]
+async fn a_test_of_a_large_source_shows_a_part() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    staff.set("ann", Some("secret"));
+    staff.state.lock().is_endless = true;
+    let configs = [SourceConfig {
+        name: "staff".to_owned(),
+        ..SourceConfig::local(HOST)
+    }];
+    let skip_the_list = async {
+        until(async || staff.state.lock().lists > 0).await;
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(10)).await;
+        tokio::time::resume();
+    };
+    let (report, ()) = tokio::join!(world.sources.test(&configs, "staff", "", None), skip_the_list);
+    assert_eq!(
+        (report.is_sample, report.people_count, &*problems(&report)),
+        (true, 1, "")
+    );
+}
+
+#[tokio::test]
+async fn the_senior_server_compares_when_it_is_time() {
+    let (world, tasks, is_senior) = (World::new().await, TaskTracker::new(), Arc::new(AtomicBool::new(true)));
+    let [staff] = world.fakes(["staff"]);
+    let role = Arc::clone(&is_senior);
+    let may_go_on = move || role.load(Ordering::Relaxed);
+    staff.set("ann", Some("secret"));
+    staff.set("ben", Some("secret"));
+    let jobs = world.sources.jobs(tasks.clone(), may_go_on.clone());
+    Runner::default().start(jobs.into(), may_go_on, &TaskTracker::new(), &CancellationToken::new());
+    until(async || world.sources.last_report(HOST, "staff").await.unwrap().is_some()).await;
+
+    staff.remove("ben");
+    world.skip(Duration::from_mins(15));
+    until(async || world.people_of("staff").await == ["ann"] && tasks.is_empty()).await;
+
+    staff.state.lock().is_endless = true;
+    world.skip(Duration::from_mins(15));
+    until(async || !tasks.is_empty()).await;
+    is_senior.store(false, Ordering::Relaxed);
+    until(async || tasks.is_empty()).await;
+    assert_eq!(staff.state.lock().lists, 3);
+}
+
+#[tokio::test]
+async fn login_tokens_from_before_schema_14_stay_valid() {
+    let world = World::new().await;
+    let [directory] = world.fakes(["ldap"]);
+    directory.set("ann", Some("secret"));
+    let token = world
+        .fast_token(&world.plain("ann", "secret").await.unwrap())
+        .await
+        .unwrap();
+    let ann = world.account("ann").await;
+    let earlier = SourceLink {
+        data: String::new(),
+        ..ann.link.clone()
+    };
+    assert!(
+        world
+            .storage
+            .accounts()
+            .relink(ann.id, &ann.link, &earlier, false)
+            .await
+            .unwrap()
+    );
+    expect(&world.fast("ann", &token).await, Ok("ann"), "same password");
+    directory.set("ann", Some("another"));
+    expect(&world.fast("ann", &token).await, Err(REFUSED), "new password");
+}
+
+async fn until(is_so: impl AsyncFn() -> bool) {
+    while !is_so().await {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

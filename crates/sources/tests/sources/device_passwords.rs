@@ -69,6 +69,9 @@ async fn a_device_password_opens_only_the_chat_and_ends_with_its_source() {
 
     world.configure(&[provider.jwt(&[("hide_scram", "false")])]);
     check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
+    world.sources.forget(&provider.oidc(&[])).await.unwrap();
+    world.configure(&[provider.oidc(&[])]);
+    check(&world, "juliet", phone.reveal(), Err(REFUSED)).await;
 }
 
 #[tokio::test]
@@ -101,8 +104,17 @@ async fn an_own_account_keeps_its_password_beside_those_of_its_devices() {
     check(&world, "romeo", phone.reveal(), Ok("romeo")).await;
     check(&world, "romeo", PASSWORD, Ok("romeo")).await;
 
+    let token = world
+        .fast_token(&world.plain("romeo", PASSWORD).await.unwrap())
+        .await
+        .unwrap();
     provider.state.lock().person = None;
     world.compare("oidc").await;
+    expect(
+        &world.fast("romeo", &token).await,
+        Ok("romeo"),
+        "a device with the own password",
+    );
     check(&world, "romeo", phone.reveal(), Err(REFUSED)).await;
     check(&world, "romeo", PASSWORD, Ok("romeo")).await;
 }

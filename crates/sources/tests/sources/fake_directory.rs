@@ -9,6 +9,7 @@ use tokio::{
 
 const BIND: u8 = 0x60;
 
+#[derive(Clone, Copy)]
 pub(crate) enum Request<'a> {
     Bind {
         dn: &'a [u8],

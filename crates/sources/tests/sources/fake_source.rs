@@ -27,6 +27,12 @@ pub(crate) struct State {
     /// Number of questions that have come.
     pub(crate) questions: usize,
     pub(crate) seen_passwords: Vec<String>,
+    /// Number of requests for its list.
+    pub(crate) lists: usize,
+    /// Whether its list never ends.
+    pub(crate) is_endless: bool,
+    /// Everybody's photo. Without one, the request fails.
+    pub(crate) photo: Option<Vec<u8>>,
 }
 
 impl World {
@@ -84,7 +90,24 @@ impl AccountSource for FakeSource {
     }
 
     async fn list(&self, listing: &mut Listing) -> Result<(), SourceError> {
-        let state = self.state.lock();
+        self.list_now(listing)?;
+        if self.state.lock().is_endless {
+            std::future::pending::<()>().await;
+        }
+        listing.is_complete = true;
+        Ok(())
+    }
+
+    async fn photo(&self, _: &str) -> Result<Option<Vec<u8>>, SourceError> {
+        let photo = self.state.lock().photo.clone();
+        Ok(Some(photo.ok_or_else(|| Text::untranslated("no photos today"))?))
+    }
+}
+
+impl FakeSource {
+    fn list_now(&self, listing: &mut Listing) -> Result<(), SourceError> {
+        let mut state = self.state.lock();
+        state.lists += 1;
         for (position, (person, password)) in state.people.iter().enumerate() {
             match password {
                 _ if state.list_max == Some(position) => return Err(Text::untranslated("size limit").into()),
@@ -92,7 +115,6 @@ impl AccountSource for FakeSource {
                 None => listing.disabled.push(person.name.clone()),
             }
         }
-        listing.is_complete = true;
         Ok(())
     }
 }

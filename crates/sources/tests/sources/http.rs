@@ -27,7 +27,7 @@ fn config(web: &FakeWeb, more: &[(&str, &str)]) -> [SourceConfig; 2] {
 }
 
 /// A service that accepts the password `secret`, and an empty one.
-fn service(question: Value) -> Value {
+fn service(question: &Value) -> Value {
     let is_correct = ["secret", ""].contains(&question["password"].as_str().unwrap_or_default());
     match question["name"].as_str().unwrap_or_default() {
         "juliet" | "romeo" if !is_correct => json!({"result": "wrong"}),
@@ -46,7 +46,7 @@ fn service(question: Value) -> Value {
 
 #[tokio::test]
 async fn a_login_brings_profile_and_groups() {
-    let (world, web) = start(service).await;
+    let (world, web) = start(|question| service(&question)).await;
     world.check("Juliet", "secret", Ok("juliet")).await;
     let requests = web.requests.lock().clone();
     let questions: Vec<Value> = requests
@@ -68,7 +68,7 @@ async fn a_login_brings_profile_and_groups() {
 
 #[tokio::test]
 async fn bad_inputs_log_nobody_in() {
-    let (world, web) = start(service).await;
+    let (world, web) = start(|question| service(&question)).await;
     let nobody = "has nobody with this name";
     for (name, password, condition, for_operator) in [
         ("juliet", "wrong", REFUSED, "wrong password"),
@@ -102,7 +102,7 @@ async fn bad_inputs_log_nobody_in() {
 
 #[tokio::test]
 async fn bad_answers_log_nobody_in() {
-    let (world, web) = start(service).await;
+    let (world, web) = start(|question| service(&question)).await;
     for (fault, error) in FAULTS {
         world.configure(&config(&web, &[fault.timeout()]));
         web.set_fault("/chat?key=private", Some(fault));
@@ -154,9 +154,6 @@ async fn the_list_comes_in_pages() {
     // The same page again, and a circle of two pages.
     for next in [2, 3] {
         *last_next.lock() = json!(next);
-        assert_has(
-            &problems(&world.sources.compare(HOST, "http").await),
-            "the same page",
-        );
+        assert_has(&problems(&world.sources.compare(HOST, "http").await), "the same page");
     }
 }

@@ -1,6 +1,7 @@
 //! The source that has a name, and what a login without the password learns from it.
 
 use auth::{ClientIdentity, ConnectionInfo, PasswordError};
+use sources::SourceConfig;
 use storage::Role;
 
 use crate::world::{
@@ -82,6 +83,24 @@ async fn an_earlier_source_takes_an_account_over_and_its_logins_end() {
 
     world.configure(&[]);
     world.check("romeo", PASSWORD, Ok("romeo")).await;
+}
+
+#[tokio::test]
+async fn removing_a_source_lets_nobody_in_whom_it_has_dropped() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    staff.set("romeo", None);
+    world.compare("staff").await;
+    world.configure(&[]);
+    world.check("romeo", PASSWORD, Err(DISABLED)).await;
+
+    let romeo = world.account("romeo").await.id;
+    world
+        .authenticator
+        .change_password(romeo, "another long one")
+        .await
+        .unwrap();
+    world.check("romeo", "another long one", Ok("romeo")).await;
 }
 
 #[tokio::test]
@@ -175,4 +194,39 @@ async fn a_certificate_does_not_help_somebody_who_is_disabled() {
         let login = outcome(world.authenticator.start(&certified, "EXTERNAL", Some(b"")).await);
         expect(&login, expected, "certificate");
     }
+}
+
+#[tokio::test]
+async fn an_administrator_stays_with_their_source_and_after_its_removal() {
+    let world = World::new().await;
+    let [shop, staff] = world.fakes(["shop", "staff"]);
+    staff.set("boss", Some("secret"));
+    let boss = world.plain("boss", "secret").await.unwrap();
+    let token = world.fast_token(&boss).await.unwrap();
+    world
+        .storage
+        .administrators()
+        .grant(boss.account_id.unwrap(), Role::Owner, "test")
+        .await
+        .unwrap();
+    shop.set("boss", Some("evil"));
+    assert_has(
+        &left_out(&world.compare("shop").await, "boss"),
+        "an administrator has this name",
+    );
+    world.check("boss", "evil", Err(REFUSED)).await;
+
+    let [shop] = world.fakes(["shop"]);
+    let removed = SourceConfig {
+        name: "staff".to_owned(),
+        ..SourceConfig::local(HOST)
+    };
+    world.sources.forget(&removed).await.unwrap();
+    shop.set("boss", Some("evil"));
+    world.check("boss", "evil", Err(REFUSED)).await;
+    expect(
+        &world.fast("boss", &token).await,
+        Err(REFUSED),
+        "token of a removed source",
+    );
 }

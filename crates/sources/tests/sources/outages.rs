@@ -55,15 +55,15 @@ async fn a_slow_source_delays_only_its_own_logins() {
     world.compare("quick").await;
 
     let (gate, before) = (slow.gate.write().await, slow.state.lock().questions);
-    // More than a source is asked at the same time.
+    // More than a source is asked about passwords at the same time.
     let waiting = join_all((0..20).map(|_| world.check("juliet", "capulet", Ok("juliet"))));
     let others = async {
-        while slow.state.lock().questions < before + 16 {
+        while slow.state.lock().questions < before + 12 {
             tokio::task::yield_now().await;
         }
         world.check("nurse", "angelica", Ok("nurse")).await;
         world.check("romeo", PASSWORD, Ok("romeo")).await;
-        assert_eq!(slow.state.lock().questions, before + 16);
+        assert_eq!(slow.state.lock().seen_passwords.len(), 0);
         drop(gate);
     };
     // If the others had waited for the slow source, its own logins would have timed out.
@@ -99,4 +99,22 @@ async fn a_source_with_unusable_settings_keeps_its_accounts() {
         .configure(&Values([("sources.list", Value::Text(list))].into()).read());
     world.check("romeo", PASSWORD, Err(NO_ANSWER)).await;
     assert_eq!(world.outage("staff"), "the setting url is missing");
+}
+
+#[tokio::test]
+async fn one_address_cannot_take_all_requests_to_a_source() {
+    let world = World::new().await;
+    let [staff] = world.fakes(["staff"]);
+    staff.set("juliet", Some("capulet"));
+    world.compare("staff").await;
+    let (gate, before, stranger) = (staff.gate.write().await, staff.state.lock().questions, connection());
+    let guesses = join_all((0..6).map(|_| world.plain_at(&stranger, "juliet", "guess")));
+    let others = async {
+        // The time of this login lets all guesses arrive.
+        world.check("romeo", PASSWORD, Ok("romeo")).await;
+        // One question was about Romeo.
+        assert_eq!(staff.state.lock().questions, before + 4 + 1);
+        drop(gate);
+    };
+    tokio::join!(guesses, others);
 }

@@ -209,3 +209,31 @@ async fn without_refresh_tokens_access_ends_after_a_week() {
     world.compare("oidc").await;
     assert!(world.people_of("oidc").await.is_empty());
 }
+
+#[tokio::test]
+async fn a_provider_that_refuses_everybody_drops_nobody_for_a_week() {
+    let (world, provider) = start(&[]).await;
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        provider.change_person(json!({"sub": name, "preferred_username": name}));
+        provider.sign_on(&world).await.unwrap();
+    }
+    provider.state.lock().person = None;
+    assert_has(
+        &problems(&world.sources.compare(HOST, "oidc").await),
+        "refuses everybody",
+    );
+    assert_eq!(world.people_of("oidc").await.len(), 6);
+    world.skip(storage::days(8));
+    world.sources.compare(HOST, "oidc").await;
+    assert!(world.people_of("oidc").await.is_empty());
+}
+
+#[tokio::test]
+async fn somebody_who_loses_the_required_claim_is_dropped() {
+    let (world, provider) = start(&[("required_claim", "groups=chat")]).await;
+    provider.change_person(json!({"groups": ["chat"]}));
+    provider.sign_on(&world).await.unwrap();
+    provider.change_person(json!({"groups": []}));
+    world.compare("oidc").await;
+    assert!(world.people_of("oidc").await.is_empty());
+}

@@ -115,6 +115,17 @@ async fn people_profiles_and_groups_follow_the_tables(shop: Shop) {
     world.check("o'brien", SECRET, Ok(r"o\27brien")).await;
     world.check("zoë", SECRET, Ok("zoë")).await;
 
+    let wrong = shop.config(&[("password_query", "SELECT hash FROM users WHERE mail = ?")]);
+    let report = world.sources.test(&wrong, "sql", "", None).await;
+    assert_has(&left_out(&report, "ann"), "password_query does not find");
+    assert_has(&problems(&report), "it has nobody who may log in");
+
+    let wrong = shop.config(&[("password_query", "SELECT name, hash FROM users WHERE name = ?")]);
+    assert_has(
+        &problems(&world.sources.test(&wrong, "sql", "", None).await),
+        "is it the first column",
+    );
+
     let token = world.fast_token(&ann).await.unwrap();
     expect(&world.fast("ann", &token).await, Ok("ann"), "same hash");
     let changes = format!(

@@ -218,3 +218,13 @@ async fn an_email_address_is_a_name_only_if_it_is_verified_and_stays_with_its_pe
         check(&world, name, &token, expected, email).await;
     }
 }
+
+#[tokio::test]
+async fn two_subjects_never_share_an_account() {
+    let (world, provider) = start(&[]).await;
+    check(&world, "kim", &provider.token("kim", json!({})), Ok("kim"), "first").await;
+    for subject in ["KIM", "ｋｉｍ", "kim@hearth.test"] {
+        let token = provider.token(subject, json!({}));
+        check(&world, "kim", &token, Err("another person has had this name"), subject).await;
+    }
+}

@@ -254,7 +254,7 @@ impl World {
         self.authenticator
             .offered(&connection())
             .into_iter()
-            .map(|it| it.as_str())
+            .map(protocol::sasl::Mechanism::as_str)
             .collect()
     }
 }

@@ -218,13 +218,26 @@ async fn only_an_unused_account_of_a_source_is_filled(g: Fixture) {
     assert_eq!(profiles("", 2).await, [(ann, true), (locked, false)]);
     assert_eq!(profiles("ben", 2).await, [(own, false)]);
 
+    let request = |jid: &str| RosterItem {
+        jid: jid.to_owned(),
+        pending_in: Some(b"<presence/>".to_vec()),
+        ..RosterItem::default()
+    };
+    for jid in ["romeo@montague.example", "tybalt@capulet.example"] {
+        g.storage.roster().upsert(ann, request(jid), 10).await.unwrap();
+    }
     for (id, expected) in [(own, false), (locked, false), (ann, true)] {
         assert_eq!(accounts.fill_unused(id, &data, &lock).await.unwrap(), expected);
-        assert_eq!(
-            g.storage.roster().load(id).await.unwrap().0.len(),
-            usize::from(expected)
-        );
+        assert_eq!(g.storage.roster().load(id).await.unwrap().0.is_empty(), !expected);
     }
+    let romeo = RosterItem {
+        listed: true,
+        ..request("romeo@montague.example")
+    };
+    assert_eq!(
+        g.storage.roster().load(ann).await.unwrap().0,
+        [romeo, request("tybalt@capulet.example")]
+    );
     assert_eq!(accounts.get(own).await.unwrap().unwrap().lock, None);
     assert_eq!(accounts.get(ann).await.unwrap().unwrap().lock.as_ref(), Some(&lock));
     assert_eq!(vcards.get(ann).await.unwrap().as_deref(), data.card);
@@ -293,7 +306,10 @@ async fn sign_ons_keep_their_tokens_and_codes_work_once(g: Fixture) {
         g.give_access(id).await;
     }
     accounts.end_sign_on(ann, "sso").await.unwrap();
-    assert_eq!([g.access(ann).await, g.access(ben).await], ["", ALL_ACCESS]);
+    assert_eq!(
+        [g.access(ann).await, g.access(ben).await],
+        ["token browser push", ALL_ACCESS]
+    );
     assert_eq!(page(start, 10).await, [(ben, None, after(0))]);
 
     let other_node = g.open_again(|_| {}).await;

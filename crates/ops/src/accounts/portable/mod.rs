@@ -2,7 +2,7 @@
 //!
 //! Users without a password get an account without one. If the host has sources with passwords, one must have them.
 //!
-//! An account is refused only if its keys cannot be used, if the directory does not have it, or if its name, roster or
+//! An account is refused only if its keys cannot be used, if no source has it, or if its name, roster or
 //! block list cannot be stored. Of all other data, an import leaves out what is not valid or not supported, and notes it.
 
 mod import;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use ldap3::{SearchEntry, ldap_escape};
 use text::text;
+use tokio::task::coop::consume_budget;
 
 use super::{
     Directory, any_of,
@@ -11,7 +12,7 @@ use super::{
     entry::{self, first_value, value},
     groups::{self, Groups},
 };
-use crate::{LeftOut, Listing, Person, SourceError, account_source::ENTRIES_MAX};
+use crate::{LeftOut, Listing, SourceError, account_source::ENTRIES_MAX};
 
 /// Maximum number of searches into which one is divided.
 const SEARCHES_MAX: usize = 10_000;
@@ -34,10 +35,7 @@ impl Directory {
                 attributes,
             )
             .await?;
-        // Without groups and photos, the people still count.
-        let groups = self.read_groups(&mut connection).await;
-        let photos = self.read_photo_versions(&mut connection).await;
-        let now = jiff::Timestamp::now();
+        let (now, mut active) = (jiff::Timestamp::now(), Vec::new());
         for entry in entries.into_values().filter(|entry| !entry::is_built_in(entry)) {
             match self.names(&entry).first() {
                 None => {
@@ -48,19 +46,24 @@ impl Directory {
                     listing.left_out.push(LeftOut::new(&entry.dn, why));
                 }
                 Some(name) if entry::is_disabled(&entry, now) => listing.disabled.push(name.clone()),
-                Some(name) => listing.people.push(Person {
-                    groups: groups.as_ref().ok().map(|groups| groups.of(&entry, name)),
-                    photo_version: photos
-                        .as_ref()
-                        .ok()
-                        .map(|photos| photos.get(&entry.dn).cloned().unwrap_or_default()),
-                    ..self.person(&entry, name)
-                }),
+                Some(name) => {
+                    listing.people.push(self.person(&entry, name));
+                    active.push(entry);
+                }
             }
-            tokio::task::coop::consume_budget().await;
+            consume_budget().await;
         }
-        listing.groups = groups?.into_descriptions();
-        photos?;
+        // Without groups and photos, the people still count.
+        let groups = self.read_groups(&mut connection).await?;
+        for (person, entry) in listing.people.iter_mut().zip(&active) {
+            person.groups = Some(groups.of(entry, &person.name));
+            consume_budget().await;
+        }
+        listing.groups = groups.into_descriptions();
+        let mut photos = self.read_photo_versions(&mut connection).await?;
+        for (person, entry) in listing.people.iter_mut().zip(&active) {
+            person.photo_version = Some(photos.remove(&entry.dn).unwrap_or_default());
+        }
         listing.is_complete = is_complete;
         is_complete.then_some(()).ok_or_else(cut_short)
     }

@@ -225,15 +225,18 @@ impl Directory {
     fn person(&self, entry: &SearchEntry, name: &str) -> Person {
         let full_name = first_value(entry, &self.settings.display_name_attribute);
         // A part that the full name does not have is outdated, or not wanted. Searches would still find it.
-        let [given_name, family_name] = ["givenName", "sn"].map(|part| value(entry, part));
-        let is_consistent = full_name.contains(given_name) && full_name.contains(family_name);
-        let part = |text: &str| if is_consistent { text.to_owned() } else { String::new() };
+        let part = |attribute| {
+            Some(value(entry, attribute))
+                .filter(|part| full_name.contains(part))
+                .unwrap_or_default()
+                .to_owned()
+        };
         Person {
             name: name.to_owned(),
             profile: Profile {
                 full_name: full_name.to_owned(),
-                given_name: part(given_name),
-                family_name: part(family_name),
+                given_name: part("givenName"),
+                family_name: part("sn"),
                 email: first_value(entry, &self.settings.email_attribute).to_owned(),
             },
             password_version: Some(crate::vcard::clean(first_value(entry, &PASSWORD_CHANGED))),
