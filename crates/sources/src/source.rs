@@ -337,8 +337,12 @@ pub(crate) async fn guarded<T>(
         }
         Ok(Ok(result)) => result,
         Ok(Err(_)) => Err(text!("its answer cannot be read").into()),
-        Err(_) => Err(text!("it has not answered within {secs} s", secs = limit.as_secs()).into()),
+        Err(_) => Err(too_slow(limit).into()),
     }
+}
+
+pub(crate) fn too_slow(limit: Duration) -> Text {
+    text!("it has not answered within {secs} s", secs = limit.as_secs())
 }
 
 /// TLS settings that trust only these authorities. `None` if there are none.

@@ -178,6 +178,7 @@ impl Connection {
     async fn explained<T>(&mut self, result: Result<T, LdapError>) -> Result<T, Text> {
         let error = match result {
             Ok(value) => return Ok(value),
+            Err(LdapError::Timeout { .. }) => return Err(crate::source::too_slow(self.timeout)),
             Err(error) => error,
         };
         let is_broken = matches!(
