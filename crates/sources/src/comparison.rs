@@ -35,7 +35,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(18);
 /// Time after which a test shows the people that it has read so far. Two thirds of it are for the list.
 const TEST_READ_TIME: Duration = Duration::from_secs(15);
 /// Accounts that one transaction creates. Other writers wait for it.
-const CREATED_AT_ONCE: usize = 50;
+const CREATED_AT_ONCE: usize = 25;
 /// Questions to a source at the same time. Logins have the other requests.
 pub(crate) const ASKED_AT_ONCE: usize = 4;
 /// Unanswered questions after which a source counts as away.

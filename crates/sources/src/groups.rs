@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use storage::{AccountId, Group, GroupConfig, GroupNumber, Groups, HostId, ShownTo, StorageError};
-use text::{Text, Translatable, text};
+use text::{Text, text};
 
 use crate::{SourceError, Sources, source::Source, vcard::clean};
 
@@ -98,9 +98,7 @@ impl Sources {
             .map(|group| group.source.as_deref())
         {
             Some(Some(other)) if other == source.name() || self.order(source.host()).named(other).is_none() => Ok(()),
-            Some(_) => Err(text!(
-                "a group with this name exists already, and is not from this source"
-            )),
+            Some(_) => Err(foreign_group()),
             None => Ok(()),
         }
     }
@@ -116,30 +114,26 @@ impl Sources {
         members: usize,
     ) -> Result<GroupNumber, SourceError> {
         let groups = self.storage.groups();
-        let number = match stored.iter().find(|group| group.name == name) {
-            Some(group) if is_of(group, source) => return Ok(group.number),
-            Some(group) => group.number,
-            None => {
-                let config = GroupConfig {
-                    display_name: name.to_owned(),
-                    description: clean(description),
-                    shown_to: if members > SHOWN_MEMBERS_MAX {
-                        ShownTo::Nobody
-                    } else {
-                        ShownTo::Members
-                    },
-                    viewers: Vec::new(),
-                };
-                groups.create(host, name, &config).await?;
-                groups
-                    .get(host, name)
-                    .await?
-                    .ok_or_else(|| StorageError::Closed.text())?
-                    .number
+        if let Some(group) = stored.iter().find(|group| group.name == name) {
+            if !is_of(group, source) {
+                groups.set_source(group.number, source.name()).await?;
             }
+            return Ok(group.number);
+        }
+        let config = GroupConfig {
+            display_name: name.to_owned(),
+            description: clean(description),
+            shown_to: if members > SHOWN_MEMBERS_MAX {
+                ShownTo::Nobody
+            } else {
+                ShownTo::Members
+            },
+            viewers: Vec::new(),
         };
-        groups.set_source(number, source.name()).await?;
-        Ok(number)
+        groups.create_from(Some(source.name()), host, name, &config).await?;
+        // A login, or an administrator, may have been quicker.
+        let created = groups.get(host, name).await?.filter(|group| is_of(group, source));
+        Ok(created.ok_or_else(foreign_group)?.number)
     }
 
     async fn update_members(
@@ -184,4 +178,8 @@ impl Sources {
 
 fn is_of(group: &Group, source: &Source) -> bool {
     group.source.as_deref() == Some(source.name())
+}
+
+fn foreign_group() -> Text {
+    text!("a group with this name exists already, and is not from this source")
 }

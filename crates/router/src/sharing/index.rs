@@ -1,6 +1,9 @@
 //! Index of the shared groups, by account.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    sync::Arc,
+};
 
 use foldhash::fast::RandomState;
 use protocol::Jid;
@@ -19,7 +22,7 @@ pub struct SharingIndex {
     /// Positions of the groups that all accounts of a host see.
     host_groups: HashMap<String, Vec<usize>>,
     /// See [`SharedGroups::names`].
-    pub(super) names: HashMap<String, String>,
+    pub(super) names: HashMap<Jid, Arc<str>, RandomState>,
 }
 
 /// A group. Other groups are named by their positions in the index.
@@ -34,7 +37,7 @@ pub(super) struct IndexedGroup {
     viewer_numbers: Vec<GroupNumber>,
     /// Groups that the members of this one see.
     sees: Vec<usize>,
-    pub(super) members: Vec<Jid>,
+    pub(super) members: Arc<[Jid]>,
 }
 
 /// Presence subscriptions between two accounts that come from groups.
@@ -61,8 +64,14 @@ pub struct View {
 }
 
 impl SharingIndex {
-    /// Indexes the groups from the database. Invalid addresses are left out.
-    pub(crate) fn of(shared: &SharedGroups) -> Self {
+    /// Numbers and versions of the groups, for [`storage::Groups::shared`].
+    pub(crate) fn known_groups(&self) -> HashSet<(GroupNumber, i64)> {
+        self.groups.iter().map(|group| (group.number, group.version)).collect()
+    }
+
+    /// Indexes the groups from the database. Those that this index has keep their members. Invalid addresses are left out.
+    pub(crate) fn with(&self, shared: SharedGroups) -> Self {
+        let mut known: HashMap<_, _> = self.groups.iter().map(|it| ((it.number, it.version), it)).collect();
         let positions: HashMap<GroupNumber, usize> = shared
             .groups
             .iter()
@@ -71,20 +80,22 @@ impl SharingIndex {
             .collect();
         let mut index = Self {
             version: shared.version,
-            names: shared.names.clone(),
-            groups: shared
-                .groups
-                .iter()
-                .map(|group| IndexedGroup::of(group, &positions))
-                .collect(),
+            names: self.names.clone(),
             ..Self::default()
         };
+        for group in &shared.groups {
+            let mut indexed = IndexedGroup::of(group, &positions);
+            if let Some(same) = known.remove(&(group.number, group.version)) {
+                indexed.members = Arc::clone(&same.members);
+            }
+            index.groups.push(indexed);
+        }
         for position in 0..index.groups.len() {
             for viewer in index.groups[position].viewers.clone() {
                 index.groups[viewer].sees.push(position);
             }
             let group = &index.groups[position];
-            for member in &group.members {
+            for member in group.members.iter() {
                 index.memberships.entry(member.clone()).or_default().push(position);
             }
             if group.shown_to == ShownTo::Host {
@@ -95,6 +106,21 @@ impl SharingIndex {
                     .push(position);
             }
         }
+        // A new name changes all groups of its account. So a name stays valid if one of them is unchanged.
+        for member in known.values().flat_map(|changed| changed.members.iter()) {
+            let is_unchanged = |position: &usize| shared.groups[*position].members.is_empty();
+            if !index
+                .memberships
+                .get(member)
+                .is_some_and(|groups| groups.iter().any(is_unchanged))
+            {
+                index.names.remove(member);
+            }
+        }
+        let names = shared.names.into_iter();
+        index
+            .names
+            .extend(names.filter_map(|(jid, name)| Some((jid.parse().ok()?, name.into()))));
         index
     }
 
@@ -128,12 +154,11 @@ impl SharingIndex {
             .collect();
         Share {
             to: !names.is_empty(),
-            name: self
-                .names
-                .get(other)
-                .filter(|_| !names.is_empty())
-                .cloned()
-                .unwrap_or_default(),
+            name: if names.is_empty() {
+                String::new()
+            } else {
+                self.name_of(other)
+            },
             from: self.sees(other, account),
             groups: names.into_iter().map(str::to_owned).collect(),
         }
@@ -161,13 +186,17 @@ impl SharingIndex {
         }
         for (contact, share) in &mut contacts {
             share.to = true;
-            share.name = self.names.get(contact.as_str()).cloned().unwrap_or_default();
+            share.name = self.name_of(contact.as_str());
             share.from = self.sees(contact.as_str(), bare);
         }
         View {
             contacts,
             fingerprint: self.fingerprint(account),
         }
+    }
+
+    fn name_of(&self, account: &str) -> String {
+        self.names.get(account).map(ToString::to_string).unwrap_or_default()
     }
 
     /// Fingerprint of the account's view: [`View::fingerprint`].
@@ -310,7 +339,7 @@ impl IndexedGroup {
             viewers: viewers.collect(),
             viewer_numbers: group.viewers.clone(),
             sees: Vec::new(),
-            members,
+            members: members.into(),
         }
     }
 }

@@ -90,10 +90,17 @@ impl Router {
         let _one_at_a_time = self.sharing.refreshing.lock().await;
         let groups = self.storage().groups();
         let before = self.sharing.index.load_full();
-        if groups.version().await? == before.version() {
+        let version = groups.version().await?;
+        if version == before.version() {
             return Ok(());
         }
-        let after = Arc::new(SharingIndex::of(&groups.shared().await?));
+        // After a failover of the database, a version may come again with other members.
+        let base = if version > before.version() {
+            Arc::clone(&before)
+        } else {
+            Arc::default()
+        };
+        let after = Arc::new(base.with(groups.shared(&base.known_groups()).await?));
         self.sharing.index.store(after.clone());
         let change = SharingChange::of(before, after);
         let cx = self.context();

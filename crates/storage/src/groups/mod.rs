@@ -142,6 +142,18 @@ impl Groups {
     /// [`StorageError::TooLarge`] if the name is too long, or the host has [`Self::MAX_PER_HOST`] groups.
     #[crate::boxed]
     pub async fn create(&self, host: HostId, name: &str, config: &GroupConfig) -> Result<bool, StorageError> {
+        self.create_from(None, host, name, config).await
+    }
+
+    /// [`Self::create`], for a group that may come from a source of accounts.
+    #[crate::boxed]
+    pub async fn create_from(
+        &self,
+        source: Option<&str>,
+        host: HostId,
+        name: &str,
+        config: &GroupConfig,
+    ) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO roster_groups (host_id, name, display_name, description, shown_to, version, \
                            created_at) VALUES (?, ?, ?, ?, ?, ?, ?)";
         const COUNT: &str = "SELECT COUNT(*) FROM roster_groups WHERE host_id = ?";
@@ -174,6 +186,9 @@ impl Groups {
         let row = tx.row(NUMBER, args![host.get(), name]).await?;
         let row = row.ok_or_else(|| StorageError::corrupt("a group is missing right after its creation"))?;
         put_viewers(&mut tx, host, row.int(0)?, config).await?;
+        if let Some(source) = source {
+            tx.execute(SET_SOURCE, args![source, row.int(0)?]).await?;
+        }
         self.commit(tx).await?;
         Ok(true)
     }
@@ -200,8 +215,10 @@ impl Groups {
     /// Notes that a group comes from this source of accounts.
     #[crate::boxed]
     pub async fn set_source(&self, group: GroupNumber, source: &str) -> Result<(), StorageError> {
-        const MARK: &str = "UPDATE roster_groups SET in_directory = 1, source_name = ? WHERE id = ?";
-        self.db.execute(MARK, args![source, group.get()]).await.map(|_| ())
+        self.db
+            .execute(SET_SOURCE, args![source, group.get()])
+            .await
+            .map(|_| ())
     }
 
     /// Deletes a group. Returns `false` if it does not exist. The accounts of its members stay.
@@ -236,6 +253,7 @@ impl Groups {
     }
 }
 
+const SET_SOURCE: &str = "UPDATE roster_groups SET in_directory = 1, source_name = ? WHERE id = ?";
 const NUMBER: &str = "SELECT id FROM roster_groups WHERE host_id = ? AND name = ?";
 
 macro_rules! select {

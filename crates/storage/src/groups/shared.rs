@@ -1,6 +1,6 @@
-//! Snapshot of all groups that affect rosters. It is read as a whole, so that rosters need no further queries.
+//! Snapshot of all groups that affect rosters. Rosters need no further queries.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::{GroupNumber, Groups, ShownTo};
 use crate::StorageError;
@@ -13,7 +13,7 @@ pub struct SharedGroups {
     pub version: i64,
     /// Groups that are shown in rosters, and groups whose members see them. Sorted by id.
     pub groups: Vec<SharedGroup>,
-    /// Names that members have from a source of accounts, by bare JID.
+    /// Names that these members have from a source of accounts, by bare JID.
     pub names: HashMap<String, String>,
 }
 
@@ -32,7 +32,7 @@ pub struct SharedGroup {
     pub shown_to: ShownTo,
     /// Other groups whose members see this one, for [`ShownTo::Groups`].
     pub viewers: Vec<GroupNumber>,
-    /// Localparts of the members.
+    /// Localparts of the members. Empty if the caller knows this version of the group.
     pub members: Vec<String>,
 }
 
@@ -49,15 +49,19 @@ impl Groups {
 
     /// Reads a consistent snapshot of all groups that affect rosters. Changes wait until it is complete. Otherwise half
     /// of a change could be read with the version of the whole change.
+    ///
+    /// `known` has the numbers and versions of groups whose members the caller has already. With a large directory,
+    /// reading them all would hold up other writers for each change.
     #[crate::boxed]
-    pub async fn shared(&self) -> Result<SharedGroups, StorageError> {
+    pub async fn shared(&self, known: &HashSet<(GroupNumber, i64)>) -> Result<SharedGroups, StorageError> {
         const HOLD: Sql = Sql::holding("SELECT value FROM counters WHERE name = 'groups'");
         const GROUPS: &str = "SELECT g.id, g.version, h.domain, g.display_name, g.shown_to FROM roster_groups g \
                               JOIN hosts h ON h.id = g.host_id WHERE g.shown_to <> 'nobody' \
                               OR EXISTS (SELECT 1 FROM roster_group_viewers v WHERE v.viewer_id = g.id) ORDER BY g.id";
         const VIEWERS: &str = "SELECT group_id, viewer_id FROM roster_group_viewers ORDER BY group_id, viewer_id";
         const MEMBERS: &str = "SELECT m.group_id, a.localpart, a.display_name FROM roster_group_members m \
-                               JOIN accounts a ON a.id = m.account_id";
+                               JOIN accounts a ON a.id = m.account_id \
+                               WHERE m.group_id IN (SELECT id FROM roster_groups WHERE version >= ?)";
         let mut tx = self.db.begin().await?;
         let counter = tx.row(HOLD, args![]).await?;
         let version = counter.map_or(Ok(0), |row| row.int(0))?;
@@ -80,8 +84,10 @@ impl Groups {
                 groups[*position].viewers.push(GroupNumber(row.int(1)?));
             }
         }
+        positions.retain(|_, position| !known.contains(&(groups[*position].number, groups[*position].version)));
+        let oldest = positions.values().map(|position| groups[*position].version).min();
         let mut names = HashMap::new();
-        for row in tx.rows(MEMBERS, args![]).await? {
+        for row in tx.rows(MEMBERS, args![oldest.unwrap_or(i64::MAX)]).await? {
             if let Some(position) = positions.get(&row.int(0)?) {
                 let (group, localpart) = (&mut groups[*position], row.text(1)?);
                 if let Some(name) = row.maybe_text(2)?.filter(|name| !name.is_empty()) {

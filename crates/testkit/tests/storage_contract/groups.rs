@@ -31,7 +31,7 @@ async fn create_group(g: &Fixture, name: &str, shown_to: ShownTo, viewers: &[&st
 }
 
 async fn shared(g: &Fixture) -> SharedGroups {
-    g.storage.groups().shared().await.unwrap()
+    g.storage.groups().shared(&[].into()).await.unwrap()
 }
 
 async fn a_group_is_stored_as_it_was_created(g: Fixture) {
@@ -214,7 +214,7 @@ async fn groups_are_read_consistently(g: Fixture) {
     let mut seen = std::collections::HashMap::new();
     let reading = async {
         loop {
-            let found = other.groups().shared().await.unwrap().groups.remove(0);
+            let found = other.groups().shared(&[].into()).await.unwrap().groups.remove(0);
             let members = seen.entry(found.version).or_insert_with(|| found.members.clone());
             assert_eq!(*members, found.members, "version {}", found.version);
         }

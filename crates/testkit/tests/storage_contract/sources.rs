@@ -148,10 +148,20 @@ async fn groups_know_their_source_and_the_names_of_their_members(g: Fixture) {
         shown_to: ShownTo::Members,
         ..GroupConfig::default()
     };
-    for name in ["friends", "team"] {
-        groups.create(g.host, name, &config).await.unwrap();
-    }
-    let team = groups.get(g.host, "team").await.unwrap().unwrap().number;
+    groups.create(g.host, "friends", &config).await.unwrap();
+    groups
+        .create_from(Some("removed"), g.host, "team", &config)
+        .await
+        .unwrap();
+    assert!(
+        !groups
+            .create_from(Some("staff"), g.host, "friends", &config)
+            .await
+            .unwrap()
+    );
+    let created = groups.get(g.host, "team").await.unwrap().unwrap();
+    assert_eq!(created.source.as_deref(), Some("removed"));
+    let team = created.number;
     groups.set_source(team, "staff").await.unwrap();
     let listed = groups.list(g.host).await.unwrap();
     assert!(
@@ -163,7 +173,7 @@ async fn groups_know_their_source_and_the_names_of_their_members(g: Fixture) {
 
     let ann = g.account_of_source("ann").await;
     groups.add_members(team, &[ann, g.account("ben").await]).await.unwrap();
-    let before = groups.shared().await.unwrap();
+    let before = groups.shared(&[].into()).await.unwrap();
     let named = SourceLink {
         display_name: "Ann Archer".to_owned(),
         ..link("staff")
@@ -173,12 +183,17 @@ async fn groups_know_their_source_and_the_names_of_their_members(g: Fixture) {
         .relink(ann, &link("staff"), &named, false)
         .await
         .unwrap();
-    let after = groups.shared().await.unwrap();
+    let after = groups.shared(&[].into()).await.unwrap();
     assert!(before.names.is_empty() && after.version > before.version);
     assert_eq!(
         after.names,
         [("ann@capulet.example".to_owned(), named.display_name)].into()
     );
+
+    for (earlier, members) in [(&before, 2), (&after, 0)] {
+        let known = earlier.groups.iter().map(|it| (it.number, it.version)).collect();
+        assert_eq!(groups.shared(&known).await.unwrap().groups[1].members.len(), members);
+    }
 }
 
 async fn only_an_unused_account_of_a_source_is_filled(g: Fixture) {

@@ -15,7 +15,7 @@ fn group(number: i64, shown_to: ShownTo, viewers: &[i64], members: &[&str]) -> S
 }
 
 fn index(groups: Vec<SharedGroup>) -> SharingIndex {
-    SharingIndex::of(&SharedGroups {
+    SharingIndex::default().with(SharedGroups {
         version: 7,
         groups,
         names: HashMap::new(),
@@ -189,4 +189,37 @@ fn every_changed_subscription_is_reported_as_affected() {
         narrow > 1_000,
         "most changes are found without looking at everybody: {narrow}"
     );
+}
+
+#[test]
+fn known_groups_keep_their_members_and_their_names() {
+    let names = |all: &[&str]| {
+        all.iter()
+            .map(|it| (format!("{it}@verona"), it.to_uppercase()))
+            .collect()
+    };
+    let before = SharingIndex::default().with(SharedGroups {
+        version: 2,
+        groups: vec![
+            group(1, ShownTo::Host, &[], &["a", "b"]),
+            group(2, ShownTo::Host, &[], &["b", "c", "d"]),
+        ],
+        names: names(&["a", "b", "c", "d"]),
+    });
+    // B and D have left the second group, C has lost the name, and E is new.
+    let second = SharedGroup {
+        version: 3,
+        ..group(2, ShownTo::Host, &[], &["c", "e"])
+    };
+    let after = before.with(SharedGroups {
+        version: 3,
+        groups: vec![group(1, ShownTo::Host, &[], &[]), second],
+        names: names(&["e"]),
+    });
+    let contacts = after.view(&jid("z")).contacts.into_values();
+    let seen: Vec<String> = contacts
+        .map(|it| format!("{} {}", it.name, it.groups.concat()))
+        .collect();
+    assert_eq!(seen, ["A G1", "B G1", " G2", "E G2"]);
+    assert_eq!(after.names.len(), 3);
 }
