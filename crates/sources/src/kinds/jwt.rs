@@ -22,6 +22,7 @@ pub(super) const KIND: Kind = Kind {
 };
 
 #[derive(Properties)]
+#[allow(rustdoc::bare_urls, reason = "the comments are texts of a form")]
 struct Settings {
     /// The claim iss of the tokens, such as https://app.example.org. Its keys are found at this address, by OpenID
     /// Connect Discovery.

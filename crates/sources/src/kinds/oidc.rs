@@ -25,6 +25,7 @@ pub(super) const KIND: Kind = Kind {
 };
 
 #[derive(Properties)]
+#[allow(rustdoc::bare_urls, reason = "the comments are texts of a form")]
 struct Settings {
     /// Such as https://login.example.org/realms/staff.
     #[property("issuer", "Address of the provider (issuer)", text = URL)]
