@@ -205,6 +205,11 @@ impl ClusterHarness {
         self.network.state.lock().decisions_delayed = decisions_delayed;
     }
 
+    /// While true, the entries of sessions that have ended stay.
+    pub fn delay_withdrawals(&self, withdrawals_delayed: bool) {
+        self.network.state.lock().withdrawals_delayed = withdrawals_delayed;
+    }
+
     /// Limits the frames that wait for each link. As in a real cluster, senders are told to pause from half of it on.
     pub fn set_window(&self, frames: Option<u32>) {
         self.network.state.lock().window = frames;

@@ -251,3 +251,20 @@ async fn a_login_above_the_session_limit_leaves_the_account_offline() {
     );
     assert!(!harness.directory().has("romeo@localhost"), "it has no session here");
 }
+
+#[tokio::test]
+async fn a_client_that_comes_back_at_once_waits_until_its_old_session_is_withdrawn() {
+    let cluster = ClusterHarness::open(2).await;
+    let harness = cluster.harness(1);
+    let romeo = harness.online(FULL).await;
+    cluster.delay_withdrawals(true);
+    romeo.leaves().await;
+    let account = harness.account("romeo@localhost").await;
+    let bind = (harness.router).bind(&account, jid(FULL), client_info(), ConflictPolicy::Kick);
+    let mut bind = pin!(bind);
+    // Long enough for a refusal, which would need no timeout here.
+    let early = tokio::time::timeout(std::time::Duration::from_millis(200), &mut bind).await;
+    assert!(early.is_err(), "the bind did not wait");
+    cluster.delay_withdrawals(false);
+    assert!(bind.await.is_ok());
+}

@@ -25,6 +25,9 @@ const DISPLACE_DEADLINE: Duration = DISPLACE_TIMEOUT.saturating_add(Duration::fr
 /// Time in which a node is in a cluster again after the others were lost.
 const REJOIN_TIME: Duration = Duration::from_secs(5);
 
+/// Delay before a session is published again, while the entry of the one before it is being removed.
+const WITHDRAWAL_DELAY: Duration = Duration::from_millis(20);
+
 impl Router {
     /// Answers a request of another node; `None` if it cannot be decoded. Requests are handled concurrently, and do not
     /// wait for frames.
@@ -72,7 +75,7 @@ impl Router {
     /// the loss of the other of two nodes.
     ///
     /// # Errors
-    /// The session that has the full JID, or `resource-constraint` if the cluster does not decide.
+    /// The session of another node that has the full JID, or `resource-constraint` if the cluster does not decide.
     pub(crate) async fn publish(&self, session: &Session) -> Result<(), Result<SessionEntry, StanzaError>> {
         let deadline = Instant::now() + REJOIN_TIME;
         while !self.cluster_state().is_standalone() {
@@ -81,8 +84,10 @@ impl Router {
                 Ok(()) => return Ok(()),
                 // The node has just joined, which published this session already.
                 Err(PublishError::Taken(other)) if other.is_same(&entry) => return Ok(()),
-                Err(PublishError::Taken(other)) => return Err(Ok(*other)),
+                Err(PublishError::Taken(other)) if other.node != entry.node => return Err(Ok(*other)),
                 Err(_) if Instant::now() >= deadline => return Err(Err(cluster_unavailable())),
+                // An earlier session of this node has ended, and the cluster has yet to remove its entry.
+                Err(PublishError::Taken(_)) => tokio::time::sleep(WITHDRAWAL_DELAY).await,
                 Err(PublishError::Ended | PublishError::Undecided) => tokio::time::sleep(PUBLISH_RETRY_DELAY).await,
             }
         }

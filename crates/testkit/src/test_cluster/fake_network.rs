@@ -40,6 +40,7 @@ pub(super) struct State {
     /// Number of frames that may wait for each link.
     pub(super) window: Option<u32>,
     pub(super) decisions_delayed: bool,
+    pub(super) withdrawals_delayed: bool,
 }
 
 /// One node's access to the network.
@@ -60,10 +61,21 @@ impl State {
     }
 
     /// True if a request of `me` to this node times out. Also if `me` is no longer a member: it does not know whether
-    /// the other node still is.
+    /// the other node still is. A node has no link to itself.
     fn take_timeout(&mut self, me: u64, node: u64) -> bool {
-        !self.is_member(me)
+        me == node
+            || !self.is_member(me)
             || self.is_member(node) && (self.cuts.contains(&(me, node)) || decrement(&mut self.unanswered, node))
+    }
+
+    fn withdraw(&mut self, me: u64, full: &Jid, generation: u64) {
+        let is_ours = |entry: &SessionEntry| (entry.node, entry.generation) == (me, generation);
+        if self.table.get(full).is_some_and(is_ours) {
+            self.table.remove(full);
+            for (_, router) in self.others(me) {
+                router.on_remote_session_ended(full, me, generation);
+            }
+        }
     }
 
     pub(super) fn others(&self, me: u64) -> Vec<(u64, Arc<Router>)> {
@@ -207,13 +219,16 @@ impl Peers for Endpoint {
     }
 
     fn withdraw(&self, full: Jid, generation: u64) -> BoxFuture<()> {
-        let mut state = self.network.state.lock();
-        let is_ours = |entry: &SessionEntry| (entry.node, entry.generation) == (self.me, generation);
-        if state.table.get(&full).is_some_and(is_ours) {
-            state.table.remove(&full);
-            for (_, router) in state.others(self.me) {
-                router.on_remote_session_ended(&full, self.me, generation);
-            }
+        let (me, network) = (self.me, self.network.clone());
+        if network.state.lock().withdrawals_delayed {
+            tokio::spawn(async move {
+                while network.state.lock().withdrawals_delayed {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                network.state.lock().withdraw(me, &full, generation);
+            });
+        } else {
+            network.state.lock().withdraw(me, &full, generation);
         }
         Box::pin(std::future::ready(()))
     }
