@@ -8,6 +8,7 @@
 mod aioxmpp;
 mod go_sendxmpp;
 mod javascript;
+mod openfire_api;
 mod profanity;
 mod slixmpp;
 mod smack;

@@ -32,8 +32,8 @@ macro_rules! guides {
 }
 
 guides! {
-    accounts api backup calls certificates clients cluster configuration domain failover federation first_start ldap monitoring
-    moving_in phones production proxies public_server rooms sign_on sources troubleshooting upgrade
+    accounts api backup calls certificates clients cluster compliance configuration domain failover federation first_start ldap monitoring
+    moving_in openfire phones production proxies public_server rooms sign_on sources troubleshooting upgrade
 }
 
 #[test]

@@ -9,6 +9,9 @@ use tests::support::markdown::{self, CHAPTERS, Kind, repository};
 /// Ends of names that look like settings, but are files or domains.
 const NO_SETTINGS: [&str; 7] = [".example.org", ".gz", ".md", ".pem", ".rs", ".toml", ".yaml"];
 
+/// Beginnings of properties of Openfire that look like ours.
+const OF_OPENFIRE: [&str; 2] = ["mail.smtp.", "sasl.mechs"];
+
 /// The headings of a page of the reference, each with the code below it.
 type Entries = HashMap<String, Vec<String>>;
 
@@ -91,5 +94,6 @@ fn is_unknown_setting(code: &str, settings: &Entries) -> bool {
         .all(|sign| matches!(sign, 'a'..='z' | '0'..='9' | '.' | '_'))
         && settings.keys().any(|known| known.starts_with(&format!("{section}.")))
         && !NO_SETTINGS.iter().any(|end| name.ends_with(end))
+        && !OF_OPENFIRE.iter().any(|start| name.starts_with(start))
         && !settings.contains_key(name)
 }

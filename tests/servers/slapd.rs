@@ -80,7 +80,7 @@ pub(crate) struct Slapd {
     /// First, so that it ends before its files are removed.
     process: Option<Guarded>,
     directory: TempDir,
-    url: String,
+    pub(crate) url: String,
 }
 
 impl Slapd {

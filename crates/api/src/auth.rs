@@ -90,7 +90,10 @@ async fn run(api: &Api, actor: Actor, mut request: Request, next: Next) -> Respo
 }
 
 /// Runs a change in its own task, so that it is completed and recorded even if the client disconnects.
-async fn run_change(changes: &TaskTracker, change: impl Future<Output = Response> + Send + 'static) -> Response {
+pub(crate) async fn run_change(
+    changes: &TaskTracker,
+    change: impl Future<Output = Response> + Send + 'static,
+) -> Response {
     let done = changes.spawn(change).await;
     done.unwrap_or_else(|_| Problem::failed(StatusCode::INTERNAL_SERVER_ERROR).into_response())
 }

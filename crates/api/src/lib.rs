@@ -16,6 +16,7 @@
 //! | response headers, allowed networks, timeout | `middleware` |
 //! | the fields of a request; reading them from path, query and body | `fields`; `request` |
 //! | errors (RFC 9457) | `problem` |
+//! | the paths of Openfire's plugin REST API | `openfire/` |
 //! | the OpenAPI description | `description` |
 //! | the API for commands, without a listener; addresses of their requests | `local`; `url` |
 
@@ -25,6 +26,7 @@ mod endpoint;
 mod fields;
 mod local;
 mod middleware;
+mod openfire;
 mod problem;
 mod request;
 mod routes;
@@ -97,4 +99,18 @@ pub fn router(services: Arc<Services>, scope: ListenerScope, changes: &TaskTrack
     };
     let all_routes = auth::require_caller(routes::protected(), &api).merge(routes::public());
     middleware::wrap(all_routes, &api)
+}
+
+/// Path prefix of [`openfire_router`].
+pub const OPENFIRE_PREFIX: &str = "/plugins";
+
+/// Like [`router`], for the paths of Openfire. They refuse all requests unless `openfire_api.enabled` is set.
+pub fn openfire_router(services: Arc<Services>, scope: ListenerScope, changes: &TaskTracker) -> Router {
+    let api = Api {
+        services,
+        scope,
+        changes: changes.clone(),
+    };
+    let routes = Router::new().route("/{*path}", axum::routing::any(openfire::handle));
+    middleware::wrap(routes.with_state(api.clone()), &api)
 }

@@ -28,6 +28,19 @@ impl Authenticator {
             .map_err(|Busy| PasswordError::Busy)
     }
 
+    /// Like [`Self::make_credentials`], for a password that another server has accepted. It may have any characters.
+    ///
+    /// # Errors
+    /// If the password is empty or too long, or the queue for key derivation is full.
+    #[crate::boxed]
+    pub async fn import_credentials(&self, password: &str) -> Result<Credentials, PasswordError> {
+        let Some(password) = crate::plain::forms_of(password).into_iter().next() else {
+            return self.make_credentials(password).await;
+        };
+        let credentials = self.inner.make_credentials(&password, None).await;
+        credentials.map_err(|Busy| PasswordError::Busy)
+    }
+
     /// Changes an account's password. Revokes all its tokens: somebody who knew the old password must not keep access.
     ///
     /// # Errors
@@ -131,6 +144,7 @@ impl Exchange {
         let (inner, account) = (self.inner.clone(), found.login.account);
         let (password, old) = (password.to_owned(), found.login.credentials.clone());
         tokio::spawn(async move {
+            let password = saslprep(&password).unwrap_or(password.as_str().into());
             let Ok(credentials) = inner.make_credentials(&password, None).await else {
                 return;
             };

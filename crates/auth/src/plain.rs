@@ -1,7 +1,9 @@
 //! The PLAIN mechanism: derives the SCRAM key from the password and compares it with the stored one.
 
+use std::borrow::Cow;
+
 use protocol::sasl::scram::{DerivedKeys, Hash};
-use protocol::sasl::{Failure, FailureCondition, plain, saslprep};
+use protocol::sasl::{BadPassword, Failure, FailureCondition, plain, saslprep};
 use storage::LoginFailure;
 use subtle::ConstantTimeEq;
 use tokio::time::Instant;
@@ -12,6 +14,18 @@ use crate::key_derivation::KeyDerivationParams;
 use crate::lockout::Guess;
 use crate::oauth_bearer::is_token;
 use crate::{Authenticated, Decision, DeviceSecret, LoginKind, Proof, scram};
+
+/// The forms of a password that keys may have been derived from, the prepared one first.
+///
+/// COMPAT(Openfire, 5.1): it derives keys without SASLprep, and allows characters that SASLprep forbids.
+pub(crate) fn forms_of(password: &str) -> Vec<Cow<'_, str>> {
+    match saslprep(password) {
+        Ok(prepared) if prepared == password => vec![prepared],
+        Ok(prepared) => vec![prepared, password.into()],
+        Err(BadPassword::Character) => vec![password.into()],
+        Err(BadPassword::Empty | BadPassword::TooLong) => Vec::new(),
+    }
+}
 
 impl Exchange {
     pub(crate) async fn plain(&self, message: &[u8]) -> Result<Authenticated, Failure> {
@@ -68,10 +82,12 @@ impl Exchange {
         match &decision {
             Decision::NoAnswer => return Err(self.no_answer(lookup)),
             Decision::Local => {
-                let Ok(prepared) = saslprep(password) else {
-                    return Err(self.fail(lookup, guess));
-                };
-                correct = self.is_correct_password(lookup, &prepared).await?.then_some(prepared);
+                for form in forms_of(password) {
+                    if self.is_correct_password(lookup, &form).await? {
+                        correct = Some(form);
+                        break;
+                    }
+                }
             }
             // A name that no source has costs this time, too.
             Decision::Refused(_) => drop(self.is_correct_password(lookup, "-").await?),

@@ -9,6 +9,7 @@
 //! | one server and a cluster in one table | [`cluster`] |
 //! | the cost of pages from a large archive | [`archive`] |
 //! | the cost of phones that sleep | [`sleep`] |
+//! | the move from Openfire | [`import`] |
 //! | logins with tokens, and during a comparison with a source of accounts | [`sources`] |
 //! | response times of the console's pages | [`console`] |
 
@@ -22,6 +23,7 @@ pub mod console;
 pub mod descriptors;
 mod hearth;
 pub mod histogram;
+pub mod import;
 mod machine;
 mod ports;
 mod postgres;

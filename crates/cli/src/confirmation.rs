@@ -7,7 +7,7 @@ use clap::Args;
 use super::Failure;
 
 /// Option that replaces the confirmation.
-#[derive(Debug, Clone, Copy, Args)]
+#[derive(Debug, Clone, Copy, Default, Args)]
 pub struct Confirmation {
     /// Do not ask before it is done.
     #[arg(long)]

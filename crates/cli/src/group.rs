@@ -176,9 +176,9 @@ impl Handmade for Share {
     const COMMAND: &str = "group.share";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        if self.with != Shown::Groups && !self.viewer.is_empty() {
+        if !self.with.has_viewers() && !self.viewer.is_empty() {
             return Err(Failure::Usage(
-                "--viewer goes with --with groups, and only with it".to_owned(),
+                "--viewer goes only with --with groups or other-groups".to_owned(),
             ));
         }
         let (host, group) = self.which.resolve(client).await?;

@@ -194,6 +194,11 @@ async fn import_file(
         let host = client.host_or_only(options.host.clone()).await?;
         return portable::import(file, source, host, allow_lookalikes, client, all).await;
     }
+    if is_sql(source.fill_buf().map_err(cannot_read)?) {
+        let why =
+            "this is the dump of a database, not a file of accounts: for Openfire, use hearth import openfire FILE";
+        return Err(Failure::Usage(why.to_owned()));
+    }
     let mut lines = Lines {
         source,
         number: 0,
@@ -238,7 +243,16 @@ fn skip_byte_order_mark(source: &mut Box<dyn BufRead>) -> io::Result<()> {
 /// Returns whether the input is an XML document; lines of JSON begin with braces.
 fn begins_with_markup(source: &mut Box<dyn BufRead>) -> io::Result<bool> {
     let bytes = source.fill_buf()?;
-    Ok(bytes.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'<'))
+    let is_utf_16 = bytes.starts_with(b"\xff\xfe<") || bytes.starts_with(b"\xfe\xff\0<");
+    Ok(is_utf_16 || bytes.iter().find(|byte| !byte.is_ascii_whitespace()) == Some(&b'<'))
+}
+
+/// Whether a file that begins like this is the dump of a database.
+fn is_sql(start: &[u8]) -> bool {
+    let starts = ["--", "/*", "# ", "SET ", "CREATE ", "INSERT ", "DROP ", "USE ", "PGDMP"];
+    starts
+        .iter()
+        .any(|it| start.trim_ascii_start().starts_with(it.as_bytes()))
 }
 
 /// Prints the result. Fails if accounts are missing.

@@ -5,8 +5,8 @@ use futures_util::future::LocalBoxFuture;
 use ops::{Command, Download, JsonOperation, Operation, Table};
 
 use crate::{
-    Client, Failure, account, archive, backup, certificate, cluster, group, host, invite, log, openfire, property,
-    room, source, token, transfer,
+    Client, Failure, account, archive, backup, certificate, cluster, compliance, group, host, import, invite, log,
+    property, room, source, token, transfer,
 };
 
 /// The words that have commands below them: path, help, and the order of those commands. Others come after these.
@@ -45,6 +45,11 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "status enable disable nodes caches",
     ),
     (
+        "compliance",
+        "The compliance archive of a host: all messages, with search, export and legal holds",
+        "show enable disable search export",
+    ),
+    (
         "component",
         "Components: programs that serve a domain of their own, such as gateways to other networks",
         "",
@@ -53,9 +58,9 @@ const NOUNS: &[(&str, &str, &str)] = &[
     ("group", "Groups of accounts, which can appear in rosters", ""),
     ("group.member", "Add and remove members and group administrators", ""),
     ("host", "Hosts: the domains that are served", ""),
+    ("import", "Take over another server with all its data", ""),
     ("lockout", "Addresses that are blocked after failed logins", ""),
     ("mail", "Mail: test its settings", ""),
-    ("openfire", "Groups and chat rooms of an Openfire server", ""),
     (
         "property",
         "System properties: settings that change while the server runs",
@@ -88,6 +93,7 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "list set",
     ),
     ("room.message", "Messages of a room", "search delete"),
+    ("room.service", "Further domains with chat rooms", ""),
     (
         "s2s",
         "Connections with the servers of other domains",
@@ -145,11 +151,12 @@ impl Default for Commands {
             backup::declare,
             certificate::declare,
             cluster::declare,
+            compliance::declare,
             group::declare,
             host::declare,
+            import::declare,
             invite::declare,
             log::declare,
-            openfire::declare,
             property::declare,
             room::declare,
             source::declare,

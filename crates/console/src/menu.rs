@@ -46,6 +46,7 @@ const ADMINISTRATION: &[Page] = &[
     ("/tokens", Label("API tokens")),
     ("/lockouts", Label("Blocked logins")),
     ("/audit", Label("Audit")),
+    ("/compliance", Label("Compliance archive")),
 ];
 
 /// Pages under the entry "Abuse". Each has a tab on all of them.
@@ -62,6 +63,7 @@ const OTHERS: &[Page] = &[
     ("/blocklist", Label("Block list")),
     ("/abuse/strangers", Label("Messages of strangers")),
     ("/history", Label("History of changes")),
+    ("/import", Label("Move from Openfire")),
     ("/sessions/announce", Label("Announcement")),
     ("/me", Label("Your account")),
 ];
@@ -73,9 +75,10 @@ const SEARCH_WORDS: &[Page] = &[
         "/accounts",
         Label(
             "add new create delete user list reset change password cannot log in locked import export migrate move \
-             openfire prosody ejabberd search messages history##search",
+             prosody ejabberd search messages history##search",
         ),
     ),
+    ("/import", Label("import migrate move openfire##search")),
     (
         "/groups",
         Label("add new create shared roster contact list teams departments##search"),
@@ -138,6 +141,10 @@ const SEARCH_WORDS: &[Page] = &[
     ("/tokens", Label("rest scripts##search")),
     ("/lockouts", Label("cannot log in failed address unblock##search")),
     ("/audit", Label("who changed a setting an account##search")),
+    (
+        "/compliance",
+        Label("monitoring record all messages of all users legal hold##search"),
+    ),
     ("/history", Label("who changed a setting undo yesterday##search")),
     (
         "/sessions/announce",
@@ -261,7 +268,7 @@ mod tests {
             ("which server is slow", "/cluster"),
             ("let a colleague in", "/invitations"),
             ("go back to yesterday's state", "/database"),
-            ("import openfire", "/accounts"),
+            ("import openfire", "/import"),
             ("export", "/database"),
             ("migrate", "/accounts"),
             ("search messages", "/rooms"),

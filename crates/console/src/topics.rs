@@ -173,7 +173,14 @@ pub(crate) const TOPICS: &[Topic] = &[
         slug: "administration",
         title: Label("Administration"),
         about: Label("The console, and how long the audit log, the history and the traces of messages are kept."),
-        prefixes: &["console.", "database.", "audit.", "trace.", "properties."],
+        prefixes: &[
+            "console.",
+            "openfire_api.",
+            "database.",
+            "audit.",
+            "trace.",
+            "properties.",
+        ],
     },
     Topic {
         slug: "more",

@@ -90,7 +90,7 @@ async fn send_of_the_day(cx: &Context, account: &Account, text: &str) {
 }
 
 /// Sends the text as a normal message, which clients keep.
-async fn send_if(cx: &Context, account: &Account, text: &str, is_new: Result<bool, StorageError>) {
+pub(crate) async fn send_if(cx: &Context, account: &Account, text: &str, is_new: Result<bool, StorageError>) {
     match is_new {
         Ok(false) => {}
         Ok(true) => {

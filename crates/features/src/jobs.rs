@@ -52,6 +52,13 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
         )
         .not_at_start()
         .woken_by(changes),
+        Job::new(
+            StaticText("Tell users of a compliance archive"),
+            Duration::from_secs(2),
+            (Arc::clone(router), Arc::default()),
+            crate::compliance_notice::tell_online_users,
+        )
+        .on_every_server(),
         // Not more often, because each removal reads all undelivered messages.
         Job::new(
             StaticText("Remove what blocked senders have left"),

@@ -13,6 +13,7 @@ mod archive;
 mod blocking;
 mod caps;
 mod carbons;
+mod compliance_notice;
 mod contact;
 mod contact_addresses;
 mod devices;
@@ -71,6 +72,7 @@ pub const LIMITS: &[&limits::Limit] = &[
     &archive::query::READS,
     &archive::quota::ACCOUNT_BYTES,
     &archive::quota::ROOM_BYTES,
+    &archive::quota::COMPLIANCE_BYTES,
     &archive::quota::TRIMS,
     &archive::retraction::RUNNING,
     &archive::rooms::REMOTE_QUERIES,
@@ -126,5 +128,6 @@ pub fn all(settings: &LiveSettings, authenticator: &Authenticator) -> Vec<Arc<dy
         registration::Registration::new(settings, authenticator),
         devices::Devices::new(settings),
         greetings::Greetings::new(settings),
+        Arc::new(compliance_notice::ComplianceNotice),
     ]
 }

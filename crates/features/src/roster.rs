@@ -6,7 +6,7 @@ use protocol::{Condition, Element, Jid, Stanza, StanzaError, ns};
 use router::{
     Account, Answer, Contacts, Context, Feature, Features, IqPayload, Request, Session, Share, To, Xep, async_trait,
 };
-use storage::{RosterEdit, RosterEdited, RosterItem, RosterSince};
+use storage::{RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 
 use crate::{
     LiveSettings, RosterSettings,
@@ -56,7 +56,16 @@ impl Feature for Roster {
         let account = errors::owner(request)?;
         let settings = self.settings.load().roster.clone();
         match Edit::parse(&request.payload, account, &settings)? {
-            Edit::Put(contact, details) => put(&request.cx, account, &contact, details, &settings).await,
+            Edit::Put(contact, details) => {
+                put(
+                    &request.cx,
+                    account,
+                    &contact,
+                    (details, forced_subscription(request)),
+                    &settings,
+                )
+                .await
+            }
             Edit::Remove(address) => remove(&request.cx, account, &address).await,
         }
     }
@@ -150,12 +159,27 @@ async fn in_memory(cx: &Context, session: &Session, is_first: bool) -> Option<Ar
     (is_away || contacts.is_complete() && Some(contacts.version()) >= stored).then_some(contacts)
 }
 
-/// §2.3, §2.4: adds or changes a contact. Its subscription stays.
+/// The subscription that an administrator gives a contact. That of a client is ignored (§2.1.2.5).
+fn forced_subscription(request: &Request) -> Option<Subscription> {
+    let item = request
+        .payload
+        .find("item", ns::ROSTER)
+        .filter(|_| request.sender.is_none())?;
+    let all = [
+        Subscription::None,
+        Subscription::To,
+        Subscription::From,
+        Subscription::Both,
+    ];
+    all.into_iter().find(|it| item.get("subscription") == Some(it.name()))
+}
+
+/// §2.3, §2.4: adds or changes a contact. Its subscription stays, unless another one is given.
 async fn put(
     cx: &Context,
     account: &Account,
     contact: &Jid,
-    details: ItemDetails,
+    (details, subscription): (ItemDetails, Option<Subscription>),
     settings: &RosterSettings,
 ) -> Answer {
     check_roster_limit(account, contact, settings)?;
@@ -168,6 +192,12 @@ async fn put(
         }
         let mut item = item.cloned().unwrap_or_default();
         (item.name, item.groups, item.listed) = (details.name, details.groups, true);
+        if let Some(subscription) = subscription {
+            item.subscription = subscription;
+            item.ask &= !matches!(subscription, Subscription::To | Subscription::Both);
+            item.pending_in
+                .take_if(|_| matches!(subscription, Subscription::From | Subscription::Both));
+        }
         RosterEdit::Put(item)
     };
     let edit = push_order::edit(cx, account, contact, roster_quota(settings), decide)

@@ -209,6 +209,13 @@ pub struct ArchiveSettings {
     // In a public room, or one with a partner company, most occupants are strangers.
     #[default(1 << 30)]
     pub room_stranger_bytes: u64,
+    /// Maximum size of the messages in the compliance archive of a host that are from strangers at other servers, in
+    /// bytes. One domain gets a quarter of it. Those with the most lose their oldest messages.
+    #[property(
+        "archive.compliance_stranger_bytes", "Space for strangers in a compliance archive", range = 1 << 20..=1 << 40
+    )]
+    #[default(4 << 30)]
+    pub compliance_stranger_bytes: u64,
     /// Maximum number of messages in one answer to a client that reads an archive.
     #[property("archive.page_messages", "Messages that a client gets from an archive at once", range = 10..=1000)]
     #[default(250)]

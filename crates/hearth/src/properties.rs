@@ -42,6 +42,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<cluster::Settings>()
         .with::<ops::certificates::AcmeSettings>()
         .with::<ops::logins::ConsoleSettings>()
+        .with::<ops::openfire_api::OpenfireApiSettings>()
         .with::<ops::audit::KeepSettings>()
         .with::<ops::server::DatabaseSettings>()
         .with::<mail::Settings>()

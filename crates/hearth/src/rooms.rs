@@ -47,6 +47,14 @@ impl RoomControl for LocalRooms {
         })
     }
 
+    fn set_subject<'a>(&'a self, room: &'a Jid, subject: &'a str) -> RoomAnswer<'a, ()> {
+        Box::pin(async move { Ok(self.rooms.set_subject(&self.router.context(), room, subject).await?) })
+    }
+
+    fn reload<'a>(&'a self, room: &'a Jid) -> RoomAnswer<'a, ()> {
+        Box::pin(async move { Ok(self.rooms.reload(&self.router.context(), room).await?) })
+    }
+
     fn count_occupants(&self, rooms: Vec<String>) -> RoomFuture<'_, Occupancy> {
         Box::pin(async move { occupancy(self.rooms.count_occupants(&self.router.context(), rooms).await) })
     }

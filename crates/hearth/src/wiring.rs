@@ -125,6 +125,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         is_listening: answers_challenges,
     };
     Services {
+        import: ops::imports::RunningImport::default(),
         account_counts: AccountCounts::default(),
         acme: Acme::new(storage.clone(), properties.clone(), Arc::new(acme)),
         authenticator: authenticator.clone(),

@@ -62,6 +62,16 @@ impl Job {
         }
     }
 
+    /// What the job does, as the console shows it.
+    pub fn name(&self) -> StaticText {
+        self.name
+    }
+
+    /// Does the work once.
+    pub fn run_once(&self) -> BoxFuture<'static, Outcome> {
+        (self.run)()
+    }
+
     /// Lets each server of a cluster run the job for itself.
     #[must_use]
     pub fn on_every_server(self) -> Self {

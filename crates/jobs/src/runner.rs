@@ -91,7 +91,7 @@ impl Runner {
             }
             delay = job.period;
             if job.is_on_every_server || is_senior() {
-                let run = (job.run)();
+                let run = job.run_once();
                 let outcome = match job.is_cancellable {
                     true => stop.run_until_cancelled(run).await,
                     false => Some(run.await),

@@ -62,6 +62,24 @@ impl Rooms {
         let forget = Element::new("forget-messages", ADMINISTRATION).attr("before", before.to_string());
         self.administer(cx, room, IqType::Set, &forget).await.map(|_| ())
     }
+
+    /// Changes the subject of a room, in the name of the room itself.
+    ///
+    /// # Errors
+    /// If there is no answer in time.
+    pub async fn set_subject(&self, cx: &Context, room: &Jid, subject: &str) -> Result<(), RequestError> {
+        let subject = Element::new("subject", ADMINISTRATION).text(subject);
+        self.administer(cx, room, IqType::Set, &subject).await.map(|_| ())
+    }
+
+    /// Has a room read itself from the database again, after an import. Its occupants stay.
+    ///
+    /// # Errors
+    /// If there is no answer in time.
+    pub async fn reload(&self, cx: &Context, room: &Jid) -> Result<(), RequestError> {
+        let reload = Element::new("reload", ADMINISTRATION);
+        self.administer(cx, room, IqType::Set, &reload).await.map(|_| ())
+    }
 }
 
 /// Parses a request in the private namespace.
@@ -79,6 +97,8 @@ pub(crate) fn parse(payload: &Element) -> Result<IqRequest, StanzaError> {
             let before = payload.get("before").and_then(|id| id.parse().ok());
             Ok(IqRequest::ForgetMessages(before.ok_or_else(malformed)?))
         }
+        "subject" => Ok(IqRequest::SetSubject(payload.own_text())),
+        "reload" => Ok(IqRequest::Reload),
         _ => Err(Condition::ServiceUnavailable.into()),
     }
 }

@@ -10,7 +10,7 @@ use protocol::{
     },
 };
 use router::{Context, Session};
-use storage::HostId;
+use storage::RoomService;
 
 use crate::{config::Config, service::Shared};
 
@@ -45,13 +45,13 @@ pub(crate) async fn answer(
     let Some(search) = ChannelSearch::parse(payload)? else {
         return Ok(channel_search_form());
     };
-    let host = shared.host_of(cx, service).ok_or(Condition::ItemNotFound)?;
+    let stored = shared.service_at(cx, service.domain()).ok_or(Condition::ItemNotFound)?;
     let page = PageRequest::find_in(payload)?;
     let after = page.as_ref().map_or(Ok(""), PageRequest::after)?;
     let max = page.as_ref().and_then(|page| page.max);
     let max = max.map_or(RESULTS_MAX, |max| RESULTS_MAX.min(max as usize));
     sender.add_cost(SEARCH_COST);
-    let found = find(cx, host, service, &search, after, max).await?;
+    let found = find(cx, &stored, service, &search, after, max).await?;
     let first = found.channels.first().and_then(|channel| channel.address.local());
     let info = PageInfo {
         first: first.map(|name| (name.to_owned(), None)),
@@ -66,7 +66,7 @@ pub(crate) async fn answer(
 /// Checks the public rooms after the one with this name.
 async fn find(
     cx: &Context,
-    host: HostId,
+    stored: &RoomService,
     service: &Jid,
     search: &ChannelSearch,
     after: &str,
@@ -74,7 +74,11 @@ async fn find(
 ) -> Result<Found, StanzaError> {
     let (mut channels, mut last) = (Vec::new(), after.to_owned());
     for _ in 0..CHECKED_MAX / PAGE_SIZE {
-        let rooms = cx.storage().rooms().public_settings(host, &last, PAGE_SIZE).await;
+        let rooms = cx
+            .storage()
+            .rooms()
+            .public_settings(stored.clone(), &last, PAGE_SIZE)
+            .await;
         let rooms = rooms.map_err(|error| cx.unavailable("searching for rooms", &error))?;
         if rooms.is_empty() {
             let last = (!channels.is_empty()).then_some(last);

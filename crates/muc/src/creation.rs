@@ -3,7 +3,7 @@
 use limits::{Bound, Limit, Unit};
 use protocol::{Condition, Jid, StanzaError, xep::muc::Affiliation};
 use router::Context;
-use storage::{HostId, Role, RoomNumber};
+use storage::{HostId, Role, RoomNumber, RoomService};
 
 use crate::{
     affiliations::{Affiliated, Affiliations},
@@ -42,13 +42,20 @@ pub(crate) async fn create(
     creator: &Jid,
 ) -> Result<Created, StanzaError> {
     let settings = shared.settings.load_full();
-    let host = shared.host_of(cx, address).ok_or_else(no_such_room)?;
-    let is_admin = is_administrator(cx, host, creator).await?;
+    let service = shared.service_at(cx, address.domain()).ok_or_else(no_such_room)?;
+    let is_admin = is_administrator(cx, service.host, creator).await?;
     let account = cx.find_account(&creator.to_bare()).await;
     let account = account.map_err(|error| cx.unavailable("looking up an account", &error))?;
     // A guest has a new JID at each login, so no quota would hold it.
     let account = account.filter(|account| !account.is_anonymous);
+    let further = cx.hosts().room_services();
     let may_create = match settings.creation {
+        _ if further
+            .get(address.domain())
+            .is_some_and(|(_, config)| config.is_restricted) =>
+        {
+            false
+        }
         Creation::Everybody => true,
         Creation::LocalUsers => account.is_some(),
         Creation::Administrators => is_admin,
@@ -59,15 +66,15 @@ pub(crate) async fn create(
             "you may not create rooms here",
         ));
     }
-    check_address(cx, host, address, creator, &settings).await?;
+    check_address(cx, service.clone(), address, creator, &settings).await?;
     if is_admin {
-        return add(cx, host, address, creator, &settings).await;
+        return add(cx, service, address, creator, &settings).await;
     }
     check_quota(cx, creator, 1, &settings).await?;
     if let Some(account) = &account {
         cx.count_room_if_young(account).await?;
     }
-    let created = add(cx, host, address, creator, &settings).await?;
+    let created = add(cx, service, address, creator, &settings).await?;
     // The user may have created others at the same time.
     if let Err(error) = check_quota(cx, creator, 0, &settings).await {
         take_back(cx, &created).await;
@@ -108,14 +115,14 @@ pub(crate) async fn create_for(
     owner: &Jid,
 ) -> Result<Created, StanzaError> {
     let settings = shared.settings.load_full();
-    let host = shared.host_of(cx, address).ok_or_else(no_such_room)?;
-    add(cx, host, address, owner, &settings).await
+    let service = shared.service_at(cx, address.domain()).ok_or_else(no_such_room)?;
+    add(cx, service, address, owner, &settings).await
 }
 
 /// Adds a room that is not open yet to the database.
 async fn add(
     cx: &Context,
-    host: HostId,
+    service: RoomService,
     address: &Jid,
     owner: &Jid,
     settings: &Settings,
@@ -128,7 +135,7 @@ async fn add(
     let name = address.local().unwrap_or_default();
     let rooms = cx.storage().rooms();
     let created = rooms
-        .create(host, name, owner.bare_str(), &persist::stored_config(&state))
+        .create(service, name, owner.bare_str(), &persist::stored_config(&state))
         .await;
     let created = created.map_err(|error| cx.unavailable("creating a room", &error))?;
     let number = created.ok_or_else(|| StanzaError::with_text(Condition::Conflict, "the room exists already"))?;
@@ -155,12 +162,12 @@ pub(crate) async fn is_administrator(cx: &Context, host: HostId, user: &Jid) -> 
 /// of a room that users trust.
 async fn check_address(
     cx: &Context,
-    host: HostId,
+    service: RoomService,
     address: &Jid,
     creator: &Jid,
     settings: &Settings,
 ) -> Result<(), StanzaError> {
-    let found = persist::load_without_messages(cx.storage(), host, address).await;
+    let found = persist::load_without_messages(cx.storage(), service, address).await;
     let found = found.map_err(|error| cx.unavailable("looking up a room", &error))?;
     let Some(Loaded {
         state,

@@ -11,12 +11,10 @@ use protocol::{
     },
 };
 use router::{Context, Flow};
-use storage::RoomList;
+use storage::{RoomList, RoomServiceConfig};
 
 use crate::{channel_search, lookups::list_bytes_max, service::Shared};
 
-/// Name of the service for users.
-pub(crate) const TITLE: &str = "Chat rooms";
 /// Rooms in one answer.
 const ROOMS_MAX: u32 = 200;
 
@@ -56,7 +54,7 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
     }
     let answer = match (payload.name.as_str(), payload.ns.as_str(), kind) {
         ("ping", ns::PING, IqType::Get) => None,
-        ("query", ns::DISCO_INFO, IqType::Get) => Some(info(shared)),
+        ("query", ns::DISCO_INFO, IqType::Get) => Some(info(cx, shared, &service)),
         ("unique", UNIQUE, IqType::Get) => Some(Element::new("unique", UNIQUE).text(secure_random::hex_id())),
         ("query", ns::DISCO_ITEMS, IqType::Get) => {
             let asker = flow.stanza.from.as_ref().unwrap_or(&service);
@@ -71,11 +69,19 @@ pub(crate) async fn receive(cx: &Context, shared: &Arc<Shared>, flow: &mut Flow<
     Ok(())
 }
 
-fn info(shared: &Shared) -> Element {
+/// Name of a service for users. The main one has no `config`.
+pub(crate) fn title(config: Option<&RoomServiceConfig>) -> &str {
+    let own = config.map(|config| config.title.as_str());
+    own.filter(|title| !title.is_empty()).unwrap_or("Chat rooms")
+}
+
+fn info(cx: &Context, shared: &Shared, service: &Jid) -> Element {
+    let further = cx.hosts().room_services();
+    let title = title(further.get(service.domain()).map(|(_, config)| config));
     let archive = shared.archive.get().map(|archive| archive.features());
     let archive = archive.filter(|features| features.contains(&ns::MAM)).map(|_| ns::MAM);
     let info = Info {
-        identities: vec![Identity::new("conference", "text", TITLE)],
+        identities: vec![Identity::new("conference", "text", title)],
         features: FEATURES.into_iter().chain(archive).map(str::to_owned).collect(),
         ..Info::default()
     };
@@ -90,7 +96,7 @@ async fn rooms(
     payload: &Element,
     bytes_max: usize,
 ) -> Result<Element, StanzaError> {
-    let host = shared.host_of(cx, service).ok_or(Condition::ItemNotFound)?;
+    let stored = shared.service_at(cx, service.domain()).ok_or(Condition::ItemNotFound)?;
     let page = PageRequest::find_in(payload)?;
     let after = page.as_ref().map_or(Ok(""), PageRequest::after)?;
     // Some clients name the whole address.
@@ -101,7 +107,11 @@ async fn rooms(
     let max = page.as_ref().and_then(|page| page.max);
     let max = max.map_or(ROOMS_MAX, |max| max.min(ROOMS_MAX));
     // One more room tells whether there is another page.
-    let list = cx.storage().rooms().list(host, RoomList::Public, after, max + 1).await;
+    let list = cx
+        .storage()
+        .rooms()
+        .list(stored, RoomList::Public, after, max + 1)
+        .await;
     let mut list = list.map_err(|error| cx.unavailable("listing rooms", &error))?;
     let found = list.len();
     list.truncate(max as usize);

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use protocol::{Jid, ns, stream::tree, xep::muc::Affiliation};
 use router::{Context, Trust};
 use storage::{
-    ArchiveFilter, DestroyedRoom, HostId, PageEnd, RoomConfig, RoomNumber, Storage, StorageError, StoredMessage,
+    ArchiveFilter, DestroyedRoom, PageEnd, RoomConfig, RoomNumber, RoomService, Storage, StorageError, StoredMessage,
 };
 
 use crate::{
@@ -37,8 +37,12 @@ pub(crate) struct Loaded {
 }
 
 /// Reads a room with its last messages; `None` if there is none with this address.
-pub(crate) async fn load(storage: &Storage, host: HostId, address: &Jid) -> Result<Option<Loaded>, StorageError> {
-    let Some(mut room) = load_without_messages(storage, host, address).await? else {
+pub(crate) async fn load(
+    storage: &Storage,
+    service: RoomService,
+    address: &Jid,
+) -> Result<Option<Loaded>, StorageError> {
+    let Some(mut room) = load_without_messages(storage, service, address).await? else {
         return Ok(None);
     };
     let hats = storage.rooms().hats(room.number).await?;
@@ -91,10 +95,14 @@ pub(crate) async fn newest_messages(
 /// Reads a room, destroyed or not.
 pub(crate) async fn load_without_messages(
     storage: &Storage,
-    host: HostId,
+    service: RoomService,
     address: &Jid,
 ) -> Result<Option<Loaded>, StorageError> {
-    let Some(room) = storage.rooms().find(host, address.local().unwrap_or_default()).await? else {
+    let Some(room) = storage
+        .rooms()
+        .find(service, address.local().unwrap_or_default())
+        .await?
+    else {
         return Ok(None);
     };
     let affiliations = storage.rooms().affiliations(room.number).await?;

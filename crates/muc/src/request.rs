@@ -141,6 +141,10 @@ pub(crate) enum IqRequest {
     },
     /// An administrator of the server has deleted all messages before this one.
     ForgetMessages(LogId),
+    /// An administrator of the server changes the subject.
+    SetSubject(String),
+    /// An import has changed the room in the database.
+    Reload,
 }
 
 /// Parameters of a destruction (§10.9).

@@ -248,11 +248,11 @@ impl Room {
     }
 
     async fn try_load(&mut self) -> Result<(), StorageError> {
-        let Some(host) = self.shared.host_of(&self.cx, &self.state.address) else {
+        let Some(service) = self.shared.service_at(&self.cx, self.state.address.domain()) else {
             return Ok(());
         };
         let _permit = self.shared.loading.take(self.state.address.to_string(), 1).await;
-        let loaded = persist::load(self.cx.storage(), host, &self.state.address).await?;
+        let loaded = persist::load(self.cx.storage(), service, &self.state.address).await?;
         if let Some(room) = loaded.filter(|room| room.destroyed.is_none()) {
             let rows = self.cx.storage().rooms().occupants(room.number).await?;
             self.stored_sessions = rows.into_iter().filter_map(StoredSession::decode).collect();

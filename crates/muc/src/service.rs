@@ -15,7 +15,7 @@ use limits::{Bound, Budget, Limit, Unit};
 use parking_lot::Mutex;
 use protocol::{Condition, Jid, StanzaError, xep::disco::Item};
 use router::{Context, Flow, Registration, Router, Service, async_trait};
-use storage::{HostId, RoomList, Storage, StorageError};
+use storage::{HostId, RoomList, RoomService, RoomServiceConfig, Storage, StorageError};
 use text::StaticText;
 use tokio::{
     sync::{mpsc::unbounded_channel, watch},
@@ -72,8 +72,16 @@ pub struct Rooms(Arc<Inner>);
 
 struct Inner {
     shared: Arc<Shared>,
-    /// Domains of the rooms, with the hosts that they belong to.
-    domains: Mutex<BTreeMap<String, (String, Registration)>>,
+    /// Domains of the rooms, with their services.
+    domains: Mutex<BTreeMap<String, (Served, Registration)>>,
+}
+
+/// A service for chat rooms.
+#[derive(Clone)]
+struct Served {
+    host: String,
+    /// `None` for the main service of the host.
+    config: Option<RoomServiceConfig>,
 }
 
 /// Parts that all rooms of this node share.
@@ -160,27 +168,36 @@ impl Rooms {
         let (cx, shared) = (router.context(), &self.0.shared);
         let settings = shared.settings.load_full();
         let hosts = router.hosts().list();
-        let wanted = hosts
+        let served = |host: &String, config| Served {
+            host: host.clone(),
+            config,
+        };
+        let further = router.hosts().room_services();
+        let further = further
             .iter()
-            .filter_map(|host| Some((settings.domain_of(host)?, host.clone())));
-        let wanted: BTreeMap<String, String> = wanted.collect();
+            .map(|(domain, (host, config))| (domain.clone(), served(host, Some(config.clone()))));
+        let main = hosts
+            .iter()
+            .filter_map(|host| Some((settings.domain_of(host)?, served(host, None))));
+        let wanted: BTreeMap<String, Served> = further.chain(main).collect();
         let mut domains = self.0.domains.lock();
         let removed = domains.extract_if(.., |domain, _| !wanted.contains_key(domain));
-        for (domain, (host, _registration)) in removed.collect::<Vec<_>>() {
+        for (domain, (Served { host, .. }, _registration)) in removed.collect::<Vec<_>>() {
             shared.relays.stop_domain(&cx, &domain);
             if let Some(host) = host.parse::<Jid>().ok().filter(|_| !hosts.contains(&host)) {
                 shared.relays.notify_all(&cx, || RelayEvent::Forget(host.clone()));
             }
         }
-        for (domain, host) in wanted {
-            if domains.contains_key(&domain) {
+        for (domain, served) in wanted {
+            if let Some((known, _)) = domains.get_mut(&domain) {
+                *known = served;
                 continue;
             }
             match router.services().register(&domain, Arc::new(self.clone())) {
-                Ok(registration) => _ = domains.insert(domain, (host, registration)),
+                Ok(registration) => _ = domains.insert(domain, (served, registration)),
                 Err(error) => tracing::warn!(
                     target: "muc", %error,
-                    "the rooms of a host are not available; change the property muc.subdomain"
+                    "a service for chat rooms is not available; change its subdomain"
                 ),
             }
         }
@@ -214,28 +231,27 @@ impl Rooms {
         cx.storage().rooms().delete_remains(reserved_since).await?;
         let visits_since = days_ago(shared.settings.load().visit_days);
         cx.storage().rooms().delete_visits(visits_since).await?;
-        let domains: Vec<(String, String)> = {
-            let domains = self.0.domains.lock();
-            domains
-                .iter()
-                .map(|(domain, (host, _))| (domain.clone(), host.clone()))
-                .collect()
-        };
-        for (domain, host) in domains {
-            if let Some(host) = cx.hosts().id(&host) {
-                for list in [RoomList::Occupied, RoomList::Temporary] {
-                    self.check_rooms(cx, &domain, host, list).await?;
-                }
+        let domains: Vec<String> = self.0.domains.lock().keys().cloned().collect();
+        for domain in domains {
+            for list in [RoomList::Occupied, RoomList::Temporary] {
+                self.check_rooms(cx, &domain, list).await?;
             }
         }
         Ok(())
     }
 
-    async fn check_rooms(&self, cx: &Context, domain: &str, host: HostId, list: RoomList) -> Result<(), StorageError> {
+    async fn check_rooms(&self, cx: &Context, domain: &str, list: RoomList) -> Result<(), StorageError> {
         let shared = &self.0.shared;
+        let Some(service) = shared.service_at(cx, domain) else {
+            return Ok(());
+        };
         let mut last = String::new();
         loop {
-            let rooms = cx.storage().rooms().list(host, list, &last, PAGE_SIZE).await?;
+            let rooms = cx
+                .storage()
+                .rooms()
+                .list(service.clone(), list, &last, PAGE_SIZE)
+                .await?;
             let Some(end) = rooms.last() else { return Ok(()) };
             last.clone_from(&end.name);
             for room in rooms {
@@ -321,12 +337,21 @@ impl Shared {
 
     /// Host that a room belongs to.
     pub(crate) fn host_of(&self, cx: &Context, room: &Jid) -> Option<HostId> {
-        let settings = self.settings.load();
-        let host = room
-            .domain()
-            .strip_prefix(settings.subdomain.as_str())?
-            .strip_prefix('.')?;
-        cx.hosts().id(host)
+        Some(self.service_at(cx, room.domain())?.host)
+    }
+
+    /// The service with this domain.
+    pub(crate) fn service_at(&self, cx: &Context, domain: &str) -> Option<RoomService> {
+        let main = domain.strip_prefix(self.settings.load().subdomain.as_str());
+        if let Some(host) = main.and_then(|rest| cx.hosts().id(rest.strip_prefix('.')?)) {
+            return Some(host.into());
+        }
+        let further = cx.hosts().room_services();
+        let (host, config) = further.get(domain)?;
+        Some(RoomService {
+            host: cx.hosts().id(host)?,
+            subdomain: config.subdomain.clone(),
+        })
     }
 
     /// Sends the service on another node something about a room. Returns false if that node is dead or too far behind.
@@ -432,15 +457,19 @@ impl Service for Rooms {
 
     fn has_rooms_of(&self, domain: &str, host: &str) -> bool {
         let domains = self.0.domains.lock();
-        domains.get(domain).is_some_and(|(owner, _)| owner == host)
+        domains
+            .get(domain)
+            .is_some_and(|(served, _)| served.host == host && served.config.is_none())
     }
 
     fn disco_item(&self, domain: &str, host: &str) -> Option<Item> {
-        let item = self.has_rooms_of(domain, host).then(|| domain.parse().ok()).flatten();
-        item.map(|jid| Item {
-            jid,
+        let domains = self.0.domains.lock();
+        let (served, _) = domains.get(domain).filter(|(served, _)| served.host == host)?;
+        let is_hidden = served.config.as_ref().is_some_and(|config| config.is_hidden);
+        Some(Item {
+            jid: domain.parse().ok().filter(|_| !is_hidden)?,
             node: None,
-            name: Some(directory::TITLE.to_owned()),
+            name: Some(directory::title(served.config.as_ref()).to_owned()),
         })
     }
 

@@ -50,20 +50,20 @@ async fn try_answer(
         (Request::Ignore | Request::Undelivered | Request::Refusal(_), _) | (_, None) => return Ok(Some(Vec::new())),
         (_, Some(sender)) => sender,
     };
-    let host = shared.host_of(cx, room).ok_or_else(no_such_room)?;
+    let service = shared.service_at(cx, room.domain()).ok_or_else(no_such_room)?;
     let permit = shared.loading.take(cx.origin(sender).to_owned(), 1).await;
     // The room has lost its node, and the sender may be in it.
     let is_occupied = cx
         .storage()
         .rooms()
-        .has_occupants(host, room.local().unwrap_or_default());
+        .has_occupants(service.clone(), room.local().unwrap_or_default());
     if (is_occupied.await).map_err(|error| cx.unavailable("looking up a room", &error))? {
         return Ok(None);
     }
     if matches!(parsed, Request::Presence(PresenceRequest::Leave)) {
         return Ok(Some(Vec::new()));
     }
-    let loaded = persist::load_without_messages(cx.storage(), host, room).await;
+    let loaded = persist::load_without_messages(cx.storage(), service, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
     // A temporary room without occupants is left over from a crash, and so is one that is not open yet.
     let is_lasting = |state: &RoomState| state.config.is_persistent && !state.is_locked;

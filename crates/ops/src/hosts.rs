@@ -121,6 +121,7 @@ impl Operation for AddHost {
 
     async fn run(self, cx: Call<'_>) -> Result<Host, OpsError> {
         let domain = prepared(&self.domain)?;
+        crate::rooms::require_no_service(cx, &domain).await?;
         if !cx.storage.hosts().add_and_notify(&domain).await? {
             return Err(OpsError::HostExists(domain));
         }
@@ -238,6 +239,7 @@ impl Operation for DeleteHost {
                 text!("nothing was deleted: to confirm, add confirm={host} to the query"),
             ));
         }
+        crate::compliance::require_no_hold(cx, cx.host(host).await?).await?;
         let id = outcome(cx, host, cx.storage.hosts().begin_deletion(host).await?).await?;
         // The contacts of its accounts at other hosts are notified.
         cx.sessions.announce_host_deletion(id, host).await;
@@ -412,9 +414,7 @@ impl Operation for ShowHostStrangerPolicy {
     type Output = PolicyName;
 
     async fn run(self, cx: Call<'_>) -> Result<PolicyName, OpsError> {
-        let id = cx.host(&self.host).await?;
-        let host = cx.storage.hosts().list().await?.into_iter().find(|host| host.id == id);
-        let policy = host.map(|host| host.strangers).unwrap_or_default();
+        let policy = cx.host_details(&self.host).await?.strangers;
         Ok(PolicyName {
             policy: Some(policy.as_str().to_owned()),
         })

@@ -20,12 +20,15 @@ pub mod backup;
 pub mod certificates;
 pub mod chat_page;
 pub mod cluster;
+pub mod compliance;
 pub mod federation;
 pub mod files;
 pub mod groups;
 pub mod hosts;
+pub mod imports;
 pub mod invitations;
 pub mod logins;
+pub mod openfire_api;
 pub mod properties;
 pub mod pubsub;
 pub mod rooms;
@@ -49,7 +52,7 @@ pub use actor::{Actor, Needs, Role};
 pub use error::OpsError;
 pub use operation::{
     Body, Call, Command, Download, JsonOperation, Method, Operation, PAGE_MAX, Page, Printout, Route, Success, Table,
-    cut_page, one_line, or_dash, parse_time, time, time_text, timestamp, yes_or_no,
+    csv_line, cut_page, one_line, or_dash, parse_time, time, time_text, timestamp, yes_or_no,
 };
 pub use services::Services;
 pub use setting;
@@ -80,10 +83,12 @@ pub fn declare(table: &mut impl Table) {
     backup::declare(table);
     certificates::declare(table);
     cluster::declare(table);
+    compliance::declare(table);
     federation::declare(table);
     files::declare(table);
     groups::declare(table);
     hosts::declare(table);
+    imports::declare(table);
     invitations::declare(table);
     properties::declare(table);
     pubsub::declare(table);

@@ -1,7 +1,7 @@
 //! Hosts and accounts by their addresses.
 
 use protocol::Jid;
-use storage::{Account, HostId, Storage, StorageError};
+use storage::{Account, Host, HostId, Storage, StorageError};
 
 use crate::{Role, operation::prelude::*};
 
@@ -16,6 +16,16 @@ impl Call<'_> {
     pub(crate) async fn host(self, domain: &str) -> Result<HostId, OpsError> {
         self.actor.require_host(domain)?;
         match self.storage.hosts().find(domain).await? {
+            Some(host) => Ok(host),
+            None => Err(self.no_host(domain).await),
+        }
+    }
+
+    /// Like [`Self::host`], with the settings of the host.
+    pub(crate) async fn host_details(self, domain: &str) -> Result<Host, OpsError> {
+        self.actor.require_host(domain)?;
+        let hosts = self.storage.hosts().list().await?;
+        match hosts.into_iter().find(|host| host.domain == domain) {
             Some(host) => Ok(host),
             None => Err(self.no_host(domain).await),
         }

@@ -17,6 +17,7 @@ use crate::{
     chat_page::ChatPage,
     cluster::Clustering,
     federation::{ComponentControl, RemoteServerControl},
+    imports::RunningImport,
     invitations::Invitations,
     logins::Logins,
     properties::Properties,
@@ -52,6 +53,8 @@ pub struct Services {
     pub federation: Arc<dyn RemoteServerControl>,
     /// Uploaded files.
     pub files: files::Files,
+    /// The import that the console has started on this server.
+    pub import: RunningImport,
     /// Links of invitations.
     pub invitations: Invitations,
     /// Logging in to the console, and out.

@@ -13,14 +13,15 @@ use storage::{AccountId, ArchiveFilter, LogDirection, LogId, PageEnd, Storage, S
 
 use text::{Text, text};
 
-use super::{Omissions, limits, read::stored};
+use super::{
+    Omissions, limits,
+    read::{shown, stored},
+};
 
-/// Messages read from the database, or written to it, at a time.
+/// Messages read from the database at a time.
 const ROWS_AT_ONCE: u32 = 64;
 /// Number of IDs that messages of one microsecond can have.
 const IDS_PER_MICROSECOND: i64 = 4096;
-/// Maximum number of IDs that are tried for a message.
-const TAKEN_IDS_MAX: usize = 1000;
 
 /// A message of an imported archive.
 #[derive(Debug)]
@@ -74,17 +75,14 @@ pub fn read_archive(xml: &str, account: &Jid, left_out: &mut Omissions) -> Resul
 
 /// Reads the messages of an archive. What is not valid is left out and noted.
 pub(super) fn read(archive: &Element, account: &Jid, left_out: &mut Omissions) -> Vec<ArchivedMessage> {
-    let (mut messages, mut has_old) = (Vec::new(), false);
-    for result in archive.elements() {
-        match ArchivedMessage::read(result, account) {
-            // No ID has an earlier time.
-            Some(message) if LogId::first_at(message.at) == LogId::first_at(0) => has_old = true,
-            Some(message) => messages.push(message),
-            None => left_out.add(text!("an archived message that is not valid")),
+    let mut messages = Vec::new();
+    for (index, result) in archive.elements().enumerate() {
+        if let Some(message) = ArchivedMessage::read(result, account) {
+            messages.push(message);
+        } else {
+            let id = result.get("id").map_or_else(|| (index + 1).to_string(), shown);
+            left_out.add(text!("the archived message {id}, which is not valid"));
         }
-    }
-    if has_old {
-        left_out.add(text!("archived messages from before 2025"));
     }
     messages
 }
@@ -127,9 +125,7 @@ impl ArchivedMessage {
         };
         StoredMessage {
             direction: self.direction,
-            is_archived: true,
-            is_delivered: true,
-            ..StoredMessage::received(owner, id, self.peer.as_str(), self.stanza)
+            ..StoredMessage::archived(owner, id, self.peer.as_str(), self.stanza)
         }
     }
 }
@@ -145,7 +141,7 @@ fn next(id: LogId) -> LogId {
     LogId::from_raw(id.raw() + 1)
 }
 
-/// Adds messages to the archive of an account.
+/// Adds messages to the archive of an account. Those that an interrupted import has stored are not stored twice.
 ///
 /// # Errors
 /// If the database fails.
@@ -161,44 +157,5 @@ pub async fn store_archive(
         let last = rows.last().map(|row| row.id);
         rows.push(message.into_row(owner, last, now));
     }
-    store_rows(storage, &rows).await?;
-    match rows.iter().map(|row| row.id).min() {
-        Some(first) => storage.log().index_again_from(first).await,
-        None => Ok(()),
-    }
-}
-
-/// Stores messages. Those that an interrupted import has stored with the same IDs are not stored twice.
-///
-/// # Errors
-/// If the database fails.
-#[crate::boxed]
-pub async fn store_rows(storage: &Storage, rows: &[StoredMessage]) -> Result<(), StorageError> {
-    let log = storage.log();
-    for rows in rows.chunks(ROWS_AT_ONCE as usize) {
-        let mut waiting = Vec::with_capacity(rows.len());
-        for row in rows {
-            waiting.push(log.append(row.clone())?);
-        }
-        for (row, written) in rows.iter().zip(waiting) {
-            match written.await {
-                Err(StorageError::Conflict(_)) => store_with_free_id(storage, row.clone()).await?,
-                written => written?,
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Stores a message whose ID is taken with the next free one.
-async fn store_with_free_id(storage: &Storage, mut row: StoredMessage) -> Result<(), StorageError> {
-    let mut tries = 0;
-    loop {
-        row.id = next(row.id);
-        tries += 1;
-        match storage.log().append(row.clone())?.await {
-            Err(StorageError::Conflict(_)) if tries < TAKEN_IDS_MAX => {}
-            written => return written,
-        }
-    }
+    storage.log().add_backdated(rows).await.map(drop)
 }

@@ -85,7 +85,11 @@ pub(super) fn read(user: &Element) -> Result<AccountData, Text> {
         .filter(|part| part.is("scram-credentials", SCRAM))
         .map(|part| (part.get("mechanism").unwrap_or_default(), parse(part)))
         .collect();
-    if let Some(password) = user.get("password") {
+    // Tigase writes the password into an element of its own.
+    let plain = user.elements().find(|part| part.name == "plain-credentials");
+    let plain = plain.map(|part| part.elements().next().unwrap_or(part).own_text());
+    let password = user.get("password").filter(|it| !it.is_empty()).or(plain.as_deref());
+    if let Some(password) = password.filter(|password| !password.is_empty()) {
         match in_password(password) {
             Some((mechanism, old)) => keys.push((mechanism, Ok(old))),
             None => data.password = Some(password.to_owned()),
@@ -235,7 +239,11 @@ mod tests {
         check(None, &both, Ok((None, Some(20), Some(32))));
         check(Some(&old("scram:", 20)), "", Ok((None, Some(20), None)));
         check(Some(&old("scram:sha256,", 32)), "", Ok((None, None, Some(32))));
-        for password in ["secret", "scram:", "scram:secret", "scram:a,b,c", "scram:a,b,c,d", ""] {
+        check(Some(""), "", Ok((None, None, None)));
+        let tigase =
+            "<plain-credentials xmlns='tigase:xep-0227:sasl:0#plain'><password>pw</password></plain-credentials>";
+        check(None, tigase, Ok((Some("pw"), None, None)));
+        for password in ["secret", "scram:", "scram:secret", "scram:a,b,c", "scram:a,b,c,d"] {
             check(Some(password), "", Ok((Some(password), None, None)));
         }
     }

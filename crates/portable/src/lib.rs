@@ -10,13 +10,18 @@
 //! | block list | `blocklist` of XEP-0191 | privacy lists that block addresses |
 //! | offline messages | `offline-messages`, each with its time of arrival | |
 //! | message archive | `archive`: `archive` | |
+//!
+//! `lenient` accepts the XML that other servers write. [`records`] is the data of a whole server, for imports from its
+//! database.
 
 mod archive;
 mod keys;
 mod left_out;
+mod lenient;
 mod nodes;
 mod pep;
 mod read;
+pub mod records;
 mod write;
 
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
@@ -29,9 +34,10 @@ use protocol::{Jid, stream::Limits};
 use storage::{AccountId, Credentials, Lock, LogId, RosterItem, Storage, StorageError};
 use text::StaticText;
 
-pub use archive::{ArchivedMessage, id_at, read_archive, store_archive, store_rows};
+pub use archive::{ArchivedMessage, id_at, read_archive, store_archive};
 pub use keys::Keys;
 pub use left_out::Omissions;
+pub use lenient::{LenientXml, parse_leniently};
 pub use nodes::{NodeData, items_element, published_items, store_node};
 pub use read::{ParsedAccounts, document as read};
 

@@ -170,6 +170,9 @@ pub(super) fn read(user: &Element, left_out: &mut Omissions) -> Vec<NodeData> {
     let is_of_nodes = |part: &&Element| part.is("pubsub", pep::SETTINGS) || part.is("pubsub", pep::NS);
     for part in user.elements().filter(is_of_nodes).flat_map(Element::elements) {
         let name = part.get("node").unwrap_or_default();
+        if name.is_empty() {
+            left_out.add(text!("a node without a name"));
+        }
         // The old bookmarks are private XML, too.
         if name.is_empty() || name == ns::OLD_BOOKMARKS {
             continue;
@@ -177,17 +180,46 @@ pub(super) fn read(user: &Element, left_out: &mut Omissions) -> Vec<NodeData> {
         let node = nodes.entry(name).or_insert_with(|| NodeData::new(name));
         match part.name.as_str() {
             "configure" => node.read_config(part, left_out),
-            "affiliations" => {
-                node.affiliations = part.elements().filter_map(|entry| affiliation(name, entry)).collect();
-            }
-            "subscriptions" => {
-                node.subscriptions = part.elements().filter_map(|entry| subscription(name, entry)).collect();
-            }
-            "items" => node.items = part.elements().filter_map(item).collect(),
-            _ => {}
+            "affiliations" => node
+                .affiliations
+                .extend(entries(part, |it| affiliation(name, it), left_out)),
+            "subscriptions" => node
+                .subscriptions
+                .extend(entries(part, |it| subscription(name, it), left_out)),
+            "items" => node.items.extend(entries(part, item, left_out)),
+            other => left_out.add(text!(
+                "the element {other} of the node {node}",
+                other = shown(other),
+                node = shown(name)
+            )),
+        }
+    }
+    for node in nodes.values() {
+        if node.items.len() > node.config.max_items.within(ITEMS_MAX) as usize {
+            let name = shown(&node.name);
+            left_out.add(text!(
+                "the oldest items of the node {name}, which has more than its settings allow"
+            ));
         }
     }
     nodes.into_values().collect()
+}
+
+/// Reads the children of an element. Those that are not valid are noted.
+fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, left_out: &mut Omissions) -> Vec<T> {
+    let says_nothing = |entry: &Element| entry.get(&entry.name) == Some("none");
+    let entries = list
+        .elements()
+        .filter(|entry| !says_nothing(entry))
+        .filter_map(|entry| {
+            let read = read(entry);
+            if read.is_none() {
+                let (kind, node) = (shown(&entry.name), shown(list.get("node").unwrap_or_default()));
+                left_out.add(text!("an element {kind} of the node {node} that is not valid"));
+            }
+            read
+        });
+    entries.collect()
 }
 
 impl NodeData {

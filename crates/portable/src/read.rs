@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use protocol::{Element, Jid, Kind, PresenceType, Stanza, element::Node, ns, stream::tree};
+use protocol::{Element, Jid, Kind, PresenceType, Stanza, element::Node, ns, xep::delay::Delay};
 use storage::{Lock, RosterItem, Subscription};
 use text::{Text, Translatable, text};
 
-use super::{AccountData, Omissions, SCRAM, archive, keys, limits, nodes, pep};
+use super::{AccountData, Omissions, SCRAM, archive, keys, nodes, parse_leniently, pep};
 
 /// Accounts by address.
 pub type ParsedAccounts = Vec<(String, Result<AccountData, Text>)>;
@@ -15,6 +15,8 @@ pub type ParsedAccounts = Vec<(String, Result<AccountData, Text>)>;
 const PRIVACY: &str = "jabber:iq:privacy";
 /// The mark of a locked account among the private XML of ejabberd.
 const BANNED: &str = "jabber:ejabberd:banned";
+/// Tigase's attributes of a user.
+const TIGASE: &str = "tigase:xep-0227:user:0";
 /// Longest address in a message, in characters.
 const SHOWN_CHARS_MAX: usize = 200;
 
@@ -32,11 +34,7 @@ fn is_portable(element: &Element) -> bool {
 /// # Errors
 /// If it is no such document, or has no accounts.
 pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
-    let bare = without_declaration(xml);
-    if bare.starts_with("<?") {
-        return Err(text!("only an XML declaration may come before the root element"));
-    }
-    let root = tree::parse_within(bare.as_bytes(), "", limits())
+    let (root, has_replaced) = parse_leniently(xml.trim_start_matches('\u{feff}'), "")
         .map_err(|_| text!("this is not well-formed XML, or it is too large"))?;
     if !is(&root, "server-data") {
         return Err(text!(
@@ -51,7 +49,13 @@ pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
         for user in host.elements().filter(|user| is(user, "user")) {
             check_includes(user)?;
             let address = format!("{}@{domain}", user.get("name").unwrap_or_default());
-            let data = parse_user(user, &address);
+            let mut data = parse_user(user, &address);
+            if let Ok(data) = &mut data
+                && has_replaced
+                && user.to_xml().contains(char::REPLACEMENT_CHARACTER)
+            {
+                data.left_out.add(text!("characters that XML does not allow"));
+            }
             accounts.push((address, data));
         }
     }
@@ -59,18 +63,6 @@ pub fn document(xml: &str) -> Result<ParsedAccounts, Text> {
         return Err(text!("this document has no accounts"));
     }
     Ok(accounts)
-}
-
-/// Removes the XML declaration. The tokenizer is made for XMPP streams and does not accept one here.
-fn without_declaration(xml: &str) -> &str {
-    let xml = xml.trim_start_matches('\u{feff}').trim();
-    let declaration = xml
-        .strip_prefix("<?xml")
-        .filter(|rest| rest.starts_with(char::is_whitespace));
-    match declaration.and_then(|rest| rest.split_once("?>")) {
-        Some((_, rest)) => rest.trim(),
-        None => xml,
-    }
 }
 
 /// Refuses a document that is split into several files. Only the command line can read the other ones.
@@ -91,11 +83,17 @@ fn parse_user(user: &Element, address: &str) -> Result<AccountData, Text> {
     // in to such an account.
     let is_name = |password: &mut String| password.eq_ignore_ascii_case(&data.local);
     data.has_name_as_password = data.password.take_if(is_name).is_some();
+    if matches!(user.get(&format!("{{{TIGASE}}}status")), Some(status) if status != "active") {
+        data.lock = Some(Lock {
+            reason: None,
+            until: None,
+        });
+    }
     let account = address.parse::<Jid>().ok();
     let mut contacts = Contacts::new(account.as_ref());
     for part in user.elements() {
         match (part.name.as_str(), part.ns.as_str()) {
-            ("scram-credentials", SCRAM) | ("pubsub", pep::NS | pep::SETTINGS) => {}
+            ("scram-credentials", SCRAM) | ("plain-credentials", _) | ("pubsub", pep::NS | pep::SETTINGS) => {}
             ("query", ns::ROSTER) => contacts.read(part, &mut data.left_out),
             ("presence", _) if is_stanza(part) => contacts.read_request(part, &mut data.left_out),
             ("vCard", ns::VCARD) => data.card = Some(part.to_xml().into_bytes()),
@@ -265,7 +263,17 @@ fn message(part: &Element, account: Option<&Jid>, data: &mut AccountData) {
     let stanza = stanza(part, account).filter(|stanza| matches!(stanza.kind, Kind::Message(_)));
     let from = stanza.as_ref().and_then(|stanza| stanza.from.clone());
     match (stanza, from) {
-        (Some(stanza), Some(from)) => data.messages.push((from.bare_str().to_owned(), stored(&stanza))),
+        (Some(mut stanza), Some(from)) => {
+            // COMPAT(Openfire, plugin User Import Export): it writes the time twice, and old versions in another format.
+            let mut has_time = false;
+            stanza.children.retain(|child| {
+                let is_first_time = || Delay::parse(&child.to_element()).is_some() && !has_time;
+                let is_kept = !child.is("delay", ns::DELAY) || is_first_time();
+                has_time |= is_kept && child.is("delay", ns::DELAY);
+                is_kept
+            });
+            data.messages.push((from.bare_str().to_owned(), stored(&stanza)));
+        }
         _ => data.left_out.add(text!("an offline message that is not valid")),
     }
 }

@@ -69,6 +69,9 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
     if !is_admitted || !router.screen_message(flow, account.as_ref(), to).await? {
         return Ok(());
     }
+    if let Some(account) = &account {
+        router.record_received(flow, account)?;
+    }
     if let Some(account) = &account
         && flow.stanza.kind == Kind::Message(MessageType::Groupchat)
         && flow.hops == 0

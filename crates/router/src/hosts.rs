@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use protocol::{StreamCondition, StreamError};
-use storage::{Host, HostId, StrangerPolicy};
+use storage::{Compliance, Host, HostId, RoomServiceConfig, StrangerPolicy};
 
 use crate::Router;
 
@@ -14,6 +14,10 @@ pub struct Hosts {
     ids: ArcSwap<HashMap<String, HostId>>,
     /// Only the hosts that do not deliver all messages of strangers. Usually it is empty, and a lookup costs no hash.
     strangers: ArcSwap<HashMap<String, StrangerPolicy>>,
+    /// The further services for chat rooms, by their domains.
+    room_services: ArcSwap<HashMap<String, (String, RoomServiceConfig)>>,
+    /// Only the hosts whose compliance archives are on.
+    recorded: ArcSwap<HashMap<String, (HostId, Compliance)>>,
 }
 
 impl Hosts {
@@ -30,6 +34,19 @@ impl Hosts {
         let strict = served.iter().filter(|host| host.strangers != StrangerPolicy::Deliver);
         let strict = strict.map(|host| (host.domain.clone(), host.strangers));
         self.strangers.store(Arc::new(strict.collect()));
+        let services = served.iter().flat_map(
+            |Host {
+                 domain, room_services, ..
+             }| {
+                let entry =
+                    move |it: &RoomServiceConfig| (format!("{}.{domain}", it.subdomain), (domain.clone(), it.clone()));
+                room_services.iter().map(entry)
+            },
+        );
+        self.room_services.store(Arc::new(services.collect()));
+        let recorded = served.iter().filter(|host| host.compliance.since.is_some());
+        let recorded = recorded.map(|host| (host.domain.clone(), (host.id, host.compliance.clone())));
+        self.recorded.store(Arc::new(recorded.collect()));
         let ids = served.into_iter().map(|host| (host.domain, host.id));
         self.ids.store(Arc::new(ids.collect()));
     }
@@ -37,6 +54,29 @@ impl Hosts {
     /// Policy of a host for the messages of strangers.
     pub(crate) fn strangers(&self, domain: &str) -> StrangerPolicy {
         self.strangers.load().get(domain).copied().unwrap_or_default()
+    }
+
+    /// The services for chat rooms that hosts have besides their main ones: host and settings, by the domain of the service.
+    #[must_use]
+    pub fn room_services(&self) -> Arc<HashMap<String, (String, RoomServiceConfig)>> {
+        self.room_services.load_full()
+    }
+
+    /// The hosts whose compliance archives are on, by their domains.
+    #[must_use]
+    pub fn recorded(&self) -> Arc<HashMap<String, (HostId, Compliance)>> {
+        self.recorded.load_full()
+    }
+
+    /// Id of a host, if its compliance archive is on.
+    pub(crate) fn recording(&self, domain: &str) -> Option<HostId> {
+        self.recorded.load().get(domain).map(|(id, _)| *id)
+    }
+
+    /// The host that a service at this domain belongs to: the nearest one above it.
+    pub(crate) fn above<'a>(&self, domain: &'a str) -> Option<&'a str> {
+        let mut parents = domain.match_indices('.').map(|(dot, _)| &domain[dot + 1..]);
+        parents.find(|parent| self.contains(parent))
     }
 
     /// Id of a local domain.

@@ -30,6 +30,7 @@
 //! | sessions of phones that have no connection for days | `sleep` |
 //! | live sessions | `directory`, `session`, `session_counts`, `session_stats`, `stanza_capture`, `recent_recipients` |
 //! | the way of each message, for operators | `trace` |
+//! | the archive of a host that users cannot evade | `compliance` |
 //! | accounts in memory | `accounts`, `account` |
 //! | accounts that see each other's presence | `audience` |
 //! | accounts and hosts that are deleted | `removal` |
@@ -51,6 +52,7 @@ mod available;
 mod bind;
 mod blocklist;
 mod carbons;
+mod compliance;
 mod context;
 mod correspondents;
 mod database_timeout;
@@ -208,6 +210,7 @@ pub struct Router {
     features: Features,
     pending_requests: PendingRequests,
     repeats: deliver::Repeats,
+    recently_recorded: compliance::Recent,
     senders: senders::Senders,
     sleep: sleep::Sleep,
     trace_buffers: trace::Buffers,
@@ -257,6 +260,7 @@ impl Router {
             features: Features::new(features),
             pending_requests: PendingRequests::default(),
             repeats: deliver::Repeats::default(),
+            recently_recorded: compliance::Recent::default(),
             senders: senders::Senders::default(),
             sleep: sleep::Sleep::default(),
             remote_strangers: remote_strangers::RemoteStrangers::default(),

@@ -57,9 +57,7 @@ pub(crate) fn append_sent(
     let id = router.storage().log().next_id();
     let row = StoredMessage {
         direction: LogDirection::Sent,
-        is_archived: true,
-        is_delivered: true,
-        ..StoredMessage::received(account.id, id, to.as_str(), stored_bytes(stanza))
+        ..StoredMessage::archived(account.id, id, to.as_str(), stored_bytes(stanza))
     };
     queue(router, row, ack_guard)?;
     router.announce_archived(account, stanza, id, false);
@@ -73,13 +71,13 @@ pub(crate) fn throttle_sender(router: &Router, flow: &Flow<'_>) {
     }
 }
 
-fn stored_bytes(stanza: &Stanza) -> Vec<u8> {
+pub(crate) fn stored_bytes(stanza: &Stanza) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(stanza.size());
     stanza.write_standalone(&mut bytes);
     bytes
 }
 
-fn queue(router: &Router, row: StoredMessage, ack_guard: Option<AckGuard>) -> Result<(), StanzaError> {
+pub(crate) fn queue(router: &Router, row: StoredMessage, ack_guard: Option<AckGuard>) -> Result<(), StanzaError> {
     let log = router.storage().log();
     let queued = log.append_then(row, move |result| match (result, ack_guard) {
         (Ok(()), Some(ack_guard)) => ack_guard.settle(),

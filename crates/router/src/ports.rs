@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use protocol::{Jid, PresenceType, Stanza, StanzaError};
-use storage::{LogDirection, LogId, PushService};
+use storage::{HostId, LogDirection, LogId, PushService};
 
 use crate::{Account, Alert, Context, FilterResult, Flow, ReplayEnd, Session, UndeliveredMessage};
 
@@ -69,6 +69,9 @@ pub trait Archive: Send + Sync {
 
     /// A message has come into the archive of an account, as this row. It is still being written.
     fn message_archived(&self, cx: &Context, account: &Account, message: &Stanza, row: LogId, is_stranger: bool);
+
+    /// A message of a remote stranger has come into the compliance archive of a host.
+    fn stranger_recorded(&self, cx: &Context, host: HostId, message: &Stanza);
 }
 
 /// Presence of some types (RFC 6121 §3, §4).

@@ -48,6 +48,7 @@ impl Router {
             Box::pin(self.note_room_registration(flow)).await?;
         }
         self.note_correspondent(flow);
+        self.record_sent(flow)?;
         self.keep_sent(flow)?;
         let outcome = match flow.stanza.kind {
             Kind::Message(MessageType::Error) if flow.stanza.to.is_none() => Ok(()),

@@ -63,7 +63,7 @@ pub trait Service: Send + Sync + 'static {
         true
     }
 
-    /// Whether the chat rooms of a host are at this domain of the service.
+    /// Whether the main service for the chat rooms of a host is at this domain.
     fn has_rooms_of(&self, _domain: &str, _host: &str) -> bool {
         false
     }
@@ -270,6 +270,7 @@ impl Router {
         if self.take_answer(&flow.stanza) {
             return Ok(());
         }
+        self.record_for_room(flow)?;
         let service = match (&flow.stanza.to, flow.sender) {
             (Some(to), _) => self.services().find(to.domain()),
             (None, Some(_)) => Some(self.services().accounts.clone()),

@@ -123,7 +123,7 @@ impl Sources {
         let config = GroupConfig {
             display_name: name.to_owned(),
             description: clean(description),
-            shown_to: if members > SHOWN_MEMBERS_MAX {
+            shown_to: if members > SHOWN_MEMBERS_MAX || !source.common.shares_groups {
                 ShownTo::Nobody
             } else {
                 ShownTo::Members

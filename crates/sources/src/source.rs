@@ -72,6 +72,11 @@ pub(crate) struct CommonSettings {
     #[property("refresh_secs", "Time between two comparisons", range = 10..=DAY)]
     #[default(Duration::from_mins(15))]
     pub(crate) refresh_interval: Duration,
+    /// Whether the members of a new group of this source see each other in their rosters. Groups with more than 1,000
+    /// members are not shown in any case. The page of a group changes this for that group.
+    #[property("share_groups", "Show new groups in rosters")]
+    #[default(true)]
+    pub(crate) shares_groups: bool,
     /// After this time, a login gets a temporary error.
     #[property("timeout_secs", "Time for an answer", range = 1..=15)]
     #[default(Duration::from_secs(8))]

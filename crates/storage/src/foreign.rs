@@ -1,4 +1,6 @@
-//! The database of another program, read with queries that an operator has written.
+//! The database of another program, read with queries that an operator has written, or table by table.
+
+mod tables;
 
 use futures_util::{TryStreamExt, stream::BoxStream};
 use parking_lot::Mutex;
@@ -8,6 +10,8 @@ use sqlx::{
     SqliteConnection, Type, ValueRef,
 };
 use text::{Text, Translatable, text};
+
+pub use tables::TableReader;
 
 use crate::db::{Endpoint, encryption};
 use crate::options::Target;

@@ -1,7 +1,7 @@
 //! Disabling, enabling and deleting hosts.
 
 use crate::db::{Transaction, args};
-use crate::{AccountId, HostId, Hosts, Roster, StorageError, audit_erasure, pubsub, rooms};
+use crate::{AccountId, HostId, Hosts, LogOwner, Roster, StorageError, audit_erasure, pubsub, rooms};
 
 /// Result of a change to a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,6 +73,7 @@ impl Hosts {
             let batch = self.logins.changing(None, self.delete_account_batch(host, domain));
             deleted.accounts += Box::pin(batch).await?;
         }
+        self.log.delete_archived(LogOwner::Host(host), None).await?;
         Box::pin(self.delete_rooms(host)).await?;
         Box::pin(self.delete_nodes(host)).await?;
         Box::pin(self.delete_row(host, domain)).await?;

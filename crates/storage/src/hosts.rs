@@ -5,9 +5,9 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use text::StaticText;
 
-use crate::db::{Db, MAX_PART_BYTES, Sql, args, key};
+use crate::db::{Db, MAX_PART_BYTES, Sql, Value, args, key};
 use crate::login_cache::LoginCache;
-use crate::{Clock, Log, StorageError, StrangerPolicy};
+use crate::{Clock, Compliance, Log, RoomServiceConfig, StorageError, StrangerPolicy};
 
 /// The id of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,6 +38,10 @@ pub struct Host {
     pub disabled_at: Option<Timestamp>,
     /// Policy for the messages of strangers, for accounts without one of their own.
     pub strangers: StrangerPolicy,
+    /// Its services for chat rooms besides the main one, sorted.
+    pub room_services: Vec<RoomServiceConfig>,
+    /// Settings of its compliance archive.
+    pub compliance: Compliance,
 }
 
 /// The table of hosts.
@@ -142,13 +146,18 @@ impl Hosts {
     /// Reads all hosts, sorted by id.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<Host>, StorageError> {
-        const LIST: &str = "SELECT id, domain, disabled_at, policy FROM hosts \
-                            LEFT JOIN host_stranger_policies ON host_id = id ORDER BY id";
-        let rows = self.db.rows(LIST, args![]).await?;
-        rows.iter()
-            .map(|row| {
-                Ok(Host {
-                    id: HostId(row.int(0)?),
+        const LIST: &str = "SELECT h.id, h.domain, h.disabled_at, p.policy, s.subdomain, s.title, s.is_hidden, \
+                            s.is_restricted, c.since, c.keep_days, c.notice, c.copy_after, c.copy_before \
+                            FROM hosts h LEFT JOIN host_stranger_policies p ON p.host_id = h.id \
+                            LEFT JOIN compliance_archives c ON c.host_id = h.id \
+                            LEFT JOIN room_services s ON s.host_id = h.id ORDER BY h.id, s.subdomain";
+        let mut hosts: Vec<Host> = Vec::new();
+        for row in self.db.rows(LIST, args![]).await? {
+            let (id, service) = (HostId(row.int(0)?), RoomServiceConfig::read(&row, 4)?);
+            match hosts.last_mut().filter(|host| host.id == id) {
+                Some(host) => host.room_services.extend(service),
+                None => hosts.push(Host {
+                    id,
                     domain: row.text(1)?,
                     disabled_at: row.maybe_time(2)?,
                     strangers: row
@@ -156,8 +165,25 @@ impl Hosts {
                         .as_deref()
                         .map(StrangerPolicy::stored)
                         .unwrap_or_default(),
-                })
-            })
-            .collect()
+                    room_services: service.into_iter().collect(),
+                    compliance: Compliance::read(&row, 8)?,
+                }),
+            }
+        }
+        Ok(hosts)
+    }
+}
+
+impl Db {
+    /// Changes what [`Hosts::list`] returns, and notifies all nodes in the same way as of a changed property. Returns the
+    /// number of affected rows.
+    pub(crate) async fn change_host(&self, sql: Sql, values: &[Value<'_>]) -> Result<u64, StorageError> {
+        const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
+        let mut tx = self.begin().await?;
+        tx.execute(COUNT, args![]).await?;
+        let affected = tx.execute(sql, values).await?;
+        tx.commit().await?;
+        self.notify().await;
+        Ok(affected)
     }
 }

@@ -40,6 +40,7 @@ mod blocklist;
 mod certificates;
 mod clock;
 mod cluster;
+mod compliance;
 mod console_sessions;
 mod contact_removal;
 mod correspondents;
@@ -59,6 +60,7 @@ mod health;
 mod held;
 mod host_removal;
 mod hosts;
+mod imports;
 mod invitations;
 mod key_shapes;
 mod list_quota;
@@ -100,6 +102,7 @@ mod tables;
 mod tokens;
 mod traces;
 mod user_sessions;
+mod values;
 mod vcard_search;
 mod vcards;
 mod waiting;
@@ -124,6 +127,7 @@ pub use cluster::{
     Changes, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness,
     Takeover, TakeoverReason, Versions,
 };
+pub use compliance::{Compliance, ComplianceCopy, LegalHold};
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, SessionLimits};
 pub use correspondents::{Correspondent, Correspondents};
 pub use credentials::{Credentials, ScramKeys};
@@ -136,7 +140,7 @@ pub use failed_logins::{FailedLogin, FailedLogins, LoginFailure};
 pub use files::{
     FileBegun, FileFilter, FilePlace, FileQuota, FileRoom, FileUsage, Files, NewFile, PIECE_BYTES, StoredFile,
 };
-pub use foreign::{ForeignDatabase, ForeignRow};
+pub use foreign::{ForeignDatabase, ForeignRow, TableReader};
 pub use groups::{Group, GroupConfig, GroupNumber, Groups, Member, Membership, SharedGroup, SharedGroups, ShownTo};
 pub use health::{COUNTED_ROWS_MAX, Diagnostics, Health, Known, PoolUsage, Shared, TableUsage};
 pub use held::{HELD_DAYS, HeldFrom, HeldMessage, HeldMessages, HeldSender};
@@ -171,7 +175,8 @@ pub use reports::{Report, Reports, SentReport};
 pub use rooms::{
     DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange,
     RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
-    RoomOrder, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter, VisitorsChange,
+    RoomOrder, RoomService, RoomServiceConfig, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter,
+    VisitorsChange,
 };
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};
@@ -188,6 +193,7 @@ pub use stranger_policies::{StrangerPolicies, StrangerPolicy};
 pub use tokens::{NewToken, Token, TokenId, Tokens};
 pub use traces::{TraceBlock, TraceNote, TraceNoteKind, Traces, trace_hash};
 pub use user_sessions::UserSession;
+pub use values::ValueOwner;
 pub use vcard_search::{FoundPerson, PersonNames, PersonQuery, WithoutVcard};
 pub use vcards::Vcards;
 pub use waiting::{Removal, Waiting};

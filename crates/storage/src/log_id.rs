@@ -3,7 +3,7 @@
 //!
 //! An id has 51 bits of microseconds since 2025-01-01, then 12 bits for the node. If a node needs two ids in one
 //! microsecond, or has seen an id from another node with a faster clock, it uses the next microsecond. So the ids of a
-//! node always grow, and two nodes never make the same id.
+//! node always grow, and two nodes never make the same id. Imported messages of earlier years have negative ids.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,9 +18,9 @@ use crate::Clock;
 const EPOCH_MICROS: i64 = 1_735_689_600_000_000;
 const NODE_BITS: u32 = 12;
 const NODE_MASK: i64 = (1 << NODE_BITS) - 1;
-/// Length as text: 13 digits of 5 bits are enough for 63 bits.
+/// Length as text: 13 digits of 5 bits, in two's complement.
 const TEXT_LENGTH: usize = 13;
-/// Digits of base 32 in ASCII order, so that the text sorts like the number. Look-alike characters are left out.
+/// Digits of base 32 in ASCII order, so that the text of a positive id sorts like its number. Look-alike characters are left out.
 const DIGITS: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 
 /// The id of a message in the log, and its XEP-0359 stanza id.
@@ -28,6 +28,9 @@ const DIGITS: &[u8; 32] = b"0123456789abcdefghjkmnpqrstvwxyz";
 pub struct LogId(i64);
 
 impl LogId {
+    /// Less than the id of every message.
+    pub const MIN: Self = Self(-(EPOCH_MICROS << NODE_BITS) - 1);
+
     /// Creates an id from its number, as stored or sent between nodes.
     #[must_use]
     pub const fn from_raw(raw: i64) -> Self {
@@ -43,12 +46,12 @@ impl LogId {
     /// The smallest id of a time (microseconds since 1970). Use it to start a page at that time.
     #[must_use]
     pub const fn first_at(unix_micros: i64) -> Self {
-        let micros = unix_micros.saturating_sub(EPOCH_MICROS);
+        let micros = if unix_micros < 0 { 0 } else { unix_micros } - EPOCH_MICROS;
         if micros > i64::MAX >> NODE_BITS {
             // The years after 2096.
             return Self(i64::MAX);
         }
-        if micros < 0 { Self(0) } else { Self(micros << NODE_BITS) }
+        Self(micros << NODE_BITS)
     }
 
     /// Time of the id, in microseconds since 1970.
@@ -96,7 +99,9 @@ impl FromStr for LogId {
             let digit = DIGITS.iter().position(|digit| *digit == byte).ok_or(BadLogId)?;
             Ok(raw << 5 | i128::try_from(digit).map_err(|_| BadLogId)?)
         })?;
-        i64::try_from(raw).map(Self).map_err(|_| BadLogId)
+        let raw = if raw >> 64 == 1 { raw - (1 << 65) } else { raw };
+        let id = i64::try_from(raw).map(Self).ok();
+        id.filter(|id| *id > Self::MIN).ok_or(BadLogId)
     }
 }
 
@@ -177,7 +182,7 @@ mod tests {
 
     #[test]
     fn times_that_no_id_has_are_before_or_after_all_ids() {
-        assert_eq!(LogId::first_at(0), LogId(0));
+        assert_eq!(LogId::first_at(i64::MIN), LogId(LogId::MIN.0 + 1));
         assert_eq!(LogId::first_at(EPOCH_MICROS + 1), LogId(4_096));
         // The year 9999.
         for far in [253_402_300_799_000_000, i64::MAX] {
@@ -209,7 +214,8 @@ mod tests {
         for text in [
             "",
             "0",
-            "zzzzzzzzzzzzz",
+            "8000000000000",
+            "r000000000000",
             "000000000000u",
             "00000000000000",
             "0000000000ä0",
@@ -223,6 +229,14 @@ mod tests {
     fn first_at_is_the_smallest_id_of_its_microsecond() {
         let id = LogClock::new(clock_at(5), 3).next_id();
         assert!(LogId::first_at(EPOCH_MICROS + 5) < id && id < LogId::first_at(EPOCH_MICROS + 6));
-        assert_eq!(LogId::first_at(0), LogId(0));
+    }
+
+    #[test]
+    fn ids_of_earlier_years_keep_their_time_and_can_be_parsed() {
+        for micros in [0, 1_200_000_000_000_001, EPOCH_MICROS - 1] {
+            let id = LogId(LogId::first_at(micros).0 + 9);
+            assert_eq!((id.timestamp(), id.node()), (micros, 9));
+            assert_eq!(id.to_string().parse(), Ok(id));
+        }
     }
 }

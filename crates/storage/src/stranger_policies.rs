@@ -101,18 +101,15 @@ impl StrangerPolicies {
     /// Sets the policy of a host, and notifies all nodes in the same way as of a changed property.
     #[crate::boxed]
     pub async fn set_for_host(&self, host: HostId, policy: StrangerPolicy) -> Result<(), StorageError> {
-        const COUNT: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         const SET: Sql = Sql::differing(
             "INSERT INTO host_stranger_policies (host_id, policy) VALUES (?, ?) \
              ON CONFLICT (host_id) DO UPDATE SET policy = excluded.policy",
             "INSERT INTO host_stranger_policies (host_id, policy) VALUES (?, ?) \
              ON DUPLICATE KEY UPDATE policy = VALUES(policy)",
         );
-        let mut tx = self.db.begin().await?;
-        tx.execute(COUNT, args![]).await?;
-        tx.execute(SET, args![host.get(), policy.as_str()]).await?;
-        tx.commit().await?;
-        self.db.notify().await;
-        Ok(())
+        self.db
+            .change_host(SET, args![host.get(), policy.as_str()])
+            .await
+            .map(drop)
     }
 }

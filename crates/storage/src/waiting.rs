@@ -104,7 +104,7 @@ impl Waiting {
                             AND delivered = 0 AND id > ? ORDER BY id LIMIT ?";
         let mut found = Vec::new();
         for owner in self.db.rows(OWNERS, args![first, last]).await? {
-            let (owner, mut after) = (owner.int(0)?, -1);
+            let (owner, mut after) = (owner.int(0)?, LogId::MIN.raw());
             loop {
                 let rows = self.db.rows(PAGE, args![owner, after, i64::from(ROWS_STEP)]).await?;
                 for row in &rows {

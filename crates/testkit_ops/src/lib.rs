@@ -111,6 +111,7 @@ impl Parts {
         let no_tls = Arc::new(|| Err("there is no TLS".to_owned()));
         let sources = sources::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
         Services {
+            import: ops::imports::RunningImport::default(),
             account_counts: Default::default(),
             acme: Acme::new(storage.clone(), properties.clone(), Arc::new(NoFiles)),
             certificates: Arc::new(NoFiles),

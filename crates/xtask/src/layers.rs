@@ -44,6 +44,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("backup", Layer(4)),
     ("coturn", Layer(4)),
     ("sources", Layer(4)),
+    ("openfire", Layer(4)),
     ("ops", Layer(5)),
     ("features", Layer(5)),
     ("web", Layer(5)),

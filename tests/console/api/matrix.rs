@@ -26,6 +26,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/export/{jid}", LOCAL),
     ("GET", "/backup", LOCAL),
     ("POST", "/import", OWNER),
+    ("POST", "/import/records", LOCAL),
     ("POST", "/import/{jid}/archive", LOCAL),
     ("DELETE", "/administrators/{jid}/second-factor", LOCAL),
     ("DELETE", "/certificates/unreadable", LOCAL),
@@ -96,6 +97,16 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("POST", "/rooms", CHANGE),
     ("GET", "/rooms/{room}", ALL),
     ("DELETE", "/rooms/{room}", CHANGE),
+    ("GET", "/hosts/{host}/room-services", SERVER),
+    ("PUT", "/hosts/{host}/room-services/{subdomain}", OWNER),
+    ("DELETE", "/hosts/{host}/room-services/{subdomain}", OWNER),
+    ("GET", "/hosts/{host}/compliance", OWNER),
+    ("PUT", "/hosts/{host}/compliance", OWNER),
+    ("DELETE", "/hosts/{host}/compliance", OWNER),
+    ("POST", "/hosts/{host}/compliance/search", OWNER),
+    ("POST", "/hosts/{host}/compliance/export", OWNER),
+    ("PUT", "/hosts/{host}/compliance/holds/{address}", OWNER),
+    ("DELETE", "/hosts/{host}/compliance/holds/{address}", OWNER),
     ("GET", "/room-administrators", ALL),
     ("PUT", "/room-administrators/{host}/{group}", CHANGE),
     ("DELETE", "/room-administrators/{host}/{group}", CHANGE),
@@ -406,6 +417,7 @@ fn fill_path(path: &str, jid: &str, host: &str) -> String {
         .replace("{group}", "staff")
         .replace("{owner}", &percent(jid))
         .replace("{room}", &percent(&format!("garden@conference.{host}")))
+        .replace("{subdomain}", "private")
         .replace("{nick}", "Bob")
         .replace("{device}", "424242")
         .replace("{item}", "424242")

@@ -8,6 +8,7 @@ use crate::archive::Archive;
 use crate::cluster::{Cluster, Growth};
 use crate::compare::Compare;
 use crate::console::Console;
+use crate::import::Import;
 use crate::sleep::Sleep;
 use crate::sources::Sources;
 use clap::{Parser, Subcommand};
@@ -43,6 +44,8 @@ enum Subcommands {
     Sleep(Sleep),
     /// Measure logins with tokens of an issuer, and logins during a comparison with a source of accounts.
     Sources(Sources),
+    /// Measure the time and the memory of an import from Openfire.
+    Import(Import),
     #[command(hide = true)]
     Under(under::Under),
 }
@@ -59,6 +62,7 @@ impl Command {
             Subcommands::Archive(archive) => archive.execute(),
             Subcommands::Console(console) => console.execute(),
             Subcommands::Sleep(sleep) => sleep.execute(),
+            Subcommands::Import(import) => import.execute(),
             Subcommands::Sources(sources) => sources.execute(),
             Subcommands::Under(under) => under.execute(),
         }

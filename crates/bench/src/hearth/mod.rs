@@ -178,7 +178,7 @@ impl ServerSetup {
     }
 
     /// Prepares a `hearth` command with this server's configuration. Other `HEARTH_` variables are removed.
-    fn command(&self, arguments: &str) -> anyhow::Result<Command> {
+    pub(crate) fn command(&self, arguments: &str) -> anyhow::Result<Command> {
         let mut command = child::command(&self.program, None)?;
         let variables = std::env::vars_os().map(|(name, _)| name);
         for name in variables.filter(|name| name.to_string_lossy().starts_with("HEARTH_")) {

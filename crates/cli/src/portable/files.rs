@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use ::portable::LenientXml;
 use ops::accounts::{PORTABLE_MAX_BYTES, PORTABLE_MAX_DEPTH};
 use protocol::{
     Element, StreamError,
@@ -52,6 +53,8 @@ pub(super) enum Found {
         host: String,
         user: Element,
         archive: Option<ArchiveFile>,
+        /// A line in which characters were replaced, because XML does not allow them.
+        replaced_in: Option<u64>,
     },
     /// A file or an account that cannot be read. Reading goes on after it.
     Problem {
@@ -65,8 +68,12 @@ struct OpenFile {
     name: String,
     /// Directory of the file, for the names in it.
     directory: PathBuf,
-    source: Box<dyn BufRead>,
+    source: LenientXml<'static>,
     reader: DocumentReader,
+    /// The open elements around the accounts, without their content.
+    containers: Vec<Element>,
+    /// Bytes that the reader gets before those of the file, after a bad account.
+    restart: Vec<u8>,
     /// Host of the accounts at the present position.
     host: Option<String>,
     /// The account at the present position.
@@ -90,16 +97,33 @@ impl AccountReader {
         }
     }
 
-    /// Handles a part of the last file. After an error, the file cannot be read further.
+    /// Handles a part of the last file. After an error, reading goes on with the next account.
     fn part(&mut self, part: DocumentPart) -> Result<Option<Found>, String> {
         let file = self.open.last_mut().expect("the part comes from a file");
         if let Some(mut user) = file.user.take() {
-            if user.add(part, file.part_bytes)? {
+            let next = match &part {
+                DocumentPart::Start(next) if is_user(next) => Some(start_tag(next)),
+                DocumentPart::Element(next) if is_user(next) => Some(next.to_xml()),
+                _ => None,
+            };
+            if let Some(next) = next {
+                file.user = Some(user);
+                let skipped = file.skipped("does not end");
+                file.restart_with(&next);
+                return Ok(Some(skipped));
+            }
+            let added = user.add(part, file.part_bytes);
+            if added == Ok(true) {
                 let (user, archive) = user.finish();
                 return Ok(self.element(user, archive));
             }
             file.user = Some(user);
-            return Ok(None);
+            return added.map(|_| None);
+        }
+        match &part {
+            DocumentPart::Start(head) if !is_user(head) => file.containers.push(head.clone()),
+            DocumentPart::End => drop(file.containers.pop()),
+            _ => {}
         }
         match part {
             DocumentPart::Start(head) if is_user(&head) => file.user = Some(UserReader::new(head)),
@@ -124,11 +148,15 @@ impl AccountReader {
             return self.include(&element).err().map(|why| Found::Problem { place, why });
         }
         if let Some(host) = file.host.as_ref().filter(|_| openfire::is_user(&element)) {
-            return Some(self.account(host.clone(), openfire::convert(&element), None));
+            let host = host.clone();
+            return Some(self.account(host, openfire::convert(&element), None));
         }
         let is_user = is_user(&element);
         let why = match &file.host {
-            Some(host) if is_user => return Some(self.account(host.clone(), element, archive)),
+            Some(host) if is_user => {
+                let host = host.clone();
+                return Some(self.account(host, element, archive));
+            }
             None if is_user => "has an account that belongs to no host",
             _ if file.reader.is_complete() && !is_container(&element) => {
                 "is not an XEP-0227 document: its root element is not server-data"
@@ -157,9 +185,15 @@ impl AccountReader {
         Ok(())
     }
 
-    fn account(&self, host: String, mut user: Element, archive: Option<ArchiveFile>) -> Found {
+    fn account(&mut self, host: String, mut user: Element, archive: Option<ArchiveFile>) -> Found {
+        let replaced_in = self.open.last_mut().and_then(|file| file.source.take_replacement());
         match self.include_parts(&mut user) {
-            Ok(()) => Found::Account { host, user, archive },
+            Ok(()) => Found::Account {
+                host,
+                user,
+                archive,
+                replaced_in,
+            },
             Err(why) => Found::Problem {
                 place: address(&host, &user),
                 why,
@@ -179,12 +213,16 @@ impl AccountReader {
             }
             let path = self.locate(part, from)?;
             let which = |why: String| format!("includes {}, which {why}", path.display());
-            let mut xml = Vec::new();
+            let mut xml = String::new();
             File::open(&path)
-                .and_then(|file| file.take(bytes_left).read_to_end(&mut xml))
+                .and_then(|file| {
+                    LenientXml::new(BufReader::new(file))
+                        .take(bytes_left)
+                        .read_to_string(&mut xml)
+                })
                 .map_err(|error| which(format!("cannot be read: {error}")))?;
             bytes_left -= xml.len() as u64;
-            *part = tree::parse_within(&xml, "", limits()).map_err(|error| which(describe(&error)))?;
+            *part = tree::parse_within(xml.trim().as_bytes(), "", limits()).map_err(|error| which(describe(&error)))?;
         }
         Ok(())
     }
@@ -238,8 +276,12 @@ impl Iterator for AccountReader {
                 Ok(None) => {}
                 Ok(found) => return found,
                 Err(why) => {
-                    let place = self.open.pop().map(|file| file.name).unwrap_or_default();
-                    return Some(Found::Problem { place, why });
+                    let file = self.open.last_mut()?;
+                    let problem = file.skipped(&why);
+                    if !file.find_next_account() {
+                        self.open.pop();
+                    }
+                    return Some(problem);
                 }
             }
         }
@@ -252,7 +294,9 @@ impl OpenFile {
         Self {
             name,
             directory,
-            source,
+            source: LenientXml::new(source),
+            containers: Vec::new(),
+            restart: Vec::new(),
             reader: DocumentReader::new(limits(), is_container),
             host,
             user: None,
@@ -260,9 +304,52 @@ impl OpenFile {
         }
     }
 
+    /// Gives up the present account, and describes its problem.
+    fn skipped(&mut self, why: &str) -> Found {
+        let (line, name) = (self.source.line(), &self.name);
+        self.source.take_replacement();
+        let (place, why) = match self.user.take().zip(self.host.as_ref()) {
+            Some((user, host)) => (address(host, &user.finish().0), format!("{why} ({name}, line {line})")),
+            None => (name.clone(), format!("{why} (line {line})")),
+        };
+        Found::Problem { place, why }
+    }
+
+    /// Skips to the next account or host, after an error. Returns `false` if there is none.
+    fn find_next_account(&mut self) -> bool {
+        let mut tag = Vec::new();
+        while self.host.is_some() && self.source.read_until(b'>', &mut tag).is_ok_and(|count| count > 0) {
+            let text = String::from_utf8_lossy(&tag);
+            let start = text.rfind('<').map_or("", |at| &text[at..]);
+            let name = start.split(|it: char| it.is_whitespace() || it == '>').next();
+            if matches!(name, Some("<user") if start.contains("name")) || matches!(name, Some("<User" | "</host")) {
+                self.restart_with(start);
+                return true;
+            }
+            tag.clear();
+        }
+        false
+    }
+
+    /// Continues with a new parser, which gets this tag inside of the open elements.
+    fn restart_with(&mut self, tag: &str) {
+        let open: String = std::mem::take(&mut self.containers).iter().map(start_tag).collect();
+        self.restart = (open + tag).into_bytes();
+        self.reader = DocumentReader::new(limits(), is_container);
+    }
+
     /// Returns the next part; `None` at the end of the file.
     fn next_part(&mut self) -> Result<Option<DocumentPart>, String> {
         self.part_bytes = 0;
+        if !self.restart.is_empty() {
+            let restart = std::mem::take(&mut self.restart);
+            let mut rest = &restart[..];
+            let part = self.reader.next(&mut rest).map_err(|error| describe(&error))?;
+            self.restart = rest.to_vec();
+            if part.is_some() {
+                return Ok(part);
+            }
+        }
         loop {
             let bytes = self
                 .source
@@ -289,6 +376,17 @@ impl OpenFile {
 /// Address of an account in a document.
 pub(super) fn address(host: &str, user: &Element) -> String {
     format!("{}@{host}", user.get("name").unwrap_or_default())
+}
+
+/// The start tag of an element without content.
+fn start_tag(element: &Element) -> String {
+    let empty = element.to_xml();
+    let open = empty.strip_suffix("/>").unwrap_or(&empty);
+    // The parser has not kept the prefixes of the file. These are the usual ones.
+    format!(
+        "{open} xmlns:xi='{}' xmlns:tigase='tigase:xep-0227:user:0'>",
+        ns::XINCLUDE
+    )
 }
 
 fn is_portable(element: &Element) -> bool {

@@ -51,8 +51,17 @@ pub(super) async fn import(
     let mut batch = Batch::default();
     for found in AccountReader::new(file, source, host) {
         let (address, xml, archive) = match found {
-            Found::Account { host, user, archive } => {
+            Found::Account {
+                host,
+                user,
+                archive,
+                replaced_in,
+            } => {
                 let address = files::address(&host, &user);
+                all.left_out.extend(replaced_in.map(|line| OmittedData {
+                    jid: address.clone(),
+                    what: Text::untranslated(format!("characters that XML does not allow, in line {line}")),
+                }));
                 let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
                 (address, host.to_xml(), archive)
             }

@@ -128,39 +128,5 @@ fn csv(row: &AuditEntry) -> String {
         text(&row.after),
         text(&row.outcome),
     ];
-    fields.map(|field| quoted(&field)).join(",") + "\r\n"
-}
-
-/// Quotes a field. An apostrophe before special characters keeps spreadsheets from running it as a formula.
-fn quoted(field: &str) -> String {
-    let looks_like_formula = field
-        .trim_start()
-        .starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'])
-        || field.starts_with(['\t', '\r', '\n']);
-    let guard = if looks_like_formula { "'" } else { "" };
-    format!("\"{guard}{}\"", field.replace('"', "\"\""))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::quoted;
-
-    #[test]
-    fn fields_are_quoted_and_never_run_as_formulas() {
-        for (field, expected) in [
-            ("plain, text", "\"plain, text\""),
-            ("a \"b\"", "\"a \"\"b\"\"\""),
-            ("=1+1", "\"'=1+1\""),
-            ("+1", "\"'+1\""),
-            ("-1", "\"'-1\""),
-            ("@SUM(A1)", "\"'@SUM(A1)\""),
-            (" =1", "\"' =1\""),
-            ("\t=1", "\"'\t=1\""),
-            ("\u{ff1d}1", "\"'\u{ff1d}1\""),
-            ("\",=1", "\"\"\",=1\""),
-            ("", "\"\""),
-        ] {
-            assert_eq!(quoted(field), expected, "{field}");
-        }
-    }
+    ops::csv_line(&fields.each_ref().map(String::as_str))
 }

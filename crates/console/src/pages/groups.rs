@@ -62,11 +62,12 @@ pub(crate) struct GroupForm {
 const PAGE: u32 = 50;
 
 /// The users whose rosters show a group: form value, type and label.
-pub(crate) const SHOWN: [(&str, Shown, Label); 4] = [
+pub(crate) const SHOWN: [(&str, Shown, Label); 5] = [
     ("nobody", Shown::Nobody, Label("nobody")),
     ("members", Shown::Members, Label("its members")),
     ("host", Shown::Host, Label("all users of the host")),
     ("groups", Shown::Groups, Label("its members and chosen groups")),
+    ("other-groups", Shown::OtherGroups, Label("chosen groups only")),
 ];
 
 /// Path of a group's page.
@@ -79,6 +80,7 @@ pub(crate) fn shown(sharing: &Sharing) -> String {
     match sharing.shown_to {
         Shown::Groups if sharing.viewers.is_empty() => t("its members").to_owned(),
         Shown::Groups => t1("its members and {0}", sharing.viewers.join(", ")),
+        Shown::OtherGroups if !sharing.viewers.is_empty() => sharing.viewers.join(", "),
         other => SHOWN
             .iter()
             .find(|(_, shown, _)| *shown == other)
@@ -93,7 +95,7 @@ pub(crate) fn form(fields: &Fields) -> GroupForm {
     let shown = SHOWN.iter().find(|(name, ..)| *name == value);
     let shown_to = shown.map(|(_, shown, _)| *shown).unwrap_or_default();
     // The browser sends the list also while it is hidden.
-    let viewers = if shown_to == Shown::Groups {
+    let viewers = if shown_to.has_viewers() {
         lines(fields.raw("viewers"))
     } else {
         Vec::new()

@@ -165,6 +165,11 @@ impl router::Archive for Archives {
             .add(cx, owner, Some(&account.jid), message.size(), is_stranger);
         self.retractions.add(cx, account, message, row);
     }
+
+    fn stranger_recorded(&self, cx: &Context, host: storage::HostId, message: &Stanza) {
+        let owner = LogOwner::Host(host);
+        self.quotas.add(cx, owner, None, message.size(), true);
+    }
 }
 
 /// Whether somebody is in the account's roster, or is the account itself.

@@ -56,6 +56,23 @@ pub(crate) const ROOM_BYTES: Limit = Limit {
     excess: "The oldest messages of those who have too many are deleted.",
 };
 
+pub(crate) const COMPLIANCE_BYTES: Limit = Limit {
+    name: "archive_compliance_bytes",
+    subject: "Messages of strangers in the compliance archive of a host",
+    unit: Unit::Bytes,
+    bounds: &[
+        (
+            "all remote strangers",
+            Bound::Property("archive.compliance_stranger_bytes"),
+        ),
+        (
+            "one remote domain",
+            Bound::PartOf("archive.compliance_stranger_bytes", ORIGINS),
+        ),
+    ],
+    excess: "The oldest messages of those who have too many are deleted, unless the host has a legal hold.",
+};
+
 pub(crate) const TRIMS: Limit = Limit {
     name: "archive_trims",
     subject: "Archives of accounts that are measured at the same time, and as many of rooms",
@@ -94,7 +111,7 @@ impl Quotas {
         })
     }
 
-    /// Counts a new message of this size. `account` is the bare JID of the owner, if that is no room.
+    /// Counts a new message of this size. `account` is the bare JID of the owner, if that is an account.
     pub(super) fn add(
         self: &Arc<Self>,
         cx: &Context,
@@ -126,6 +143,7 @@ impl Quotas {
         let (others, strangers) = match part.owner {
             LogOwner::Account(_) => (archive.max_bytes, archive.stranger_bytes),
             LogOwner::Room(_) => (archive.room_max_bytes, archive.room_stranger_bytes),
+            LogOwner::Host(_) => (0, archive.compliance_stranger_bytes),
         };
         let others = Some(others).filter(|bytes| *bytes > 0);
         match part.is_strangers {
@@ -170,7 +188,13 @@ impl Growth {
 
 /// Deletes what a part has too much.
 async fn trim(cx: &Context, part: Part, account: Option<&Jid>, max_bytes: u64) -> Result<(), StorageError> {
-    let (log, limit) = (cx.storage().log(), account.map_or(&ROOM_BYTES, |_| &ACCOUNT_BYTES));
+    let log = cx.storage().log();
+    let limit = match part.owner {
+        LogOwner::Account(_) => &ACCOUNT_BYTES,
+        LogOwner::Room(_) => &ROOM_BYTES,
+        LogOwner::Host(host) if cx.storage().hosts().legal_holds(host).await?.is_empty() => &COMPLIANCE_BYTES,
+        LogOwner::Host(_) => return Ok(()),
+    };
     if !part.is_strangers {
         if log.trim_archive(part.owner, max_bytes).await? > 0 {
             limit.count_refusal();

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use api::LocalApi;
 use cli::Connection;
 use nix::unistd::Uid;
@@ -42,11 +42,11 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Backend {
-    /// Connects to the running server, or opens the database if none runs.
-    pub(crate) async fn find(configuration: &Configuration) -> anyhow::Result<(Connection, Self)> {
+    /// Connects to the running server, or opens the database if none runs. With `may_create`, it need not exist.
+    pub(crate) async fn find(configuration: &Configuration, may_create: bool) -> anyhow::Result<(Connection, Self)> {
         let config = &configuration.config;
         let data_dir = DataDir::new(&config.data_dir);
-        if config.database.missing_file().is_some() && data_dir.holder().is_none() {
+        if !may_create && config.database.missing_file().is_some() && data_dir.holder().is_none() {
             bail!(no_database(config));
         }
         data_dir.create()?;
@@ -61,7 +61,7 @@ impl Backend {
                     ));
                 }
             } else if let Some(lock) = data_dir.lock_for_command()? {
-                return Self::database(configuration, lock).await;
+                return Self::database(configuration, lock, may_create).await;
             }
             if let Some(running) = Connection::to_server(&data_dir.control_socket()).await {
                 return Ok((running, Self::Running));
@@ -74,14 +74,19 @@ impl Backend {
         }
     }
 
-    async fn database(configuration: &Configuration, lock: DataDirLock) -> anyhow::Result<(Connection, Self)> {
+    async fn database(
+        configuration: &Configuration,
+        lock: DataDirLock,
+        may_create: bool,
+    ) -> anyhow::Result<(Connection, Self)> {
         let config = &configuration.config;
         let options = config.storage_options();
         // Only the server creates a database: this command may have been started with the wrong settings.
         if config.database.missing_file().is_some()
             || checks::opened(config, Storage::inspect(&options).await).await?.found == 0
         {
-            bail!(no_database(config));
+            ensure!(may_create, no_database(config));
+            eprintln!("hearth: creating the database {}", database_name(config));
         }
         let storage = checks::opened(config, Storage::open(&options).await).await?;
         let hosts = storage.hosts().seed(&config.domains).await?;
@@ -138,12 +143,16 @@ impl Backend {
 
 /// Explains why a command has no database to work on, and what to do.
 fn no_database(config: &Config) -> String {
-    let database = match config.database.missing_file() {
-        Some(path) => absolute(path).display().to_string(),
-        None => mask_url(&config.database.url),
-    };
+    let database = database_name(config);
     format!(
         "no server has run with the database {database} yet: start one with `hearth run`, or name the configuration \
          file of your server with --config FILE, or its data directory with --data-dir DIRECTORY"
     )
+}
+
+fn database_name(config: &Config) -> String {
+    match config.database.missing_file() {
+        Some(path) => absolute(path).display().to_string(),
+        None => mask_url(&config.database.url),
+    }
 }

@@ -25,8 +25,8 @@ use ::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags, flag
 use logs::Logs;
 
 /// The order of the commands in the help. Others come after these.
-const ORDER: &str = "run check health config account archive admin token invite registration file group host source \
-                     lockout property session announce published room calls openfire s2s component report blocklist \
+const ORDER: &str = "run check health config import account archive compliance admin token invite registration file group host source \
+                     lockout property session announce published room calls s2s component report blocklist \
                      sender trace stranger certificate cluster warning job mail log backup restore completions man-pages";
 
 /// Hearth, an XMPP chat server.
@@ -146,8 +146,10 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
 }
 
 async fn run_configured(command: Command, configuration: &Configuration, output: Output) -> Result<(), Failure> {
+    // An import may come before the first start of the server.
+    let may_create = matches!(&command, Command::Other(arguments) if arguments.subcommand_name() == Some("import"));
     if owner_process::is_current() {
-        return owner_process::serve(configuration).await.map_err(failure);
+        return owner_process::serve(configuration, may_create).await.map_err(failure);
     }
     if calls::is_secret_reader() {
         return calls::print_secret(configuration).await;
@@ -162,7 +164,7 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
         Command::Restore(options) => return restore::run(options, configuration, output).await,
         _ => {}
     }
-    let (connection, backend) = Backend::find(configuration).await.map_err(failure)?;
+    let (connection, backend) = Backend::find(configuration, may_create).await.map_err(failure)?;
     let mut client = cli::Client::new(connection, output);
     let done = match command {
         Command::Calls(command) => calls::run(command, &mut client).await,

@@ -66,10 +66,10 @@ pub(super) fn is_current() -> bool {
 }
 
 /// Runs in the second process: answers the requests of the command.
-pub(super) async fn serve(configuration: &Configuration) -> anyhow::Result<()> {
+pub(super) async fn serve(configuration: &Configuration, may_create: bool) -> anyhow::Result<()> {
     DataDir::new(&configuration.config.data_dir).become_owner()?;
     let mut stream = UnixStream::from_std(net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?))?;
-    let (cli::Connection::Database(api, _), backend) = Backend::find(configuration).await? else {
+    let (cli::Connection::Database(api, _), backend) = Backend::find(configuration, may_create).await? else {
         bail!("the server has just started: run the command again");
     };
     stream.write_u8(READY).await?;

@@ -231,13 +231,17 @@ impl Startup<'_> {
         };
         let Background { stop, tasks } = self.background;
         let api = |scope| ::api::router(services.clone(), scope, tasks);
+        let openfire = |scope| ::api::openfire_router(services.clone(), scope, tasks);
         let manual = crate::links::installed_files().join("manual");
         let pages = |channel| ::console::pages(services.clone(), setup.clone(), &manual, channel, stop, tasks);
         let plain = monitoring
             .pages()
             .merge(pages(Channel::Plain))
-            .nest(::api::PREFIX, api(::api::ListenerScope::ThisMachine));
-        let encrypted = pages(Channel::Tls).nest(::api::PREFIX, api(::api::ListenerScope::Anywhere));
+            .nest(::api::PREFIX, api(::api::ListenerScope::ThisMachine))
+            .nest(::api::OPENFIRE_PREFIX, openfire(::api::ListenerScope::ThisMachine));
+        let encrypted = pages(Channel::Tls)
+            .nest(::api::PREFIX, api(::api::ListenerScope::Anywhere))
+            .nest(::api::OPENFIRE_PREFIX, openfire(::api::ListenerScope::Anywhere));
         let tls = console::tls(&xmpp.certificates, &store.settings.read())?;
         for (listeners, tls, pages) in [(plain_listeners, None, plain), (tls_listeners, Some(tls), encrypted)] {
             for listener in listeners {

@@ -62,7 +62,7 @@ fn check_group_commands(home: &Home) {
     );
     share(&["groups", "--viewer", "none"]).failed(1, "there is no group none at localhost");
     share(&["groups"]).failed(2, "--viewer");
-    share(&["host", "--viewer", "boss"]).failed(2, "only with it");
+    share(&["host", "--viewer", "boss"]).failed(2, "goes only with");
     share(&["host"]).done();
     let list = home.hearth(&["group", "list", "--json"]).json();
     let rows: Vec<_> = list

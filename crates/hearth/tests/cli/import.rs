@@ -230,7 +230,7 @@ fn data_that_is_left_out_of_an_account_is_named() {
     );
     let told = home.hearth_with(&["account", "import"], &[], &input).done();
     assert!(
-        told.contains("left out of 2 accounts: an archived message that is not valid"),
+        told.contains("left out of 2 accounts: the archived message 1, which is not valid"),
         "{told}"
     );
     assert!(
@@ -251,4 +251,38 @@ fn imported_people_without_a_password_are_marked_in_the_list_of_accounts() {
         let row = listed.lines().find(|line| line.starts_with(address)).unwrap();
         assert!(row.contains(&format!("  {expected} ")), "{listed}");
     }
+}
+
+#[test]
+fn a_bad_account_is_named_with_its_line_and_the_others_are_imported() {
+    let home = Home::with_database();
+    let users = "<user name='a' password='x'/><!-- left -->\n\
+        <user name='b' password='x'><query xmlns='jabber:iq:roster'><item jid='a@localhost' name='&#1;'/></query></user>\n\
+        <user name='bad' password='x'><vCard xmlns='vcard-temp'></user>\n\
+        <user name='open' password='x'>\n\
+        <user name='locked' password='x' xmlns:t='tigase:xep-0227:user:0' t:status='disabled'/>\n\
+        <user name='none' password=''/><user name='worse' password=x/><user name='z' password='x'/>";
+    home.write(
+        "all.xml",
+        &format!("<server-data {NAMESPACES}><host jid='localhost'>{users}</host></server-data>"),
+    );
+    let imported = home.hearth(&["account", "import", "all.xml"]);
+    imported.failed(1, "not all accounts were imported");
+    for told in [
+        "XML does not allow, in line 2",
+        "bad@localhost",
+        "all.xml, line 3",
+        "open@localhost",
+        "(line 6)",
+    ] {
+        assert!(imported.out.contains(told), "{told} is not in {}", imported.out);
+    }
+    assert_eq!(
+        jids(&home),
+        ["a", "b", "locked", "none", "z"].map(|name| format!("{name}@localhost"))
+    );
+    assert!(home.hearth(&["account", "show", "locked@localhost", "--json"]).json()["lock"].is_object());
+    home.write("openfire.sql", "-- MySQL dump\nINSERT INTO ofUser VALUES ('a');");
+    home.hearth(&["account", "import", "openfire.sql"])
+        .failed(2, "use hearth import openfire");
 }

@@ -17,7 +17,6 @@ mod import;
 mod invite;
 mod lifecycle;
 mod metrics;
-mod openfire;
 mod property;
 mod provider_file;
 mod reload;

@@ -110,6 +110,9 @@ fn iq(request: &mut RoomRequest<'_>, parsed: IqRequest) -> Result<Answer, Stanza
         IqRequest::Moderate { message, reason } => moderate(request, message, reason.as_deref())?,
         IqRequest::Create { form, .. } => configuration::create(request, &form)?,
         IqRequest::ForgetMessages(before) => history::forget(request, before),
+        IqRequest::SetSubject(text) => subject::set(request, &text),
+        // The task of the room ends, and the next one reads the database.
+        IqRequest::Reload => {}
         // The task of the room passes these on.
         IqRequest::QueryArchive => return Err(Condition::ServiceUnavailable.into()),
     }

@@ -25,6 +25,12 @@ pub(super) fn change(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     Ok(())
 }
 
+/// Changes the subject for an administrator of the server, who is in no room.
+pub(super) fn set(request: &mut RoomRequest<'_>, text: &str) {
+    let message = Stanza::message(MessageType::Groupchat).from(request.room.address.clone());
+    messages::publish(request, message.child(&Element::new("subject", ns::CLIENT).text(text)));
+}
+
 /// Sends the subject to the sender, who has just entered. A room without one sends an empty subject.
 pub(super) fn send(request: &mut RoomRequest<'_>) {
     let message = match &request.room.subject {

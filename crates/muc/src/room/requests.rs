@@ -145,6 +145,7 @@ impl Room {
             (Request::Iq(_), None) => return Err(no_such_room()),
             _ => {}
         }
+        let is_reload = matches!(request, Request::Iq(IqRequest::Reload));
         let mut after = self.state.clone();
         let request_of_sender = RoomRequest {
             room: &mut after,
@@ -194,7 +195,10 @@ impl Room {
             .any(|notification| notification.initiator.is_some());
         self.commit(after, sequence, output, Some((node, origin.number)))
             .await?;
-        if is_public {
+        if is_reload {
+            self.flush_occupants().await;
+            self.is_stopped = true;
+        } else if is_public {
             cx.trace_distribution(stanza, self.state.occupants.len(), is_stored);
         } else if facts.is_blocked {
             cx.trace(stanza, router::Step::BlockedByRecipient);

@@ -40,8 +40,7 @@ impl Operation for SetPassword {
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
         cx.require_account_opening(&account).await?;
         let (password, is_administrator) = (self.password.reveal(), cx.is_administrator(&account).await?);
-        cx.authenticator
-            .check_new_password(&account.localpart, password, is_administrator)?;
+        cx.check_new_password(&account.localpart, &self.password, is_administrator)?;
         // Tokens and push registrations end, too: they were based on the old password.
         let changed = cx.authenticator.change_password(account.id, password).await;
         changed.map_err(|error| match error {

@@ -41,8 +41,7 @@ impl Operation for AddAccount {
     async fn run(self, cx: Call<'_>) -> Result<Account, OpsError> {
         let creator = Creator::new(cx, self.allow_lookalike);
         let (jid, local, host) = creator.free_address(&self.jid).await?;
-        cx.authenticator
-            .check_new_password(&local, self.password.reveal(), self.is_administrator)?;
+        cx.check_new_password(&local, &self.password, self.is_administrator)?;
         let credentials = cx.authenticator.make_credentials(self.password.reveal()).await?;
         let made = creator.make(&jid, NewAccount::open(host, &local, &credentials)).await?;
         made.ok_or_else(|| OpsError::Exists(jid.clone()))?;

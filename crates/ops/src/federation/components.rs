@@ -104,6 +104,7 @@ impl Operation for AddComponent {
         if cx.storage.hosts().find(&domain).await?.is_some() {
             return Err(OpsError::HostExists(domain));
         }
+        crate::rooms::require_no_service(cx, &domain).await?;
         let secret = HEXLOWER.encode(&secure_random::bytes::<20>());
         let replace = |secrets: &mut Vec<String>| {
             secrets.retain(|entry| !is_of(entry, &domain));

@@ -51,7 +51,7 @@ pub struct Group {
 pub struct Sharing {
     /// The users whose rosters show it.
     pub shown_to: Shown,
-    /// Names of the groups whose members see it; only with `groups`.
+    /// Names of the groups whose members see it; only with `groups` and `other-groups`.
     #[serde(default)]
     pub viewers: Vec<String>,
 }
@@ -69,6 +69,8 @@ pub enum Shown {
     Host,
     /// The group's members, and the members of chosen groups.
     Groups,
+    /// Only the members of chosen groups.
+    OtherGroups,
 }
 
 /// List the groups of one host.
@@ -335,10 +337,10 @@ async fn config(
     sharing: Sharing,
 ) -> Result<GroupConfig, OpsError> {
     let Sharing { shown_to, mut viewers } = sharing;
-    if shown_to != Shown::Groups && !viewers.is_empty() {
+    if !shown_to.has_viewers() && !viewers.is_empty() {
         return Err(OpsError::invalid(
             "sharing.viewers",
-            text!("Give viewers only if shown_to is groups."),
+            text!("Give viewers only if shown_to is groups or other-groups."),
         ));
     }
     let display_name = Some(display_name.trim())
@@ -391,12 +393,19 @@ pub(crate) fn check_name(name: &str) -> Result<(), OpsError> {
 }
 
 impl Shown {
+    /// Whether it needs the names of chosen groups.
+    #[must_use]
+    pub fn has_viewers(self) -> bool {
+        self.to_stored().has_viewers()
+    }
+
     fn to_stored(self) -> ShownTo {
         match self {
             Self::Nobody => ShownTo::Nobody,
             Self::Members => ShownTo::Members,
             Self::Host => ShownTo::Host,
             Self::Groups => ShownTo::Groups,
+            Self::OtherGroups => ShownTo::OtherGroups,
         }
     }
 
@@ -406,6 +415,7 @@ impl Shown {
             ShownTo::Members => Self::Members,
             ShownTo::Host => Self::Host,
             ShownTo::Groups => Self::Groups,
+            ShownTo::OtherGroups => Self::OtherGroups,
         }
     }
 }
@@ -440,6 +450,7 @@ impl Sharing {
             Shown::Nobody => "nobody".to_owned(),
             Shown::Members => "its members".to_owned(),
             Shown::Host => "everybody of the host".to_owned(),
+            Shown::OtherGroups => format!("the members of {}", self.viewers.join(", ")),
             Shown::Groups => format!("its members and to {}", self.viewers.join(", ")),
         };
         format!("shown to {shown}, as {display_name:?}")

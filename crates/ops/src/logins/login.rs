@@ -5,13 +5,13 @@ use auth::totp;
 use std::net::IpAddr;
 
 use auth::LoginKind;
-use protocol::sasl::FailureCondition;
+use protocol::{Jid, sasl::FailureCondition};
 use storage::AccountId;
 use text::{Text, Translatable, text};
 
 use super::{LoginError, LoginStep, Logins, Token, recovery};
 use crate::{
-    Actor, OpsError,
+    Actor, OpsError, Role,
     access::{decrypt_secret, without_spaces},
     accounts::Password,
     audit::Entry,
@@ -28,6 +28,34 @@ impl Logins {
         let parts = self.split_address(address).await?;
         let account = self.check_administrator(&parts, password, from).await?;
         self.enter_or_wait(account, from).await
+    }
+
+    /// Checks the password of an administrator for one request of a program. Returns the bare JID and the role.
+    pub(crate) async fn check_program(
+        &self,
+        address: &str,
+        password: &Password,
+        from: IpAddr,
+    ) -> Result<(Jid, Role), LoginError> {
+        let parts = self.split_address(address).await?;
+        let account = self.check_administrator(&parts, password, from).await?;
+        let factor = self.storage.second_factors().get(account).await.map_err(unavailable)?;
+        let jid = Jid::from_parts(Some(&parts.0), &parts.1, None).ok();
+        let role = match self.storage.administrators().role(account).await.map_err(unavailable)? {
+            // A password alone must not be enough for such an account.
+            _ if factor.is_some_and(|factor| factor.confirmed_at.is_some()) => None,
+            Some(storage::Role::Owner) => Some(Role::Owner),
+            Some(storage::Role::ReadOnly) => Some(Role::ReadOnly),
+            Some(storage::Role::Host(id)) => {
+                let hosts = self.storage.hosts().list().await.map_err(unavailable)?;
+                hosts
+                    .into_iter()
+                    .find(|host| host.id == id)
+                    .map(|host| Role::Host(host.domain))
+            }
+            None => None,
+        };
+        jid.zip(role).ok_or(LoginError::Wrong)
     }
 
     /// Starts a login, or asks for a code if the account has a second factor.

@@ -110,7 +110,10 @@ fn table(headings: &[&str], rows: &[Vec<String>]) -> String {
     let rows = rows.iter().map(|row| row.iter().map(|cell| one_line(cell)).collect());
     let rows: Vec<Vec<String>> = std::iter::once(headings).chain(rows).collect();
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
-    let widths: Vec<usize> = (0..rows[0].len()).filter_map(width).collect();
+    // A long text does not widen all rows. `format!` would also panic for a width above 65,535.
+    let widths: Vec<usize> = (0..rows[0].len())
+        .filter_map(|column| Some(width(column)?.min(200)))
+        .collect();
     let line = |row: &Vec<String>| {
         let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
@@ -149,4 +152,44 @@ pub fn time_text(time: Timestamp) -> String {
 pub fn parse_time(text: &str) -> Result<Timestamp, &'static str> {
     let time: Result<Timestamp, _> = text.parse().or_else(|_| format!("{text}T00:00:00Z").parse());
     time.map_err(|_| "write a date such as 2027-01-31, or a time such as 2027-01-31T12:00:00Z")
+}
+
+/// A line of a CSV file (RFC 4180).
+#[must_use]
+pub fn csv_line(fields: &[&str]) -> String {
+    fields.iter().map(|field| quoted(field)).collect::<Vec<_>>().join(",") + "\r\n"
+}
+
+/// Quotes a field. An apostrophe before special characters keeps spreadsheets from running it as a formula.
+fn quoted(field: &str) -> String {
+    let looks_like_formula = field
+        .trim_start()
+        .starts_with(['=', '+', '-', '@', '\u{ff1d}', '\u{ff0b}', '\u{ff0d}', '\u{ff20}'])
+        || field.starts_with(['\t', '\r', '\n']);
+    let guard = if looks_like_formula { "'" } else { "" };
+    format!("\"{guard}{}\"", field.replace('"', "\"\""))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::quoted;
+
+    #[test]
+    fn fields_are_quoted_and_never_run_as_formulas() {
+        for (field, expected) in [
+            ("plain, text", "\"plain, text\""),
+            ("a \"b\"", "\"a \"\"b\"\"\""),
+            ("=1+1", "\"'=1+1\""),
+            ("+1", "\"'+1\""),
+            ("-1", "\"'-1\""),
+            ("@SUM(A1)", "\"'@SUM(A1)\""),
+            (" =1", "\"' =1\""),
+            ("\t=1", "\"'\t=1\""),
+            ("\u{ff1d}1", "\"'\u{ff1d}1\""),
+            ("\",=1", "\"\"\",=1\""),
+            ("", "\"\""),
+        ] {
+            assert_eq!(quoted(field), expected, "{field}");
+        }
+    }
 }

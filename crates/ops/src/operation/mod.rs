@@ -18,7 +18,7 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 use serde::{Serialize, de::DeserializeOwned};
 use utoipa::ToSchema;
 
-pub use command::{Command, Printout, one_line, or_dash, parse_time, time_text, yes_or_no};
+pub use command::{Command, Printout, csv_line, one_line, or_dash, parse_time, time_text, yes_or_no};
 pub(crate) use fields::micros;
 pub use fields::{time, timestamp};
 pub use page::{PAGE_MAX, Page, cut_page};

@@ -148,11 +148,11 @@ impl Operation for CreateRoom {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Room, OpsError> {
-        let (jid, host) = locate_room(cx, &self.jid).await?;
+        let (jid, service) = locate_room(cx, &self.jid).await?;
         if cx
             .storage
             .rooms()
-            .get(host.id, jid.local().unwrap_or_default())
+            .get(service, jid.local().unwrap_or_default())
             .await?
             .is_some()
         {

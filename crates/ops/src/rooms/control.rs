@@ -23,6 +23,16 @@ pub trait RoomControl: Send + Sync {
     /// Removes the messages before this one from the memory of a room, after they were deleted from the database.
     fn forget_messages<'a>(&'a self, room: &'a Jid, before: LogId) -> RoomAnswer<'a, ()>;
 
+    /// Changes the subject of a room.
+    fn set_subject<'a>(&'a self, _room: &'a Jid, _subject: &'a str) -> RoomAnswer<'a, ()> {
+        Box::pin(ready(Err(OpsError::NoServer)))
+    }
+
+    /// Has a room read itself from the database again, after an import. Without a server, no memory has it.
+    fn reload<'a>(&'a self, _room: &'a Jid) -> RoomAnswer<'a, ()> {
+        Box::pin(ready(Ok(())))
+    }
+
     /// Counts the people in these rooms.
     fn count_occupants(&self, rooms: Vec<String>) -> RoomFuture<'_, Occupancy>;
 

@@ -1,6 +1,8 @@
 //! Addresses of destroyed rooms. For some days (`muc.reserved_days`), only the former owners can use them again.
 
-use super::locate_room;
+use storage::RoomService;
+
+use super::{locate_room, room_domains};
 use crate::operation::prelude::*;
 
 /// List the destroyed rooms of a host whose addresses only their former owners can use.
@@ -42,15 +44,17 @@ impl Operation for ListDestroyedRooms {
 
     async fn run(self, cx: Call<'_>) -> Result<DestroyedRoomPage, OpsError> {
         let (size, host) = (self.page.size()?, cx.host(&self.host).await?);
-        let Some(domain) = cx.rooms.domain(&self.host) else {
-            return Ok(DestroyedRoomPage::default());
-        };
+        let domains = room_domains(cx, Some(&self.host)).await?;
         let mut rooms = cx.storage.rooms().destroyed(host, &self.page.after, size + 1).await?;
         let next = cut_page(&mut rooms, size).map(|(name, _)| name.clone());
-        let rooms = rooms.into_iter().map(|(name, room)| DestroyedRoom {
-            jid: format!("{name}@{domain}"),
-            destroyed_at: room.at,
-            alternate: room.alternate,
+        let rooms = rooms.into_iter().filter_map(|(key, room)| {
+            let (subdomain, name) = RoomService::split_key(&key);
+            let (domain, _) = domains.iter().find(|(_, service)| service.subdomain == subdomain)?;
+            Some(DestroyedRoom {
+                jid: format!("{name}@{domain}"),
+                destroyed_at: room.at,
+                alternate: room.alternate,
+            })
         });
         Ok(DestroyedRoomPage {
             rooms: rooms.collect(),
@@ -91,11 +95,11 @@ impl Operation for ReleaseRoom {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (jid, host) = locate_room(cx, &self.room).await?;
+        let (jid, service) = locate_room(cx, &self.room).await?;
         let is_released = cx
             .storage
             .rooms()
-            .release(host.id, jid.local().unwrap_or_default())
+            .release(service, jid.local().unwrap_or_default())
             .await?;
         is_released.then_some(()).ok_or(OpsError::NoRoom(jid))
     }

@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 
 use protocol::Jid;
-use storage::{FoundRoom, Host, HostId, RoomFilter};
+use storage::{FoundRoom, RoomFilter, RoomService};
 
-use super::{Found, find_room};
+use super::{Found, find_room, room_domains};
 use crate::operation::prelude::*;
 
 /// Number of rooms from which the fullest ones are chosen.
@@ -88,7 +88,7 @@ impl Operation for ListRooms {
 
     async fn run(self, cx: Call<'_>) -> Result<RoomPage, OpsError> {
         let (skip, size) = (self.page.number()?.unwrap_or(0), self.page.size()?);
-        let domains: HashMap<String, Host> = room_domains(cx, self.host.as_deref()).await?.into_iter().collect();
+        let domains: HashMap<String, RoomService> = room_domains(cx, self.host.as_deref()).await?.into_iter().collect();
         if domains.is_empty() {
             return Ok(RoomPage::default());
         }
@@ -105,25 +105,26 @@ impl Operation for ListRooms {
 }
 
 impl ListRooms {
-    /// Rooms in an order of the database. `domains` are those of the rooms, with their hosts.
+    /// Rooms in an order of the database. `domains` are those of the rooms, with their services.
     async fn sorted(
         &self,
         cx: Call<'_>,
-        domains: &HashMap<String, Host>,
+        domains: &HashMap<String, RoomService>,
         order: storage::RoomOrder,
         skip: u32,
         count: u32,
     ) -> Result<Vec<Found>, OpsError> {
-        let mut hosts = domains.values();
+        let mut hosts = domains.values().map(|service| service.host);
         let filter = RoomFilter {
-            host: hosts.next().filter(|_| hosts.next().is_none()).map(|host| host.id),
+            host: hosts.next().filter(|first| hosts.all(|other| other == *first)),
             text: needle(&self.text),
             is_without_owner: self.without_owner,
             order,
             is_descending: self.descending,
         };
         let with_address = |room: FoundRoom| {
-            let (domain, _) = domains.iter().find(|(_, host)| host.id == room.host)?;
+            let is_at = |service: &RoomService| service.host == room.host && service.subdomain == room.room.subdomain;
+            let (domain, _) = domains.iter().find(|(_, service)| is_at(service))?;
             let jid = Jid::from_parts(Some(&room.room.name), domain, None).ok()?;
             Some(Found { jid, room })
         };
@@ -135,7 +136,7 @@ impl ListRooms {
     async fn fullest(
         &self,
         cx: Call<'_>,
-        domains: &HashMap<String, Host>,
+        domains: &HashMap<String, RoomService>,
         mut skip: usize,
         count: usize,
     ) -> Result<Vec<Found>, OpsError> {
@@ -151,8 +152,8 @@ impl ListRooms {
             skip = 0;
         }
         let mut found = Vec::new();
-        for (host, jid) in rooms {
-            let room = cx.storage.rooms().get(host, jid.local().unwrap_or_default()).await?;
+        for (service, jid) in rooms {
+            let room = cx.storage.rooms().get(service, jid.local().unwrap_or_default()).await?;
             let Some(room) = room.filter(is_wanted) else { continue };
             if skip > 0 {
                 skip -= 1;
@@ -205,24 +206,14 @@ impl Operation for ListRoomDomains {
     }
 }
 
-/// The hosts whose rooms are listed, each with the domain of its rooms.
-async fn room_domains(cx: Call<'_>, requested: Option<&str>) -> Result<Vec<(String, Host)>, OpsError> {
-    let only = cx.only_host(requested).await?;
-    let hosts = cx.storage.hosts().list().await?.into_iter();
-    let hosts = hosts.filter(|host| only.is_none_or(|only| host.id == only));
-    Ok(hosts
-        .filter_map(|host| Some((cx.rooms.domain(&host.domain)?, host)))
-        .collect())
-}
-
-/// Addresses of the rooms with occupants, and their hosts. The fullest room comes first.
-async fn occupied(cx: Call<'_>, domains: &HashMap<String, Host>) -> Vec<(HostId, Jid)> {
+/// Addresses of the rooms with occupants, and their services. The fullest room comes first.
+async fn occupied(cx: Call<'_>, domains: &HashMap<String, RoomService>) -> Vec<(RoomService, Jid)> {
     let rooms = cx.rooms.fullest(FULLEST_MAX).await.rooms.into_iter();
-    let with_host = |(address, _): (String, u32)| {
+    let with_service = |(address, _): (String, u32)| {
         let jid = address.parse::<Jid>().ok()?;
-        Some((domains.get(jid.domain())?.id, jid))
+        Some((domains.get(jid.domain())?.clone(), jid))
     };
-    rooms.filter_map(with_host).collect()
+    rooms.filter_map(with_service).collect()
 }
 
 /// Adds the number of occupants of each room.

@@ -102,7 +102,7 @@ pub struct RetractMessage {
     /// Address, such as garden@conference.localhost.
     pub room: String,
     /// ID of the message, from a search. With the command, `search --json` has it.
-    #[arg(value_name = "ID")]
+    #[arg(value_name = "ID", allow_negative_numbers = true)]
     pub message: String,
     /// Reason, which the people in the room receive.
     #[serde(default)]

@@ -11,14 +11,15 @@ mod destroyed;
 mod list;
 mod messages;
 mod occupants;
+mod services;
 mod visits;
 
 use protocol::{Element, IqType, Jid};
-use storage::{FoundRoom, Host, RoomNumber};
+use storage::{FoundRoom, RoomNumber, RoomService};
 
 pub use self::{
     administrators::*, affiliations::*, configuration::*, control::*, destroyed::*, list::*, messages::*, occupants::*,
-    visits::*,
+    services::*, visits::*,
 };
 use crate::operation::prelude::*;
 
@@ -45,11 +46,14 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<RemoveRoomAdministrators>();
     table.add_with_command::<ListDestroyedRooms>();
     table.add_with_command::<ReleaseRoom>();
+    table.add_with_command::<ListRoomServices>();
+    table.add_with_command::<SetRoomService>();
+    table.add_with_command::<RemoveRoomService>();
 }
 
 /// A room with its address.
-struct Found {
-    jid: Jid,
+pub(crate) struct Found {
+    pub(crate) jid: Jid,
     room: FoundRoom,
 }
 /// Maximum length of a text for a room, in bytes.
@@ -57,7 +61,7 @@ const TEXT_BYTES_MAX: usize = 1000;
 
 impl Found {
     /// ID of the room.
-    fn number(&self) -> RoomNumber {
+    pub(crate) fn number(&self) -> RoomNumber {
         self.room.room.number
     }
 
@@ -68,26 +72,26 @@ impl Found {
 }
 
 /// Finds a room whose host the actor may access.
-async fn find_room(cx: Call<'_>, address: &str) -> Result<Found, OpsError> {
-    let (jid, host) = locate_room(cx, address).await?;
-    match cx.storage.rooms().get(host.id, jid.local().unwrap_or_default()).await? {
+pub(crate) async fn find_room(cx: Call<'_>, address: &str) -> Result<Found, OpsError> {
+    let (jid, service) = locate_room(cx, address).await?;
+    match cx.storage.rooms().get(service, jid.local().unwrap_or_default()).await? {
         Some(room) => Ok(Found { jid, room }),
         None => Err(OpsError::NoRoom(jid)),
     }
 }
 
-/// Parses the address of a room, which need not exist. Returns its host, too.
-async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, Host), OpsError> {
+/// Parses the address of a room, which need not exist. Returns its service, too.
+pub(crate) async fn locate_room(cx: Call<'_>, address: &str) -> Result<(Jid, RoomService), OpsError> {
     let jid = address.trim().parse::<Jid>().ok();
     let jid = jid.filter(|jid| jid.is_bare() && jid.local().is_some());
     let jid = jid.ok_or_else(|| OpsError::NoRoomAddress(address.to_owned()))?;
-    let hosts = cx.storage.hosts().list().await?;
-    let is_at = |host: &Host| cx.rooms.domain(&host.domain).as_deref() == Some(jid.domain());
-    let Some(host) = hosts.into_iter().find(is_at) else {
-        return Err(OpsError::NoRoom(jid));
-    };
-    cx.actor.require_host(&host.domain)?;
-    Ok((jid, host))
+    for host in cx.storage.hosts().list().await? {
+        if let Some((_, service)) = domains_of(cx, &host).find(|(domain, _)| domain == jid.domain()) {
+            cx.actor.require_host(&host.domain)?;
+            return Ok((jid, service));
+        }
+    }
+    Err(OpsError::NoRoom(jid))
 }
 
 /// The account with this address, or an address of another server.
@@ -105,13 +109,13 @@ async fn user_address(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
 }
 
 /// The entry in the audit log for a change of a room.
-fn room_change(address: &str) -> Entry {
+pub(crate) fn room_change(address: &str) -> Entry {
     Entry::of(address)
         .logged(|actor, operation, room| tracing::info!(%actor, %room, operation, "a chat room was changed"))
 }
 
 /// Checks a text that occupants get. XML does not allow control characters.
-fn checked(text: &str) -> Result<&str, OpsError> {
+pub(crate) fn checked(text: &str) -> Result<&str, OpsError> {
     let is_control = |character: char| character.is_control() && !matches!(character, '\n' | '\t');
     let is_wrong = |character: char| is_control(character) || matches!(character, '\u{fffe}' | '\u{ffff}');
     if text.len() > TEXT_BYTES_MAX {

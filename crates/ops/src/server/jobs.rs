@@ -129,6 +129,8 @@ impl Services {
             audit::job(self),
             certificates::job(self),
             self.clustering.history_job(),
+            crate::compliance::copy_job(self),
+            crate::compliance::retention_job(self),
             invitations::job(self),
             super::warning_messages::job(self),
         ]);

@@ -190,6 +190,11 @@ async fn change(
 }
 
 impl SourceChange {
+    /// Checks the change without making it.
+    pub(crate) async fn check(&self, cx: Call<'_>, host: &str, name: &str) -> Result<(), OpsError> {
+        self.apply(cx, &mut stored(cx).await?.by_host(), host, name)
+    }
+
     /// Makes the change in the list of a host, and checks the result.
     fn apply(&self, cx: Call<'_>, hosts: &mut Hosts, host: &str, name: &str) -> Result<(), OpsError> {
         let list = hosts

@@ -333,3 +333,8 @@ impl From<SourceError> for OpsError {
         Self::Refused(error.text())
     }
 }
+
+/// Whether a host has a source with this name.
+pub(crate) async fn exists(cx: Call<'_>, host: &str, name: &str) -> Result<bool, OpsError> {
+    Ok(find(&stored(cx).await?.by_host(), host, name).is_ok())
+}

@@ -9,6 +9,7 @@ mod backup;
 mod blocklist;
 mod cluster;
 mod cluster_views;
+mod compliance;
 mod components;
 mod console;
 mod devices;

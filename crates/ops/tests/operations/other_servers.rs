@@ -88,8 +88,7 @@ async fn accounts_move_from_prosody() {
     let expected = [
         "the contact juliet@one.example: an account cannot be its own contact",
         "the contact No address: the address is missing",
-        "an archived message that is not valid",
-        "archived messages from before 2025",
+        "the archived message d, which is not valid",
     ];
     assert_eq!(left_out, expected);
     let roster = roster(&fixture, "juliet").await;
@@ -125,6 +124,7 @@ async fn accounts_move_from_prosody() {
     let expected = [
         (true, "romeo@montague.example", Some("O Romeo")),
         (false, "romeo@montague.example/x", Some("O, speak again")),
+        (false, "romeo@montague.example/x", Some("old")),
     ];
     assert_eq!(archive, expected, "the newest first");
     let card = fixture

@@ -225,6 +225,9 @@ async fn rooms_and_records(
 
 /// Address of a room; `None` if its host has no service for rooms now.
 fn address(cx: &Context, room: &GroupRoom) -> Option<Jid> {
+    if !room.subdomain.is_empty() {
+        return Jid::from_parts(Some(&room.name), &format!("{}.{}", room.subdomain, room.host), None).ok();
+    }
     let services = cx.services();
     let (domain, _) = (services.iter()).find(|(domain, service)| service.has_rooms_of(domain, &room.host))?;
     Jid::from_parts(Some(&room.name), domain, None).ok()

@@ -265,12 +265,13 @@ impl SharingIndex {
         let mut watchers = HashSet::new();
         for position in self.groups_of(account.bare_str()) {
             let group = &self.groups[*position];
-            let seeing: &[usize] = match group.shown_to {
+            let (seeing, own): (&[usize], _) = match group.shown_to {
                 ShownTo::Nobody | ShownTo::Host => continue,
-                ShownTo::Members => &[],
-                ShownTo::Groups => &group.viewers,
+                ShownTo::Members => (&[], Some(position)),
+                ShownTo::Groups => (&group.viewers, Some(position)),
+                ShownTo::OtherGroups => (&group.viewers, None),
             };
-            for position in seeing.iter().chain([position]) {
+            for position in seeing.iter().chain(own) {
                 watchers.extend(self.groups[*position].members.iter().cloned());
             }
         }
@@ -289,6 +290,7 @@ impl SharingIndex {
                 ShownTo::Nobody => false,
                 ShownTo::Members => mine.contains(position),
                 ShownTo::Groups => mine.contains(position) || mine.iter().any(|mine| group.viewers.contains(mine)),
+                ShownTo::OtherGroups => mine.iter().any(|mine| group.viewers.contains(mine)),
                 ShownTo::Host => domain(viewer) == group.domain,
             })
             .map(|(_, group)| group)

@@ -190,7 +190,8 @@ impl Restore {
                        WHERE NOT EXISTS (SELECT 1 FROM counters WHERE name = ?)";
             tx.execute(add.to_owned(), args![name.as_str(), name.as_str()]).await?;
         }
-        let index_again = "UPDATE counters SET value = 0 WHERE name = 'message_words'";
+        let index_again = "UPDATE counters SET value = (SELECT COALESCE(MIN(id) - 1, 0) FROM message_log WHERE id <= 0) \
+                           WHERE name = 'message_words'";
         tx.execute(index_again.to_owned(), args![]).await?;
         tx.commit().await?;
         migrate::run(&db, now).await?;

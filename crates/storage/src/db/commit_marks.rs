@@ -88,6 +88,7 @@ impl CommitMarks {
             let owners = match owner {
                 LogOwner::Account(_) => "accounts",
                 LogOwner::Room(_) => "rooms",
+                LogOwner::Host(_) => "hosts",
             };
             let (id, (_, owner)) = (id.raw(), owner.columns());
             missing.push(format!(

@@ -51,6 +51,8 @@ pub enum ShownTo {
     Host,
     /// Rosters of the group's members, and of the members of the groups in [`GroupConfig::viewers`].
     Groups,
+    /// Rosters of the members of the groups in [`GroupConfig::viewers`] only.
+    OtherGroups,
 }
 
 /// Settings of a group.
@@ -62,7 +64,7 @@ pub struct GroupConfig {
     pub description: String,
     /// Rosters that show the members.
     pub shown_to: ShownTo,
-    /// Names of other groups whose members see this one, sorted. Used only with [`ShownTo::Groups`].
+    /// Names of other groups whose members see this one, sorted. See [`ShownTo::has_viewers`].
     pub viewers: Vec<String>,
 }
 
@@ -293,7 +295,7 @@ async fn put_viewers(
     );
     tx.execute("DELETE FROM roster_group_viewers WHERE group_id = ?", args![number])
         .await?;
-    if config.shown_to != ShownTo::Groups {
+    if !config.shown_to.has_viewers() {
         return Ok(());
     }
     for viewer in &config.viewers {
@@ -330,12 +332,19 @@ impl GroupConfig {
 }
 
 impl ShownTo {
+    /// Whether [`GroupConfig::viewers`] counts.
+    #[must_use]
+    pub fn has_viewers(self) -> bool {
+        matches!(self, Self::Groups | Self::OtherGroups)
+    }
+
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Nobody => "nobody",
             Self::Members => "members",
             Self::Host => "host",
             Self::Groups => "groups",
+            Self::OtherGroups => "other-groups",
         }
     }
 
@@ -345,6 +354,7 @@ impl ShownTo {
             "members" => Ok(Self::Members),
             "host" => Ok(Self::Host),
             "groups" => Ok(Self::Groups),
+            "other-groups" => Ok(Self::OtherGroups),
             _ => Err(StorageError::corrupt("a group has an unknown visibility")),
         }
     }

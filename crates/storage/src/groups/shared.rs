@@ -30,7 +30,7 @@ pub struct SharedGroup {
     pub display_name: String,
     /// Rosters that show the members.
     pub shown_to: ShownTo,
-    /// Other groups whose members see this one, for [`ShownTo::Groups`].
+    /// Other groups whose members see this one: see [`ShownTo::has_viewers`].
     pub viewers: Vec<GroupNumber>,
     /// Localparts of the members. Empty if the caller knows this version of the group.
     pub members: Vec<String>,

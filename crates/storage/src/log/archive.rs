@@ -122,7 +122,7 @@ impl ArchiveFilter {
             let resource = self.peer_resource.as_deref().unwrap_or_default();
             values.extend([peer.as_str(), resource, resource].map(Value::from));
         }
-        let after = self.after.map_or(-1, LogId::raw);
+        let after = self.after.unwrap_or(LogId::MIN).raw();
         let before = self.before.map_or(i64::MAX, LogId::raw);
         values.extend([after, before, now].map(Value::from));
         (values, self.peer.is_some())

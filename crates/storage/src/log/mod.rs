@@ -16,11 +16,13 @@
 //! | queries for messages that wait | `read` |
 //! | queries of archives | `archive`; by words: `words`; by the IDs of their authors: `names` |
 //! | the part of an archive that strangers have | `strangers` |
+//! | messages of earlier times, for imports | `backdated` |
 //! | pages that are limited in bytes | `page` |
 //! | deletion of expired messages | `expiry`; of archived ones: `retention`, `sweep` |
 
 mod archive;
 mod arrays;
+mod backdated;
 mod batch;
 mod expiry;
 mod names;

@@ -50,7 +50,7 @@ impl Log {
         const PAGE: Sql = Sql::differing(concat!(page!(), " + 0"), page!());
         self.flush_messages().await?;
         let (kind, number) = owner.columns();
-        let after = after.map_or(-1, LogId::raw);
+        let after = after.unwrap_or(LogId::MIN);
         let values = args![
             size.stanza_bytes,
             kind,

@@ -3,15 +3,17 @@
 use bytes::Bytes;
 
 use crate::db::Row;
-use crate::{AccountId, LogId, RoomNumber, StorageError};
+use crate::{AccountId, HostId, LogId, RoomNumber, StorageError};
 
-/// Owner of a row: an account or a room.
+/// Owner of a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum LogOwner {
     /// An account, for messages that it received or sent.
     Account(AccountId),
     /// A room with this number, for messages that were sent to it.
     Room(i64),
+    /// A host, for its [compliance archive](crate::Compliance). The other party of a row is the sender.
+    Host(HostId),
 }
 
 /// Direction of a message, as its owner sees it.
@@ -55,6 +57,7 @@ impl LogOwner {
         match self {
             Self::Account(account) => (0, account.get()),
             Self::Room(room) => (1, room),
+            Self::Host(host) => (2, host.get()),
         }
     }
 }
@@ -72,7 +75,7 @@ impl From<RoomNumber> for LogOwner {
 }
 
 impl LogDirection {
-    pub(super) fn column(self) -> i64 {
+    pub(crate) fn column(self) -> i64 {
         match self {
             Self::Received => 0,
             Self::Sent => 1,
@@ -113,6 +116,16 @@ impl StoredMessage {
             is_delivered: false,
             expires_at: None,
             stranger: None,
+        }
+    }
+
+    /// Like [`StoredMessage::received`], for a message that is only for the archive.
+    #[must_use]
+    pub fn archived(owner: impl Into<LogOwner>, id: LogId, peer: &str, stanza: impl Into<Bytes>) -> Self {
+        Self {
+            is_archived: true,
+            is_delivered: true,
+            ..Self::received(owner, id, peer, stanza)
         }
     }
 

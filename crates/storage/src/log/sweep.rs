@@ -69,7 +69,7 @@ impl Log {
         const DELETE: &str = concat!("DELETE FROM message_log WHERE ", too_old!());
         let first_kept = self.first_within(days);
         // Rows that stay, such as those of rooms, are not read again in each run.
-        let mut from = self.swept.lock().get(&days).copied().unwrap_or(LogId::from_raw(0));
+        let mut from = self.swept.lock().get(&days).copied().unwrap_or(LogId::MIN);
         let mut deleted = 0;
         while from < first_kept {
             let started = Instant::now();

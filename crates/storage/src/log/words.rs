@@ -94,6 +94,7 @@ impl Log {
         const MOVE_BACK: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
         const FORGET_NAMES: &str = "DELETE FROM message_names WHERE id >= ?";
         self.db.execute(FORGET_NAMES, args![first]).await?;
+        self.swept.lock().clear();
         self.db.execute(MOVE_BACK, args![first, first]).await.map(|_| ())
     }
 
@@ -116,7 +117,8 @@ impl Log {
         let position = LogId::from_raw(tx.lock_words().await?);
         // Otherwise `index_again_from` has moved the position back since the last batch.
         let after = after.filter(|after| position >= complete_up_to.min(*after));
-        let mut last = after.unwrap_or_else(|| LogId::first_at(position.timestamp() - OVERLAP_MICROS));
+        let mut last =
+            after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - OVERLAP_MICROS).raw() - 1));
         let rows = tx.rows(NEXT, args![last, i64::from(BATCH_ROWS)]).await?;
         for row in &rows {
             let (id, kind, number) = (row.log_id(0)?, row.int(1)?, row.int(2)?);
@@ -171,7 +173,7 @@ impl Log {
             peer,
             resource,
             resource,
-            filter.after.map_or(-1, LogId::raw),
+            filter.after.unwrap_or(LogId::MIN),
             filter.before.map_or(i64::MAX, LogId::raw),
             self.clock.now_micros(),
             i64::from(limit)
@@ -296,12 +298,12 @@ fn encode(owner: &str, word: &str) -> String {
     encoded
 }
 
-/// Selects the next archived messages that are not in the index, whose column `$id` has their IDs.
+/// Selects the next archived messages of accounts and rooms that are not in the index, whose column `$id` has their IDs.
 macro_rules! next {
     ($id:literal) => {
         concat!(
             "SELECT m.id, m.owner_kind, m.owner_id, m.stanza FROM message_log m WHERE m.id > ? AND m.archived = 1 \
-             AND NOT EXISTS (SELECT 1 FROM message_words w WHERE w.",
+             AND m.owner_kind + 0 < 2 AND NOT EXISTS (SELECT 1 FROM message_words w WHERE w.",
             $id,
             " = m.id) ORDER BY m.id LIMIT ?"
         )

@@ -61,6 +61,9 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(12, "message traces", "0012_message_traces.sql", needs HEARTH_0_1_0),
     migration!(13, "failover", "0013_failover.sql", needs HEARTH_0_1_0),
     migration!(14, "account sources", "0014_account_sources.sql", needs HEARTH_0_1_0),
+    migration!(15, "room services", "0015_room_services.sql", needs HEARTH_0_1_0),
+    migration!(16, "compliance archive", "0016_compliance_archive.sql", needs HEARTH_0_1_0),
+    migration!(17, "openfire", "0017_openfire.sql", needs HEARTH_0_1_0),
 ];
 
 impl Migration {

@@ -1,6 +1,6 @@
 //! Rooms of an account's groups, and the bookmarks that the account was given for them.
 
-use super::{RoomNumber, Rooms};
+use super::{RoomNumber, RoomService, Rooms};
 use crate::db::{Row, Sql, args};
 use crate::{AccountId, StorageError};
 
@@ -21,6 +21,8 @@ macro_rules! rooms_of_members {
 pub struct GroupRoom {
     /// The id.
     pub number: RoomNumber,
+    /// See [`RoomService::subdomain`].
+    pub subdomain: String,
     /// Localpart of the address.
     pub name: String,
     /// Domain of the room's host.
@@ -140,9 +142,12 @@ impl Rooms {
 
 impl GroupRoom {
     fn read(row: &Row, host: String) -> Result<Self, StorageError> {
+        let key = row.text(1)?;
+        let (subdomain, name) = RoomService::split_key(&key);
         Ok(Self {
             number: RoomNumber(row.int(0)?),
-            name: row.text(1)?,
+            subdomain: subdomain.to_owned(),
+            name: name.to_owned(),
             title: row.text(2)?,
             host,
         })

@@ -3,6 +3,7 @@
 //! | topic | module |
 //! |---|---|
 //! | rooms | here |
+//! | services, at which the rooms are | `services` |
 //! | affiliations and reserved nicknames | `affiliations` |
 //! | groups whose members have an affiliation, and those that administer all rooms | `groups`, `administrators` |
 //! | bookmarks for the members of these groups | `bookmarks` |
@@ -25,6 +26,7 @@ mod occupants;
 mod registrations;
 mod removal;
 mod search;
+mod services;
 mod visits;
 
 use std::sync::Arc;
@@ -41,10 +43,12 @@ pub use occupants::{OccupantsChange, RoomOccupant};
 use removal::ADDRESS_IS_FREE;
 pub(crate) use removal::{forget_account, forget_domain};
 pub use search::{FoundRoom, RoomFilter, RoomOrder};
+use services::of_service;
+pub use services::{RoomService, RoomServiceConfig};
 pub use visits::{RoomVisit, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange};
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
-use crate::{Clock, HostId, Log, StorageError};
+use crate::{Clock, Log, StorageError};
 
 /// The id of a room. Ids are never reused: a new room with the address of a destroyed one inherits nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -105,7 +109,7 @@ pub struct DestroyedRoom {
     pub alternate: Option<String>,
 }
 
-/// Selection of a host's rooms. Destroyed rooms are in no list.
+/// Selection of the rooms of a service. Destroyed rooms are in no list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RoomList {
     /// All rooms.
@@ -125,6 +129,8 @@ pub enum RoomList {
 pub struct ListedRoom {
     /// The id.
     pub number: RoomNumber,
+    /// See [`RoomService::subdomain`].
+    pub subdomain: String,
     /// Localpart of the address.
     pub name: String,
     /// Name for people.
@@ -152,24 +158,32 @@ impl Rooms {
 
     /// Finds a room by the localpart of its address, also a destroyed one that keeps the address.
     #[crate::boxed]
-    pub async fn find(&self, host: HostId, name: &str) -> Result<Option<StoredRoom>, StorageError> {
+    pub async fn find(
+        &self,
+        service: impl Into<RoomService> + Send + 'static,
+        name: &str,
+    ) -> Result<Option<StoredRoom>, StorageError> {
         const FIND: &str = "SELECT id, title, settings, is_public, is_persistent, is_locked, subject, avatar, \
                             created_at, destroyed_at, alternate FROM rooms WHERE host_id = ? AND name = ?";
-        let row = self.db.row(FIND, args![host.get(), name]).await?;
+        let service = service.into();
+        let row = self
+            .db
+            .row(FIND, args![service.host.get(), service.key(name).as_str()])
+            .await?;
         let room = row.as_ref().map(StoredRoom::read).transpose()?;
         let keeps_address = |destroyed: &DestroyedRoom| destroyed.at != crate::time(ADDRESS_IS_FREE);
         Ok(room.filter(|room| room.destroyed.as_ref().is_none_or(keeps_address)))
     }
 
     /// Creates a room with its first owner, a bare JID. Replaces the remains of a destroyed room. Returns `None` if the
-    /// host has a room with this name.
+    /// service has a room with this name.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the name or the owner's address is too long.
     #[crate::boxed]
     pub async fn create(
         &self,
-        host: HostId,
+        service: impl Into<RoomService> + Send + 'static,
         name: &str,
         owner: &str,
         config: &RoomConfig,
@@ -179,7 +193,9 @@ impl Rooms {
         const NUMBER: &str = "SELECT id FROM rooms WHERE host_id = ? AND name = ?";
         const ADD: &str = "INSERT INTO rooms (host_id, name, title, title_folded, settings, creator, is_public, \
                            is_persistent, is_locked, created_at) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
-        let name = key(StaticText("the room's name, in bytes,"), name, MAX_PART_BYTES)?;
+        let service = service.into();
+        let (host, name) = (service.host, service.key(name));
+        let name = key(StaticText("the room's name, in bytes,"), &name, MAX_PART_BYTES)?;
         let creator = key(StaticText("the address, in bytes,"), owner, MAX_JID_BYTES)?;
         let title_folded = config.title.to_lowercase();
         if let Some(row) = self.db.row(REMAINS, args![host.get(), name]).await? {
@@ -279,13 +295,12 @@ impl Rooms {
     #[crate::boxed]
     pub async fn list(
         &self,
-        host: HostId,
+        service: impl Into<RoomService> + Send + 'static,
         list: RoomList,
         after: &str,
         limit: u32,
     ) -> Result<Vec<ListedRoom>, StorageError> {
-        let values = args![host.get(), after, i64::from(limit)];
-        let rows = self.db.rows(list.page(), values).await?;
+        let rows = self.page(list.page(), &service.into(), after, limit).await?;
         rows.iter().map(ListedRoom::read).collect()
     }
 
@@ -294,14 +309,36 @@ impl Rooms {
     #[crate::boxed]
     pub async fn public_settings(
         &self,
-        host: HostId,
+        service: impl Into<RoomService> + Send + 'static,
         after: &str,
         limit: u32,
     ) -> Result<Vec<(String, Vec<u8>)>, StorageError> {
-        const PAGE: &str = "SELECT r.name, r.settings FROM rooms r WHERE r.host_id = ? AND r.name > ? \
-                            AND r.destroyed_at IS NULL AND r.is_public = 1 AND r.is_locked = 0 ORDER BY r.name LIMIT ?";
-        let rows = self.db.rows(PAGE, args![host.get(), after, i64::from(limit)]).await?;
-        rows.iter().map(|row| Ok((row.text(0)?, row.bytes(1)?))).collect()
+        const PAGE: &str = concat!(
+            "SELECT r.name, r.settings FROM rooms r WHERE ",
+            of_service!(),
+            "AND r.is_public = 1 AND r.is_locked = 0 ORDER BY r.name LIMIT ?"
+        );
+        let rows = self.page(PAGE, &service.into(), after, limit).await?;
+        let read = |row: &Row| Ok((RoomService::split_key(&row.text(0)?).1.to_owned(), row.bytes(1)?));
+        rows.iter().map(read).collect()
+    }
+
+    async fn page(
+        &self,
+        sql: &'static str,
+        service: &RoomService,
+        after: &str,
+        limit: u32,
+    ) -> Result<Vec<Row>, StorageError> {
+        let [after, before, others] = service.range(after);
+        let values = args![
+            service.host.get(),
+            after.as_str(),
+            before.as_str(),
+            others.as_str(),
+            i64::from(limit)
+        ];
+        self.db.rows(sql, values).await
     }
 }
 
@@ -318,8 +355,8 @@ async fn lock_existing(tx: &mut Transaction, room: RoomNumber) -> Result<bool, S
 macro_rules! page {
     ($condition:literal) => {
         concat!(
-            "SELECT r.id, r.name, r.title, r.is_public, r.is_persistent, r.created_at FROM rooms r \
-             WHERE r.host_id = ? AND r.name > ? AND r.destroyed_at IS NULL ",
+            "SELECT r.id, r.name, r.title, r.is_public, r.is_persistent, r.created_at FROM rooms r WHERE ",
+            of_service!(),
             $condition,
             "ORDER BY r.name LIMIT ?"
         )
@@ -364,9 +401,12 @@ impl StoredRoom {
 
 impl ListedRoom {
     fn read(row: &Row) -> Result<Self, StorageError> {
+        let key = row.text(1)?;
+        let (subdomain, name) = RoomService::split_key(&key);
         Ok(Self {
             number: RoomNumber(row.int(0)?),
-            name: row.text(1)?,
+            subdomain: subdomain.to_owned(),
+            name: name.to_owned(),
             title: row.text(2)?,
             is_public: row.flag(3)?,
             is_persistent: row.flag(4)?,

@@ -2,7 +2,7 @@
 
 use super::{RoomNumber, Rooms, lock_existing};
 use crate::db::{MAX_JID_BYTES, args};
-use crate::{HostId, StorageError};
+use crate::{RoomService, StorageError};
 
 /// A session in a room, and its occupant.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,10 +55,19 @@ impl Rooms {
 
     /// Whether there is a room with this localpart that has stored occupants.
     #[crate::boxed]
-    pub async fn has_occupants(&self, host: HostId, name: &str) -> Result<bool, StorageError> {
+    pub async fn has_occupants(
+        &self,
+        service: impl Into<RoomService> + Send + 'static,
+        name: &str,
+    ) -> Result<bool, StorageError> {
         const ANY: &str = "SELECT r.id FROM rooms r WHERE r.host_id = ? AND r.name = ? \
                            AND EXISTS (SELECT 1 FROM room_occupants o WHERE o.room_id = r.id)";
-        Ok(self.db.row(ANY, args![host.get(), name]).await?.is_some())
+        let service = service.into();
+        Ok(self
+            .db
+            .row(ANY, args![service.host.get(), service.key(name).as_str()])
+            .await?
+            .is_some())
     }
 
     /// Stores changes of the occupants of rooms, in one transaction. Those of destroyed rooms are left out, and so are

@@ -6,7 +6,7 @@
 
 use jiff::Timestamp;
 
-use super::{DestroyedRoom, RoomNumber, Rooms};
+use super::{DestroyedRoom, RoomNumber, RoomService, Rooms};
 use crate::db::{Sql, Transaction, args};
 use crate::{HostId, Hosts, StorageError};
 
@@ -85,8 +85,8 @@ impl Rooms {
             .map(|_| ())
     }
 
-    /// Reads a page of at most `limit` destroyed rooms that keep their addresses: names and remains, sorted by name,
-    /// after the name `after`.
+    /// Reads a page of at most `limit` destroyed rooms that keep their addresses: keys and remains, sorted by key, after
+    /// the key `after`. See [`RoomService::split_key`].
     #[crate::boxed]
     pub async fn destroyed(
         &self,
@@ -109,9 +109,15 @@ impl Rooms {
     /// Releases the address of a destroyed room, so that everybody can use it. Returns `false` if it is not reserved.
     /// [`Rooms::delete_remains`] deletes the rest.
     #[crate::boxed]
-    pub async fn release(&self, host: HostId, name: &str) -> Result<bool, StorageError> {
+    pub async fn release(
+        &self,
+        service: impl Into<RoomService> + Send + 'static,
+        name: &str,
+    ) -> Result<bool, StorageError> {
         const FREE: &str = "UPDATE rooms SET destroyed_at = ? WHERE host_id = ? AND name = ? AND destroyed_at > ?";
-        let values = args![ADDRESS_IS_FREE, host.get(), name, ADDRESS_IS_FREE];
+        let service = service.into();
+        let name = service.key(name);
+        let values = args![ADDRESS_IS_FREE, service.host.get(), name.as_str(), ADDRESS_IS_FREE];
         Ok(self.db.execute(FREE, values).await? > 0)
     }
 

@@ -1,6 +1,6 @@
 //! Lists of rooms for administrators: found by a part of their name or title, and sorted.
 
-use super::{ListedRoom, Rooms};
+use super::{ListedRoom, RoomService, Rooms};
 use crate::db::{Row, Sql, args};
 use crate::{HostId, LogId, StorageError};
 
@@ -50,7 +50,7 @@ macro_rules! select {
             "SELECT r.id, r.name, r.title, r.is_public, r.is_persistent, r.created_at, r.host_id, \
              (SELECT COUNT(*) FROM room_affiliations a WHERE a.room_id = r.id AND a.affiliation = 'owner') AS owners, \
              COALESCE((SELECT m.id FROM message_log m WHERE m.owner_kind = 1 AND m.owner_id = r.id AND m.archived = 1 \
-             ORDER BY m.id DESC LIMIT 1), 0) AS last_message FROM rooms r WHERE r.destroyed_at IS NULL ",
+             ORDER BY m.id DESC LIMIT 1), -9223372036854775807) AS last_message FROM rooms r WHERE r.destroyed_at IS NULL ",
             $rest
         )
     };
@@ -110,9 +110,17 @@ impl Rooms {
 
     /// Finds a room by the localpart of its address, unless it was destroyed.
     #[crate::boxed]
-    pub async fn get(&self, host: HostId, name: &str) -> Result<Option<FoundRoom>, StorageError> {
+    pub async fn get(
+        &self,
+        service: impl Into<RoomService> + Send + 'static,
+        name: &str,
+    ) -> Result<Option<FoundRoom>, StorageError> {
         const GET: &str = select!("AND r.host_id = ? AND r.name = ?");
-        let row = self.db.row(GET, args![host.get(), name]).await?;
+        let service = service.into();
+        let row = self
+            .db
+            .row(GET, args![service.host.get(), service.key(name).as_str()])
+            .await?;
         row.as_ref().map(FoundRoom::read).transpose()
     }
 }
@@ -123,7 +131,7 @@ impl FoundRoom {
             host: HostId::new(row.int(6)?),
             room: ListedRoom::read(row)?,
             owners: u64::try_from(row.int(7)?).map_err(|_| StorageError::corrupt("a count is negative"))?,
-            last_message: Some(row.log_id(8)?).filter(|id| id.raw() > 0),
+            last_message: Some(row.log_id(8)?).filter(|id| *id > LogId::MIN),
         })
     }
 }

@@ -25,6 +25,7 @@ mod audit;
 mod backup;
 mod blocklist;
 mod cluster;
+mod compliance;
 mod contact_removal;
 mod correspondents;
 mod devices;

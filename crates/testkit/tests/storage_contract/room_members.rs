@@ -31,6 +31,7 @@ async fn the_records_of_bookmarks_are_compared_with_the_rooms_of_groups(g: Fixtu
     assert_eq!(rooms.group_bookmarks(tybalt).await.unwrap(), (vec![], vec![]));
 
     let room = GroupRoom {
+        subdomain: String::new(),
         number: hall,
         name: "hall".to_owned(),
         host: "capulet.example".to_owned(),

@@ -3,7 +3,7 @@
 use super::sources::{files, is_translated, literal};
 
 /// Texts that are not translated: names, and examples of input.
-const NAMES: [&str; 11] = [
+const NAMES: [&str; 14] = [
     "ACME",
     "Hearth",
     "alice@example.org",
@@ -11,6 +11,9 @@ const NAMES: [&str; 11] = [
     "account.lock",
     "chat.example.org",
     "gateway.example.org",
+    "/opt/openfire",
+    "muc.creation",
+    "private",
     "backup",
     "c2s",
     "-----BEGIN CERTIFICATE-----",

@@ -116,7 +116,15 @@ async fn import_file(services: &Services, path: &Path, has_secret: bool) {
     let source = Box::new(Cursor::new(fs::read(path).expect("the file is there")));
     for found in AccountReader::new(Some(path), source, Some("localhost".to_owned())) {
         let (host, user, archive) = match found {
-            Found::Account { host, user, archive } => (host, user, archive),
+            Found::Account {
+                host,
+                user,
+                archive,
+                replaced_in,
+            } => {
+                assert!(replaced_in != Some(0), "lines count from 1");
+                (host, user, archive)
+            }
             Found::Problem { place, why } => {
                 assert!(!why.is_empty(), "{place} is refused without a reason");
                 continue;

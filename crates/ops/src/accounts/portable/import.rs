@@ -89,7 +89,9 @@ impl Creator<'_> {
         let (mut batch, mut batch_rows) = (Vec::new(), 0);
         loop {
             let some = accounts.by_ref().take(at_once);
-            let some: Vec<_> = some.map(|(address, data)| self.check_entry(address, data)).collect();
+            let some: Vec<_> = some
+                .map(|(address, data)| self.check_entry(address, data, quotas))
+                .collect();
             if some.is_empty() {
                 break;
             }
@@ -112,9 +114,14 @@ impl Creator<'_> {
     ///
     /// # Errors
     /// If the database does not answer. Then there is no use in checking the others.
-    async fn check_entry(&self, address: String, data: Result<AccountData, Text>) -> Result<Entry, OpsError> {
+    async fn check_entry(
+        &self,
+        address: String,
+        data: Result<AccountData, Text>,
+        quotas: ImportQuotas,
+    ) -> Result<Entry, OpsError> {
         let prepared = match data {
-            Ok(data) => self.prepare(&address, data).await,
+            Ok(data) => self.prepare(&address, data, quotas).await,
             Err(why) => Err(OpsError::Record(why)),
         };
         match prepared {
@@ -124,13 +131,25 @@ impl Creator<'_> {
     }
 
     /// Checks an account and derives the keys of its password.
-    async fn prepare(&self, address: &str, mut data: AccountData) -> Result<Prepared, OpsError> {
+    async fn prepare(&self, address: &str, mut data: AccountData, quotas: ImportQuotas) -> Result<Prepared, OpsError> {
         let (jid, local) = account_address(address)?;
         let host = self.cx.host(jid.domain()).await?;
         let is_in_source = self.is_in_source(&jid, &data).await?;
         if data.has_name_as_password && !is_in_source {
             data.left_out.add(text!(
                 "the password, because it is the name of the account: give it a new one, or send its user a link for that"
+            ));
+        }
+        // COMPAT(Openfire, 5.1): after its change to PBKDF2, it exports old passwords as random characters.
+        let is_unusable = |password: &mut String| protocol::sasl::saslprep(password).is_err();
+        if data.password.take_if(is_unusable).is_some() {
+            data.left_out.add(text!(
+                "the password, because it is too long or has characters that are not allowed"
+            ));
+        }
+        if data.contacts.len() > quotas.usual_contacts {
+            data.left_out.add(text!(
+                "the room for new contacts, because it has more than roster.max_items allows"
             ));
         }
         let credentials = match &data.password {
@@ -316,7 +335,7 @@ impl Creator<'_> {
             let message_id = portable::id_at(at, id);
             StoredMessage::received(id, message_id, &peer, stanza)
         });
-        portable::store_rows(&self.cx.storage, &rows.collect::<Vec<_>>()).await
+        self.cx.storage.log().add_backdated(rows.collect()).await.map(drop)
     }
 }
 

@@ -16,20 +16,20 @@ const BYTES_MAX: usize = super::PORTABLE_MAX_BYTES;
 pub(super) struct ImportQuotas {
     pub(super) contacts: ListQuota,
     pub(super) blocked: ListQuota,
+    /// The property `roster.max_items`.
+    pub(super) usual_contacts: usize,
 }
 
 impl Creator<'_> {
     pub(super) async fn import_quotas(&self) -> Result<ImportQuotas, OpsError> {
         let values = self.cx.properties.effective_values().await?;
-        let quota = |items: usize, name: &str| {
-            let bytes = values.get(name).and_then(|held| held.value.as_int());
-            let bytes = bytes.and_then(|bytes| usize::try_from(bytes).ok());
-            ListQuota {
-                items,
-                bytes: bytes.unwrap_or(BYTES_MAX),
-            }
+        let number = |name: &str| usize::try_from(values.get(name)?.value.as_int()?).ok();
+        let quota = |items: usize, name: &str| ListQuota {
+            items,
+            bytes: number(name).unwrap_or(BYTES_MAX),
         };
         Ok(ImportQuotas {
+            usual_contacts: number("roster.max_items").unwrap_or(CONTACTS_MAX),
             contacts: quota(CONTACTS_MAX, "roster.max_bytes"),
             blocked: quota(BLOCKED_MAX, "blocking.max_bytes"),
         })

@@ -141,8 +141,14 @@ fn every_changed_subscription_is_reported_as_affected() {
         let place = usize::try_from(draw(&mut seed, 4)).unwrap();
         match (groups.get_mut(place), draw(&mut seed, 8)) {
             (None, _) => {
-                let shown = [ShownTo::Nobody, ShownTo::Members, ShownTo::Host, ShownTo::Groups];
-                let shown = shown[usize::try_from(draw(&mut seed, 4)).unwrap()];
+                let shown = [
+                    ShownTo::Nobody,
+                    ShownTo::Members,
+                    ShownTo::Host,
+                    ShownTo::Groups,
+                    ShownTo::OtherGroups,
+                ];
+                let shown = shown[usize::try_from(draw(&mut seed, 5)).unwrap()];
                 let mut made = group(version, shown, &[], &[]);
                 made.viewers.extend(groups.first().map(|group| group.number));
                 groups.push(made);

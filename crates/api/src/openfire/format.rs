@@ -1,0 +1,286 @@
+//! Bodies in JSON and XML. Both are read into, and written from, one value of JSON.
+
+use axum::{
+    http::{StatusCode, header::CONTENT_TYPE},
+    response::{IntoResponse as _, Response},
+};
+use ops::{
+    OpsError,
+    openfire_api::{Element, Refusal, parse_xml},
+};
+use serde_json::{Map, Value, json};
+
+use crate::Problem;
+
+/// Fields with milliseconds since 1970. XML has them in ISO 8601.
+const TIMES: [&str; 4] = ["creationDate", "modificationDate", "lastActionDate", "joinedTime"];
+
+pub(super) type Answer = Result<Reply, Failure>;
+
+/// A successful answer.
+pub(super) enum Reply {
+    Empty(StatusCode),
+    /// An object, and the name of its element.
+    One(&'static str, Value),
+    /// Names of the list in JSON and in XML, the name of an entry in XML, and the entries.
+    List([&'static str; 3], Vec<Value>),
+    /// XML, whatever the client accepts.
+    Xml(Element),
+}
+
+/// An error. Clients choose their own errors by the name of Openfire's exception.
+pub(super) struct Failure {
+    pub(super) status: StatusCode,
+    pub(super) exception: &'static str,
+    pub(super) message: String,
+    resource: String,
+}
+
+impl Reply {
+    pub(super) fn response(self, is_json: bool) -> Response {
+        let root = match self {
+            Self::Empty(status) => return status.into_response(),
+            Self::One(_, value) if is_json => return json_response(value),
+            Self::List([key, ..], entries) if is_json => {
+                return json_response(json!({ key: entries }));
+            }
+            Self::One(name, value) => element(name, &value),
+            Self::List([_, name, entry], entries) => {
+                Element::new(name, "").children_from(entries.iter().map(|it| element(entry, it)))
+            }
+            Self::Xml(root) => root,
+        };
+        // Some scripts compare the answer with a text.
+        let xml = format!(
+            "<?xml version=\"1.0\" encoding=\"UTF-8\" standalone=\"yes\"?>{}",
+            root.to_xml()
+                .replacen(&format!("<{} xmlns=''", root.name), &format!("<{}", root.name), 1)
+        );
+        ([(CONTENT_TYPE, "application/xml")], xml).into_response()
+    }
+}
+
+impl Failure {
+    pub(super) fn new(status: StatusCode, exception: &'static str, message: &str, resource: &str) -> Self {
+        Self {
+            status,
+            exception,
+            message: message.to_owned(),
+            resource: resource.to_owned(),
+        }
+    }
+
+    pub(super) fn invalid(message: &str) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "IllegalArgumentException", message, "")
+    }
+
+    pub(super) fn no_path() -> Self {
+        Self::new(
+            StatusCode::NOT_FOUND,
+            "NotFoundException",
+            "There is nothing at this path for this method.",
+            "",
+        )
+    }
+
+    pub(super) fn response(self, is_json: bool) -> Response {
+        let error = json!({ "resource": self.resource, "message": self.message, "exception": self.exception });
+        (self.status, Reply::One("error", error).response(is_json)).into_response()
+    }
+}
+
+impl From<OpsError> for Failure {
+    fn from(error: OpsError) -> Self {
+        let (exception, resource) = match &error {
+            OpsError::NoAccount(jid) => ("UserNotFoundException", jid.local().unwrap_or_default()),
+            OpsError::Exists(jid) | OpsError::InSource(jid) | OpsError::Reserved(jid) => {
+                ("UserAlreadyExistsException", jid.local().unwrap_or_default())
+            }
+            OpsError::NoGroup(name) => ("GroupNotFoundException", name.as_str()),
+            OpsError::GroupExists(name) => ("GroupAlreadyExistsException", name.as_str()),
+            OpsError::NoRoom(jid) => ("RoomNotFoundException", jid.local().unwrap_or_default()),
+            OpsError::Denied { .. } => ("NotAllowedException", ""),
+            _ => ("IllegalArgumentException", ""),
+        };
+        let (resource, problem) = (resource.to_owned(), Problem::from(error));
+        let status = StatusCode::from_u16(problem.status)
+            .ok()
+            .filter(|it| *it != StatusCode::UNPROCESSABLE_ENTITY);
+        Self::new(
+            status.unwrap_or(StatusCode::BAD_REQUEST),
+            exception,
+            &problem.detail,
+            &resource,
+        )
+    }
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        let (status, exception, message) = match refusal {
+            Refusal::Failed(error) => return error.into(),
+            Refusal::Off => (
+                StatusCode::FORBIDDEN,
+                "UserServiceDisabled",
+                "These paths are off, or not for your network. See the properties openfire_api.enabled and openfire_api.allowed.",
+            ),
+            Refusal::Unauthorized => (
+                StatusCode::UNAUTHORIZED,
+                "RequestNotAuthorised",
+                "The secret key or the password is wrong, or the account needs a second factor. The property \
+                 openfire_api.authentication says which of them to send.",
+            ),
+            Refusal::Blocked => (
+                StatusCode::TOO_MANY_REQUESTS,
+                "RequestNotAuthorised",
+                "There were too many failed attempts. Try again later.",
+            ),
+        };
+        Self::new(status, exception, message, "")
+    }
+}
+
+/// Parses a body in either format. Some clients send the wrong `Content-Type`, or a body with each request.
+pub(super) fn parse(body: &str) -> Result<Value, Failure> {
+    match body.trim() {
+        "" => Ok(Value::Null),
+        xml if xml.starts_with('<') => parse_xml(xml)
+            .map(|root| fields(&root))
+            .ok_or_else(|| Failure::invalid("The body is not well-formed XML.")),
+        json => {
+            serde_json::from_str(json).map_err(|error| Failure::invalid(&format!("The body is not JSON: {error}.")))
+        }
+    }
+}
+
+/// A text, a number or a Boolean in an object. Old clients write `@` before the names of attributes.
+pub(super) fn text(object: &Value, name: &str) -> Option<String> {
+    match object.get(name).or_else(|| object.get(format!("@{name}")))? {
+        Value::String(text) => Some(text.clone()),
+        value @ (Value::Bool(_) | Value::Number(_)) => Some(value.to_string()),
+        _ => None,
+    }
+}
+
+/// A text that must be there.
+pub(super) fn required(object: &Value, name: &str) -> Result<String, Failure> {
+    let found = text(object, name).filter(|text| !text.is_empty());
+    found.ok_or_else(|| Failure::invalid(&format!("The field {name} is missing.")))
+}
+
+/// A list in an object. In XML and in the JSON of old clients, its entries are in a field with the singular of its name.
+pub(super) fn list<'a>(object: &'a Value, name: &str) -> Option<Vec<&'a Value>> {
+    let singular = singular(name);
+    let outer = object
+        .get(name)
+        .filter(|it| !it.is_null())
+        .or_else(|| object.get(singular))?;
+    Some(match outer.get(singular).unwrap_or(outer) {
+        Value::Array(entries) => entries.iter().collect(),
+        entry if entry.is_null() || *entry == "" || *entry == json!({}) => Vec::new(),
+        entry => vec![entry],
+    })
+}
+
+/// A list of texts.
+pub(super) fn texts(object: &Value, name: &str) -> Option<Vec<String>> {
+    list(object, name).map(|entries| entries.iter().filter_map(|it| it.as_str()).map(str::to_owned).collect())
+}
+
+fn singular(name: &str) -> &str {
+    match name {
+        "properties" => "property",
+        "jidsToInvite" => "jid",
+        "success" | "failure" | "other" => "result",
+        name => name.strip_suffix('s').unwrap_or(name),
+    }
+}
+
+/// The attributes and children of an element as an object, or else its text.
+fn fields(element: &Element) -> Value {
+    let attributes = element
+        .attributes
+        .iter()
+        .map(|(name, value)| (name.to_string(), json!(value.as_str())));
+    let mut object: Map<String, Value> = attributes.collect();
+    for child in element.elements() {
+        match object.get_mut(child.name.as_str()) {
+            Some(Value::Array(entries)) => entries.push(fields(child)),
+            Some(first) => *first = json!([first.take(), fields(child)]),
+            None => drop(object.insert(child.name.to_string(), fields(child))),
+        }
+    }
+    if object.is_empty() {
+        element.own_text().into()
+    } else {
+        object.into()
+    }
+}
+
+fn element(name: &str, value: &Value) -> Element {
+    let new = Element::new(name, "");
+    let allowed = |text: &str| text.replace(|it: char| it.is_control() && !matches!(it, '\n' | '\r' | '\t'), " ");
+    match value {
+        Value::Object(_) if name == "property" => ["key", "value"].iter().fold(new, |new, it| {
+            new.maybe_attr(it, text(value, it).as_deref().map(allowed))
+        }),
+        Value::Object(fields) => {
+            let fields = fields.iter().filter(|(_, value)| !value.is_null());
+            new.children_from(fields.map(|(name, value)| element(name, value)))
+        }
+        Value::Array(entries) => new.children_from(entries.iter().map(|entry| element(singular(name), entry))),
+        Value::String(text) => new.text(allowed(text)),
+        value => match value.as_i64().filter(|_| TIMES.contains(&name)) {
+            Some(millis) => new.text(ops::time(millis * 1000).to_string()),
+            None => new.text(value.to_string()),
+        },
+    }
+}
+
+fn json_response(value: Value) -> Response {
+    ([(CONTENT_TYPE, "application/json")], without_nulls(value).to_string()).into_response()
+}
+
+/// Openfire leaves out what is not set.
+fn without_nulls(value: Value) -> Value {
+    match value {
+        Value::Object(fields) => fields
+            .into_iter()
+            .filter(|(_, it)| !it.is_null())
+            .map(|(name, it)| (name, without_nulls(it)))
+            .collect(),
+        Value::Array(entries) => entries.into_iter().map(without_nulls).collect(),
+        value => value,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_are_read_in_all_forms() {
+        for (body, expected) in [
+            (r#"{"owners":["a","b"]}"#, Some(&["a", "b"][..])),
+            (r#"{"owners":{"owner":["a","b"]}}"#, Some(&["a", "b"])),
+            (r#"{"owners":{"owner":"a"}}"#, Some(&["a"])),
+            (r#"{"owners":{"owner":null}}"#, Some(&[])),
+            (r#"{"owner":["a"]}"#, Some(&["a"])),
+            (r#"{"owners":null}"#, None),
+            ("[]", None),
+            (
+                "<room><owners><owner>a</owner><owner>b</owner></owners></room>",
+                Some(&["a", "b"]),
+            ),
+            ("<?xml version='1.0'?><owners><owner>a</owner></owners>", Some(&["a"])),
+            ("<room><owners/></room>", Some(&[])),
+        ] {
+            let found = parse(body).ok().and_then(|body| texts(&body, "owners"));
+            assert_eq!(
+                found,
+                expected.map(|it| it.iter().map(|it| (*it).to_owned()).collect()),
+                "{body}"
+            );
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! `/groups`, and the groups of a user
+
+use ops::{
+    accounts::ShowAccount,
+    groups::{
+        AddMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group, ListGroups, ListGroupsOfAccount,
+        ListMembers, Member, RemoveMember, RevokeGroupAdmin, ShowGroup, Shown,
+    },
+};
+use serde_json::{Value, json};
+
+use super::{
+    Call, done,
+    format::{Answer, Failure, Reply, required, text, texts},
+};
+
+pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
+    let (host, group, body) = (
+        call.host.clone(),
+        path.first().copied().unwrap_or_default().to_owned(),
+        &call.body,
+    );
+    match (method, path) {
+        ("GET", []) => {
+            return Ok(Reply::List(
+                ["groups", "groups", "group"],
+                all(call).await?.iter().map(describe).collect(),
+            ));
+        }
+        ("GET", [_]) => {
+            let mut described = describe(
+                &call
+                    .run(ShowGroup {
+                        host,
+                        group: group.clone(),
+                    })
+                    .await?,
+            );
+            let members = members(call, &group).await?;
+            for (list, is_admin) in [("admins", true), ("members", false)] {
+                described[list] = members
+                    .iter()
+                    .filter(|it| it.is_admin == is_admin)
+                    .map(|it| it.jid.as_str())
+                    .collect();
+            }
+            return Ok(Reply::One("group", described));
+        }
+        ("POST", []) => {
+            let (name, wanted) = (required(body, "name")?, wanted_members(call).await?);
+            let description = text(body, "description").unwrap_or_default();
+            call.run(CreateGroup {
+                host,
+                name: name.clone(),
+                description,
+                ..CreateGroup::default()
+            })
+            .await?;
+            replace_members(call, &name, &wanted).await?;
+        }
+        ("PUT", [_]) => {
+            let Group {
+                display_name,
+                description,
+                sharing,
+                ..
+            } = call
+                .run(ShowGroup {
+                    host: host.clone(),
+                    group: group.clone(),
+                })
+                .await?;
+            if text(body, "name").is_some_and(|name| name != group) {
+                return Err(Failure::invalid("The name in the body is not that in the path."));
+            }
+            let (description, wanted) = (
+                text(body, "description").unwrap_or(description),
+                wanted_members(call).await?,
+            );
+            call.run(ChangeGroup {
+                host,
+                group: group.clone(),
+                display_name,
+                description,
+                sharing,
+            })
+            .await?;
+            // A request with neither list changes only the description.
+            if ["admins", "members"].iter().any(|list| texts(body, list).is_some()) {
+                replace_members(call, &group, &wanted).await?;
+            }
+        }
+        ("DELETE", [_]) => call.run(DeleteGroup { host, group }).await?,
+        _ => return Err(Failure::no_path()),
+    }
+    Ok(done(method))
+}
+
+pub(super) async fn all(call: &Call) -> Result<Vec<Group>, Failure> {
+    let request = |page| ListGroups {
+        host: Some(call.host.clone()),
+        text: String::new(),
+        page,
+    };
+    call.all(request, |page| (page.groups, page.next)).await
+}
+
+pub(super) async fn members(call: &Call, group: &str) -> Result<Vec<Member>, Failure> {
+    let request = |page| ListMembers {
+        host: call.host.clone(),
+        group: group.to_owned(),
+        prefix: String::new(),
+        page,
+    };
+    call.all(request, |page| (page.members, page.next)).await
+}
+
+fn describe(group: &Group) -> Value {
+    json!({ "name": group.name, "description": group.description, "shared": group.sharing.shown_to != Shown::Nobody })
+}
+
+/// The accounts in the body, each with whether it is an administrator. They are checked before anything is changed.
+async fn wanted_members(call: &Call) -> Result<Vec<(String, bool)>, Failure> {
+    let mut wanted: Vec<(String, bool)> = Vec::new();
+    for (list, is_admin) in [("admins", true), ("members", false)] {
+        for name in texts(&call.body, list).unwrap_or_default() {
+            let jid = call
+                .run(ShowAccount {
+                    jid: call.address(&name),
+                })
+                .await?
+                .jid;
+            if wanted.iter().all(|(known, _)| *known != jid) {
+                wanted.push((jid, is_admin));
+            }
+        }
+    }
+    Ok(wanted)
+}
+
+async fn replace_members(call: &Call, group: &str, wanted: &[(String, bool)]) -> Result<(), Failure> {
+    let before = members(call, group).await?;
+    let names = || (call.host.clone(), group.to_owned());
+    for member in before
+        .iter()
+        .filter(|member| wanted.iter().all(|(jid, _)| *jid != member.jid))
+    {
+        let (host, group) = names();
+        call.run(RemoveMember {
+            host,
+            group,
+            jid: member.jid.clone(),
+        })
+        .await?;
+    }
+    for some in wanted.chunks(500) {
+        add(call, group, some.iter().map(|(jid, _)| jid.clone()).collect()).await?;
+    }
+    for (jid, is_admin) in wanted.iter().cloned() {
+        let (host, group) = names();
+        match (before.iter().any(|it| it.jid == jid && it.is_admin), is_admin) {
+            (false, true) => call.run(GrantGroupAdmin { host, group, jid }).await?,
+            (true, false) => call.run(RevokeGroupAdmin { host, group, jid }).await?,
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+async fn add(call: &Call, group: &str, members: Vec<String>) -> Result<(), Failure> {
+    let request = AddMembers {
+        host: call.host.clone(),
+        group: group.to_owned(),
+        members,
+        ..AddMembers::default()
+    };
+    match call.run(request).await?.refused.first() {
+        Some(refused) => Err(Failure::invalid(&format!("{}: {}", refused.jid, refused.reason))),
+        None => Ok(()),
+    }
+}
+
+/// Adds an account to groups. Those that do not exist are created.
+pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
+    call.run(ShowAccount { jid: jid.to_owned() }).await?;
+    let known = all(call).await?;
+    for name in groups {
+        if known.iter().all(|group| group.name != *name) {
+            call.run(CreateGroup {
+                host: call.host.clone(),
+                name: name.clone(),
+                ..CreateGroup::default()
+            })
+            .await?;
+        }
+        add(call, name, vec![jid.to_owned()]).await?;
+    }
+    Ok(())
+}
+
+/// Removes an account from groups. It need not be a member.
+pub(super) async fn leave(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
+    let own = call.run(ListGroupsOfAccount { jid: jid.to_owned() }).await?;
+    for name in groups {
+        let (host, group) = (call.host.clone(), name.clone());
+        match own.contains(name) {
+            true => {
+                call.run(RemoveMember {
+                    host,
+                    group,
+                    jid: jid.to_owned(),
+                })
+                .await?;
+            }
+            false => drop(call.run(ShowGroup { host, group }).await?),
+        }
+    }
+    Ok(())
+}

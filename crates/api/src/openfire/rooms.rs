@@ -1,0 +1,510 @@
+//! `/chatrooms` and `/chatservices`
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use ops::{
+    access::ListAdministrators,
+    openfire_api::{InviteToRoom, ReadHistory, ReadRoom, SetSubject, localpart},
+    rooms::{
+        Affiliated, Affiliation, ConfigureRoom, CreateRoom, DestroyRoom, ListAffiliations, ListOccupants,
+        ListRoomGroups, ListRoomServices, ListRooms, SetAffiliation, SetRoomGroup, SetRoomService,
+    },
+};
+use serde_json::{Value, json};
+
+use super::{
+    Call, done,
+    format::{Answer, Failure, Reply, list, required, text, texts},
+    groups, name_of,
+};
+
+/// Openfire's flags, with their fields in the configuration (XEP-0045 §16.5.3).
+const FLAGS: [(&str, &str); 10] = [
+    ("persistent", "muc#roomconfig_persistentroom"),
+    ("publicRoom", "muc#roomconfig_publicroom"),
+    ("registrationEnabled", "x-muc#roomconfig_registration"),
+    ("canOccupantsChangeSubject", "muc#roomconfig_changesubject"),
+    ("canOccupantsInvite", "muc#roomconfig_allowinvites"),
+    ("canChangeNickname", "x-muc#roomconfig_canchangenick"),
+    ("logEnabled", "muc#roomconfig_enablelogging"),
+    ("loginRestrictedToNickname", "x-muc#roomconfig_reservednick"),
+    ("membersOnly", "muc#roomconfig_membersonly"),
+    ("moderated", "muc#roomconfig_moderatedroom"),
+];
+/// The same for texts and numbers.
+const TEXTS: [(&str, &str); 5] = [
+    ("naturalName", "muc#roomconfig_roomname"),
+    ("description", "muc#roomconfig_roomdesc"),
+    ("password", PASSWORD),
+    ("maxUsers", "muc#roomconfig_maxusers"),
+    ("allowPM", "muc#roomconfig_allowpm"),
+];
+const PASSWORD: &str = "muc#roomconfig_roomsecret";
+const HAS_PASSWORD: &str = "muc#roomconfig_passwordprotectedroom";
+const WHOIS: &str = "muc#roomconfig_whois";
+const BROADCAST: &str = "muc#roomconfig_presencebroadcast";
+
+/// An affiliation with the names of its list, of an entry, and of its list of groups.
+type List = (Affiliation, &'static str, &'static str, &'static str);
+/// Owners come first, because a room must have one at all times.
+const LISTS: [List; 4] = [
+    (Affiliation::Owner, "owners", "owner", "ownerGroups"),
+    (Affiliation::Admin, "admins", "admin", "adminGroups"),
+    (Affiliation::Member, "members", "member", "memberGroups"),
+    (Affiliation::Outcast, "outcasts", "outcast", "outcastGroups"),
+];
+
+pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
+    let (body, room) = (&call.body, address(call, path.get(1).unwrap_or(&"")));
+    match (method, path) {
+        ("GET", ["chatservices"]) => {
+            let services = call
+                .run(ListRoomServices {
+                    host: call.host.clone(),
+                })
+                .await?
+                .services
+                .into_iter();
+            let services = services
+                .map(|it| json!({ "serviceName": it.subdomain, "description": it.title, "hidden": it.is_hidden }));
+            return Ok(Reply::List(
+                ["chatService", "chatServices", "chatService"],
+                services.collect(),
+            ));
+        }
+        ("POST", ["chatservices"]) => add_service(call).await?,
+        ("GET", ["chatrooms"]) => return all(call).await,
+        ("GET", ["chatrooms", _]) => return Ok(Reply::One("chatRoom", describe(call, &room).await?)),
+        ("POST", ["chatrooms"]) => save(call, body).await?,
+        ("POST", ["chatrooms", "bulk"]) => return Ok(save_all(call).await),
+        ("PUT", ["chatrooms", _]) => {
+            call.run(ReadRoom { room: room.clone() }).await?;
+            if text(body, "roomName").is_some_and(|name| address(call, &name) != room) {
+                return Err(Failure::invalid("The name in the body is not that in the path."));
+            }
+            change(call, &room, body).await?;
+        }
+        ("DELETE", ["chatrooms", _]) => {
+            call.run(DestroyRoom {
+                room,
+                ..DestroyRoom::default()
+            })
+            .await?;
+        }
+        ("GET", ["chatrooms", _, kind @ ("occupants" | "participants")]) => {
+            return occupants(call, room, *kind == "occupants").await;
+        }
+        ("GET", ["chatrooms", _, "chathistory"]) => {
+            let messages = call.run(ReadHistory { room }).await?.into_iter().map(|it| {
+                json!({ "from": it.occupant, "type": "groupchat", "body": it.body, "delay_stamp": format!("{:.3}", it.at), "delay_from": it.sender })
+            });
+            return Ok(Reply::List(["message", "messages", "message"], messages.collect()));
+        }
+        ("POST", ["chatrooms", _, "invite", names @ ..]) => {
+            let names = names
+                .iter()
+                .map(|name| (*name).to_owned())
+                .chain(texts(body, "jidsToInvite").unwrap_or_default());
+            for name in names.collect::<Vec<_>>() {
+                invite(call, &room, &name).await?;
+            }
+            return Ok(Reply::Empty(StatusCode::OK));
+        }
+        (_, ["chatrooms", _, name, rest @ ..]) => {
+            let list = LISTS
+                .into_iter()
+                .find(|list| list.1 == *name)
+                .ok_or_else(Failure::no_path)?;
+            return affiliations(call, method, &room, list, rest).await;
+        }
+        _ => return Err(Failure::no_path()),
+    }
+    Ok(done(method))
+}
+
+fn address(call: &Call, name: &str) -> String {
+    format!(
+        "{}@{}.{}",
+        localpart(name),
+        call.parameter("servicename").unwrap_or("conference"),
+        call.host
+    )
+}
+
+async fn add_service(call: &Call) -> Result<(), Failure> {
+    let (host, subdomain) = (call.host.clone(), required(&call.body, "serviceName")?.to_lowercase());
+    if call
+        .run(ListRoomServices { host: host.clone() })
+        .await?
+        .services
+        .iter()
+        .any(|it| it.subdomain == subdomain)
+    {
+        return Err(Failure::new(
+            StatusCode::CONFLICT,
+            "AlreadyExistsException",
+            "The service exists.",
+            &subdomain,
+        ));
+    }
+    let (title, hidden) = (
+        text(&call.body, "description").unwrap_or_default(),
+        is_true(&call.body, "hidden") == Some(true),
+    );
+    call.run(SetRoomService {
+        host,
+        subdomain,
+        title,
+        hidden,
+        restricted: false,
+    })
+    .await
+}
+
+async fn all(call: &Call) -> Answer {
+    let text = call.parameter("search").unwrap_or_default();
+    let request = |page| ListRooms {
+        host: Some(call.host.clone()),
+        text: text.to_owned(),
+        page,
+        ..ListRooms::default()
+    };
+    let mut described = Vec::new();
+    for room in call.all(request, |page| (page.rooms, page.next)).await? {
+        if room.jid == address(call, name_of(&room.jid)) && (room.is_public || call.parameter("type") == Some("all")) {
+            described.push(describe(call, &room.jid).await?);
+        }
+    }
+    Ok(Reply::List(["chatRooms", "chatRooms", "chatRoom"], described))
+}
+
+async fn describe(call: &Call, room: &str) -> Result<Value, Failure> {
+    let details = call.run(ReadRoom { room: room.to_owned() }).await?;
+    let value = |field| details.values(field).first().map_or("", String::as_str);
+    let is_on = |field| matches!(value(field), "1" | "true");
+    let created = details.created_at.as_millisecond();
+    let mut described = json!({
+        "roomName": name_of(room),
+        "subject": details.subject,
+        "creationDate": created,
+        "modificationDate": created,
+        "canAnyoneDiscoverJID": value(WHOIS) == "anyone",
+        "broadcastPresenceRoles": details.values(BROADCAST),
+    });
+    for (name, field) in FLAGS {
+        described[name] = is_on(field).into();
+    }
+    for (name, field) in TEXTS {
+        described[name] = match name {
+            "maxUsers" => value(field).parse().unwrap_or(0).into(),
+            "password" if !is_on(HAS_PASSWORD) => Value::Null,
+            _ => value(field).into(),
+        };
+    }
+    let (people, groups) = (
+        affiliated(call, room).await?,
+        call.run(ListRoomGroups { room: room.to_owned() }).await?.groups,
+    );
+    for (affiliation, list, _, of_groups) in LISTS {
+        let mut jids: Vec<_> = people
+            .iter()
+            .filter(|it| it.affiliation == affiliation)
+            .map(|it| it.jid.clone())
+            .collect();
+        let names: Vec<_> = groups
+            .iter()
+            .filter(|it| it.affiliation == affiliation)
+            .map(|it| it.name.as_str())
+            .collect();
+        for group in names.iter().filter(|_| call.is_set("expandGroups")) {
+            jids.extend(groups::members(call, group).await?.into_iter().map(|member| member.jid));
+        }
+        (described[list], described[of_groups]) = (jids.into(), names.into());
+    }
+    Ok(described)
+}
+
+async fn affiliated(call: &Call, room: &str) -> Result<Vec<Affiliated>, Failure> {
+    let request = |page| ListAffiliations {
+        room: room.to_owned(),
+        affiliation: None,
+        text: String::new(),
+        page,
+    };
+    call.all(request, |page| (page.affiliations, page.next)).await
+}
+
+/// Creates a room, or changes one that exists.
+async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
+    let jid = address(call, &required(fields, "roomName")?);
+    match call.run(ReadRoom { room: jid.clone() }).await {
+        Err(failure) if failure.status == StatusCode::NOT_FOUND => {}
+        found => return change(call, &jid, found.map(|_| fields)?).await,
+    }
+    let owner = match texts(fields, "owners").unwrap_or_default().first() {
+        Some(owner) => call.address(owner),
+        None => {
+            let all = call
+                .run(ListAdministrators {})
+                .await?
+                .administrators
+                .into_iter()
+                .map(|it| it.jid);
+            let first = all.min_by_key(|jid| (*jid != call.account("admin"), !jid.ends_with(&call.host)));
+            first.ok_or_else(|| Failure::invalid("The room needs an owner, and the server has no administrator."))?
+        }
+    };
+    call.run(CreateRoom {
+        jid: jid.clone(),
+        owner,
+        settings: settings(fields),
+    })
+    .await?;
+    change_lists(call, &jid, fields).await
+}
+
+async fn save_all(call: &Call) -> Reply {
+    let (mut success, mut failure) = (Vec::new(), Vec::new());
+    for room in list(&call.body, "chatRooms").unwrap_or_default() {
+        let result =
+            |kind, message: &str| json!({ "roomName": text(room, "roomName"), "resultType": kind, "message": message });
+        match save(call, room).await {
+            Ok(()) => success.push(result("Success", "The room was created.")),
+            Err(error) => failure.push(result("Failure", &error.message)),
+        }
+    }
+    Reply::One(
+        "results",
+        json!({ "success": success, "failure": failure, "other": [] }),
+    )
+}
+
+async fn change(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
+    call.run(ConfigureRoom {
+        room: room.to_owned(),
+        settings: settings(fields),
+    })
+    .await?;
+    change_lists(call, room, fields).await
+}
+
+/// The configuration for the fields that a request has.
+fn settings(fields: &Value) -> BTreeMap<String, Vec<String>> {
+    let flags = FLAGS
+        .into_iter()
+        .filter_map(|(name, field)| Some((field, is_true(fields, name)?.to_string())));
+    let values = TEXTS
+        .into_iter()
+        .filter_map(|(name, field)| Some((field, text(fields, name)?)));
+    let whois =
+        is_true(fields, "canAnyoneDiscoverJID").map(|it| (WHOIS, if it { "anyone" } else { "moderators" }.to_owned()));
+    let has_password = (
+        HAS_PASSWORD,
+        text(fields, "password").is_some_and(|it| !it.is_empty()).to_string(),
+    );
+    // Without occupants, a temporary room would be gone at once.
+    let is_persistent = (FLAGS[0].1, true.to_string());
+    let all = flags.chain(values).chain(whois).chain([has_password, is_persistent]);
+    let mut settings: BTreeMap<_, _> = all.map(|(field, value)| (field.to_owned(), vec![value])).collect();
+    let roles = texts(fields, "broadcastPresenceRoles").filter(|roles| !roles.is_empty());
+    settings.extend(roles.map(|roles| (BROADCAST.to_owned(), roles)));
+    settings
+}
+
+/// Sets the subject and the lists that a request has.
+async fn change_lists(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
+    let before = call.run(ReadRoom { room: room.to_owned() }).await?.subject;
+    if let Some(subject) = text(fields, "subject").filter(|subject| *subject != before) {
+        call.run(SetSubject {
+            room: room.to_owned(),
+            subject,
+        })
+        .await?;
+    }
+    for (affiliation, list, _, of_groups) in LISTS {
+        if let Some(names) = texts(fields, list).filter(|names| affiliation != Affiliation::Owner || !names.is_empty())
+        {
+            set_people(call, room, affiliation, &names, true).await?;
+        }
+        let Some(wanted) = texts(fields, of_groups) else {
+            continue;
+        };
+        let groups = call
+            .run(ListRoomGroups { room: room.to_owned() })
+            .await?
+            .groups
+            .into_iter();
+        for group in groups.filter(|it| it.affiliation == affiliation && !wanted.contains(&it.name)) {
+            set_group(call, room, &group.name, Affiliation::None).await?;
+        }
+        for group in &wanted {
+            set_group(call, room, group, affiliation).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn affiliations(
+    call: &Call,
+    method: &str,
+    room: &str,
+    (affiliation, list, entry, _): List,
+    path: &[&str],
+) -> Answer {
+    match (method, path) {
+        ("GET", []) => {
+            let people = affiliated(call, room)
+                .await?
+                .into_iter()
+                .filter(|it| it.affiliation == affiliation);
+            return Ok(Reply::List(
+                [list, list, entry],
+                people.map(|it| it.jid.into()).collect(),
+            ));
+        }
+        ("POST" | "PUT", []) => {
+            set_people(
+                call,
+                room,
+                affiliation,
+                &texts(&call.body, list).unwrap_or_default(),
+                method == "PUT",
+            )
+            .await?;
+            return Ok(done("POST"));
+        }
+        ("POST", ["group", group]) => set_group(call, room, group, affiliation).await?,
+        ("DELETE", ["group", group]) => set_group(call, room, group, Affiliation::None).await?,
+        ("POST", [name]) => set_people(call, room, affiliation, &[(*name).to_owned()], false).await?,
+        ("DELETE", [name]) => {
+            let address = call.address(name);
+            let mut people = affiliated(call, room).await?.into_iter();
+            if people.any(|it| it.affiliation == affiliation && it.jid.eq_ignore_ascii_case(&address)) {
+                set_person(call, room, address, Affiliation::None).await?;
+            }
+        }
+        _ => return Err(Failure::no_path()),
+    }
+    Ok(done(method))
+}
+
+/// Gives people an affiliation. With `replaces`, all others lose it.
+async fn set_people(
+    call: &Call,
+    room: &str,
+    affiliation: Affiliation,
+    names: &[String],
+    replaces: bool,
+) -> Result<(), Failure> {
+    let before = affiliated(call, room)
+        .await?
+        .into_iter()
+        .filter(|it| it.affiliation == affiliation);
+    let before: Vec<String> = before.map(|it| it.jid).collect();
+    // A list that a program has read may have a domain, which is no user name.
+    let address = |name: &String| {
+        if before.contains(name) {
+            name.clone()
+        } else {
+            call.address(name).to_lowercase()
+        }
+    };
+    let wanted: Vec<String> = names.iter().map(address).collect();
+    for jid in wanted.iter().filter(|jid| !before.contains(jid)) {
+        set_person(call, room, jid.clone(), affiliation).await?;
+        if call.is_set("sendInvitations") && affiliation != Affiliation::Outcast {
+            invite(call, room, jid).await?;
+        }
+    }
+    for jid in before.iter().filter(|jid| replaces && !wanted.contains(jid)) {
+        set_person(call, room, jid.clone(), Affiliation::None).await?;
+    }
+    Ok(())
+}
+
+async fn set_person(call: &Call, room: &str, address: String, affiliation: Affiliation) -> Result<(), Failure> {
+    call.run(SetAffiliation {
+        room: room.to_owned(),
+        address,
+        affiliation,
+        reason: String::new(),
+    })
+    .await
+}
+
+async fn set_group(call: &Call, room: &str, group: &str, affiliation: Affiliation) -> Result<(), Failure> {
+    call.run(SetRoomGroup {
+        room: room.to_owned(),
+        group: group.to_owned(),
+        affiliation,
+    })
+    .await
+}
+
+/// Invites a person, or the members of a group. They become members if the room is only for members.
+async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
+    let (details, people) = (
+        call.run(ReadRoom { room: room.to_owned() }).await?,
+        affiliated(call, room).await?,
+    );
+    let is_on = |field| details.values(field).iter().any(|it| it == "1" || it == "true");
+    let is_group = !name.contains('@') && groups::all(call).await?.iter().any(|group| group.name == name);
+    let invited = match is_group {
+        true => groups::members(call, name)
+            .await?
+            .into_iter()
+            .map(|member| member.jid)
+            .collect(),
+        false => vec![call.address(name)],
+    };
+    for to in invited {
+        match people.iter().find(|it| it.jid.eq_ignore_ascii_case(&to)) {
+            Some(Affiliated {
+                affiliation: Affiliation::Outcast,
+                ..
+            }) => continue,
+            None if is_on("muc#roomconfig_membersonly") => {
+                set_person(call, room, to.clone(), Affiliation::Member).await?;
+            }
+            _ => {}
+        }
+        let password = if is_on(HAS_PASSWORD) {
+            details.values(PASSWORD).concat()
+        } else {
+            String::new()
+        };
+        let reason = text(&call.body, "reason").unwrap_or_default();
+        call.run(InviteToRoom {
+            room: room.to_owned(),
+            to,
+            reason,
+            password,
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+/// All occupants with their real addresses, or only the participants.
+async fn occupants(call: &Call, room: String, is_all: bool) -> Answer {
+    let all = call
+        .run(ListOccupants { room: room.clone() })
+        .await?
+        .occupants
+        .into_iter();
+    let described = all.filter(|it| is_all || it.role == "participant").map(|it| {
+        let jid = format!("{room}/{}", it.nick);
+        json!({ "jid": jid, "userAddress": is_all.then_some(it.jid), "role": it.role, "affiliation": it.affiliation })
+    });
+    let names = if is_all {
+        ["occupants", "occupants", "occupant"]
+    } else {
+        ["participants", "participants", "participant"]
+    };
+    Ok(Reply::List(names, described.collect()))
+}
+
+fn is_true(fields: &Value, name: &str) -> Option<bool> {
+    text(fields, name).map(|value| value.eq_ignore_ascii_case("true") || value == "1")
+}

@@ -1,0 +1,321 @@
+//! Sessions, messages, properties, health, the cluster and the audit log
+
+use axum::http::StatusCode;
+use ops::{
+    Actor, Services,
+    accounts::{ListOfflineMessages, ShowAccount},
+    audit::ListAuditLog,
+    cluster::{ListNodes, Node, ShowCluster},
+    openfire_api::{Counterpart, ListValues, SetValues},
+    properties::{ListProperties, SetProperty, UnsetProperty},
+    server::ShowServer,
+    sessions::{Announce, CloseSessions, ListSessions, Session},
+};
+use serde_json::{Value, json};
+
+use super::{
+    Call, done,
+    format::{Answer, Failure, Reply, required, text},
+    name_of,
+};
+
+/// Entries of the audit log in one answer, unless the request has a limit.
+const LOG_ENTRIES: usize = 100;
+
+pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
+    let (host, body) = (Some(call.host.clone()), &call.body);
+    match (method, path) {
+        ("GET", ["sessions", user @ ..]) if user.len() <= 1 => return sessions(call, user.first().copied()).await,
+        ("DELETE", ["sessions", user]) => {
+            let jid = call
+                .run(ShowAccount {
+                    jid: call.account(user),
+                })
+                .await?
+                .jid;
+            if !sessions_of(call, &jid).await?.is_empty() {
+                call.run(CloseSessions {
+                    jid,
+                    reason: String::new(),
+                })
+                .await?;
+            }
+        }
+        ("GET", ["system", "statistics", "sessions"]) => {
+            let count = |here| {
+                call.run(ListSessions {
+                    host: host.clone(),
+                    here,
+                    ..ListSessions::default()
+                })
+            };
+            let counts =
+                json!({ "localSessions": count(true).await?.total, "clusterSessions": count(false).await?.total });
+            return Ok(Reply::One("sessions", counts));
+        }
+        ("POST", ["messages", "users"]) => drop(
+            call.run(Announce {
+                text: required(body, "body")?,
+                host,
+                ..Announce::default()
+            })
+            .await?,
+        ),
+        ("GET", ["archive", "messages", "unread", jid]) => {
+            let count = call
+                .run(ListOfflineMessages {
+                    jid: call.address(jid),
+                    page: ops::Page::first(1),
+                })
+                .await?
+                .total;
+            return Ok(Reply::One("archive", json!({ "jid": jid, "count": count })));
+        }
+        ("GET", ["system", "properties"]) => {
+            let all = properties(call)
+                .await?
+                .into_iter()
+                .map(|(key, value)| json!({ "key": key, "value": value }));
+            return Ok(Reply::List(["property", "properties", "property"], all.collect()));
+        }
+        ("GET", ["system", "properties", key]) => {
+            return Ok(Reply::One(
+                "property",
+                json!({ "key": key, "value": property(call, key).await? }),
+            ));
+        }
+        ("POST", ["system", "properties"]) => {
+            set_property(
+                call,
+                &required(body, "key")?,
+                Some(text(body, "value").unwrap_or_default()),
+            )
+            .await?;
+        }
+        ("PUT" | "DELETE", ["system", "properties", key]) => {
+            property(call, key).await?;
+            set_property(
+                call,
+                key,
+                (method == "PUT").then(|| text(body, "value").unwrap_or_default()),
+            )
+            .await?;
+        }
+        ("GET", ["clustering", rest @ ..]) => return cluster(call, rest).await,
+        ("GET", ["logs", "security"]) => return audit_log(call).await,
+        _ => return Err(Failure::no_path()),
+    }
+    Ok(done(method))
+}
+
+/// The server is alive if it answers. `kind` is `liveness` or `readiness`.
+pub(super) async fn health(services: &Services, kind: &str) -> Answer {
+    let is_good = kind == "liveness"
+        || services
+            .call(&Actor::server(), ShowServer {})
+            .await
+            .is_ok_and(|it| it.not_ready.is_empty());
+    Ok(Reply::Empty(if is_good {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    }))
+}
+
+/// The sessions of a bare JID; with an empty one, those of the host.
+async fn sessions_of(call: &Call, jid: &str) -> Result<Vec<Session>, Failure> {
+    let request = |page| ListSessions {
+        host: Some(call.host.clone()),
+        here: false,
+        text: jid.to_owned(),
+        page,
+    };
+    let mut all = call.all(request, |page| (page.sessions, page.next)).await?;
+    all.retain(|session| jid.is_empty() || session.info.jid.split('/').next() == Some(jid));
+    Ok(all)
+}
+
+async fn sessions(call: &Call, user: Option<&str>) -> Answer {
+    let all = sessions_of(call, &user.map(|user| call.account(user)).unwrap_or_default()).await?;
+    let here = call.run(ShowCluster {}).await.ok().and_then(|cluster| cluster.node);
+    let described = all.into_iter().map(|Session { node, info }| {
+        let presence = match (info.priority, info.show.as_deref()) {
+            (None, _) => "Offline",
+            (_, Some("away")) => "Away",
+            (_, Some("chat")) => "Available to Chat",
+            (_, Some("dnd")) => "Do Not Disturb",
+            (_, Some("xa")) => "Extended Away",
+            _ => "Online",
+        };
+        let address = info
+            .address
+            .parse::<std::net::SocketAddr>()
+            .map_or(info.address.clone(), |it| it.ip().to_string());
+        json!({
+            "sessionId": info.jid,
+            "username": name_of(&info.jid),
+            "resource": info.jid.split_once('/').map(|(_, resource)| resource),
+            "node": if here.is_none_or(|here| here == node) { "Local" } else { "Remote" },
+            "sessionStatus": "Authenticated",
+            "presenceStatus": presence,
+            "presenceMessage": info.status,
+            "priority": info.priority.unwrap_or(0),
+            "hostAddress": address,
+            "hostName": address,
+            "creationDate": info.bound_at.as_millisecond(),
+            "lastActionDate": info.heard_at.as_millisecond(),
+            "secure": info.encrypted,
+        })
+    });
+    Ok(Reply::List(["sessions", "sessions", "session"], described.collect()))
+}
+
+/// The domain, the values that programs have set, and the properties of this server.
+async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
+    let own = call.run(ListProperties::default()).await?.properties.into_iter();
+    let mut all = vec![("xmpp.domain".to_owned(), call.host.clone())];
+    all.extend(
+        call.run(ListValues {
+            owner: call.host.clone(),
+        })
+        .await?,
+    );
+    all.extend(own.map(|property| (property.name, property.value.to_string())));
+    Ok(all)
+}
+
+async fn property(call: &Call, key: &str) -> Result<String, Failure> {
+    let counterpart = Counterpart::of(key);
+    let name = counterpart.map_or(key, |it| it.name);
+    let found = properties(call).await?.into_iter().find(|(known, _)| known == name);
+    let missing = || {
+        Failure::new(
+            StatusCode::NOT_FOUND,
+            "PropertyNotFoundException",
+            "There is no such property.",
+            key,
+        )
+    };
+    let (_, value) = found.ok_or_else(missing)?;
+    Ok(counterpart.map(|it| it.value_there(&value)).unwrap_or(value))
+}
+
+/// Sets a property of this server, by its own name or by Openfire's. Any other name is only stored.
+async fn set_property(call: &Call, key: &str, value: Option<String>) -> Result<(), Failure> {
+    let counterpart = Counterpart::of(key);
+    let name = counterpart.map_or(key, |it| it.name).to_owned();
+    if key == "xmpp.domain" {
+        return Err(Failure::invalid("The domain cannot be changed."));
+    } else if call
+        .run(ListProperties::default())
+        .await?
+        .properties
+        .iter()
+        .all(|own| own.name != name)
+    {
+        return call
+            .run(SetValues {
+                owner: call.host.clone(),
+                changes: vec![(name, value)],
+            })
+            .await;
+    }
+    let Some(value) = value else {
+        return call
+            .run(UnsetProperty {
+                name,
+                confirmed: true,
+                ..UnsetProperty::default()
+            })
+            .await
+            .map(drop);
+    };
+    let value = counterpart.map_or(Some(value.clone()), |it| it.value_here(&value));
+    let value = value.ok_or_else(|| Failure::invalid("This value has no counterpart here."))?;
+    call.run(SetProperty::of(&name, &value)).await.map(drop)
+}
+
+async fn cluster(call: &Call, path: &[&str]) -> Answer {
+    let cluster = call.run(ShowCluster {}).await?;
+    let nodes = if cluster.enabled {
+        call.run(ListNodes {}).await?.nodes
+    } else {
+        Vec::new()
+    };
+    let describe = |node: &Node| {
+        let joined = node.joined_at.unwrap_or_default().as_millisecond();
+        json!({ "hostName": node.name, "nodeID": node.id.to_string(), "joinedTime": joined, "seniorMember": node.senior })
+    };
+    match path {
+        ["status"] => {
+            let status = match (cluster.enabled, cluster.senior) {
+                (false, _) => "Disabled",
+                (_, None) => "Starting up",
+                (_, senior) if senior != cluster.node => "Junior member",
+                _ if cluster.members <= 1 => "SENIOR AND ONLY MEMBER",
+                _ => "Senior member",
+            };
+            Ok(Reply::One("clustering", json!({ "status": status })))
+        }
+        ["nodes"] => Ok(Reply::List(
+            ["clusterNodes", "clusterNodes", "clusterNode"],
+            nodes.iter().map(describe).collect(),
+        )),
+        ["nodes", id] => {
+            let missing = || {
+                Failure::new(
+                    StatusCode::NOT_FOUND,
+                    "ClusterNodeNotFoundException",
+                    "There is no such server.",
+                    id,
+                )
+            };
+            let node = nodes
+                .iter()
+                .find(|node| node.id.to_string() == *id)
+                .ok_or_else(missing)?;
+            Ok(Reply::One("clusterNode", describe(node)))
+        }
+        _ => Err(Failure::no_path()),
+    }
+}
+
+async fn audit_log(call: &Call) -> Answer {
+    let number = |name| {
+        call.parameter(name)
+            .and_then(|text| text.parse::<u32>().ok())
+            .filter(|number| *number > 0)
+    };
+    let time = |name| number(name).map(|seconds| ops::time(i64::from(seconds) * 1_000_000));
+    let (offset, limit) = (
+        number("offset").unwrap_or(0) as usize,
+        number("limit").map_or(LOG_ENTRIES, |it| it as usize),
+    );
+    let (mut entries, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(after) = next.filter(|_| entries.len() < offset + limit) {
+        let request = ListAuditLog {
+            actor: call
+                .parameter("username")
+                .map(|name| call.address(name))
+                .unwrap_or_default(),
+            since: time("startTime"),
+            until: time("endTime"),
+            page: ops::Page::after(&after, ops::PAGE_MAX),
+            ..ListAuditLog::default()
+        };
+        let page = call.run(request).await?;
+        entries.extend(page.entries);
+        next = page.next;
+    }
+    let described = entries.into_iter().skip(offset).take(limit).map(|it| -> Value {
+        json!({
+            "logId": it.id.parse::<i64>().ok(),
+            "username": it.actor.strip_suffix(&format!("@{}", call.host)).unwrap_or(&it.actor),
+            "timestamp": it.at.as_second(),
+            "summary": format!("{} {}", it.operation, it.target),
+            "node": it.node,
+            "details": it.after,
+        })
+    });
+    Ok(Reply::List(["logs", "logs", "log"], described.collect()))
+}

@@ -1,0 +1,78 @@
+//! `/userservice`: Openfire's oldest interface. Everything is in the query, and each answer has the status 200.
+
+use ops::{
+    accounts::{DeleteAccount, LockAccount, UnlockAccount},
+    groups::ListGroupsOfAccount,
+    openfire_api::{Element, Refusal},
+};
+use serde_json::json;
+
+use super::{
+    Call,
+    format::{Failure, Reply},
+    groups, users,
+};
+
+pub(super) async fn answer(call: Result<Call, Refusal>) -> Reply {
+    let result = match call {
+        Ok(call) => run(&call).await,
+        Err(refusal) => Err(refusal.into()),
+    };
+    let root = Element::new("result", "");
+    Reply::Xml(match result {
+        Ok(None) => root.text("ok"),
+        Ok(Some(groups)) => root.children_from(groups.iter().map(|name| Element::new("groupname", "").text(name))),
+        Err(failure) => Element::new("error", "").text(failure.exception),
+    })
+}
+
+/// Returns names of groups if the request asks for them.
+async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
+    let get = |name| call.parameter(name);
+    let (jid, contact) = (
+        call.account(get("username").unwrap_or_default()),
+        get("item_jid").unwrap_or_default(),
+    );
+    let named: Option<Vec<String>> =
+        get("groups").map(|names| names.split(',').map(|it| it.trim().to_owned()).collect());
+    let user = json!({
+        "username": get("username"), "password": get("password"), "name": get("name"), "email": get("email"), "keepProperties": true,
+    });
+    let item = json!({ "nickname": get("name"), "subscriptionType": get("subscription"), "groups": named });
+    match get("type").unwrap_or_default() {
+        "add" => {
+            users::create(call, &user).await?;
+            groups::join(call, &jid, &named.unwrap_or_default()).await?;
+        }
+        "update" => {
+            users::change(call, &jid, &user).await?;
+            if let Some(wanted) = named {
+                let mut others = call.run(ListGroupsOfAccount { jid: jid.clone() }).await?;
+                others.retain(|name| !wanted.contains(name));
+                groups::leave(call, &jid, &others).await?;
+                groups::join(call, &jid, &wanted).await?;
+            }
+        }
+        "delete" => _ = call.run(DeleteAccount { jid }).await?,
+        "enable" => call.run(UnlockAccount { jid }).await?,
+        "disable" => {
+            call.run(LockAccount {
+                jid,
+                ..LockAccount::default()
+            })
+            .await?;
+        }
+        kind @ ("add_roster" | "update_roster") => {
+            users::put_contact(call, &jid, contact, &item, kind == "add_roster").await?;
+        }
+        "delete_roster" => users::remove_contact(call, &jid, contact).await?,
+        "grouplist" => {
+            return Ok(Some(
+                groups::all(call).await?.into_iter().map(|group| group.name).collect(),
+            ));
+        }
+        "usergrouplist" => return call.run(ListGroupsOfAccount { jid }).await.map(Some),
+        _ => return Err(Failure::invalid("The type is unknown.")),
+    }
+    Ok(None)
+}

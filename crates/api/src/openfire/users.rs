@@ -1,0 +1,273 @@
+//! `/users` and `/lockouts`
+
+use std::collections::HashMap;
+
+use axum::http::StatusCode;
+use ops::{
+    accounts::{
+        Account, AddAccount, Contact, DeleteAccount, ListAccounts, ListContacts, LockAccount, Password, RemoveContact,
+        SetPassword, ShowAccount, UnlockAccount,
+    },
+    groups::ListGroupsOfAccount,
+    openfire_api::{ListValues, ListValuesOfAccounts, PutContact, ReadVcard, ReplaceVcard, SetNames, SetValues},
+};
+use serde_json::{Value, json};
+
+use super::{
+    Call, done,
+    format::{Answer, Failure, Reply, list, required, text, texts},
+    groups, name_of,
+};
+
+/// Subscriptions by their numbers in Openfire.
+const SUBSCRIPTIONS: [&str; 4] = ["none", "to", "from", "both"];
+
+pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
+    let (body, jid) = (&call.body, call.account(path.get(1).unwrap_or(&"")));
+    let named_groups = || texts(body, "groupnames").unwrap_or_default();
+    match (method, path) {
+        ("GET", ["users"]) => return all(call).await,
+        ("GET", ["users", _]) => {
+            let account = call.run(ShowAccount { jid: jid.clone() }).await?;
+            return Ok(Reply::One(
+                "user",
+                describe(&account, &call.run(ListValues { owner: jid }).await?),
+            ));
+        }
+        ("POST", ["users"]) => create(call, body).await?,
+        ("PUT", ["users", _]) => change(call, &jid, body).await?,
+        ("DELETE", ["users", _]) => _ = call.run(DeleteAccount { jid }).await?,
+        ("POST", ["lockouts", _]) => {
+            call.run(LockAccount {
+                jid,
+                ..LockAccount::default()
+            })
+            .await?;
+        }
+        ("DELETE", ["lockouts", _]) => call.run(UnlockAccount { jid }).await?,
+        ("GET", ["users", _, "groups"]) => {
+            let names = call
+                .run(ListGroupsOfAccount { jid })
+                .await?
+                .into_iter()
+                .map(Value::from);
+            return Ok(Reply::List(["groupnames", "groups", "groupname"], names.collect()));
+        }
+        ("POST", ["users", _, "groups"]) => groups::join(call, &jid, &named_groups()).await?,
+        ("POST", ["users", _, "groups", group]) => groups::join(call, &jid, &[(*group).to_owned()]).await?,
+        ("DELETE", ["users", _, "groups"]) => groups::leave(call, &jid, &named_groups()).await?,
+        ("DELETE", ["users", _, "groups", group]) => groups::leave(call, &jid, &[(*group).to_owned()]).await?,
+        ("GET", ["users", _, "roster"]) => {
+            let items = contacts(call, &jid).await?.into_iter().map(|it| {
+                let subscription = SUBSCRIPTIONS
+                    .iter()
+                    .position(|known| *known == it.subscription)
+                    .unwrap_or(0);
+                let (nickname, groups) = (
+                    Some(it.name).filter(|name| !name.is_empty()),
+                    [it.groups, it.shared_by].concat(),
+                );
+                json!({ "jid": it.jid, "nickname": nickname, "subscriptionType": subscription, "groups": groups })
+            });
+            return Ok(Reply::List(["rosterItem", "roster", "rosterItem"], items.collect()));
+        }
+        ("POST", ["users", _, "roster"]) => put_contact(call, &jid, &required(body, "jid")?, body, true).await?,
+        ("PUT", ["users", _, "roster", contact]) => put_contact(call, &jid, contact, body, false).await?,
+        ("DELETE", ["users", _, "roster", contact]) => remove_contact(call, &jid, contact).await?,
+        ("GET", ["users", _, "vcard"]) => {
+            return Ok(call
+                .run(ReadVcard { jid })
+                .await?
+                .map_or(Reply::Empty(StatusCode::NO_CONTENT), Reply::Xml));
+        }
+        ("PUT" | "DELETE", ["users", _, "vcard"]) => {
+            let xml = (method == "PUT").then(|| call.raw.clone());
+            call.run(ReplaceVcard { jid, xml }).await?;
+        }
+        _ => return Err(Failure::no_path()),
+    }
+    Ok(done(method))
+}
+
+async fn all(call: &Call) -> Answer {
+    let host = &call.host;
+    let request = |page| ListAccounts {
+        host: Some(host.clone()),
+        page,
+        ..ListAccounts::default()
+    };
+    let accounts = call.all(request, |page| (page.accounts, page.next)).await?;
+    let mut values: HashMap<String, Vec<(String, String)>> = HashMap::new();
+    for [user, name, value] in call.run(ListValuesOfAccounts { host: host.clone() }).await? {
+        values.entry(user).or_default().push((name, value));
+    }
+    let search = call.parameter("search").unwrap_or_default().to_lowercase();
+    let is_wanted = |(name, value): &(String, String)| {
+        call.parameter("propertyKey") == Some(name)
+            && call.parameter("propertyValue").is_none_or(|wanted| wanted == value)
+    };
+    let users = accounts.iter().filter_map(|account| {
+        let values = values.remove(name_of(&account.jid)).unwrap_or_default();
+        let has_value = call.parameter("propertyKey").is_none() || values.iter().any(is_wanted);
+        (has_value && name_of(&account.jid).contains(&search)).then(|| describe(account, &values))
+    });
+    Ok(Reply::List(["users", "users", "user"], users.collect()))
+}
+
+fn describe(account: &Account, values: &[(String, String)]) -> Value {
+    let properties: Vec<_> = values
+        .iter()
+        .map(|(key, value)| json!({ "key": key, "value": value }))
+        .collect();
+    json!({ "username": name_of(&account.jid), "name": account.name, "email": account.email, "properties": properties })
+}
+
+pub(super) async fn create(call: &Call, user: &Value) -> Result<(), Failure> {
+    let (jid, password) = (
+        call.account(&required(user, "username")?),
+        Password::new(required(user, "password")?),
+    );
+    // Names such as user1 and userl are usual in programs.
+    call.run(AddAccount {
+        jid: jid.clone(),
+        password,
+        allow_lookalike: true,
+        is_administrator: false,
+    })
+    .await?;
+    set_details(call, &jid, user).await
+}
+
+pub(super) async fn change(call: &Call, jid: &str, user: &Value) -> Result<(), Failure> {
+    call.run(ShowAccount { jid: jid.to_owned() }).await?;
+    if text(user, "username").is_some_and(|name| !name.is_empty() && call.account(&name) != jid) {
+        return Err(Failure::invalid(
+            "An account cannot be renamed: its contacts and its apps know it by its address.",
+        ));
+    }
+    if let Some(password) = text(user, "password").filter(|password| !password.is_empty()) {
+        call.run(SetPassword {
+            jid: jid.to_owned(),
+            password: Password::new(password),
+        })
+        .await?;
+    }
+    set_details(call, jid, user).await
+}
+
+/// A missing name or mail address stays. Missing properties are deleted, as in Openfire, unless `keepProperties` is set.
+async fn set_details(call: &Call, jid: &str, user: &Value) -> Result<(), Failure> {
+    let (name, email, owner) = (text(user, "name"), text(user, "email"), jid.to_owned());
+    if name.is_some() || email.is_some() {
+        call.run(SetNames {
+            jid: owner.clone(),
+            name,
+            email,
+        })
+        .await?;
+    }
+    if user.get("keepProperties").is_some() {
+        return Ok(());
+    }
+    let old = call
+        .run(ListValues { owner: owner.clone() })
+        .await?
+        .into_iter()
+        .map(|(name, _)| (name, None));
+    let new = list(user, "properties").unwrap_or_default().into_iter();
+    let changes: Vec<_> = old
+        .chain(new.filter_map(|it| Some((text(it, "key")?, text(it, "value")))))
+        .collect();
+    match changes.is_empty() {
+        true => Ok(()),
+        false => call.run(SetValues { owner, changes }).await,
+    }
+}
+
+async fn contacts(call: &Call, jid: &str) -> Result<Vec<Contact>, Failure> {
+    let request = |page| ListContacts {
+        jid: jid.to_owned(),
+        text: String::new(),
+        page,
+    };
+    let all = call.all(request, |page| (page.contacts, page.next)).await?.into_iter();
+    Ok(all
+        .filter(|contact| contact.is_listed || !contact.shared_by.is_empty())
+        .collect())
+}
+
+pub(super) async fn put_contact(
+    call: &Call,
+    jid: &str,
+    contact: &str,
+    item: &Value,
+    is_new: bool,
+) -> Result<(), Failure> {
+    let before = contacts(call, jid)
+        .await?
+        .into_iter()
+        .find(|it| it.jid.eq_ignore_ascii_case(contact));
+    let before = match (before, is_new) {
+        (Some(Contact { is_listed: true, .. }), true) => {
+            return Err(Failure::new(
+                StatusCode::CONFLICT,
+                "UserAlreadyExistsException",
+                "The roster has this contact.",
+                contact,
+            ));
+        }
+        (None, false) => {
+            return Err(Failure::new(
+                StatusCode::NOT_FOUND,
+                "UserNotFoundException",
+                "The roster has no such contact.",
+                contact,
+            ));
+        }
+        (before, _) => before.map(|it| (it.name, it.groups)).unwrap_or_default(),
+    };
+    let subscription = match text(item, "subscriptionType").map(|number| number.parse::<usize>().ok()) {
+        None => None,
+        Some(number) => Some(
+            *number
+                .and_then(|it| SUBSCRIPTIONS.get(it))
+                .ok_or_else(|| Failure::invalid("subscriptionType is 0 to 3."))?,
+        ),
+    };
+    let (name, groups) = (
+        text(item, "nickname").unwrap_or(before.0),
+        texts(item, "groups").unwrap_or(before.1),
+    );
+    call.run(PutContact {
+        jid: jid.to_owned(),
+        contact: contact.to_owned(),
+        name,
+        groups,
+        subscription,
+    })
+    .await
+}
+
+/// Removing a contact that is not there is no error.
+pub(super) async fn remove_contact(call: &Call, jid: &str, contact: &str) -> Result<(), Failure> {
+    match contacts(call, jid)
+        .await?
+        .into_iter()
+        .find(|it| it.jid.eq_ignore_ascii_case(contact))
+    {
+        None => Ok(()),
+        Some(Contact { is_listed: false, .. }) => Err(Failure::new(
+            StatusCode::BAD_REQUEST,
+            "SharedGroupException",
+            "The contact comes from a shared group.",
+            contact,
+        )),
+        Some(found) => {
+            call.run(RemoveContact {
+                jid: jid.to_owned(),
+                contact: found.jid,
+            })
+            .await
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! `hearth compliance search` and `export`
+
+use clap::Args;
+use ops::{
+    compliance::{ComplianceFilter, ExportCompliance, SearchCompliance},
+    or_dash, time_text,
+};
+use tokio::io::AsyncWriteExt as _;
+
+use crate::{Client, Commands, Failure, tree::Handmade};
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<Search>();
+    commands.add_handmade::<Export>();
+}
+
+/// Search the messages of all accounts and rooms of a host, newest first. The audit log records each search.
+#[derive(Debug, Args)]
+struct Search {
+    /// Domain of the host.
+    host: String,
+    #[command(flatten)]
+    filter: ComplianceFilter,
+    /// Maximum number of messages.
+    #[arg(long, default_value_t = 50)]
+    limit: usize,
+}
+
+impl Handmade for Search {
+    const COMMAND: &str = "compliance.search";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let Self { host, filter, limit } = self;
+        let request = SearchCompliance {
+            host,
+            filter,
+            before: None,
+        };
+        let found = client.call_for_pages(&request, limit).await?;
+        client
+            .output
+            .table(&found.messages, ["TIME", "FROM", "TO", "TEXT"], |it| {
+                [
+                    time_text(it.at),
+                    it.from.clone(),
+                    it.to.clone(),
+                    or_dash(it.body.as_ref()),
+                ]
+            })
+    }
+}
+
+/// Print messages as CSV, oldest first: time, sender, recipient, text and the whole stanza.
+///
+/// The audit log records each export.
+#[derive(Debug, Args)]
+struct Export {
+    /// Domain of the host.
+    host: String,
+    #[command(flatten)]
+    filter: ComplianceFilter,
+}
+
+impl Handmade for Export {
+    const COMMAND: &str = "compliance.export";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let (Self { host, filter }, mut out) = (self, tokio::io::stdout());
+        let mut parts = client.download(&ExportCompliance { host, filter }).await?;
+        while let Some(part) = futures_util::StreamExt::next(&mut parts).await {
+            let incomplete = |error| Failure::Operation(format!("the export is not complete: {error}"));
+            out.write_all(&part.map_err(incomplete)?).await?;
+        }
+        Ok(out.flush().await?)
+    }
+}

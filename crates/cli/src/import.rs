@@ -1,0 +1,164 @@
+//! `hearth import openfire`. The crate `openfire` reads the data in this process, which may read files that the server may not.
+
+use std::{
+    io::{self, IsTerminal as _},
+    time::Duration,
+};
+
+use clap::Args;
+use openfire::{Count, Openfire, Options, Progress, Report};
+use ops::{Printout, imports::ImportRecords, one_line};
+use portable::records::{Batch, Outcome};
+use text::Text;
+
+use crate::{Client, Commands, Confirmation, Failure, tree::Handmade};
+
+/// Places that are printed for one reason.
+const PLACES_MAX: usize = 50;
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<Import>();
+}
+
+/// Take over an Openfire server from its database: accounts, contacts, groups, rooms, history and settings.
+///
+/// It begins with a rehearsal, which changes nothing, and then asks. It never writes to Openfire's data. You can interrupt
+/// it, and run it again: it then takes over only what is new or has changed.
+#[derive(Args)]
+struct Import {
+    #[command(flatten)]
+    options: Options,
+    /// Only the rehearsal: print what will come, and what will not.
+    #[arg(long, conflicts_with = "yes")]
+    dry_run: bool,
+    /// Import at once, without the rehearsal.
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Handmade for Import {
+    const COMMAND: &str = "import.openfire";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let progress = Progress::default();
+        let openfire = showing(&progress, Openfire::open(self.options, progress.clone())).await?;
+        if !self.yes {
+            let report = showing(&progress, openfire.transfer(client, true)).await?;
+            client.output.print(&report, describe(&report))?;
+            if self.dry_run {
+                return Ok(());
+            }
+            openfire.require_stopped().map_err(failure)?;
+            Confirmation::default().require(&format!("Import this to {}?", openfire.host()))?;
+        }
+        let report = showing(&progress, openfire.transfer(client, false)).await?;
+        client.output.print(&report, describe(&report))
+    }
+}
+
+impl openfire::Target for Client {
+    async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
+        let stored = self.call(&ImportRecords::of(batch)).await;
+        stored
+            .map_err(|(Failure::Operation(why) | Failure::Usage(why))| Text::untranslated(why))?
+            .outcome()
+    }
+}
+
+/// Shows the progress of some work on standard error: in one line on a terminal, and otherwise in a line now and then.
+async fn showing<T>(progress: &Progress, work: impl Future<Output = Result<T, Text>>) -> Result<T, Failure> {
+    let is_terminal = io::stderr().is_terminal();
+    let (start, end) = if is_terminal { ("\r\x1b[K", "") } else { ("", "\n") };
+    let show = async {
+        let mut last = None;
+        loop {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            let Some((step, percent)) = progress.get() else {
+                continue;
+            };
+            let now = Some((step.0, if is_terminal { percent } else { percent / 10 }));
+            if std::mem::replace(&mut last, now) != now {
+                eprint!("{start}{}: {percent} %{end}", step.0);
+            }
+        }
+    };
+    let done = tokio::select! {
+        done = work => done,
+        never = show => never,
+    };
+    eprint!("{start}");
+    done.map_err(failure)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn failure(why: Text) -> Failure {
+    Failure::Operation(why.to_string())
+}
+
+fn describe(report: &Report) -> String {
+    let Report {
+        is_rehearsal,
+        host,
+        schema,
+        ..
+    } = report;
+    let mut text = match is_rehearsal {
+        true => format!("Rehearsal: nothing was imported. Openfire (schema {schema}) has this for {host}.\n\n"),
+        false => format!("Openfire (schema {schema}) is imported to {host}.\n\n"),
+    };
+    let counts: Vec<_> = report
+        .counts
+        .iter()
+        .filter(|(_, count)| **count != Count::default())
+        .collect();
+    let new = if *is_rehearsal { "WILL COME" } else { "CAME" };
+    let table = Printout::table(
+        &counts,
+        ["", "IN OPENFIRE", new, "CAME EARLIER", "LEFT OUT", "DELETED THERE"],
+        |(category, it)| {
+            let [a, b, c, d, e] =
+                [it.found, it.new, it.unchanged, it.left_out, it.removed].map(|number| number.to_string());
+            [category.label().0.to_owned(), a, b, c, d, e]
+        },
+    );
+    text += &table.text;
+    let mut section = |heading: &str, lines: Vec<String>| {
+        if !lines.is_empty() {
+            text += &format!("\n\n{heading}\n{}", lines.join("\n"));
+        }
+    };
+    for (heading, is_loss) in [("Left out:", true), ("Different here:", false)] {
+        let groups = report
+            .notes
+            .iter()
+            .filter(|group| group.is_loss == is_loss)
+            .map(|group| {
+                let (places, more) = group.first_places(PLACES_MAX);
+                let more = if more > 0 {
+                    format!(", and {more} more (--json lists them)")
+                } else {
+                    String::new()
+                };
+                let (label, why) = (group.category.label().0, one_line(&group.why.to_string()));
+                format!("- {label} ({}): {why}\n    {}{more}", group.count, one_line(&places))
+            });
+        section(heading, groups.collect());
+    }
+    section(
+        "Plugins:",
+        report
+            .plugins
+            .iter()
+            .map(|(name, fate)| format!("- {}: {fate}", one_line(name)))
+            .collect(),
+    );
+    section(
+        "Note:",
+        report
+            .remarks
+            .iter()
+            .map(|remark| format!("- {}", one_line(&remark.to_string())))
+            .collect(),
+    );
+    text
+}

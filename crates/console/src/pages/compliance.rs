@@ -1,0 +1,125 @@
+//! `/compliance`: the archive of a host that users cannot evade.
+
+use askama::Template;
+use axum::{
+    body::Body,
+    http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
+    response::IntoResponse as _,
+};
+use ops::{
+    Operation as _, OpsError,
+    compliance::{
+        ComplianceArchive, ComplianceFilter, DisableCompliance, EnableCompliance, ExportCompliance, PlaceLegalHold,
+        RecordedMessages, ReleaseLegalHold, SearchCompliance, ShowCompliance,
+    },
+};
+
+use super::archive::{read_limits, read_search};
+use crate::{
+    error_page::rendered_with,
+    fields::{Fields, address},
+    format,
+    frame::Frame,
+    language::{Label, filters, t, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+const PATH: &str = "/compliance";
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(PATH, ShowCompliance::NEEDS, page),
+        Route::post(PATH, EnableCompliance::NEEDS, change),
+        Route::post("/compliance/search", SearchCompliance::NEEDS, search),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "compliance.html")]
+struct Page<'a> {
+    frame: Frame,
+    hosts: Vec<String>,
+    host: String,
+    archive: ComplianceArchive,
+    /// Contents of the form that was sent.
+    form: &'a Fields,
+    found: Option<RecordedMessages>,
+    error: Option<String>,
+}
+
+async fn page(request: PageRequest) -> Answer {
+    show(&request, Ok(None)).await
+}
+
+async fn change(request: PageRequest) -> Answer {
+    let (_, host) = request.hosts().await?;
+    let path = address(PATH, &[("host", &host)]);
+    match apply(&request, host).await {
+        Ok(()) => Ok(request.done(&path, Label("The compliance archive was changed."))),
+        Err(error) => show(&request, Err(error)).await,
+    }
+}
+
+async fn apply(request: &PageRequest, host: String) -> Result<(), OpsError> {
+    let form = &request.form;
+    let (address, reason) = (form.get("address"), form.get("reason"));
+    match form.raw("act") {
+        "disable" => request.call(DisableCompliance { host }).await,
+        "hold" => request.call(PlaceLegalHold { host, address, reason }).await,
+        "release" => request.call(ReleaseLegalHold { host, address }).await,
+        _ => {
+            let enable = EnableCompliance {
+                host,
+                keep_days: read_limits(request)?.keep_days,
+                notice: Some(form.get("notice")),
+                only_new: !form.is_set("earlier"),
+            };
+            request.call(enable).await
+        }
+    }
+}
+
+/// Shows messages, or sends them as a file. The audit log records both.
+async fn search(request: PageRequest) -> Answer {
+    let (_, host) = request.hosts().await?;
+    let search = match read_search(&request) {
+        Ok(search) => search,
+        Err(error) => return show(&request, Err(error)).await,
+    };
+    let filter = ComplianceFilter {
+        of: request.form.get("of"),
+        with: search.with,
+        text: search.text,
+        since: search.since,
+        until: search.until,
+    };
+    if request.form.raw("act") != "export" {
+        let before = search.before;
+        let found = request.call(SearchCompliance { host, filter, before }).await;
+        return show(&request, found.map(Some)).await;
+    }
+    let headers = [
+        (CONTENT_TYPE, "text/csv; charset=utf-8"),
+        (CONTENT_DISPOSITION, "attachment; filename=\"messages.csv\""),
+    ];
+    match request.call(ExportCompliance { host, filter }).await {
+        Ok(file) => Ok((headers, Body::from_stream(file)).into_response()),
+        Err(error) => show(&request, Err(error)).await,
+    }
+}
+
+async fn show(request: &PageRequest, found: Result<Option<RecordedMessages>, OpsError>) -> Answer {
+    let (hosts, host) = request.hosts().await?;
+    let wrong = found.as_ref().err().cloned();
+    let page = Page {
+        archive: request.call(ShowCompliance { host: host.clone() }).await?,
+        frame: request.frame(t("Compliance archive")).await,
+        hosts,
+        host,
+        form: &request.form,
+        found: found.unwrap_or_default(),
+        error: wrong.as_ref().map(translate_message),
+    };
+    Ok(rendered_with(&page, wrong.as_ref()))
+}

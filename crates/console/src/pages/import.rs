@@ -1,0 +1,96 @@
+//! `/import`: takes over the data of an Openfire server.
+
+use askama::Template;
+use axum::response::{IntoResponse as _, Redirect};
+use ops::{
+    Operation as _, OpsError,
+    imports::{ImportState, OpenfireOptions, ShowImport, StartImport, StopImport},
+};
+
+use crate::{
+    error_page::rendered_with,
+    frame::Frame,
+    language::{filters, t, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+const PATH: &str = "/import";
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(PATH, ShowImport::NEEDS, page),
+        // An import makes administrators.
+        Route::post(PATH, StartImport::NEEDS, start).with_reauth(),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "import.html")]
+struct Page {
+    frame: Frame,
+    last: Option<ImportState>,
+    /// Contents of the form.
+    options: OpenfireOptions,
+    error: Option<String>,
+}
+
+async fn page(request: PageRequest) -> Answer {
+    show(&request, None).await
+}
+
+async fn start(request: PageRequest) -> Answer {
+    let (form, last) = (
+        &request.form,
+        request.call(ShowImport).await?.map(|last| last.request.options),
+    );
+    let filled = |name: &str| Some(form.get(name)).filter(|value| !value.is_empty());
+    // The page shows an address without its password.
+    let source = last
+        .filter(|last| last.shown_source() == form.get("source"))
+        .map(|last| last.source);
+    let options = OpenfireOptions {
+        source: source.unwrap_or_else(|| form.get("source")),
+        security: filled("security").map(Into::into),
+        host: filled("domain"),
+        aliases: form
+            .get("aliases")
+            .split([',', ' '])
+            .filter(|it| !it.is_empty())
+            .map(str::to_owned)
+            .collect(),
+        while_running: form.is_set("while_running"),
+        without_key: form.is_set("without_key"),
+        stored_passwords: form.is_set("stored_passwords"),
+        no_compliance: form.is_set("no_compliance"),
+    };
+    let started = match form.raw("act") {
+        "stop" => request.call(StopImport).await,
+        act => {
+            request
+                .call(StartImport {
+                    options,
+                    is_rehearsal: act != "import",
+                })
+                .await
+        }
+    };
+    match started {
+        Ok(()) => Ok(Redirect::to(PATH).into_response()),
+        Err(error) => show(&request, Some(error)).await,
+    }
+}
+
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let last = request.call(ShowImport).await?;
+    let page = Page {
+        frame: request.frame(t("Move from Openfire")).await,
+        options: last
+            .as_ref()
+            .map(|last| last.request.options.clone())
+            .unwrap_or_default(),
+        last,
+        error: wrong.as_ref().map(translate_message),
+    };
+    Ok(rendered_with(&page, wrong.as_ref()))
+}

@@ -1,0 +1,92 @@
+//! `/rooms/services`: the domains at which a host has chat rooms.
+
+use askama::Template;
+use ops::{
+    Operation as _, OpsError,
+    rooms::{ListRoomServices, RemoveRoomService, RoomServiceInfo, SetRoomService},
+};
+
+use crate::{
+    error_page::rendered_with,
+    fields::address,
+    frame::Frame,
+    language::{Label, filters, t, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+const PATH: &str = "/rooms/services";
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get(PATH, ListRoomServices::NEEDS, page),
+        Route::post(PATH, SetRoomService::NEEDS, change),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "room_services.html")]
+struct Page {
+    frame: Frame,
+    hosts: Vec<String>,
+    host: String,
+    services: Vec<RoomServiceInfo>,
+    /// Contents of the form.
+    form: SetRoomService,
+    error: Option<String>,
+}
+
+async fn page(request: PageRequest) -> Answer {
+    show(&request, None).await
+}
+
+/// Adds a service, changes it, or removes it.
+async fn change(request: PageRequest) -> Answer {
+    let (_, host) = request.hosts().await?;
+    let path = address(PATH, &[("host", &host)]);
+    let subdomain = request.form.get("subdomain");
+    let changed = match request.form.raw("act") {
+        "remove" => request.call(RemoveRoomService { host, subdomain }).await,
+        _ => request.call(read_form(&request, host)).await,
+    };
+    match changed {
+        Ok(()) => Ok(request.done(&path, Label("The services for chat rooms were changed."))),
+        Err(error) => show(&request, Some(error)).await,
+    }
+}
+
+fn read_form(request: &PageRequest, host: String) -> SetRoomService {
+    let form = &request.form;
+    SetRoomService {
+        host,
+        subdomain: form.get("subdomain"),
+        title: form.get("title"),
+        hidden: form.is_set("hidden"),
+        restricted: form.is_set("restricted"),
+    }
+}
+
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let (hosts, host) = request.hosts().await?;
+    let services = request.call(ListRoomServices { host: host.clone() }).await?.services;
+    let chosen = services.iter().find(|it| it.subdomain == request.query.raw("change"));
+    let form = match chosen {
+        Some(it) => SetRoomService {
+            host: host.clone(),
+            subdomain: it.subdomain.clone(),
+            title: it.title.clone(),
+            hidden: it.is_hidden,
+            restricted: it.is_restricted,
+        },
+        None => read_form(request, host.clone()),
+    };
+    let page = Page {
+        frame: request.frame(t("Services for chat rooms")).await,
+        error: wrong.as_ref().map(translate_message),
+        hosts,
+        host,
+        services,
+        form,
+    };
+    Ok(rendered_with(&page, wrong.as_ref()))
+}

@@ -1,0 +1,216 @@
+//! Splits SQL into tokens, while it is read.
+
+use std::io::{self, BufRead};
+
+/// The kind of SQL.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dialect {
+    /// Backslashes escape characters in texts.
+    Mysql,
+    /// Standard SQL, with `E'…'` and `$tag$…$tag$`.
+    Postgres,
+    /// A line break ends a statement, and `\uXXXX` is a character.
+    Hsqldb,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Token {
+    /// A keyword, a name or a number.
+    Word(String),
+    /// A name in quotes.
+    Name(String),
+    Text(Vec<u8>),
+    Sign(u8),
+    /// The end of a statement.
+    End,
+    /// A text that does not end in its line, or a byte that SQL does not have.
+    Bad,
+    Eof,
+}
+
+pub(super) struct Lexer<R> {
+    source: R,
+    dialect: Dialect,
+    /// The line of the next byte.
+    pub(super) line: u64,
+    /// Whether the comment was read with which `pg_dump` and `mysqldump` end.
+    pub(super) is_complete: bool,
+}
+
+impl<R: BufRead> Lexer<R> {
+    pub(super) fn new(source: R, dialect: Dialect) -> Self {
+        Self {
+            source,
+            dialect,
+            line: 1,
+            is_complete: false,
+        }
+    }
+
+    /// The next token. The end of the file inside of a text or a comment is an error.
+    pub(super) fn next(&mut self) -> io::Result<Token> {
+        loop {
+            let Some(byte) = self.byte()? else {
+                return Ok(Token::Eof);
+            };
+            return Ok(match byte {
+                b'\n' if self.dialect == Dialect::Hsqldb => Token::End,
+                b' ' | b'\t' | b'\r' | b'\n' => continue,
+                b';' => Token::End,
+                _ if byte == b'-' && self.skip(b'-')? || byte == b'#' && self.dialect == Dialect::Mysql => {
+                    let comment = self.rest_of_line()?.unwrap_or_default();
+                    self.is_complete |= String::from_utf8_lossy(&comment).contains("ump complete");
+                    continue;
+                }
+                b'/' if self.skip(b'*')? => {
+                    self.until(b"*/")?;
+                    continue;
+                }
+                b'\'' => self.text(byte, self.dialect == Dialect::Mysql)?,
+                b'"' | b'`' => match self.text(byte, byte == b'"' && self.dialect == Dialect::Mysql)? {
+                    Token::Text(name) => Token::Name(String::from_utf8_lossy(&name).into_owned()),
+                    other => other,
+                },
+                b'$' if self.dialect == Dialect::Postgres && !self.peek()?.is_some_and(|it| it.is_ascii_digit()) => {
+                    let tag = [b"$", &self.until(b"$")?[..], b"$"].concat();
+                    Token::Text(self.until(&tag)?)
+                }
+                _ if is_in_word(byte) => self.word(byte)?,
+                0..b' ' => Token::Bad,
+                _ => Token::Sign(byte),
+            });
+        }
+    }
+
+    /// The rest of the line, without its line break; `None` at the end of the file.
+    pub(super) fn rest_of_line(&mut self) -> io::Result<Option<Vec<u8>>> {
+        let mut line = Vec::new();
+        if self.source.read_until(b'\n', &mut line)? == 0 {
+            return Ok(None);
+        }
+        self.line += 1;
+        line.pop_if(|byte| *byte == b'\n');
+        line.pop_if(|byte| *byte == b'\r');
+        Ok(Some(line))
+    }
+
+    fn word(&mut self, first: u8) -> io::Result<Token> {
+        let mut word = vec![first];
+        while let Some(byte) = self.peek()?.filter(|byte| is_in_word(*byte)) {
+            word.push(byte);
+            self.source.consume(1);
+        }
+        let hex = |digits: &[u8]| {
+            data_encoding::HEXLOWER_PERMISSIVE
+                .decode(digits)
+                .map_or(Token::Bad, Token::Text)
+        };
+        Ok(match &word[..] {
+            [b'0', b'x', digits @ ..] => hex(digits),
+            b"E" | b"e" if self.skip(b'\'')? => self.text(b'\'', true)?,
+            b"X" | b"x" if self.skip(b'\'')? => hex(&self.until(b"'")?),
+            _ => Token::Word(String::from_utf8_lossy(&word).into_owned()),
+        })
+    }
+
+    /// Reads a text after its opening quote.
+    fn text(&mut self, quote: u8, has_escapes: bool) -> io::Result<Token> {
+        let mut text = Vec::new();
+        loop {
+            let buffer = self.source.fill_buf()?;
+            let plain = buffer
+                .iter()
+                .take_while(|byte| ![quote, b'\\', b'\n'].contains(byte))
+                .count();
+            text.extend_from_slice(&buffer[..plain]);
+            self.source.consume(plain);
+            if self.dialect == Dialect::Hsqldb && self.peek()? == Some(b'\n') {
+                return Ok(Token::Bad);
+            }
+            match self.required_byte()? {
+                byte if byte == quote && !self.skip(quote)? => break,
+                b'\\' if has_escapes => match self.required_byte()? {
+                    // MySQL keeps the backslash before these.
+                    byte @ (b'%' | b'_') if self.dialect == Dialect::Mysql => text.extend([b'\\', byte]),
+                    byte => text.push(unescaped(byte)),
+                },
+                byte => text.push(byte),
+            }
+        }
+        Ok(Token::Text(if self.dialect == Dialect::Hsqldb {
+            without_unicode_escapes(text)
+        } else {
+            text
+        }))
+    }
+
+    /// Reads up to and including `end`. Returns what is before it.
+    fn until(&mut self, end: &[u8]) -> io::Result<Vec<u8>> {
+        let mut read = Vec::new();
+        while !read.ends_with(end) {
+            read.push(self.required_byte()?);
+        }
+        read.truncate(read.len() - end.len());
+        Ok(read)
+    }
+
+    fn peek(&mut self) -> io::Result<Option<u8>> {
+        Ok(self.source.fill_buf()?.first().copied())
+    }
+
+    fn byte(&mut self) -> io::Result<Option<u8>> {
+        let byte = self.peek()?;
+        self.source.consume(usize::from(byte.is_some()));
+        self.line += u64::from(byte == Some(b'\n'));
+        Ok(byte)
+    }
+
+    fn required_byte(&mut self) -> io::Result<u8> {
+        self.byte()?.ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
+    }
+
+    /// Skips the next byte if it is this one.
+    fn skip(&mut self, byte: u8) -> io::Result<bool> {
+        let is_next = self.peek()? == Some(byte);
+        self.source.consume(usize::from(is_next));
+        Ok(is_next)
+    }
+}
+
+fn is_in_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || byte == b'_' || !byte.is_ascii()
+}
+
+/// The byte that a backslash and this one stand for.
+pub(super) fn unescaped(byte: u8) -> u8 {
+    match byte {
+        b'0' => 0,
+        b'b' => 8,
+        b't' => b'\t',
+        b'n' => b'\n',
+        b'v' => 11,
+        b'f' => 12,
+        b'r' => b'\r',
+        b'Z' => 26,
+        other => other,
+    }
+}
+
+/// HSQLDB writes each unit of UTF-16 outside of ASCII as `\uXXXX`. Any other backslash is itself.
+fn without_unicode_escapes(text: Vec<u8>) -> Vec<u8> {
+    let Some(escaped) = str::from_utf8(&text).ok().filter(|text| text.contains("\\u")) else {
+        return text;
+    };
+    let mut parts = escaped.split("\\u");
+    let mut units: Vec<u16> = parts.next().unwrap_or_default().encode_utf16().collect();
+    for part in parts {
+        let unit = part
+            .split_at_checked(4)
+            .and_then(|(hex, rest)| Some((u16::from_str_radix(hex, 16).ok()?, rest)));
+        match unit {
+            Some((unit, rest)) => units.extend([unit].into_iter().chain(rest.encode_utf16())),
+            None => units.extend("\\u".encode_utf16().chain(part.encode_utf16())),
+        }
+    }
+    String::from_utf16_lossy(&units).into_bytes()
+}

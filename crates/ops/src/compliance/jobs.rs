@@ -1,0 +1,98 @@
+//! Regular work for compliance archives.
+
+use std::time::Duration;
+
+use ::jobs::Outcome;
+use protocol::{Jid, Stanza};
+use storage::{ArchiveFilter, ComplianceCopy, Host, LogId, LogOwner, PageEnd, StorageError, StoredMessage};
+
+use super::{RecordedMessage, search::PAGE_ROWS};
+use crate::operation::prelude::*;
+
+/// Pause between two steps, which leaves the database to others.
+const PAUSE: Duration = Duration::from_millis(10);
+
+pub(crate) fn copy_job(services: &Arc<Services>) -> Job {
+    let name = StaticText("Copy earlier messages to compliance archives");
+    let changes = services.storage.cluster().changes().into_stream();
+    Job::new(name, 10 * MINUTE, Arc::clone(services), copy_earlier).woken_by(changes)
+}
+
+pub(crate) fn retention_job(services: &Arc<Services>) -> Job {
+    let name = StaticText("Delete old messages of compliance archives");
+    Job::new(name, 6 * HOUR, Arc::clone(services), |cx| async move {
+        let mut deleted = 0;
+        for host in cx.storage.hosts().list().await? {
+            if host.compliance.keep_days > 0 {
+                deleted += delete_old(&cx, &host).await?;
+            }
+        }
+        Ok(Done::deleted(deleted))
+    })
+}
+
+async fn copy_earlier(cx: Arc<Services>) -> Outcome {
+    let (hosts, mut copied) = (cx.storage.hosts(), 0);
+    for host in hosts.list().await?.iter().filter(|host| host.compliance.is_copying) {
+        while let Some((copies, position)) = hosts.messages_to_copy(host.id, &host.domain).await? {
+            let rows = copies.into_iter().filter_map(|copy| as_it_was_sent(&cx, host, copy));
+            copied += cx.storage.log().add_backdated(rows.collect()).await?.len();
+            hosts.mark_copied(host.id, position).await?;
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+    Ok(match copied {
+        0 => Done::skipped(),
+        _ => Done::saying(text!("copied: {copied}")),
+    })
+}
+
+/// The archive of a room has its messages as the room has passed them on, without a recipient.
+fn as_it_was_sent(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<StoredMessage> {
+    let Some((subdomain, name)) = copy.room else {
+        return Some(copy.row);
+    };
+    let domain = match subdomain.as_str() {
+        "" => cx.rooms.domain(&host.domain)?,
+        subdomain => format!("{subdomain}.{}", host.domain),
+    };
+    let room = Jid::from_parts(Some(&name), &domain, None).ok()?;
+    let mut stanza = Vec::new();
+    Stanza::parse(&copy.row.stanza)
+        .ok()?
+        .to(room)
+        .write_standalone(&mut stanza);
+    let stanza = stanza.into();
+    Some(StoredMessage { stanza, ..copy.row })
+}
+
+/// Deletes the messages that are too old, unless a legal hold keeps them. Returns their number.
+async fn delete_old(cx: &Services, host: &Host) -> Result<u64, StorageError> {
+    let (log, hosts, mut deleted) = (cx.storage.log(), cx.storage.hosts(), 0);
+    let first_kept = cx.storage.days_ago(host.compliance.keep_days).as_microsecond();
+    let mut rest = ArchiveFilter {
+        before: Some(LogId::first_at(first_kept)),
+        ..ArchiveFilter::default()
+    };
+    loop {
+        let page = log.archived_page(LogOwner::Host(host.id), &rest, PageEnd::Oldest, PAGE_ROWS);
+        let rows = page.await?.rows;
+        // For each step, because a hold may be placed meanwhile.
+        let holds = hosts.legal_holds(host.id).await?;
+        let Some(last) = rows
+            .last()
+            .filter(|_| holds.iter().all(|hold| hold.address != host.domain))
+        else {
+            return Ok(deleted);
+        };
+        rest.after = Some(last.id);
+        let is_free = |row: &&StoredMessage| {
+            let message = RecordedMessage::of(row);
+            !holds.iter().any(|hold| message.involves(&hold.address))
+        };
+        let old: Vec<LogId> = rows.iter().filter(is_free).map(|row| row.id).collect();
+        hosts.delete_recorded(host.id, &old).await?;
+        deleted += old.len() as u64;
+        tokio::time::sleep(PAUSE).await;
+    }
+}

@@ -1,0 +1,441 @@
+//! Accounts with their data. New ones are created together, with their rosters, block lists and vCards.
+
+use std::thread;
+
+use futures_util::future::join_all;
+use portable::records::{Category, Part, RecordKind};
+use protocol::{Element, Jid, element::Node, ns, stream::tree, xep::search::names_in_vcard};
+use storage::{
+    Account, AccountId, Creation, Credentials, ListQuota, Lock, LogId, NewAccount, NewAccountData, NodeOwner,
+    NodeOwnerId, OriginKind, RosterEdit, RosterItem, SourceLink, StoredMessage, Subscription, ValueOwner,
+};
+
+use super::{
+    Writer,
+    change::{Change, deleted_here},
+};
+use crate::{operation::prelude::*, sessions::CloseReason};
+
+/// What the other server has allowed fits. The limits of this one apply to what users add.
+const NO_QUOTA: ListQuota = ListQuota {
+    items: usize::MAX,
+    bytes: usize::MAX,
+};
+
+/// The data that a new account is created with.
+#[derive(Default)]
+struct FirstData {
+    credentials: Credentials,
+    lock: Option<Lock>,
+    link: SourceLink,
+    contacts: Vec<RosterItem>,
+    blocked: Vec<String>,
+    card: Option<(Vec<u8>, storage::PersonNames)>,
+}
+
+impl Writer<'_> {
+    pub(super) async fn store_accounts(&mut self, changes: &mut [Change<'_>]) -> Result<(), OpsError> {
+        let (mut new, mut offline) = (Vec::new(), Vec::new());
+        for change in changes {
+            let found = self
+                .cx
+                .storage
+                .accounts()
+                .find(self.host.id, &change.record.name)
+                .await?;
+            let stored = match found {
+                None if !change.is_known() => {
+                    new.push(change);
+                    continue;
+                }
+                None if change.record.parts.is_empty() => Ok(()),
+                None => Err(deleted_here()),
+                Some(account) => Box::pin(self.update_account(&account, change, &mut offline)).await,
+            };
+            change.refuse_after(stored)?;
+        }
+        if self.is_rehearsal {
+            let owners = new.iter().map(|it| (RecordKind::Account, it.record.name.clone(), 0));
+            self.outcome.owners.extend(owners);
+            return Ok(());
+        }
+        let mut times = Vec::new();
+        for (made, change) in self.create_accounts(&mut new).await?.into_iter().zip(new) {
+            let stored = async {
+                let id = made?;
+                times.push((id, change.record.times.map(|at| at.map(time))));
+                self.outcome
+                    .owners
+                    .push((RecordKind::Account, change.record.name.clone(), id.get()));
+                self.store_other_data(id, change, &mut offline).await?;
+                self.cx.sessions.forget(&self.address(&change.record.name)?);
+                Ok(())
+            };
+            let stored = Box::pin(stored).await;
+            change.refuse_after(stored)?;
+        }
+        if !times.is_empty() {
+            self.cx.storage.hosts().backdate_accounts(&times).await?;
+        }
+        Ok(self.cx.storage.log().add_backdated(offline).await.map(drop)?)
+    }
+
+    /// Returns the ID of each account, or the reason why it was not created.
+    async fn create_accounts(
+        &self,
+        changes: &mut [&mut Change<'_>],
+    ) -> Result<Vec<Result<AccountId, OpsError>>, OpsError> {
+        let mut first = Vec::new();
+        // Each password occupies a processor until its keys are derived.
+        for some in changes.chunks_mut(thread::available_parallelism().map_or(1, usize::from)) {
+            for data in join_all(some.iter_mut().map(|change| self.first_data(change))).await {
+                first.push(data?);
+            }
+        }
+        let data = first.iter().map(|first| NewAccountData {
+            contacts: &first.contacts,
+            contacts_quota: NO_QUOTA,
+            blocked: &first.blocked,
+            blocked_quota: NO_QUOTA,
+            card: first.card.as_ref().map(|(xml, _)| xml.as_slice()),
+            names: first.card.as_ref().map(|(_, names)| names),
+        });
+        let data: Vec<_> = data.collect();
+        let new = changes
+            .iter()
+            .zip(&first)
+            .zip(&data)
+            .map(|((change, first), data)| NewAccount {
+                lock: first.lock.as_ref(),
+                link: Some(&first.link),
+                data: Some(data),
+                source: OriginKind::Import,
+                ..NewAccount::open(self.host.id, &change.record.name, &first.credentials)
+            });
+        let (new, accounts, mut made) = (new.collect::<Vec<_>>(), self.cx.storage.accounts(), Vec::new());
+        for (new, id) in new.iter().zip(accounts.add_many(&new).await?) {
+            // The second attempt, alone, tells what is wrong with the account.
+            let created = match id {
+                Some(id) => Ok(Creation::Made(id)),
+                None => accounts.add(new).await,
+            };
+            made.push(match created {
+                Ok(Creation::Made(id)) => Ok(id),
+                Ok(_) => Err(OpsError::Refused(text!("the name is reserved or taken here"))),
+                Err(error) => Err(error.into()),
+            });
+        }
+        Ok(made)
+    }
+
+    async fn first_data(&self, change: &mut Change<'_>) -> Result<FirstData, OpsError> {
+        let mut data = FirstData::default();
+        for part in change.parts.clone() {
+            match part {
+                Part::Account { display_name, source } => {
+                    data.link.display_name.clone_from(display_name);
+                    data.link.source.clone_from(source);
+                }
+                Part::Password { .. } => {
+                    data.credentials = change.check(part, self.credentials(part).await)?.unwrap_or_default();
+                }
+                Part::Lock { until } => data.lock = Some(lock(*until)),
+                Part::Blocked { jid } => data.blocked.push(jid.clone()),
+                Part::Vcard { xml } => data.card = Some((xml.clone().into_bytes(), names_in(xml))),
+                _ => data.contacts.extend(roster_item(part)),
+            }
+        }
+        Ok(data)
+    }
+
+    async fn credentials(&self, part: &Part) -> Result<Credentials, OpsError> {
+        match part {
+            Part::Password {
+                password: Some(password),
+                ..
+            } => loop {
+                match self.cx.authenticator.import_credentials(password).await {
+                    // Logins come first.
+                    Err(auth::PasswordError::Busy) => tokio::time::sleep(std::time::Duration::from_millis(100)).await,
+                    derived => return Ok(derived?),
+                }
+            },
+            Part::Password { keys: Some(keys), .. } => Ok(Credentials {
+                sha1: Some(keys.read(20).map_err(OpsError::Record)?),
+                sha256: None,
+            }),
+            _ => Ok(Credentials::default()),
+        }
+    }
+
+    /// Applies the changes to an account that exists. If it is not from an import, it keeps its password and its vCard.
+    async fn update_account(
+        &mut self,
+        account: &Account,
+        change: &mut Change<'_>,
+        offline: &mut Vec<StoredMessage>,
+    ) -> Result<(), OpsError> {
+        let (storage, id) = (&self.cx.storage, account.id);
+        if !change.is_known() {
+            self.protect_own_data(account, change).await?;
+        }
+        if change.record.parts.is_empty() {
+            return self.lock_deleted(account, change).await;
+        }
+        self.outcome
+            .owners
+            .push((RecordKind::Account, account.localpart.clone(), id.get()));
+        if self.is_rehearsal || change.is_empty() {
+            return Ok(());
+        }
+        let is_locked_by_import = account.lock.as_ref().is_some_and(|it| it.reason == lock(None).reason);
+        let has_lock = change.record.parts.iter().any(|part| matches!(part, Part::Lock { .. }));
+        if is_locked_by_import && !has_lock && (change.was_deleted() || change.removed(Category::Locks).count() > 0) {
+            storage.accounts().set_lock(id, None).await?;
+        }
+        for (category, key) in &change.removed {
+            match category {
+                Category::Contacts => drop(storage.roster().remove(id, key).await?),
+                Category::Blocked => storage.blocking().remove(id, &[key]).await?,
+                Category::Profiles => storage.vcards().remove(id).await?,
+                Category::Values => {
+                    storage
+                        .hosts()
+                        .set_values(ValueOwner::Account(id), &[(key, None)])
+                        .await?;
+                }
+                Category::OfflineMessages => storage.log().acknowledge(id, key.parse().map(LogId::from_raw)),
+                _ => {}
+            }
+        }
+        for part in change.parts.clone() {
+            let stored = self
+                .update_first_data(account, part, change.knows(part) || change.was_deleted())
+                .await;
+            change.check(part, stored)?;
+        }
+        self.store_other_data(id, change, offline).await?;
+        self.cx.sessions.profile_changed(&self.address(&account.localpart)?);
+        Ok(())
+    }
+
+    /// Refuses the data of the other server for an account that a stranger may have, and keeps the password of another one.
+    async fn protect_own_data(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
+        let origin = self
+            .cx
+            .storage
+            .accounts()
+            .origin(account.id)
+            .await?
+            .map(|origin| origin.source);
+        if matches!(
+            origin,
+            Some(OriginKind::OpenRegistration | OriginKind::Invitation | OriginKind::UserInvitation)
+        ) {
+            return Err(OpsError::Refused(text!(
+                "somebody has registered this name here: delete that account, and import again"
+            )));
+        }
+        let has_password = change.parts.iter().any(|part| matches!(part, Part::Password { .. }));
+        if has_password && account.has_keys && origin != Some(OriginKind::Import) {
+            let why = text!("the account exists here, and keeps the password that it has");
+            change.remark(&(Category::Passwords, String::new()), why);
+        }
+        Ok(())
+    }
+
+    /// Locks an account that the other server no longer has. Its data stays.
+    async fn lock_deleted(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
+        change.removed.retain(|(category, _)| *category == Category::Accounts);
+        let Some(key) = change.removed.first().cloned() else {
+            return Ok(());
+        };
+        if self.cx.storage.administrators().is_last_owner(account.id).await? {
+            change.remark(
+                &key,
+                text!("the old server no longer has it, but it is the last owner here"),
+            );
+            return Ok(());
+        }
+        change.remark(&key, text!("the old server no longer has it, so it is locked here"));
+        match self.is_rehearsal {
+            true => Ok(()),
+            false => {
+                self.update_first_data(account, &Part::Lock { until: None }, false)
+                    .await
+            }
+        }
+    }
+
+    /// Stores a part that a new account would be created with. `is_update`: an earlier import has stored it.
+    async fn update_first_data(&self, account: &Account, part: &Part, is_update: bool) -> Result<(), OpsError> {
+        let (storage, id, jid) = (&self.cx.storage, account.id, self.address(&account.localpart)?);
+        match part {
+            Part::Account { display_name, .. } if account.link.source.is_none() => {
+                let link = SourceLink {
+                    display_name: display_name.clone(),
+                    ..account.link.clone()
+                };
+                storage.accounts().relink(id, &account.link, &link, false).await?;
+            }
+            Part::Password { .. } if is_update || !account.has_keys => {
+                storage
+                    .accounts()
+                    .change_credentials(id, &self.credentials(part).await?)
+                    .await?;
+                self.cx.sessions.close(&jid, &CloseReason::PasswordChanged);
+            }
+            Part::Lock { .. } if storage.administrators().is_last_owner(id).await? => {
+                return Err(OpsError::LastOwner(jid.to_string()));
+            }
+            Part::Lock { until } => {
+                storage.accounts().set_lock(id, Some(&lock(*until))).await?;
+                self.cx.sessions.close(&jid, &CloseReason::Locked);
+            }
+            Part::Blocked { jid } => storage.blocking().add(id, &[jid], NO_QUOTA).await?,
+            Part::Vcard { xml }
+                if is_update || account.last_login.is_none() || storage.vcards().get(id).await?.is_none() =>
+            {
+                storage.vcards().set(id, xml.as_bytes(), usize::MAX).await?;
+                storage.vcards().set_names(id, &names_in(xml)).await?;
+            }
+            Part::Vcard { .. } => return Err(OpsError::Refused(text!("the account exists here, and has one"))),
+            _ => {
+                if let Some(item) = roster_item(part) {
+                    let jid = item.jid.clone();
+                    storage
+                        .roster()
+                        .edit(id, &jid, NO_QUOTA, |_| RosterEdit::Put(item))
+                        .await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores what an account is not created with. Its offline messages are added to `offline`.
+    async fn store_other_data(
+        &self,
+        id: AccountId,
+        change: &mut Change<'_>,
+        offline: &mut Vec<StoredMessage>,
+    ) -> Result<(), OpsError> {
+        let (storage, jid) = (&self.cx.storage, self.address(&change.record.name)?);
+        for part in change.parts.clone() {
+            let stored = match part {
+                Part::Private { name, namespace, xml } => {
+                    storage
+                        .private()
+                        .set(id, name, namespace, xml.as_bytes(), usize::MAX)
+                        .await
+                }
+                Part::Value { name, value } => {
+                    storage
+                        .hosts()
+                        .set_values(ValueOwner::Account(id), &[(name, Some(value))])
+                        .await
+                }
+                Part::Offline { id: row, from, stanza } => {
+                    offline.push(StoredMessage::received(id, LogId::from_raw(*row), from, stanza.clone()));
+                    Ok(())
+                }
+                _ => Ok(()),
+            };
+            change.check(part, stored)?;
+        }
+        self.store_old_bookmarks(id, change).await?;
+        let owner = NodeOwner {
+            jid: jid.to_string(),
+            id: NodeOwnerId::Account(id),
+        };
+        self.store_nodes(&owner, change).await
+    }
+
+    /// Changes the bookmarks in private XML (XEP-0048). Those that the user has made here stay.
+    async fn store_old_bookmarks(&self, id: AccountId, change: &Change<'_>) -> Result<(), OpsError> {
+        let mut changed: Vec<&str> = change.removed(Category::Bookmarks).collect();
+        let mut new = Vec::new();
+        for part in &change.parts {
+            if let Part::Bookmark { address, xml, .. } = part {
+                changed.push(address);
+                new.extend(tree::parse(xml.as_bytes(), "").ok());
+            }
+        }
+        if changed.is_empty() {
+            return Ok(());
+        }
+        let private = self.cx.storage.private();
+        let stored = private.get(id, "storage", ns::OLD_BOOKMARKS).await?;
+        let stored = stored.and_then(|xml| tree::parse(&xml, "").ok());
+        let mut all = stored.unwrap_or_else(|| Element::new("storage", ns::OLD_BOOKMARKS));
+        let is_changed = |it: &Element| changed.contains(&it.get("jid").or(it.get("url")).unwrap_or(&it.name));
+        all.nodes
+            .retain(|node| matches!(node, Node::Element(it) if !is_changed(it)));
+        let xml = all.children_from(new).to_xml();
+        Ok(private
+            .set(id, "storage", ns::OLD_BOOKMARKS, xml.as_bytes(), usize::MAX)
+            .await?)
+    }
+
+    /// Finds an account that an import has stored.
+    pub(super) async fn imported_account(&self, localpart: &str) -> Result<Account, OpsError> {
+        let name = super::record_name(RecordKind::Account, localpart);
+        let is_imported = !self
+            .cx
+            .storage
+            .hosts()
+            .imported(self.host.id, &[&name])
+            .await?
+            .is_empty();
+        let account = self.cx.storage.accounts().find(self.host.id, localpart).await?;
+        let missing = || OpsError::Refused(text!("its account was left out, or was deleted here"));
+        account.filter(|_| is_imported).ok_or_else(missing)
+    }
+
+    pub(super) fn address(&self, localpart: &str) -> Result<Jid, OpsError> {
+        Jid::from_parts(Some(localpart), &self.host.domain, None).map_err(|error| OpsError::Record(error.text()))
+    }
+}
+
+fn lock(until: Option<i64>) -> Lock {
+    Lock {
+        reason: Some("locked or deleted at the old server".to_owned()),
+        until: until.map(time),
+    }
+}
+
+fn names_in(vcard: &str) -> storage::PersonNames {
+    let card = tree::parse(vcard.as_bytes(), "");
+    card.map(|card| names_in_vcard(&card)).unwrap_or_default()
+}
+
+fn roster_item(part: &Part) -> Option<RosterItem> {
+    let Part::Contact {
+        jid,
+        name,
+        groups,
+        to,
+        from,
+        ask,
+        request,
+        is_listed,
+    } = part.clone()
+    else {
+        return None;
+    };
+    Some(RosterItem {
+        jid,
+        name,
+        subscription: match (to, from) {
+            (true, true) => Subscription::Both,
+            (true, false) => Subscription::To,
+            (false, true) => Subscription::From,
+            (false, false) => Subscription::None,
+        },
+        ask,
+        pending_in: request.map(String::into_bytes),
+        approved: false,
+        groups,
+        listed: is_listed,
+    })
+}

@@ -1,0 +1,201 @@
+//! The differences between a record and its last import, and what has become of them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use portable::records::{Category, Fate, Note, Outcome, Part, Record, RecordKind};
+use protocol::sasl::scram::{DerivedKeys, Hash};
+use sha2::{Digest as _, Sha256};
+
+use crate::operation::prelude::*;
+
+/// Identifies a part in its record.
+pub(super) type Key = (Category, String);
+/// Digests of the parts of a record.
+type Digests = BTreeMap<Key, u64>;
+
+/// A record that is being stored.
+pub(super) struct Change<'a> {
+    pub(super) record: &'a Record,
+    /// The parts that are new or have changed, in their order.
+    pub(super) parts: Vec<&'a Part>,
+    /// The parts that the other server no longer has.
+    pub(super) removed: Vec<Key>,
+    /// `None` if no import has stored the record.
+    before: Option<Digests>,
+    after: Digests,
+    left_out: BTreeSet<Key>,
+    is_refused: bool,
+    notes: Vec<Note>,
+}
+
+/// The name under which the digests of a record are stored.
+pub(super) fn record_name(kind: RecordKind, name: &str) -> String {
+    format!("{kind:?} {name}")
+}
+
+impl<'a> Change<'a> {
+    /// Compares a record with its stored digests.
+    pub(super) fn of(record: &'a Record, stored: Option<Vec<u8>>) -> Self {
+        let before = stored.map(|stored| serde_json::from_slice::<Vec<(Key, u64)>>(&stored).unwrap_or_default());
+        let before: Option<Digests> = before.map(Digests::from_iter);
+        let (mut after, mut parts) = (Digests::new(), Vec::new());
+        for part in &record.parts {
+            let (key, digest) = (part.key(), digest(part));
+            if before.as_ref().and_then(|before| before.get(&key)) != Some(&digest) {
+                parts.push(part);
+            }
+            after.insert(key, digest);
+        }
+        let removed = before
+            .iter()
+            .flat_map(Digests::keys)
+            .filter(|key| !after.contains_key(key));
+        Self {
+            removed: removed.cloned().collect(),
+            record,
+            parts,
+            before,
+            after,
+            left_out: BTreeSet::new(),
+            is_refused: false,
+            notes: Vec::new(),
+        }
+    }
+
+    /// Keeps the parts that the record no longer has.
+    pub(super) fn keep_removed(&mut self) {
+        for key in std::mem::take(&mut self.removed) {
+            self.after.insert(key.clone(), 0);
+            self.left_out.insert(key);
+        }
+    }
+
+    /// Whether the last import has found that the other server had deleted the record.
+    pub(super) fn was_deleted(&self) -> bool {
+        self.before.as_ref().is_some_and(Digests::is_empty)
+    }
+
+    /// Whether an import has stored the record.
+    pub(super) fn is_known(&self) -> bool {
+        self.before.is_some()
+    }
+
+    /// Whether an import has stored another version of this part.
+    pub(super) fn knows(&self, part: &Part) -> bool {
+        self.before
+            .as_ref()
+            .is_some_and(|before| before.contains_key(&part.key()))
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.parts.is_empty() && self.removed.is_empty()
+    }
+
+    /// The keys of the removed parts of one kind.
+    pub(super) fn removed(&self, category: Category) -> impl Iterator<Item = &str> {
+        let keys = self.removed.iter().filter(move |(its, _)| *its == category);
+        keys.map(|(_, key)| key.as_str())
+    }
+
+    /// Notes that a part is not stored. The next import tries it again.
+    pub(super) fn leave_out(&mut self, part: &Part, why: Text) {
+        self.add_note(&part.key(), true, why);
+        self.left_out.insert(part.key());
+    }
+
+    /// Notes something to know about a part.
+    pub(super) fn remark(&mut self, key: &Key, why: Text) {
+        self.add_note(key, false, why);
+    }
+
+    /// Leaves out a part if storing it was refused.
+    ///
+    /// # Errors
+    /// If the database has failed.
+    pub(super) fn check<T>(
+        &mut self,
+        part: &Part,
+        stored: Result<T, impl Into<OpsError>>,
+    ) -> Result<Option<T>, OpsError> {
+        match stored.map_err(Into::into) {
+            Err(error) if !error.is_unavailable() => {
+                self.leave_out(part, error.text());
+                Ok(None)
+            }
+            stored => stored.map(Some),
+        }
+    }
+
+    /// Leaves out the whole record if storing it was refused. Errors: as [`Self::check`].
+    pub(super) fn refuse_after(&mut self, stored: Result<(), OpsError>) -> Result<(), OpsError> {
+        match stored {
+            Err(error) if !error.is_unavailable() => {
+                self.removed.clear();
+                self.is_refused = true;
+                for part in self.parts.clone() {
+                    if !self.left_out.contains(&part.key()) {
+                        self.leave_out(part, error.text());
+                    }
+                }
+                Ok(())
+            }
+            stored => stored,
+        }
+    }
+
+    /// Adds counts and notes to an outcome. Returns the digests to store, if they have changed.
+    pub(super) fn finish(mut self, outcome: &mut Outcome) -> Option<Vec<u8>> {
+        let mut counts: BTreeMap<Category, [u64; 3]> = BTreeMap::new();
+        let before = |key: &Key| self.before.as_ref().and_then(|before| before.get(key).copied());
+        for (key, digest) in self.after.iter().filter(|(key, _)| !self.left_out.contains(key)) {
+            counts.entry(key.0).or_default()[usize::from(before(key) == Some(*digest))] += 1;
+        }
+        for (category, _) in &self.removed {
+            counts.entry(*category).or_default()[2] += 1;
+        }
+        for (category, counts) in counts {
+            let fates = [Fate::Taken, Fate::Unchanged, Fate::Removed].into_iter().zip(counts);
+            outcome
+                .counts
+                .extend(fates.map(|(fate, count)| (category, fate, count)));
+        }
+        outcome.notes.append(&mut self.notes);
+        let kept = self
+            .after
+            .iter()
+            .filter_map(|(key, digest)| match self.left_out.contains(key) {
+                true => Some((key.clone(), before(key)?)),
+                false => Some((key.clone(), *digest)),
+            });
+        let kept: Digests = kept.collect();
+        let has_changed = !self.is_refused && self.before.as_ref() != Some(&kept);
+        serde_json::to_vec(&Vec::from_iter(kept)).ok().filter(|_| has_changed)
+    }
+
+    fn add_note(&mut self, (category, key): &Key, is_loss: bool, why: Text) {
+        self.notes.push(Note {
+            category: *category,
+            is_loss,
+            why,
+            place: self.record.place(key),
+        });
+    }
+}
+
+/// The refusal of a record that an administrator or a user has deleted here.
+pub(super) fn deleted_here() -> OpsError {
+    OpsError::Refused(text!("it was deleted here after an earlier import"))
+}
+
+fn digest(part: &Part) -> u64 {
+    let json = || serde_json::to_string(part).unwrap_or_default();
+    let digest = match part {
+        Part::Password { stamp, .. } => Sha256::digest(stamp),
+        // They may have secrets, which must be as hard to guess from their digests as passwords are from their keys.
+        Part::Property { .. } | Part::Source { .. } => {
+            Sha256::digest(&*DerivedKeys::from_password(Hash::Sha256, &json(), b"import", 4096).stored_key)
+        }
+        _ => Sha256::digest(json()),
+    };
+    u64::from_be_bytes(std::array::from_fn(|index| digest[index]))
+}

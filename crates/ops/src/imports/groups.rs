@@ -1,0 +1,109 @@
+//! Groups, their members, and the rosters that show them.
+
+use portable::records::{Category, Part, RecordKind};
+use storage::{Group, GroupConfig, ShownTo};
+
+use super::{
+    Writer,
+    change::{Change, deleted_here},
+};
+use crate::{groups::check_name, operation::prelude::*};
+
+impl Writer<'_> {
+    pub(super) async fn store_group(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
+        let (groups, name) = (self.cx.storage.groups(), &change.record.name);
+        check_name(name)?;
+        let found = groups.get(self.host.id, name).await?;
+        if found.is_none() && change.is_known() && !change.was_deleted() && !change.record.parts.is_empty() {
+            return Err(deleted_here());
+        }
+        if self.is_rehearsal || change.is_empty() {
+            return Ok(());
+        }
+        if change.record.parts.is_empty() {
+            groups.delete(self.host.id, name).await?;
+            // If the group comes back, it must be shared again.
+            let sharing = (super::record_name(RecordKind::Sharing, name), Vec::new());
+            return Ok(self.cx.storage.hosts().set_imported(self.host.id, &[sharing]).await?);
+        }
+        if let Some(Part::Group { description, source }) = change.parts.first() {
+            let config = GroupConfig {
+                description: description.clone(),
+                ..found
+                    .as_ref()
+                    .map_or_else(|| unshared(name, ""), |group| group.config.clone())
+            };
+            match found {
+                Some(_) => groups.change(self.host.id, name, &config).await?,
+                None => {
+                    groups
+                        .create_from(source.as_deref(), self.host.id, name, &config)
+                        .await?
+                }
+            };
+        }
+        let group = self.group(name).await?.number;
+        for localpart in change.removed(Category::Members) {
+            if let Some(account) = self.cx.storage.accounts().find(self.host.id, localpart).await? {
+                groups.remove_member(group, account.id).await?;
+            }
+        }
+        let (mut members, mut marks) = (Vec::new(), Vec::new());
+        for part in change.parts.clone() {
+            if let Part::Member { localpart, is_admin } = part
+                && let Some(account) = change.check(part, self.imported_account(localpart).await)?
+            {
+                members.push(account.id);
+                marks.extend((*is_admin || change.knows(part)).then_some((account.id, *is_admin)));
+            }
+        }
+        groups.add_members(group, &members).await?;
+        for (account, is_admin) in marks {
+            groups.set_admin(group, account, is_admin).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn store_sharing(&self, change: &Change<'_>) -> Result<(), OpsError> {
+        if self.is_rehearsal || change.is_empty() {
+            return Ok(());
+        }
+        let name = &change.record.name;
+        let mut config = unshared(name, &self.group(name).await?.config.description);
+        if let Some(Part::Sharing {
+            display_name,
+            is_for_all,
+            viewers,
+        }) = change.parts.first()
+        {
+            config.display_name.clone_from(display_name);
+            config.viewers = viewers.iter().filter(|viewer| *viewer != name).cloned().collect();
+            config.shown_to = match (is_for_all, config.viewers.is_empty(), viewers.contains(name)) {
+                (true, ..) => ShownTo::Host,
+                (_, true, _) => ShownTo::Members,
+                (_, _, true) => ShownTo::Groups,
+                _ => ShownTo::OtherGroups,
+            };
+        }
+        Ok(self
+            .cx
+            .storage
+            .groups()
+            .change(self.host.id, name, &config)
+            .await
+            .map(drop)?)
+    }
+
+    pub(super) async fn group(&self, name: &str) -> Result<Group, OpsError> {
+        let group = self.cx.storage.groups().get(self.host.id, name).await?;
+        group.ok_or_else(|| OpsError::Refused(text!("its group was left out, or was deleted here")))
+    }
+}
+
+fn unshared(name: &str, description: &str) -> GroupConfig {
+    GroupConfig {
+        display_name: name.to_owned(),
+        description: description.to_owned(),
+        ..GroupConfig::default()
+    }
+}

@@ -1,0 +1,245 @@
+//! Import of a whole server. The crate `openfire` reads its database, and sends [`records`](portable::records) in batches.
+//!
+//! A record is compared with the digests of its parts from the last import, and only the differences are applied. The new
+//! digests are stored last. So an import can be interrupted at any moment: the next one applies the same differences again.
+//!
+//! | topic | file |
+//! |---|---|
+//! | the operation; archived messages | here |
+//! | the differences of a record, and what has become of them | `change` |
+//! | the kinds of records | `accounts`, `nodes`, `groups`, `rooms`, `settings` |
+//! | an import that the console has started | `running` |
+
+mod accounts;
+mod change;
+mod groups;
+mod nodes;
+mod rooms;
+mod running;
+mod settings;
+
+use portable::records::{self, Batch, Message, Outcome, RecordKind};
+use storage::{AccountId, Host, HostId, LogDirection, LogId, LogOwner, StoredMessage};
+
+pub use running::*;
+
+use crate::{
+    hosts::{AddHost, DeleteHost},
+    operation::prelude::*,
+};
+use change::{Change, record_name};
+
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add::<ImportRecords>();
+}
+
+/// Store a part of the data of another server.
+///
+/// Only for the command line on the server: `hearth import` sends it.
+#[derive(Default, Serialize, Deserialize, ToSchema)]
+pub struct ImportRecords {
+    /// The records, in a form that changes with each version.
+    pub data: String,
+    /// The other server, for the audit log. Only the first request of an import has it.
+    pub source: Option<String>,
+}
+
+/// Result of storing records.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct ImportedRecords {
+    /// Counts and notes, in a form that changes with each version.
+    pub data: String,
+}
+
+impl ImportRecords {
+    /// The request for a batch.
+    #[must_use]
+    pub fn of(batch: &Batch) -> Self {
+        let source = batch.source.as_ref().filter(|_| !batch.is_rehearsal);
+        Self {
+            data: records::encode(batch),
+            source: source.map(|source| format!("{} from {source}", batch.host)),
+        }
+    }
+}
+
+impl ImportedRecords {
+    /// Decodes the result.
+    ///
+    /// # Errors
+    /// If it is from another version.
+    pub fn outcome(&self) -> Result<Outcome, Text> {
+        records::decode(&self.data).ok_or_else(other_version)
+    }
+}
+
+impl Operation for ImportRecords {
+    const NAME: &str = "import.records";
+    const ROUTE: Route = Route::post("/import/records").body("ImportedData").local();
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ImportedRecords;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        self.source.as_ref().map(Entry::of)
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<ImportedRecords, OpsError> {
+        let batch: Batch = records::decode(&self.data).ok_or_else(|| OpsError::Refused(other_version()))?;
+        let mut writer = Writer::new(cx, &batch).await?;
+        if batch.source.is_some() {
+            writer.read_known().await?;
+        }
+        for records in batch.records.chunk_by(|one, next| one.kind == next.kind) {
+            Box::pin(writer.store(records)).await?;
+        }
+        if !writer.is_rehearsal {
+            writer.store_messages(batch.messages).await?;
+            for room in &batch.changed_rooms {
+                writer.reload_room(room).await;
+            }
+        }
+        Ok(ImportedRecords {
+            data: records::encode(&writer.outcome),
+        })
+    }
+}
+
+fn other_version() -> Text {
+    text!("the running server has another version: use the program hearth of that version")
+}
+
+/// Stores one batch.
+struct Writer<'a> {
+    cx: Call<'a>,
+    /// In a rehearsal, it may not exist. It then has the number 0, so nothing is found in it.
+    host: Host,
+    is_rehearsal: bool,
+    is_incomplete: bool,
+    outcome: Outcome,
+}
+
+impl<'a> Writer<'a> {
+    async fn new(cx: Call<'a>, batch: &Batch) -> Result<Self, OpsError> {
+        let host = match cx.host_details(&batch.host).await {
+            Err(OpsError::NoHost { .. }) if batch.is_rehearsal => Host {
+                id: HostId::new(0),
+                domain: batch.host.clone(),
+                disabled_at: None,
+                strangers: storage::StrangerPolicy::default(),
+                room_services: Vec::new(),
+                compliance: storage::Compliance::default(),
+            },
+            Err(OpsError::NoHost { .. }) if batch.source.is_some() => add_host(cx, &batch.host).await?,
+            found => found?,
+        };
+        Ok(Self {
+            cx,
+            host,
+            is_rehearsal: batch.is_rehearsal,
+            is_incomplete: batch.is_incomplete,
+            outcome: Outcome::default(),
+        })
+    }
+
+    async fn read_known(&mut self) -> Result<(), OpsError> {
+        use RecordKind::{Account, Day, Group, Node, Room};
+        for kind in [Account, Group, Room, Node, Day] {
+            let prefix = record_name(kind, "");
+            let names = self.cx.storage.hosts().imported_names(self.host.id, &prefix).await?;
+            let known = names.iter().map(|name| (kind, name[prefix.len()..].to_owned()));
+            self.outcome.known.extend(known);
+        }
+        Ok(())
+    }
+
+    /// Stores records of one kind.
+    async fn store(&mut self, records: &[records::Record]) -> Result<(), OpsError> {
+        let cx = self.cx;
+        let hosts = cx.storage.hosts();
+        let names: Vec<_> = records.iter().map(|it| record_name(it.kind, &it.name)).collect();
+        let mut before = hosts
+            .imported(self.host.id, &names.iter().map(String::as_str).collect::<Vec<_>>())
+            .await?;
+        let changes = records
+            .iter()
+            .zip(&names)
+            .map(|(record, name)| Change::of(record, before.remove(name)));
+        let mut changes: Vec<Change<'_>> = changes.collect();
+        if self.is_incomplete {
+            changes.iter_mut().for_each(Change::keep_removed);
+        }
+        if records[0].kind == RecordKind::Account {
+            Box::pin(self.store_accounts(&mut changes)).await?;
+        }
+        for change in &mut changes {
+            let stored = match change.record.kind {
+                RecordKind::Account | RecordKind::Day => Ok(()),
+                RecordKind::Settings => Box::pin(self.store_settings(change)).await,
+                RecordKind::Group => self.store_group(change).await,
+                RecordKind::Sharing => self.store_sharing(change).await,
+                RecordKind::Room => self.store_room(change).await,
+                RecordKind::Node => self.store_service_node(change).await,
+            };
+            change.refuse_after(stored)?;
+        }
+        let digests = names.into_iter().zip(changes);
+        let digests = digests.filter_map(|(name, change)| Some((name, change.finish(&mut self.outcome)?)));
+        let digests: Vec<_> = digests.collect();
+        if self.is_rehearsal || digests.is_empty() {
+            return Ok(());
+        }
+        hosts.set_imported(self.host.id, &digests).await?;
+        if matches!(records[0].kind, RecordKind::Group | RecordKind::Sharing) {
+            self.cx.sessions.sharing_changed().await;
+        }
+        Ok(())
+    }
+
+    async fn store_messages(&mut self, messages: Vec<Message>) -> Result<(), OpsError> {
+        let (mut rows, counts) = (
+            Vec::new(),
+            messages.iter().map(|it| it.copies.len()).collect::<Vec<_>>(),
+        );
+        for message in messages {
+            let stanza = bytes::Bytes::from(message.stanza);
+            for copy in message.copies {
+                let id = message.id + copy.owner.as_ref().map_or(2, |_| i64::from(copy.is_sent));
+                let owner = match copy.owner {
+                    Some((RecordKind::Room, _)) => LogOwner::Room(copy.number),
+                    Some(_) => AccountId::new(copy.number).into(),
+                    None => LogOwner::Host(self.host.id),
+                };
+                let stanza = copy.stanza.map_or_else(|| stanza.clone(), Into::into);
+                rows.push(StoredMessage {
+                    direction: if copy.is_sent {
+                        LogDirection::Sent
+                    } else {
+                        LogDirection::Received
+                    },
+                    ..StoredMessage::archived(owner, LogId::from_raw(id), &copy.peer, stanza)
+                });
+            }
+        }
+        let mut is_new = self.cx.storage.log().add_backdated(rows).await?.into_iter();
+        let any_new = |count| is_new.by_ref().take(count).fold(false, |any, is_new| any | is_new);
+        self.outcome.new_messages = counts.into_iter().map(any_new).collect();
+        Ok(())
+    }
+}
+
+/// Adds a host. It replaces `localhost` on a server that has no accounts yet, so that it becomes the default host.
+async fn add_host(cx: Call<'_>, domain: &str) -> Result<Host, OpsError> {
+    let before = cx.storage.hosts().list().await?;
+    cx.call(AddHost {
+        domain: domain.to_owned(),
+    })
+    .await?;
+    if let [first] = &before[..]
+        && first.domain == "localhost"
+        && cx.storage.accounts().count(first.id).await? == 0
+    {
+        let (host, confirm) = (first.domain.clone(), Some(first.domain.clone()));
+        cx.call(DeleteHost { host, confirm }).await?;
+    }
+    cx.host_details(domain).await
+}

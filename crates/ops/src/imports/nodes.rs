@@ -1,0 +1,156 @@
+//! Nodes of accounts (PEP), and of the host's publish-subscribe service.
+
+use portable::records::{Category, Part};
+use protocol::{
+    ns,
+    xep::pubsub::{NodeConfig, SubscriptionOptions, known_nodes},
+};
+use storage::{NewPubsubItem, NodeOwner, NodeOwnerId, PubsubChange, PubsubNode, PubsubSubscription, StorageError};
+
+use super::{
+    Writer,
+    change::{Change, deleted_here},
+};
+use crate::operation::prelude::*;
+
+impl Writer<'_> {
+    pub(super) async fn store_service_node(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
+        if self
+            .cx
+            .properties
+            .get("pubsub.service")
+            .await?
+            .value
+            .to_string()
+            .is_empty()
+        {
+            return Err(OpsError::Refused(text!(
+                "the property pubsub.service is empty, so there is no such service"
+            )));
+        }
+        let owner = NodeOwner {
+            jid: self.host.domain.clone(),
+            id: NodeOwnerId::Service(self.host.id),
+        };
+        match self.is_rehearsal {
+            true => Ok(()),
+            false => self.store_nodes(&owner, change).await,
+        }
+    }
+
+    /// Applies all changes of an owner's nodes in one transaction. Bookmarks of rooms are items, too (XEP-0402).
+    pub(super) async fn store_nodes(&self, owner: &NodeOwner, change: &mut Change<'_>) -> Result<(), OpsError> {
+        use Category::{Bookmarks, Items, NodeAffiliations, Nodes, Subscriptions};
+        let is_of_node = |it: Category| matches!(it, Nodes | Items | NodeAffiliations | Subscriptions | Bookmarks);
+        let removed: Vec<_> = change
+            .removed
+            .iter()
+            .filter(|(it, _)| is_of_node(*it))
+            .cloned()
+            .collect();
+        let parts: Vec<_> = change
+            .parts
+            .iter()
+            .copied()
+            .filter(|it| is_of_node(it.key().0))
+            .collect();
+        if removed.is_empty() && parts.is_empty() {
+            return Ok(());
+        }
+        let mut nodes = self.cx.storage.pubsub().change(owner).await?;
+        for (category, key) in &removed {
+            remove(&mut nodes, *category, key).await?;
+        }
+        for part in parts {
+            let stored = store(&mut nodes, &owner.jid, part).await;
+            change.check(part, stored)?;
+        }
+        Ok(nodes.commit().await?)
+    }
+}
+
+async fn store(nodes: &mut PubsubChange, owner: &str, part: &Part) -> Result<(), OpsError> {
+    match part {
+        Part::Node {
+            node,
+            creator,
+            config,
+            collection,
+        } => {
+            let collection = match collection {
+                Some(name) => find(nodes, name).await?,
+                None => None,
+            };
+            match find(nodes, node).await? {
+                Some(stored) => nodes.configure(&stored, config, collection.as_ref()).await?,
+                None => drop(nodes.create(node, creator, config, collection.as_ref()).await?),
+            }
+        }
+        Part::Item {
+            node,
+            id,
+            publisher,
+            payload,
+        } => put(nodes, node, [id, publisher, payload]).await?,
+        Part::Bookmark {
+            address,
+            item: Some(payload),
+            ..
+        } => {
+            let config = known_nodes::config(ns::BOOKMARKS).to_stored(&NodeConfig::of_account());
+            if find(nodes, ns::BOOKMARKS).await?.is_none() {
+                nodes.create(ns::BOOKMARKS, owner, &config, None).await?;
+            }
+            put(nodes, ns::BOOKMARKS, [address, owner, payload]).await?;
+        }
+        Part::NodeAffiliation { node, jid, affiliation } => {
+            let node = find(nodes, node).await?.ok_or_else(deleted_here)?;
+            nodes.affiliate(&node, jid, Some(affiliation)).await?;
+        }
+        Part::Subscription { node, jid, state } => {
+            let subscription = PubsubSubscription {
+                node: node.clone(),
+                jid: jid.clone(),
+                state: state.clone(),
+                options: SubscriptionOptions::default().to_stored(),
+            };
+            let node = find(nodes, node).await?.ok_or_else(deleted_here)?;
+            nodes
+                .subscribe(&node, jid.split('/').next().unwrap_or_default(), &subscription)
+                .await?;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+async fn put(nodes: &mut PubsubChange, node: &str, [id, publisher, payload]: [&str; 3]) -> Result<(), OpsError> {
+    let node = find(nodes, node).await?.ok_or_else(deleted_here)?;
+    let item = NewPubsubItem {
+        id,
+        publisher,
+        payload: payload.as_bytes(),
+        lifetime: None,
+    };
+    Ok(nodes.put(&node, &item).await?)
+}
+
+async fn remove(nodes: &mut PubsubChange, category: Category, key: &str) -> Result<(), StorageError> {
+    let (node, name) = match category {
+        Category::Bookmarks => (ns::BOOKMARKS, key),
+        _ => key.split_once('\n').unwrap_or((key, "")),
+    };
+    let Some(node) = find(nodes, node).await? else {
+        return Ok(());
+    };
+    match category {
+        Category::Nodes => nodes.delete(&node).await,
+        Category::NodeAffiliations => nodes.affiliate(&node, name, None).await,
+        Category::Subscriptions => nodes.unsubscribe(&node, name).await.map(drop),
+        _ => nodes.remove(&node, name).await.map(drop),
+    }
+}
+
+async fn find(nodes: &mut PubsubChange, name: &str) -> Result<Option<PubsubNode>, StorageError> {
+    Ok(nodes.node(name, "").await?.map(|(node, _)| node))
+}

@@ -1,0 +1,131 @@
+//! Chat rooms. They are written to the database, also while no server runs. A running room then reads itself again.
+
+use portable::records::{Category, Part, RecordKind};
+use protocol::Jid;
+use storage::{RoomAffiliation, RoomConfig, RoomNumber, RoomService};
+
+use super::{
+    Writer,
+    change::{Change, deleted_here},
+};
+use crate::{operation::prelude::*, rooms::domains_of};
+
+impl Writer<'_> {
+    pub(super) async fn store_room(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
+        let (rooms, name) = (self.cx.storage.rooms(), &change.record.name);
+        let (localpart, subdomain) = name.split_once('@').unwrap_or_default();
+        let found = match self.room_service(subdomain) {
+            Ok(service) => rooms.find(service, localpart).await?,
+            Err(_) if self.is_rehearsal => None,
+            Err(error) => return Err(error),
+        };
+        let is_destroyed = found.as_ref().is_none_or(|room| room.destroyed.is_some());
+        if change.record.parts.is_empty() {
+            if !std::mem::take(&mut change.removed).is_empty() && !is_destroyed {
+                let why = text!("the old server no longer has it: destroy it here, if you want that");
+                change.remark(&(Category::Rooms, String::new()), why);
+            }
+            return Ok(());
+        }
+        if is_destroyed && change.is_known() {
+            return Err(deleted_here());
+        }
+        let mut number = found.filter(|_| !is_destroyed).map(|room| room.number);
+        if let Some(number) = number.filter(|_| !change.is_known()) {
+            self.require_known_owners(number, change).await?;
+        }
+        if !self.is_rehearsal && !change.is_empty() {
+            number = Some(self.write_room(number, change).await?);
+            if !is_destroyed {
+                self.reload_room(name).await;
+            }
+        }
+        let number = number.map_or(0, RoomNumber::get);
+        self.outcome.owners.push((RecordKind::Room, name.clone(), number));
+        Ok(())
+    }
+
+    /// Refuses a room whose address somebody else has taken here. That person would get its history.
+    async fn require_known_owners(&self, room: RoomNumber, change: &Change<'_>) -> Result<(), OpsError> {
+        let is_owner_there = |owner: &str| {
+            let mut parts = change.parts.iter();
+            parts.any(|part| matches!(part, Part::Affiliation { jid, affiliation, .. } if jid == owner && affiliation == "owner"))
+        };
+        let here = self.cx.storage.rooms().affiliations(room).await?;
+        let mut owners = here.iter().filter(|it| it.affiliation == "owner" && !it.jid.is_empty());
+        match owners.all(|owner| is_owner_there(&owner.jid)) {
+            true => Ok(()),
+            false => Err(OpsError::Refused(text!(
+                "somebody else has a room at this address here: destroy that room, and import again"
+            ))),
+        }
+    }
+
+    async fn write_room(&self, found: Option<RoomNumber>, change: &mut Change<'_>) -> Result<RoomNumber, OpsError> {
+        let rooms = self.cx.storage.rooms();
+        let (localpart, subdomain) = change.record.name.split_once('@').unwrap_or_default();
+        let mut room = found;
+        if let Some(Part::Room { title, is_public, form }) = change.parts.first() {
+            let config = RoomConfig {
+                title: title.clone(),
+                is_public: *is_public,
+                is_persistent: true,
+                is_locked: false,
+                settings: form.clone().into_bytes(),
+            };
+            match found {
+                Some(room) => rooms.configure(room, &config).await?,
+                // Without a creator, it counts for nobody's quota.
+                None => {
+                    room = rooms
+                        .create(self.room_service(subdomain)?, localpart, "", &config)
+                        .await?;
+                }
+            }
+        }
+        let room = room.ok_or_else(|| OpsError::Refused(text!("the name is reserved or taken here")))?;
+        for group in change.removed(Category::RoomGroups) {
+            if let Some(group) = self.cx.storage.groups().get(self.host.id, group).await? {
+                rooms.set_group(room, group.number, None).await?;
+            }
+        }
+        let mut affiliations = Vec::new();
+        for part in change.parts.clone() {
+            match part {
+                Part::Affiliation { jid, affiliation, nick } => affiliations.push(RoomAffiliation {
+                    nick: nick.clone(),
+                    ..RoomAffiliation::new(jid, affiliation)
+                }),
+                Part::Subject { stanza } => rooms.set_subject(room, stanza.as_bytes()).await?,
+                Part::RoomGroup { group, affiliation } => {
+                    if let Some(group) = change.check(part, self.group(group).await)? {
+                        rooms.set_group(room, group.number, Some(affiliation)).await?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        let removed = change.removed(Category::Affiliations).chain([""]).map(str::to_owned);
+        rooms
+            .set_affiliations(room, &affiliations, &removed.collect::<Vec<_>>())
+            .await?;
+        Ok(room)
+    }
+
+    /// Has a room read itself from the database again. `name` is that of its record.
+    pub(super) async fn reload_room(&self, name: &str) {
+        if let Ok(room) = format!("{name}.{}", self.host.domain).parse::<Jid>()
+            && let Err(error) = self.cx.rooms.reload(&room).await
+        {
+            tracing::debug!(%room, %error, "an imported room was not reloaded; it is read when it is used");
+        }
+    }
+
+    /// Finds the service for chat rooms with this subdomain.
+    pub(super) fn room_service(&self, subdomain: &str) -> Result<RoomService, OpsError> {
+        let domain = format!("{subdomain}.{}", self.host.domain);
+        let found = domains_of(self.cx, &self.host).find(|(known, _)| *known == domain);
+        let missing = || OpsError::Refused(text!("its service was left out, or was removed here"));
+        found.map(|(_, service)| service).ok_or_else(missing)
+    }
+}

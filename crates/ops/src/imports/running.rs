@@ -1,0 +1,123 @@
+//! An import that the console has started. It runs in the server, which needs access to Openfire's files for that.
+
+use openfire::Openfire;
+pub use openfire::{Options as OpenfireOptions, Progress, Report};
+use parking_lot::Mutex;
+use portable::records::{Batch, Outcome};
+
+use super::ImportRecords;
+use crate::operation::prelude::*;
+
+/// The last import on this server. Clones share it.
+#[derive(Clone, Default)]
+pub struct RunningImport(Arc<Mutex<Option<ImportState>>>);
+
+/// State of an import.
+#[derive(Clone)]
+pub struct ImportState {
+    /// The request.
+    pub request: StartImport,
+    /// Its present step.
+    pub progress: Progress,
+    /// `None` while it runs.
+    pub result: Option<Result<Arc<Report>, Text>>,
+    task: tokio::task::AbortHandle,
+}
+
+/// Begin to take over the data of an Openfire server.
+#[derive(Clone)]
+pub struct StartImport {
+    /// The place of the data.
+    pub options: OpenfireOptions,
+    /// Whether nothing may be changed.
+    pub is_rehearsal: bool,
+}
+
+impl Operation for StartImport {
+    const NAME: &str = "import.start";
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let rehearsal = self.is_rehearsal.then(|| "rehearsal".to_owned());
+        Some(Entry::of(self.options.shown_source()).after(rehearsal))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let mut state = cx.import.0.lock();
+        if state.as_ref().is_some_and(|state| state.result.is_none()) {
+            return Err(OpsError::Refused(text!(
+                "an import is running: wait for it, or stop it"
+            )));
+        }
+        let (progress, request) = (Progress::default(), self.clone());
+        let (mut server, shown) = (Server(Services::clone(&cx), cx.actor.clone()), progress.clone());
+        let task = tokio::spawn(async move {
+            let report = async {
+                let openfire = Openfire::open(self.options, shown).await?;
+                openfire.transfer(&mut server, self.is_rehearsal).await
+            };
+            let report = report.await;
+            server.0.import.finish(report.map(Arc::new));
+        });
+        let (result, task) = (None, task.abort_handle());
+        *state = Some(ImportState {
+            request,
+            progress,
+            result,
+            task,
+        });
+        Ok(())
+    }
+}
+
+/// Show the last import on this server.
+#[derive(Debug)]
+pub struct ShowImport;
+
+impl Operation for ShowImport {
+    const NAME: &str = "import.show";
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Option<ImportState>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
+        Ok(cx.import.0.lock().clone())
+    }
+}
+
+/// Stop the import on this server. What it has stored stays.
+#[derive(Debug)]
+pub struct StopImport;
+
+impl Operation for StopImport {
+    const NAME: &str = "import.stop";
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::default())
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        cx.import.finish(Err(text!("it was stopped; start it again to go on")));
+        Ok(())
+    }
+}
+
+impl RunningImport {
+    fn finish(&self, result: Result<Arc<Report>, Text>) {
+        if let Some(state) = self.0.lock().as_mut().filter(|state| state.result.is_none()) {
+            state.task.abort();
+            state.result = Some(result);
+        }
+    }
+}
+
+struct Server(Services, Actor);
+
+impl openfire::Target for Server {
+    async fn store(&mut self, batch: &Batch) -> Result<Outcome, Text> {
+        let stored = self.0.call(&self.1, ImportRecords::of(batch)).await;
+        stored.map_err(|error| error.text())?.outcome()
+    }
+}

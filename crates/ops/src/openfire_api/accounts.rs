@@ -1,0 +1,216 @@
+//! Details of accounts that only programs for Openfire read or change in this form.
+
+use protocol::{Element, ns};
+use storage::{SourceLink, ValueOwner};
+
+use crate::{accounts::VcardFields, lookup::logged_address, operation::prelude::*, rooms::checked};
+
+/// Set the full name and the mail address of an account. `None` keeps one.
+#[derive(Debug)]
+pub struct SetNames {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// For the vCard, and for shared groups in rosters.
+    pub name: Option<String>,
+    /// For the vCard.
+    pub email: Option<String>,
+}
+
+impl Operation for SetNames {
+    const NAME: &str = "account.names";
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.jid))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        let [name, email] = [&self.name, &self.email].map(|text| text.as_deref().map(checked).transpose());
+        let (name, email) = (name?, email?);
+        let change = |old: VcardFields| VcardFields {
+            full_name: name.unwrap_or(&old.full_name).to_owned(),
+            email: email.unwrap_or(&old.email).to_owned(),
+            ..old
+        };
+        found.change_vcard(&cx, change).await?;
+        let link = &found.account.link;
+        if let Some(name) = name.filter(|_| link.source.is_none()) {
+            let named = SourceLink {
+                display_name: name.to_owned(),
+                ..link.clone()
+            };
+            cx.storage
+                .accounts()
+                .relink(found.account.id, link, &named, false)
+                .await?;
+            cx.sessions.sharing_changed().await;
+        }
+        Ok(())
+    }
+}
+
+/// Read the vCard of an account as XML.
+#[derive(Debug)]
+pub struct ReadVcard {
+    /// Bare JID of the account.
+    pub jid: String,
+}
+
+impl Operation for ReadVcard {
+    const NAME: &str = "account.vcard.read";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Option<Element>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Option<Element>, OpsError> {
+        let xml = cx.storage.vcards().get(cx.account(&self.jid).await?.account.id).await?;
+        let card = xml.and_then(|xml| protocol::stream::tree::parse(&xml, "").ok());
+        Ok(card.filter(|card| card.elements().next().is_some()))
+    }
+}
+
+/// Replace the vCard of an account, as its own client would.
+#[derive(Debug)]
+pub struct ReplaceVcard {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// The vCard; `None` empties it.
+    pub xml: Option<String>,
+}
+
+impl Operation for ReplaceVcard {
+    const NAME: &str = "account.vcard.replace";
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.jid))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        let card = portable::parse_leniently(self.xml.as_deref().unwrap_or("<vCard/>"), ns::VCARD).ok();
+        let card = card.filter(|(card, _)| card.is("vCard", ns::VCARD));
+        let (card, _) = card.ok_or_else(|| OpsError::Field(text!("this is not a vCard of XEP-0054")))?;
+        cx.sessions.change(&found.jid, found.account.id, card).await
+    }
+}
+
+/// Add or change a contact with its subscription. The roster of the contact does not change.
+#[derive(Debug)]
+pub struct PutContact {
+    /// Bare JID of the account.
+    pub jid: String,
+    /// Address of the contact.
+    pub contact: String,
+    /// Its name in the roster.
+    pub name: String,
+    /// Its groups.
+    pub groups: Vec<String>,
+    /// `none`, `to`, `from` or `both`; `None` keeps it.
+    pub subscription: Option<&'static str>,
+}
+
+impl Operation for PutContact {
+    const NAME: &str = "account.contact.put";
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let after = format!(
+            "{} {}",
+            logged_address(&self.contact),
+            self.subscription.unwrap_or_default()
+        );
+        Some(Entry::of(&self.jid).after(after))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let found = cx.account_to_change(&self.jid).await?;
+        let mut item = Element::new("item", ns::ROSTER)
+            .attr("jid", checked(&self.contact)?)
+            .attr("name", checked(&self.name)?)
+            .maybe_attr("subscription", self.subscription);
+        for group in &self.groups {
+            item = item.child(Element::new("group", ns::ROSTER).text(checked(group)?));
+        }
+        let query = Element::new("query", ns::ROSTER).child(item);
+        cx.sessions.change(&found.jid, found.account.id, query).await
+    }
+}
+
+/// List the values that programs keep: those of an account, or those of a host.
+#[derive(Debug)]
+pub struct ListValues {
+    /// Bare JID of the account, or the domain of the host.
+    pub owner: String,
+}
+
+impl Operation for ListValues {
+    const NAME: &str = "value.list";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Vec<(String, String)>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
+        let owner = match self.owner.contains('@') {
+            true => ValueOwner::Account(cx.account(&self.owner).await?.account.id),
+            false => ValueOwner::Host(cx.host(&self.owner).await?),
+        };
+        Ok(cx.storage.hosts().values(owner).await?)
+    }
+}
+
+/// List the values of all accounts of a host: localpart, name and value.
+#[derive(Debug)]
+pub struct ListValuesOfAccounts {
+    /// Domain of the host.
+    pub host: String,
+}
+
+impl Operation for ListValuesOfAccounts {
+    const NAME: &str = "value.list.accounts";
+    const NEEDS: Needs = Needs::Login;
+    type Output = Vec<[String; 3]>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
+        Ok(cx
+            .storage
+            .hosts()
+            .values_of_accounts(cx.host(&self.host).await?)
+            .await?)
+    }
+}
+
+/// Set or delete values of an account or a host.
+#[derive(Debug)]
+pub struct SetValues {
+    /// Bare JID of the account, or the domain of the host.
+    pub owner: String,
+    /// Names with their values. `None` deletes one.
+    pub changes: Vec<(String, Option<String>)>,
+}
+
+impl Operation for SetValues {
+    const NAME: &str = "value.set";
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let names: Vec<_> = self.changes.iter().map(|(name, _)| name.as_str()).collect();
+        Some(Entry::of(&self.owner).after(names.join(", ")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let owner = match self.owner.contains('@') {
+            true => ValueOwner::Account(cx.account_to_change(&self.owner).await?.account.id),
+            false => ValueOwner::Host(cx.host(&self.owner).await?),
+        };
+        let changes: Vec<_> = self
+            .changes
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_deref()))
+            .collect();
+        Ok(cx.storage.hosts().set_values(owner, &changes).await?)
+    }
+}

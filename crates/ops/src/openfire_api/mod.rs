@@ -1,0 +1,228 @@
+//! What the REST paths of Openfire need besides the usual operations. The crate `api` has the paths.
+//!
+//! | topic | file |
+//! |---|---|
+//! | settings, and who the caller is | here |
+//! | names, vCards and contacts; values that programs keep | `accounts` |
+//! | subjects, history and invitations | `rooms` |
+
+mod accounts;
+mod rooms;
+
+use std::net::IpAddr;
+
+use auth::LoginKind;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use protocol::Jid;
+use setting::{Check, Choice, Properties};
+use sha2::{Digest as _, Sha256};
+use subtle::ConstantTimeEq as _;
+use transport::Network;
+
+pub use accounts::*;
+pub use openfire::Counterpart;
+pub use protocol::Element;
+pub use rooms::*;
+
+use crate::{
+    Role,
+    accounts::Password,
+    logins::{ConsoleSettings, LoginError, SecondFactorRule},
+    operation::prelude::*,
+};
+
+/// Name of the caller in the audit log. No API token can have it.
+const CALLER: &str = "Openfire API";
+
+/// Settings of the REST paths of Openfire.
+#[derive(Debug, Clone, Properties)]
+pub struct OpenfireApiSettings {
+    /// Whether programs that were written for Openfire's plugin REST API can use its paths, /plugins/restapi/v1, at the
+    /// address of the console.
+    #[property("openfire_api.enabled", "Offer the REST paths of Openfire")]
+    pub is_enabled: bool,
+    /// With secret, a program sends the secret key, and has all rights. With basic, it sends the name and the password of an
+    /// administrator who has no second factor, and has that role.
+    #[property("openfire_api.authentication", "Programs for Openfire log in with")]
+    #[default(Authentication::Secret)]
+    pub authentication: Authentication,
+    /// The whole value of the header Authorization. Whoever has it can do everything that an owner can.
+    #[property("openfire_api.secret", "Secret key for the REST paths of Openfire", text = LINE)]
+    pub secret: String,
+    /// Openfire has one domain, so its paths name none. Empty: the first host.
+    #[property("openfire_api.host", "Host for the REST paths of Openfire", text = LINE)]
+    pub host: String,
+    /// Networks that may use these paths. Empty: all that may use the console.
+    #[property("openfire_api.allowed", "Networks that may use the REST paths of Openfire", list = Network::CHECK)]
+    pub allowed: Vec<Network>,
+}
+
+const LINE: Check = Check {
+    allowed: StaticText("texts of one line, with up to 200 characters"),
+    is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
+};
+
+/// The way in which programs prove who they are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Authentication {
+    /// The secret key.
+    Secret,
+    /// HTTP basic authentication (RFC 7617).
+    Basic,
+}
+
+impl Choice for Authentication {
+    const ALL: &[(Self, &str, StaticText)] = &[
+        (Self::Secret, "secret", StaticText("the secret key")),
+        (Self::Basic, "basic", StaticText("the password of an administrator")),
+    ];
+}
+
+/// Reason why a request is not handled.
+#[derive(Debug)]
+pub enum Refusal {
+    /// The paths are off, or not for this network.
+    Off,
+    /// The secret or the password is wrong or missing.
+    Unauthorized,
+    /// The address has tried too often.
+    Blocked,
+    /// The database has failed.
+    Failed(OpsError),
+}
+
+/// The proof that a request has.
+pub enum Proof<'a> {
+    /// The value of the header `Authorization`.
+    Header(&'a str),
+    /// The secret key in the query of `/userservice`. It counts whatever the setting says, as in Openfire.
+    Secret(&'a str),
+}
+
+impl Services {
+    /// Checks that the paths are on for this address. Returns their settings, with the domain of their host.
+    ///
+    /// # Errors
+    /// If they are not.
+    #[crate::boxed]
+    pub async fn openfire_api(&self, from: IpAddr) -> Result<OpenfireApiSettings, Refusal> {
+        let mut settings: OpenfireApiSettings = self.properties.values().await.map_err(Refusal::Failed)?.read();
+        let allowed = &settings.allowed;
+        if !settings.is_enabled || !allowed.is_empty() && !allowed.iter().any(|network| network.contains(from)) {
+            return Err(Refusal::Off);
+        }
+        if settings.host.is_empty() {
+            let hosts = self
+                .storage
+                .hosts()
+                .list()
+                .await
+                .map_err(|error| Refusal::Failed(error.into()))?;
+            settings.host = hosts.into_iter().next().map(|host| host.domain).unwrap_or_default();
+        }
+        Ok(settings)
+    }
+
+    /// Finds the caller of a request.
+    ///
+    /// # Errors
+    /// If the proof is wrong, or the address is blocked.
+    pub async fn openfire_caller(
+        &self,
+        settings: &OpenfireApiSettings,
+        proof: Proof<'_>,
+        from: IpAddr,
+    ) -> Result<Actor, Refusal> {
+        let (jid, role) = match (proof, settings.authentication) {
+            (Proof::Header(header), Authentication::Basic) => self.check_basic(&settings.host, header, from).await?,
+            (Proof::Header(secret) | Proof::Secret(secret), _) => {
+                // Unlike a token, a secret key may be short. So a blocked address must not learn whether it is right.
+                if self.authenticator.is_address_blocked(LoginKind::Api, from) {
+                    return Err(Refusal::Blocked);
+                }
+                let is_right: bool = Sha256::digest(secret)[..]
+                    .ct_eq(&Sha256::digest(&settings.secret)[..])
+                    .into();
+                if !is_right || secret.is_empty() {
+                    self.authenticator.count_wrong_secret(LoginKind::Api, from, secret);
+                    return Err(Refusal::Unauthorized);
+                }
+                let role = match settings.authentication {
+                    Authentication::Secret => Role::Owner,
+                    // Only the oldest interface takes the secret key then, and that is about accounts.
+                    Authentication::Basic => Role::Host(settings.host.clone()),
+                };
+                (
+                    Jid::from_parts(None, &settings.host, None).map_err(|_| Refusal::Off)?,
+                    role,
+                )
+            }
+        };
+        Ok(Actor::Token {
+            name: CALLER.to_owned(),
+            jid,
+            role,
+            address: Some(from),
+            ends_at: None,
+        })
+    }
+
+    async fn check_basic(&self, host: &str, header: &str, from: IpAddr) -> Result<(Jid, Role), Refusal> {
+        let encoded = header
+            .split_once(' ')
+            .filter(|(scheme, _)| scheme.eq_ignore_ascii_case("basic"));
+        let decoded = encoded.and_then(|(_, encoded)| String::from_utf8(STANDARD.decode(encoded.trim()).ok()?).ok());
+        let (name, password) = decoded
+            .as_deref()
+            .and_then(|it| it.split_once(':'))
+            .ok_or(Refusal::Unauthorized)?;
+        let console: ConsoleSettings = self.properties.values().await.map_err(Refusal::Failed)?.read();
+        if console.second_factor == SecondFactorRule::Required {
+            return Err(Refusal::Unauthorized);
+        }
+        let address = if name.contains('@') {
+            name.to_owned()
+        } else {
+            format!("{name}@{host}")
+        };
+        let checked = self
+            .logins
+            .check_program(&address, &Password::new(password.to_owned()), from)
+            .await;
+        checked.map_err(|error| match error {
+            LoginError::NotNow(_) => Refusal::Blocked,
+            _ => Refusal::Unauthorized,
+        })
+    }
+}
+
+impl Call<'_> {
+    /// Applies the rules for new passwords. Programs for Openfire know none, so for them only those for administrators apply.
+    pub(crate) fn check_new_password(
+        self,
+        name: &str,
+        password: &Password,
+        is_administrator: bool,
+    ) -> Result<(), OpsError> {
+        match self.actor {
+            Actor::Token { name, .. } if name == CALLER && !is_administrator => Ok(()),
+            _ => Ok(self
+                .authenticator
+                .check_new_password(name, password.reveal(), is_administrator)?),
+        }
+    }
+}
+
+/// Parses the body of a request; `None` if it is not well-formed XML.
+#[must_use]
+pub fn parse_xml(xml: &str) -> Option<Element> {
+    portable::parse_leniently(xml, "").ok().map(|(root, _)| root)
+}
+
+/// The normalised localpart for a user name, which may have characters that need the escapes of XEP-0106.
+#[must_use]
+pub fn localpart(name: &str) -> String {
+    let normalised = |name: &str| Some(Jid::from_parts(Some(name), "localhost", None).ok()?.local()?.to_owned());
+    let escaped = protocol::jid::escaping::escape(name);
+    normalised(name).or_else(|| normalised(&escaped)).unwrap_or(escaped)
+}

@@ -1,0 +1,226 @@
+//! The compliance archive of a host: its settings, its legal holds, and the users who were told of it. Its messages are
+//! in the log, with the owner [`LogOwner::Host`].
+
+use jiff::Timestamp;
+use text::StaticText;
+
+use crate::db::{MAX_JID_BYTES, Row, Sql, args, key};
+use crate::{AccountId, HostId, Hosts, LogDirection, LogId, LogOwner, RoomService, StorageError, StoredMessage};
+
+/// Rows of the log that one call of [`Hosts::messages_to_copy`] reads.
+const COPY_ROWS: i64 = 500;
+
+/// Settings of the compliance archive of a host.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Compliance {
+    /// Time at which it was turned on; `None` while it is off.
+    pub since: Option<Timestamp>,
+    /// Age at which its messages are deleted; 0: never.
+    pub keep_days: u32,
+    /// The message that tells users of it; empty: the default one.
+    pub notice: String,
+    /// Whether messages of other archives are still to be copied into it.
+    pub is_copying: bool,
+}
+
+/// An address whose messages are not deleted from the compliance archive.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LegalHold {
+    /// Bare JID of an account or a room, or the host for all messages.
+    pub address: String,
+    /// The reason, such as the number of a case.
+    pub reason: String,
+    /// The administrator who has placed it.
+    pub created_by: String,
+    /// Time at which it was placed.
+    pub created_at: Timestamp,
+}
+
+/// A message of another archive that belongs in the compliance archive, too.
+#[derive(Debug)]
+pub struct ComplianceCopy {
+    /// The row, with the host as its owner.
+    pub row: StoredMessage,
+    /// Subdomain ([`RoomService::subdomain`]) and localpart of its room; `None` if it is of an account.
+    pub room: Option<(String, String)>,
+}
+
+impl Compliance {
+    /// Reads the five columns that start at `first`. They are NULL if the host has never had such an archive.
+    pub(crate) fn read(row: &Row, first: usize) -> Result<Self, StorageError> {
+        Ok(Self {
+            since: row.maybe_time(first)?,
+            keep_days: u32::try_from(row.maybe_int(first + 1)?.unwrap_or(0)).unwrap_or(0),
+            notice: row.maybe_text(first + 2)?.unwrap_or_default(),
+            is_copying: row.maybe_int(first + 3)? < row.maybe_int(first + 4)?,
+        })
+    }
+}
+
+impl Hosts {
+    /// Turns the compliance archive of a host on, or changes its settings. All nodes are notified. If it was off,
+    /// `copies_earlier` has it get the messages that other archives have of that time.
+    #[crate::boxed]
+    pub async fn start_compliance(
+        &self,
+        host: HostId,
+        keep_days: u32,
+        notice: &str,
+        copies_earlier: bool,
+    ) -> Result<(), StorageError> {
+        macro_rules! add {
+            ($else:literal) => {
+                concat!(
+                    "INSERT INTO compliance_archives (host_id, keep_days, notice, copy_after, copy_before) \
+                     VALUES (?, 0, '', ?, ?) ",
+                    $else
+                )
+            };
+        }
+        const ADD: Sql = Sql::differing(
+            add!("ON CONFLICT (host_id) DO NOTHING"),
+            add!("ON DUPLICATE KEY UPDATE host_id = host_id"),
+        );
+        // MySQL assigns from left to right, so `since` comes last.
+        const SET: &str = "UPDATE compliance_archives SET keep_days = ?, notice = ?, \
+                           copy_before = CASE WHEN since IS NULL THEN ? ELSE copy_before END, \
+                           since = COALESCE(since, ?) WHERE host_id = ?";
+        self.db.execute(ADD, args![host.get(), LogId::MIN, LogId::MIN]).await?;
+        let copy_before = if copies_earlier { self.log.next_id() } else { LogId::MIN };
+        let values = args![i64::from(keep_days), notice, copy_before, self.clock.now(), host.get()];
+        self.db.change_host(SET.into(), values).await.map(drop)
+    }
+
+    /// Turns the compliance archive of a host off. Its messages and legal holds stay. All nodes are notified.
+    #[crate::boxed]
+    pub async fn stop_compliance(&self, host: HostId) -> Result<(), StorageError> {
+        const STOP: &str = "UPDATE compliance_archives SET since = NULL, \
+                            copy_after = CASE WHEN copy_after < copy_before THEN copy_after ELSE ? END \
+                            WHERE host_id = ? AND since IS NOT NULL";
+        let values = args![self.log.next_id(), host.get()];
+        self.db.change_host(STOP.into(), values).await.map(drop)
+    }
+
+    /// Reads the next messages that the compliance archive lacks: those that the host's users have sent, or received from
+    /// other domains, and those of its rooms. Also returns the position for [`Hosts::mark_copied`]. `None`: all are there.
+    #[crate::boxed]
+    pub async fn messages_to_copy(
+        &self,
+        host: HostId,
+        domain: &str,
+    ) -> Result<Option<(Vec<ComplianceCopy>, LogId)>, StorageError> {
+        const RANGE: &str = "SELECT copy_after, copy_before FROM compliance_archives \
+                             WHERE host_id = ? AND copy_after < copy_before";
+        const NEXT: &str = "SELECT m.id, m.peer, m.peer_resource, m.direction, m.stanza, a.localpart, r.name \
+            FROM message_log m LEFT JOIN accounts a ON m.owner_kind = 0 AND a.id = m.owner_id AND a.host_id = ? \
+            LEFT JOIN rooms r ON m.owner_kind = 1 AND r.id = m.owner_id AND r.host_id = ? \
+            WHERE m.id > ? AND m.id < ? ORDER BY m.id LIMIT ?";
+        let Some(range) = self.db.row(RANGE, args![host.get()]).await? else {
+            return Ok(None);
+        };
+        let values = args![host.get(), host.get(), range.int(0)?, range.int(1)?, COPY_ROWS];
+        let (rows, mut copies) = (self.db.rows(NEXT, values).await?, Vec::new());
+        for row in &rows {
+            let (peer, resource, user, room) = (row.text(1)?, row.text(2)?, row.maybe_text(5)?, row.maybe_text(6)?);
+            let is_sent = row.int(3)? == LogDirection::Sent.column();
+            let sender = match (user.map(|user| format!("{user}@{domain}")), &room) {
+                (Some(user), _) if is_sent || user == peer => user,
+                // The archive of the sender has it.
+                (Some(_), _) if peer.rsplit('@').next() == Some(domain) => continue,
+                (None, None) => continue,
+                _ => format!("{peer}/{resource}"),
+            };
+            let room = room.as_deref().map(RoomService::split_key);
+            copies.push(ComplianceCopy {
+                row: StoredMessage::archived(LogOwner::Host(host), row.log_id(0)?, &sender, row.bytes(4)?),
+                room: room.map(|(subdomain, name)| (subdomain.to_owned(), name.to_owned())),
+            });
+        }
+        let position = rows.last().map_or(range.log_id(1), |row| row.log_id(0))?;
+        Ok(Some((copies, position)))
+    }
+
+    /// Notes that the messages up to this position of [`Hosts::messages_to_copy`] are in the compliance archive.
+    #[crate::boxed]
+    pub async fn mark_copied(&self, host: HostId, position: LogId) -> Result<(), StorageError> {
+        const MOVE: &str = "UPDATE compliance_archives SET copy_after = ? WHERE host_id = ? AND copy_after < ?";
+        let values = args![position, host.get(), position];
+        self.db.execute(MOVE, values).await.map(drop)
+    }
+
+    /// Records that a user is told of the compliance archive that is on since this time. Returns `false` if the user
+    /// was told before.
+    #[crate::boxed]
+    pub async fn tell_of_compliance(&self, account: AccountId, since: Timestamp) -> Result<bool, StorageError> {
+        const LAST: &str = "SELECT since FROM compliance_notices WHERE account_id = ?";
+        const SET: Sql = Sql::differing(
+            "INSERT INTO compliance_notices (account_id, since) VALUES (?, ?) \
+             ON CONFLICT (account_id) DO UPDATE SET since = excluded.since",
+            "INSERT INTO compliance_notices (account_id, since) VALUES (?, ?) \
+             ON DUPLICATE KEY UPDATE since = VALUES(since)",
+        );
+        let last = self.db.row(LAST, args![account]).await?;
+        if last.map(|row| row.time(0)).transpose()? == Some(since) {
+            return Ok(false);
+        }
+        self.db.execute(SET, args![account, since]).await.map(|_| true)
+    }
+
+    /// Reads the legal holds of a host, sorted by address.
+    #[crate::boxed]
+    pub async fn legal_holds(&self, host: HostId) -> Result<Vec<LegalHold>, StorageError> {
+        const LIST: &str =
+            "SELECT address, reason, created_by, created_at FROM legal_holds WHERE host_id = ? ORDER BY address";
+        let read = |row: &Row| {
+            Ok(LegalHold {
+                address: row.text(0)?,
+                reason: row.text(1)?,
+                created_by: row.text(2)?,
+                created_at: row.time(3)?,
+            })
+        };
+        self.db.rows(LIST, args![host.get()]).await?.iter().map(read).collect()
+    }
+
+    /// Places a legal hold, or changes its reason.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the address is too long.
+    #[crate::boxed]
+    pub async fn place_legal_hold(&self, host: HostId, hold: &LegalHold) -> Result<(), StorageError> {
+        const SET: Sql = Sql::differing(
+            "INSERT INTO legal_holds (host_id, address, reason, created_by, created_at) VALUES (?, ?, ?, ?, ?) \
+             ON CONFLICT (host_id, address) DO UPDATE SET reason = excluded.reason",
+            "INSERT INTO legal_holds (host_id, address, reason, created_by, created_at) VALUES (?, ?, ?, ?, ?) \
+             ON DUPLICATE KEY UPDATE reason = VALUES(reason)",
+        );
+        let address = key(StaticText("the address, in bytes,"), &hold.address, MAX_JID_BYTES)?;
+        let (reason, by) = (hold.reason.as_str(), hold.created_by.as_str());
+        let values = args![host.get(), address, reason, by, hold.created_at];
+        self.db.execute(SET, values).await.map(drop)
+    }
+
+    /// Releases a legal hold. Returns `false` if there is none.
+    #[crate::boxed]
+    pub async fn release_legal_hold(&self, host: HostId, address: &str) -> Result<bool, StorageError> {
+        const DELETE: &str = "DELETE FROM legal_holds WHERE host_id = ? AND address = ?";
+        Ok(self.db.execute(DELETE, args![host.get(), address]).await? > 0)
+    }
+
+    /// Deletes these messages of a compliance archive.
+    #[crate::boxed]
+    pub async fn delete_recorded(&self, host: HostId, messages: &[LogId]) -> Result<(), StorageError> {
+        const DELETE: &str = concat!(
+            "DELETE FROM message_log WHERE id IN (",
+            crate::db::many!("?"),
+            ") AND owner_kind + 0 = 2"
+        );
+        if let Some(primary) = self.db.primary() {
+            primary.marks.forget_message_of(LogOwner::Host(host));
+        }
+        let ids: Vec<_> = messages.iter().map(|id| [(*id).into()]).collect();
+        let mut tx = self.db.begin().await?;
+        tx.execute_for_rows(DELETE.into(), &ids).await?;
+        tx.commit().await
+    }
+}

@@ -1,0 +1,74 @@
+//! Records of what an import has taken over from another server. The next import then applies only the changes.
+
+use std::collections::HashMap;
+
+use jiff::Timestamp;
+
+use crate::accounts::prefix_bounds;
+use crate::db::{Sql, Value, args, many, padded};
+use crate::{AccountId, HostId, Hosts, StorageError};
+
+impl Hosts {
+    /// Reads the contents of those records that exist, by name.
+    #[crate::boxed]
+    pub async fn imported(&self, host: HostId, names: &[&str]) -> Result<HashMap<String, Vec<u8>>, StorageError> {
+        const SOME: &str = concat!(
+            "SELECT name, items FROM imported_records WHERE host_id = ? AND name IN (",
+            many!("?"),
+            ")"
+        );
+        let names: Vec<_> = names.iter().map(|name| [Value::from(*name)]).collect();
+        let mut found = HashMap::new();
+        for some in names.chunks(crate::db::AT_ONCE) {
+            for row in self
+                .db
+                .rows(SOME, &[&args![host.get()][..], &padded(some)].concat())
+                .await?
+            {
+                found.insert(row.text(0)?, row.bytes(1)?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads the names of all records that begin with `prefix`.
+    #[crate::boxed]
+    pub async fn imported_names(&self, host: HostId, prefix: &str) -> Result<Vec<String>, StorageError> {
+        const NAMES: &str = "SELECT name FROM imported_records WHERE host_id = ? AND name >= ? AND name < ?";
+        let (first, end) = prefix_bounds(prefix);
+        let rows = self
+            .db
+            .rows(NAMES, args![host.get(), first.as_str(), end.as_str()])
+            .await?;
+        rows.iter().map(|row| row.text(0)).collect()
+    }
+
+    /// Stores records, each with its name, in one transaction.
+    #[crate::boxed]
+    pub async fn set_imported(&self, host: HostId, records: &[(String, Vec<u8>)]) -> Result<(), StorageError> {
+        const SET: Sql = Sql::differing(
+            "INSERT INTO imported_records (host_id, name, items) VALUES (?, ?, ?) \
+             ON CONFLICT (host_id, name) DO UPDATE SET items = excluded.items",
+            "INSERT INTO imported_records (host_id, name, items) VALUES (?, ?, ?) \
+             ON DUPLICATE KEY UPDATE items = VALUES(items)",
+        );
+        let mut tx = self.db.begin().await?;
+        for (name, items) in records {
+            tx.execute(SET, args![host.get(), name.as_str(), items.as_slice()])
+                .await?;
+        }
+        tx.commit().await
+    }
+
+    /// Gives new accounts the times of their creation and of their last logout at the other server, if they are known.
+    #[crate::boxed]
+    pub async fn backdate_accounts(&self, times: &[(AccountId, [Option<Timestamp>; 2])]) -> Result<(), StorageError> {
+        const SET: &str = "UPDATE accounts SET created_at = COALESCE(?, created_at), \
+                           last_logout = COALESCE(last_logout, ?), welcomed = 1 WHERE id = ?";
+        let mut tx = self.db.begin().await?;
+        for (account, [created, logout]) in times {
+            tx.execute(SET, args![*created, *logout, *account]).await?;
+        }
+        tx.commit().await
+    }
+}

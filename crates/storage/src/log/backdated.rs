@@ -1,0 +1,85 @@
+//! Messages of earlier times, which an import adds between those that are there. They do not pass the writer's queue.
+
+use std::collections::{HashMap, hash_map::Entry};
+
+use bytes::Bytes;
+
+use super::batch::Notes;
+use super::statements::Statements;
+use super::{Log, StoredMessage};
+use crate::db::{AT_ONCE, Value, args, many, padded};
+use crate::{LogId, StorageError};
+
+/// The difference of two IDs that are one microsecond apart.
+const MICROSECOND: i64 = LogId::first_at(1).raw() - LogId::first_at(0).raw();
+
+/// Owner (as its columns) and stanza of the rows that have certain IDs.
+type Taken = HashMap<LogId, ((i64, i64), Bytes)>;
+
+impl Log {
+    /// Adds rows in one transaction. A row whose ID belongs to another message moves by a microsecond, so rows keep their order. Returns for each
+    /// row whether it is new: an earlier call may have added it.
+    ///
+    /// # Errors
+    /// If the database fails. Nothing is added then.
+    #[crate::boxed]
+    pub async fn add_backdated(&self, rows: Vec<StoredMessage>) -> Result<Vec<bool>, StorageError> {
+        let (mut is_new, mut new) = (vec![false; rows.len()], Vec::with_capacity(rows.len()));
+        let mut unplaced: Vec<_> = rows.into_iter().enumerate().collect();
+        let mut taken = Taken::with_capacity(unplaced.len());
+        while !unplaced.is_empty() {
+            self.read_taken(unplaced.iter().map(|(_, row)| row.id).collect(), &mut taken)
+                .await?;
+            for (index, mut row) in std::mem::take(&mut unplaced) {
+                let content = (row.owner.columns(), row.stanza.clone());
+                match taken.entry(row.id) {
+                    Entry::Vacant(free) => {
+                        free.insert(content);
+                        is_new[index] = true;
+                        new.push(row);
+                    }
+                    Entry::Occupied(other) if *other.get() == content => {}
+                    Entry::Occupied(_) => {
+                        row.id = LogId::from_raw(row.id.raw() + MICROSECOND);
+                        unplaced.push((index, row));
+                    }
+                }
+            }
+        }
+        new.sort_unstable_by_key(|row| row.id);
+        Statements::new(self.db.clone()).write(&new, &Notes::default()).await?;
+        let indexed = new.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
+        if let Some(first) = indexed {
+            self.index_again_from(first.id).await?;
+        }
+        Ok(is_new)
+    }
+
+    /// Adds the rows of the database that have these IDs to `taken`.
+    async fn read_taken(&self, mut ids: Vec<LogId>, taken: &mut Taken) -> Result<(), StorageError> {
+        const NEXT: &str = "SELECT id FROM message_log WHERE id >= ? ORDER BY id LIMIT 1";
+        const SOME: &str = concat!(
+            "SELECT id, owner_kind, owner_id, stanza FROM message_log WHERE id IN (",
+            many!("?"),
+            ")"
+        );
+        ids.sort_unstable();
+        let mut rest = &ids[..];
+        // Most imports fill times without messages. One query then skips all their IDs.
+        while let Some(first) = rest.first()
+            && let Some(next) = self.db.row(NEXT, args![*first]).await?
+        {
+            let next = next.log_id(0)?;
+            rest = &rest[rest.partition_point(|id| *id < next)..];
+            let (some, others) = rest.split_at(rest.len().min(AT_ONCE));
+            let some: Vec<_> = some.iter().map(|id| [Value::from(*id)]).collect();
+            if !some.is_empty() {
+                for row in self.db.rows(SOME, &padded(&some)).await? {
+                    taken.insert(row.log_id(0)?, ((row.int(1)?, row.int(2)?), row.bytes(3)?.into()));
+                }
+            }
+            rest = others;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,62 @@
+//! The two libraries for Openfire's REST API work unchanged.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use tests::support::{
+    child,
+    process::{Home, Server},
+    tools,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+const PASSWORD: &str = "the password of an owner";
+
+/// Starts a server with an owner, and returns it with the port of its console.
+fn start() -> Result<(Server, String)> {
+    let server = Home::new()?.with("HEARTH_ADMIN__LISTEN", "127.0.0.1:0").start()?;
+    server.home().add_account("admin", PASSWORD)?;
+    server
+        .home()
+        .hearth(&["admin", "grant", "admin@localhost", "--role", "owner"], "")?;
+    let port = server.addresses().admin.context("there is no console")?.port();
+    Ok((server, port.to_string()))
+}
+
+#[test]
+fn python_with_json_and_the_secret_key() -> Result<()> {
+    let (server, port) = start()?;
+    let run = |step: &str| {
+        let mut python = child::bounded(tools::installed("python/bin/python")?, TIMEOUT);
+        python.arg(tools::source("clients/openfire_api/steps.py"));
+        child::run(
+            python.args([step, &port, &server.addresses().c2s_tls.port().to_string()]),
+            "",
+        )
+    };
+    run("off")?;
+    for setting in [["openfire_api.enabled", "true"], ["openfire_api.secret", "swordfish"]] {
+        server
+            .home()
+            .hearth(&[&["property", "set"][..], &setting].concat(), "")?;
+    }
+    run("on").map(drop)
+}
+
+#[test]
+fn java_with_xml_and_a_password() -> Result<()> {
+    let (server, port) = start()?;
+    for setting in [
+        ["openfire_api.enabled", "true"],
+        ["openfire_api.authentication", "basic"],
+    ] {
+        server
+            .home()
+            .hearth(&[&["property", "set"][..], &setting].concat(), "")?;
+    }
+    let mut java = child::bounded("java", TIMEOUT);
+    java.args(["-XX:TieredStopAtLevel=1", "-cp"])
+        .arg(tools::installed("java/lib")?.join("*"));
+    java.arg(tools::source("clients/openfire_api/Steps.java"));
+    child::run(java.args([&port, PASSWORD]), "").map(drop)
+}

@@ -1,0 +1,603 @@
+//! `hearth import openfire`: people log in with their old passwords, and see what they saw before.
+
+mod files;
+mod office;
+
+use std::{fs, path::Path, process::Command};
+
+use protocol::{Element, Jid, ns};
+use serde_json::Value;
+use testkit::{
+    client::{Client, Connect},
+    databases::{self, Kind, fresh},
+};
+use tests::support::{
+    namespaces::in_own_machine,
+    ports,
+    process::{Home, Server},
+};
+
+use crate::{
+    directory::{READER_PASSWORD, SECRET},
+    people::POLL_INTERVAL,
+    slapd::Slapd,
+};
+
+/// Changes the text of a file.
+type Damage = fn(String) -> String;
+
+const SCHEMAS: [u32; 4] = [21, 29, 34, 38];
+
+/// Imports to the host `to`, and returns the report.
+fn import(home: &Home, source: impl AsRef<Path>, to: &str, more: &[&str]) -> anyhow::Result<Value> {
+    let source = source.as_ref().to_str().unwrap();
+    let mode = if more.contains(&"--dry-run") {
+        &[][..]
+    } else {
+        &["--yes"]
+    };
+    let arguments = [
+        "import",
+        "openfire",
+        source,
+        "--json",
+        "--host",
+        to,
+        "--alias",
+        "127.0.0.1",
+    ];
+    Ok(serde_json::from_str(
+        &home.hearth(&[&arguments[..], mode, more].concat(), "")?,
+    )?)
+}
+
+/// The sum of a column of the counts.
+fn sum(report: &Value, column: &str) -> u64 {
+    report["counts"]
+        .as_object()
+        .unwrap()
+        .values()
+        .map(|count| count[column].as_u64().unwrap())
+        .sum()
+}
+
+async fn log_in(server: &Server, name: &str, host: &str, password: &str) -> Option<Client> {
+    let jid: Jid = format!("{name}@{host}").parse().unwrap();
+    let unbound = Connect::DirectTls(server.addresses().c2s_tls)
+        .log_in_plain(&jid, password)
+        .await;
+    unbound.ok()?.bind("test").await.ok()
+}
+
+async fn get(client: &mut Client, to: Option<&str>, payload: &str) -> String {
+    client.ask("get", to, payload).await.to_xml()
+}
+
+#[track_caller]
+fn assert_has(text: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(text.contains(part), "{part} is not in {text}");
+    }
+}
+
+/// The messages that have arrived, as XML.
+async fn messages(client: &mut Client) -> Vec<String> {
+    client
+        .all()
+        .await
+        .iter()
+        .filter(|it| it.name == "message")
+        .map(Element::to_xml)
+        .collect()
+}
+
+/// Enters a room, and returns what arrives up to the subject.
+async fn enter(client: &mut Client, occupant: &str, inside: &str) -> String {
+    client
+        .send(format!(
+            "<presence to='{occupant}'><x xmlns='{}'>{inside}</x></presence>",
+            ns::MUC
+        ))
+        .await;
+    let (room, mut seen) = (occupant.split('/').next().unwrap(), String::new());
+    while !seen.contains("<subject") && !seen.contains("<error") {
+        seen += &client
+            .receive(|it| it.get("from").is_some_and(|from| from.starts_with(room)))
+            .await
+            .to_xml();
+    }
+    seen
+}
+
+/// Imports twice, and looks at the result as the users do.
+async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, more: &[&str]) {
+    let host = &format!("s{schema}.example");
+    let report = import(server.home(), &source, host, more).unwrap();
+    assert_eq!(
+        sum(&report, "found"),
+        sum(&report, "new") + sum(&report, "unchanged") + sum(&report, "left_out")
+    );
+    let named = [
+        "ghost",
+        "gone@",
+        "far@far.example",
+        "roomID 9",
+        "sound.volume",
+        "invisible",
+        "not well-formed",
+        "no account of this host owns",
+    ];
+    assert_has(&report["notes"].to_string(), &named);
+    assert_has(&report["plugins"].to_string(), &["fastpath", "monitoring"]);
+    let again = import(server.home(), &source, host, more).unwrap();
+    assert_eq!((sum(&again, "new"), sum(&again, "removed")), (0, 0), "{again:#}");
+
+    for (name, password) in office::passwords(schema) {
+        assert!(log_in(server, name, host, password).await.is_some(), "{name} at {host}");
+    }
+    for (name, password) in [("fired", "x"), ("alice", "stale"), ("eve", "x")] {
+        assert!(log_in(server, name, host, password).await.is_none(), "{name} at {host}");
+    }
+    assert_has(
+        &server.home().hearth(&["admin", "list"], "").unwrap(),
+        &[&format!("boss@{host}")],
+    );
+    let mut alice = log_in(server, "alice", host, "password").await.unwrap();
+    let mut john = log_in(server, "john\\20doe", host, "o'n\\e").await.unwrap();
+    check_contacts(&mut alice, &mut john, host).await;
+    check_data(&mut alice, host).await;
+    check_rooms(server, &mut alice, &mut john, host).await;
+}
+
+async fn check_contacts(alice: &mut Client, john: &mut Client, host: &str) {
+    let roster = format!("<query xmlns='{}'/>", ns::ROSTER);
+    let hers = get(alice, None, &roster).await;
+    assert_has(
+        &hers,
+        &[
+            &format!("bob@{host}"),
+            "<group>Friends</group><group>Work</group></item>",
+            "The Boss",
+            "<group>Helpdesk</group>",
+        ],
+    );
+    assert!(!hers.contains("asker@"), "{hers}");
+    let his = get(john, None, &roster).await;
+    assert!(
+        his.contains("boss@") && !his.contains("keys@") && !his.contains("alice@"),
+        "{his}"
+    );
+    john.available().await;
+    alice.available().await;
+    alice
+        .receive(|it| it.name == "presence" && it.get("from") == Some(john.jid.as_str()))
+        .await;
+    alice
+        .receive(|it| it.get("type") == Some("subscribe") && it.get("from") == Some("asker@far.example"))
+        .await;
+    let offline = alice.receive(|it| it.to_xml().contains("an update")).await.to_xml();
+    assert_has(&offline, &["stamp='2016-01-21T13:17:35.1", &format!("from='{host}'")]);
+    assert_eq!(offline.matches("<delay").count(), 1);
+    assert_has(
+        &get(alice, None, &format!("<blocklist xmlns='{}'/>", ns::BLOCKING)).await,
+        &["spam.example", "pest@far.example"],
+    );
+}
+
+async fn check_data(alice: &mut Client, host: &str) {
+    let card = format!("<vCard xmlns='{}'/>", ns::VCARD);
+    assert_has(&get(alice, None, &card).await, &["Alice Liddell", "alice@mail.example"]);
+    assert_has(
+        &get(alice, Some(&format!("bob@{host}")), &card).await,
+        &["<sex>m</sex><DESC>a\nb  c</DESC>"],
+    );
+    let private = |inside: &str| format!("<query xmlns='{}'>{inside}</query>", ns::PRIVATE);
+    let items = |node: &str| format!("<pubsub xmlns='{}'><items node='{node}'/></pubsub>", ns::PUBSUB);
+    assert_has(
+        &get(alice, None, &private("<prefs xmlns='urn:example:prefs'/>")).await,
+        &["grün 😀"],
+    );
+    for form in [private("<storage xmlns='storage:bookmarks'/>"), items(ns::BOOKMARKS)] {
+        assert_has(
+            &get(alice, None, &form).await,
+            &[
+                &format!("team@conference.{host}"),
+                "'Mine'",
+                &format!("team@private.{host}"),
+            ],
+        );
+    }
+    assert_has(
+        &get(alice, None, &items("eu.siacs.conversations.axolotl.devicelist")).await,
+        &["1001"],
+    );
+    assert_has(
+        &get(alice, Some(&format!("pubsub.{host}")), &items("news")).await,
+        &["äend</entry>"],
+    );
+    messages(alice).await;
+    alice.ask("set", None, &format!("<query xmlns='{}'/>", ns::MAM)).await;
+    let archive = messages(alice).await;
+    assert_has(
+        &archive[0],
+        &[
+            "<body>one</body>",
+            "stamp='2016-01-21T13:17:35.01",
+            &format!("to='bob@{host}'"),
+        ],
+    );
+    assert_has(&archive[1], &["<body>two</body>"]);
+    assert_eq!(archive.len(), 2, "{archive:?}");
+}
+
+async fn check_rooms(server: &Server, alice: &mut Client, john: &mut Client, host: &str) {
+    let (team, private) = (format!("team@conference.{host}"), format!("team@private.{host}"));
+    assert_has(&enter(alice, &format!("{team}/a"), "").await, &["affiliation='owner'"]);
+    let seen = enter(john, &format!("{team}/j"), "").await;
+    assert_has(
+        &seen,
+        &[
+            "affiliation='member'",
+            &format!("{team}/Al"),
+            "first",
+            "second",
+            "Plans &lt;2016>",
+        ],
+    );
+    assert!(
+        !seen.contains("boss@") && seen.find("first") < seen.find("second"),
+        "{seen}"
+    );
+    let mut bob = log_in(server, "bob", host, "pä😀").await.unwrap();
+    assert_has(&enter(&mut bob, &format!("{team}/b"), "").await, &["forbidden"]);
+    assert_has(&enter(&mut bob, &format!("{private}/b"), "").await, &["not-authorized"]);
+    let other = enter(&mut bob, &format!("{private}/b"), "<password>sesame</password>").await;
+    assert!(other.contains("<subject/>") && !other.contains("first"), "{other}");
+}
+
+#[tokio::test]
+async fn embedded_databases_are_taken_over() {
+    let (server, directory) = (Server::start().unwrap(), tempfile::tempdir().unwrap());
+    for schema in SCHEMAS {
+        files::embedded(directory.path(), &office::tables(schema), schema);
+        check(&server, directory.path(), schema, &[]).await;
+    }
+}
+
+/// One schema comes from a server, and goes to a database of the same kind. The others come from dumps.
+async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statements: fn(&[office::Table]) -> String) {
+    let (own, theirs, directory) = (
+        fresh(kind).await.unwrap(),
+        fresh(kind).await.unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    let server = Home::new()
+        .unwrap()
+        .with("HEARTH_DATABASE__URL", own.url())
+        .start()
+        .unwrap();
+    files::security(directory.path());
+    for schema in [21, 29, 38] {
+        let path = directory.path().join("openfire.sql");
+        fs::write(&path, dump(&office::tables(schema), schema)).unwrap();
+        check(&server, path, schema, &[]).await;
+    }
+    theirs.execute(&statements(&office::tables(34))).await.unwrap();
+    // The connection that has filled the database may not have ended yet.
+    check(&server, theirs.url(), 34, &["--while-running"]).await;
+    let running = import(server.home(), own.url(), "x.example", &[]).unwrap_err();
+    assert_has(&format!("{running:#}"), &["not a whole database of Openfire"]);
+}
+
+#[tokio::test]
+async fn postgres_is_taken_over() {
+    check_sql(
+        Kind::Postgres,
+        |tables, _| files::postgres_dump(tables),
+        files::postgres_statements,
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn mysql_is_taken_over() {
+    check_sql(
+        Kind::Mysql,
+        |tables, schema| files::mysql_dump(tables, schema == 29),
+        |tables| files::mysql_dump(tables, false),
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_here() {
+    let (home, directory, host) = (Home::new().unwrap(), tempfile::tempdir().unwrap(), "office.example");
+    let (path, dump) = (
+        directory.path().join("openfire.sql"),
+        files::postgres_dump(&office::tables(34)),
+    );
+    fs::write(&path, &dump).unwrap();
+    // No server has run yet.
+    assert!(sum(&import(&home, &path, host, &["--dry-run"]).unwrap(), "new") > 0);
+    assert!(!home.hearth(&["host", "list"], "").unwrap().contains(host));
+    import(&home, &path, host, &[]).unwrap();
+    let server = home.start().unwrap();
+    let run = |line: &str| {
+        server
+            .home()
+            .hearth(&line.split(' ').collect::<Vec<_>>(), "a new password of hers\n")
+            .unwrap()
+    };
+    run("account password alice@office.example --password-stdin");
+    run("account delete keys@office.example --yes");
+    let mut john = log_in(&server, "john\\20doe", host, "o'n\\e").await.unwrap();
+    enter(&mut john, "team@conference.office.example/j", "").await;
+
+    let changed = dump
+        .replace("boss\tx\t", "boss\ty\t")
+        .replace("\nbob\t\\N\ta4b9", "\nbobby\t\\N\ta4b9")
+        .replace("fired\tlockout", "fired\tnothing")
+        .replace("5\talice\tpest@far.example\t0\t-1\t-1\t\\N\n", "")
+        .replace(
+            "9\talice@10.0.0.7/desk\tAl\t001453382255003",
+            "1\talice@10.0.0.7/desk\tAl\t001553382255003",
+        );
+    fs::write(&path, changed).unwrap();
+    assert_has(
+        &import(server.home(), &path, host, &[]).unwrap()["notes"].to_string(),
+        &["so it is locked here"],
+    );
+    for (name, password, can) in [
+        ("boss", "y", true),
+        ("fired", "x", true),
+        ("bobby", "pä😀", true),
+        ("bob", "pä😀", false),
+        ("keys", "pass\u{a0}word ½", false),
+    ] {
+        assert_eq!(log_in(&server, name, host, password).await.is_some(), can, "{name}");
+    }
+    let mut alice = log_in(&server, "alice", host, "a new password of hers").await.unwrap();
+    assert!(
+        !get(&mut alice, None, &format!("<query xmlns='{}'/>", ns::ROSTER))
+            .await
+            .contains("pest@")
+    );
+    let seen = enter(&mut alice, "team@conference.office.example/a", "").await;
+    assert_has(&seen, &["team@conference.office.example/j", "in a temporary room"]);
+    assert_eq!(seen.matches("<body>first").count(), 1, "{seen}");
+
+    // A damaged row does not count as deleted, and what Openfire has again comes back.
+    fs::write(&path, dump.replace("boss\tx\t", "boss\t")).unwrap();
+    assert_eq!(sum(&import(server.home(), &path, host, &[]).unwrap(), "removed"), 0);
+    for (name, password) in [("boss", "y"), ("bob", "pä😀")] {
+        assert!(log_in(&server, name, host, password).await.is_some(), "{name}");
+    }
+}
+
+#[test]
+fn after_a_full_disk_the_next_import_goes_on() -> anyhow::Result<()> {
+    in_own_machine(|| {
+        let (home, directory, host) = (Home::new()?, tempfile::tempdir()?, "office.example");
+        let mount = |options: &str| {
+            let status = Command::new("mount")
+                .args(["-t", "tmpfs", "-o", options, "tmpfs"])
+                .arg(home.data())
+                .status();
+            assert!(status.unwrap().success());
+        };
+        fs::create_dir_all(home.data())?;
+        mount("size=6m,mode=700");
+        let (text, path) = ("x".repeat(100_000), directory.path().join("openfire.sql"));
+        let many =
+            (0..60).map(|number| format!("boss@10.0.0.7\tfar@far.example\t\\N\t15000000000{number:02}\t{text}\t\\N\n"));
+        let first = "alice@10.0.0.7\tbob@10.0.0.7\t";
+        let dump = files::postgres_dump(&office::tables(34));
+        fs::write(
+            &path,
+            dump.replace(first, &format!("{}{first}", many.collect::<String>())),
+        )?;
+        assert_has(
+            &format!("{:#}", import(&home, &path, host, &[]).unwrap_err()),
+            &["make room there"],
+        );
+        mount("remount,size=100m");
+        let report = import(&home, &path, host, &[])?;
+        assert_eq!(report["counts"]["accounts"]["new"], 0);
+        let found = home.hearth(&["archive", "search", "boss@office.example", "--limit", "99"], "")?;
+        assert_eq!(found.matches("far@far.example").count(), 60);
+        Ok(())
+    })
+}
+
+#[tokio::test]
+async fn a_stranger_with_an_old_name_gets_nothing_and_private_messages_stay_private() {
+    let (server, directory, host) = (Server::start().unwrap(), tempfile::tempdir().unwrap(), "localhost");
+    let run = |line: &str| server.home().hearth(&line.split(' ').collect::<Vec<_>>(), "").unwrap();
+    run("property set registration.enabled true");
+    let (mut wire, _) = Connect::DirectTls(server.addresses().c2s_tls).open(host).await;
+    let query =
+        "<query xmlns='jabber:iq:register'><username>alice</username><password>Vom Eise befreit</password></query>";
+    wire.send(format!("<iq type='set' id='r'>{query}</iq>")).await;
+    assert_eq!(wire.element().await.get("type"), Some("result"));
+    let private = "COPY openfire.ofmessagearchive (fromjid,tojid,tojidresource,sentdate,body,ispmforjid) FROM stdin;\n\
+        boss@10.0.0.7\tteam@conference.10.0.0.7\tChief\t1500000000000\twhisper\tbob@10.0.0.7\n\\.\n";
+    // The second value is encrypted with the default key.
+    let properties = "conversation.messageArchiving\ttrue\t0\n\
+        mail.smtp.username\t10d847caed2654fbb1fe6cefac0f381893323ae6b5eea27d31503d5880091fca\t1\nxmpp.domain";
+    let (path, dump) = (
+        directory.path().join("openfire.sql"),
+        files::postgres_dump(&office::tables(34)),
+    );
+    fs::write(&path, dump.replace("xmpp.domain", properties) + private).unwrap();
+    assert_has(
+        &import(server.home(), &path, host, &[]).unwrap()["notes"].to_string(),
+        &["somebody has registered this name"],
+    );
+    assert!(!run("room affiliation list team@conference.localhost").contains("alice@"));
+    assert_has(&run("property get mail.user"), &["openfire"]);
+    assert!(!run("room message search team@conference.localhost").contains("whisper"));
+
+    run("account delete alice@localhost --yes");
+    import(server.home(), &path, host, &[]).unwrap();
+    assert_has(&run("room affiliation list team@conference.localhost"), &["alice@"]);
+    for (command, counts) in [
+        ("archive search alice@localhost", [1, 0]),
+        ("archive search bob@localhost", [1, 1]),
+        ("compliance search localhost", [1, 1]),
+    ] {
+        let found = run(&format!("{command} --json"));
+        assert_eq!(
+            ["\"two\"", "\"whisper\""].map(|text| found.matches(text).count()),
+            counts,
+            "{command}: {found}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn people_in_ldap_log_in_there_and_find_their_contacts_and_shared_groups() {
+    let (server, slapd, directory) = (
+        Server::start().unwrap(),
+        Slapd::start(0).await.unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    let port = slapd.url.rsplit(':').next().unwrap().trim_end_matches('/');
+    let providers = ["Auth", "User", "Group"].map(|it| {
+        format!(
+            "provider.{}.className\torg.jivesoftware.openfire.ldap.Ldap{it}Provider\t0\n",
+            it.to_lowercase()
+        )
+    });
+    let properties = format!(
+        "{}ldap.host\t127.0.0.1\t0\nldap.port\t{port}\t0\nldap.baseDN\tdc=\"example\",dc=\"org\"\t0\nldap.nameField\t{{cn}}\t0\n\
+         ldap.adminDN\tcn=reader,dc=example,dc=org\t0\nldap.adminPassword\t{READER_PASSWORD}\t0\nxmpp.domain",
+        providers.concat()
+    );
+    let (path, dump) = (
+        directory.path().join("openfire.sql"),
+        files::postgres_dump(&office::tables(34)),
+    );
+    let dump = dump
+        .replace("xmpp.domain", &properties)
+        .replace("3\tghost", "3\tdana")
+        .replace("IT\tshared", "team\tshared");
+    fs::write(&path, dump).unwrap();
+    let report = import(server.home(), &path, "corp.example", &[]).unwrap();
+    assert_has(
+        &report["remarks"].to_string(),
+        &["hearth source test corp.example ldap"],
+    );
+    let mut dana = log_in(&server, "dana", "corp.example", SECRET).await.unwrap();
+    let roster = format!("<query xmlns='{}'/>", ns::ROSTER);
+    assert_has(&get(&mut dana, None, &roster).await, &["alice@corp.example"]);
+    // The first comparison with the directory brings the members of its groups.
+    while !get(&mut dana, None, &roster).await.contains("ben@corp.example") {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    assert!(log_in(&server, "boss", "corp.example", "x").await.is_none());
+}
+
+#[test]
+fn errors_say_what_to_do_and_change_nothing() {
+    let (home, directory) = (
+        Home::new().unwrap().with_database().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    let script = "embedded-db/openfire.script";
+    let damages: [(&str, Damage, &str); 7] = [
+        (script, |it| it.replace("YJ1nKWyrMeGvTKu", "another key"), "--security"),
+        (
+            "embedded-db/openfire.properties",
+            |it| it.replace("no", "yes"),
+            "Stop it and import again",
+        ),
+        (
+            script,
+            |it| it.replace("'openfire','38'", "'openfire','77'"),
+            "update Hearth",
+        ),
+        (
+            script,
+            |it| it.replace("'openfire','38'", "'openfire','16'"),
+            "update Openfire first",
+        ),
+        (
+            script,
+            |it| it[..it.find("Liddell").unwrap()].to_owned(),
+            "is damaged: it ends in the middle of line",
+        ),
+        (
+            "embedded-db/openfire.lobs",
+            |_| String::new(),
+            "copy the whole directory",
+        ),
+        (
+            "conf/security.xml",
+            |it| it.replace("</security>", ""),
+            "security.xml is damaged",
+        ),
+    ];
+    for (file, damage, advice) in damages {
+        files::embedded(directory.path(), &office::tables(38), 38);
+        let path = directory.path().join(file);
+        fs::write(
+            &path,
+            damage(String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned()),
+        )
+        .unwrap();
+        assert_has(
+            &format!(
+                "{:#}",
+                import(&home, directory.path(), "office.example", &[]).unwrap_err()
+            ),
+            &[advice],
+        );
+    }
+    files::embedded(directory.path(), &office::tables(38), 38);
+    let home = home.with("TMPDIR", "/dev/full");
+    assert_has(
+        &format!(
+            "{:#}",
+            import(&home, directory.path(), "office.example", &[]).unwrap_err()
+        ),
+        &["Make room there"],
+    );
+    assert!(!home.hearth(&["host", "list"], "").unwrap().contains("office"));
+}
+
+#[tokio::test]
+async fn accounts_of_a_jdbc_provider_log_in_at_their_database_and_find_their_contacts() {
+    let (server, directory, port) = (
+        Server::start().unwrap(),
+        tempfile::tempdir().unwrap(),
+        ports::free().unwrap(),
+    );
+    let shop = databases::Server::start_on_port(port).unwrap();
+    shop.query(&files::postgres_statements(&office::tables(34))).unwrap();
+    let statements = "CREATE TABLE users (name text, hash text);
+        INSERT INTO users VALUES ('ghost', md5('boo')), ('boss', md5('own'));
+        INSERT INTO ofProperty VALUES ('provider.auth.className', 'org.jivesoftware.openfire.auth.JDBCAuthProvider'),
+            ('provider.user.className', 'org.jivesoftware.openfire.user.JDBCUserProvider'),
+            ('jdbcAuthProvider.useConnectionProvider', 'true'), ('jdbcAuthProvider.passwordType', 'MD5'),
+            ('jdbcAuthProvider.passwordSQL', 'SELECT hash FROM users WHERE name=?')";
+    shop.query(statements).unwrap();
+    // Openfire's directory names its database.
+    let configuration = format!(
+        "<jive><database><defaultProvider><serverURL>jdbc:postgresql://127.0.0.1:{port}/postgres</serverURL>\
+         <username>postgres</username></defaultProvider></database></jive>"
+    );
+    files::security(directory.path());
+    fs::write(directory.path().join("conf/openfire.xml"), configuration).unwrap();
+    import(server.home(), directory.path(), "shop.example", &["--while-running"]).unwrap();
+    let mut ghost = log_in(&server, "ghost", "shop.example", "boo").await.unwrap();
+    assert_has(
+        &get(&mut ghost, None, &format!("<query xmlns='{}'/>", ns::ROSTER)).await,
+        &["alice@shop.example"],
+    );
+    assert!(log_in(&server, "boss", "shop.example", "own").await.is_some());
+    assert!(log_in(&server, "boss", "shop.example", "x").await.is_none());
+    assert_has(
+        &server.home().hearth(&["admin", "list"], "").unwrap(),
+        &["boss@shop.example"],
+    );
+}
