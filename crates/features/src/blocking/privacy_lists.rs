@@ -1,6 +1,6 @@
 //! XEP-0016: Privacy Lists, for clients that do not know the blocking command yet. One list has the addresses of
-//! the block list (XEP-0191 §5). A second one is built in: a session that activates it is invisible (XEP-0126 §3.1), and
-//! the block list still holds for it. Every other rule is refused.
+//! the block list (XEP-0191 §5). Two more are built in: a session activates them to become invisible, and visible again
+//! (XEP-0126 §3.1, §3.3). The block list holds in any case. Every other rule is refused.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +25,9 @@ const LIST: &str = "blocked";
 /// Name of the list that hides a session's presence.
 const INVISIBLE: &str = "invisible";
 
+/// Name of the list that shows it again.
+const VISIBLE: &str = "visible";
+
 /// Flag of sessions that use privacy lists, and so get their changes (§2.2).
 const INTERESTED: &str = ns::PRIVACY_LISTS;
 
@@ -40,9 +43,12 @@ pub(super) async fn answer(feature: &Blocking, request: &Request) -> Answer {
             let is_invisible = request.sender.as_ref().is_some_and(|session| session.is_invisible());
             Ok(Some(names(&blocked, is_invisible)))
         }
-        PrivacyRequest::Get(name) if name == INVISIBLE => Ok(Some(invisible_list())),
+        PrivacyRequest::Get(name) if name == INVISIBLE => Ok(Some(presence_list(INVISIBLE, "deny"))),
+        PrivacyRequest::Get(name) if name == VISIBLE => Ok(Some(presence_list(VISIBLE, "allow"))),
         PrivacyRequest::Set(name, rules) if name == INVISIBLE && is_invisible_list(&rules) => Ok(None),
+        PrivacyRequest::Set(name, rules) if name == VISIBLE && rules.iter().all(|rule| !rule.is_block) => Ok(None),
         PrivacyRequest::SetActive(Some(name)) if name == INVISIBLE => set_invisible(request, true).await,
+        PrivacyRequest::SetActive(Some(name)) if name == VISIBLE => set_invisible(request, false).await,
         PrivacyRequest::SetDefault(Some(name)) if name == INVISIBLE => Err(unsupported()),
         PrivacyRequest::Get(name) => {
             check_exists(&name, &blocked)?;
@@ -93,10 +99,10 @@ async fn set_invisible(request: &Request, is_invisible: bool) -> Answer {
     Ok(None)
 }
 
-fn invisible_list() -> Element {
+fn presence_list(list: &str, action: &str) -> Element {
     let element = |name| Element::new(name, ns::PRIVACY_LISTS);
-    let item = element("item").attr("action", "deny").attr("order", "1");
-    let list = named("list", INVISIBLE).child(item.child(element("presence-out")));
+    let item = element("item").attr("action", action).attr("order", "1");
+    let list = named("list", list).child(item.child(element("presence-out")));
     element("query").child(list)
 }
 
@@ -164,8 +170,8 @@ fn addresses(mut rules: Vec<Rule>) -> Result<BTreeSet<Jid>, StanzaError> {
 fn unsupported() -> StanzaError {
     StanzaError::with_text(
         Condition::FeatureNotImplemented,
-        "this server has two privacy lists: blocked can only block addresses, and invisible, as the active list, \
-         hides your presence from everybody",
+        "this server has three privacy lists: blocked can only block addresses; as the active list, invisible \
+         hides your presence from everybody, and visible shows it again",
     )
 }
 

@@ -186,6 +186,17 @@ async fn an_invisible_client_sees_its_contacts_and_is_not_seen() {
     assert_eq!(seen(&mut romeo), [true]);
     sets(&mut juliet, "<active name='invisible'/>").await;
     assert_eq!(seen(&mut romeo), [false]);
+    juliet.skips();
+    sets(
+        &mut juliet,
+        &list.replace("invisible", "visible").replace("deny", "allow"),
+    )
+    .await;
+    juliet.receives(&format!("<iq type='result' id='s' to='{JULIET}'/>"));
+    sets(&mut juliet, "<active name='visible'/>").await;
+    assert_eq!(seen(&mut romeo), [true], "XEP-0126 §3.3");
+    sets(&mut juliet, "<active name='invisible'/>").await;
+    assert_eq!(seen(&mut romeo), [false]);
     juliet.leaves().await;
     assert_eq!(seen(&mut romeo), [false; 0], "after her logout");
 }

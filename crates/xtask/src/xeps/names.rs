@@ -18,7 +18,7 @@ pub(super) const NOTES: &[(u16, Status, &str)] = &[
     (
         16,
         Status::Partial,
-        "Two lists: the block list of XEP-0191, and one that makes a client invisible.",
+        "The block list of XEP-0191, and the lists of XEP-0126 that make a client invisible and visible.",
     ),
     (175, Status::Complete, "Off by default."),
     (390, Status::Partial, "Read in the presence of clients."),
