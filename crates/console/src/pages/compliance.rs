@@ -56,18 +56,25 @@ async fn change(request: PageRequest) -> Answer {
     let (_, host) = request.hosts().await?;
     let path = address(PATH, &[("host", &host)]);
     match apply(&request, host).await {
-        Ok(()) => Ok(request.done(&path, Label("The compliance archive was changed."))),
+        Ok(notice) => Ok(request.done(&path, notice)),
         Err(error) => show(&request, Err(error)).await,
     }
 }
 
-async fn apply(request: &PageRequest, host: String) -> Result<(), OpsError> {
+/// Returns the notice for the next page.
+async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
     let form = &request.form;
     let (address, reason) = (form.get("address"), form.get("reason"));
     match form.raw("act") {
-        "disable" => request.call(DisableCompliance { host }).await,
-        "hold" => request.call(PlaceLegalHold { host, address, reason }).await,
-        "release" => request.call(ReleaseLegalHold { host, address }).await,
+        "disable" => request.call(DisableCompliance { host }).await?,
+        "hold" => {
+            if request.call(PlaceLegalHold { host, address, reason }).await?.is_unknown {
+                return Ok(Label(
+                    "The hold was placed, but no account has this address. Check it, unless the account was deleted.",
+                ));
+            }
+        }
+        "release" => request.call(ReleaseLegalHold { host, address }).await?,
         _ => {
             let enable = EnableCompliance {
                 host,
@@ -75,9 +82,10 @@ async fn apply(request: &PageRequest, host: String) -> Result<(), OpsError> {
                 notice: Some(form.get("notice")),
                 only_new: !form.is_set("earlier"),
             };
-            request.call(enable).await
+            request.call(enable).await?;
         }
     }
+    Ok(Label("The compliance archive was changed."))
 }
 
 /// Shows messages, or sends them as a file. The audit log records both.

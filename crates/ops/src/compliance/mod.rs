@@ -204,17 +204,26 @@ pub struct PlaceLegalHold {
     pub reason: String,
 }
 
+/// Result of placing a legal hold.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PlacedLegalHold {
+    /// The address of the hold, normalised.
+    pub address: String,
+    /// Whether it is at the host, but no account has it. The account may be deleted, or the address mistyped.
+    pub is_unknown: bool,
+}
+
 impl Operation for PlaceLegalHold {
     const NAME: &str = "compliance.hold";
     const ROUTE: Route = Route::put("/hosts/{host}/compliance/holds/{address}").optional_body("NewLegalHold");
     const NEEDS: Needs = Needs::Owner;
-    type Output = ();
+    type Output = PlacedLegalHold;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
         Some(Entry::of(&self.address).after(self.reason.clone()))
     }
 
-    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+    async fn run(self, cx: Call<'_>) -> Result<PlacedLegalHold, OpsError> {
         let (host, hosts) = (cx.host_details(&self.host).await?, cx.storage.hosts());
         if host.compliance.since.is_none() {
             return Err(OpsError::Refused(text!(
@@ -233,13 +242,21 @@ impl Operation for PlaceLegalHold {
             created_by: cx.actor.to_string(),
             created_at: cx.now(),
         };
-        Ok(hosts.place_legal_hold(host.id, &hold).await?)
+        let is_unknown = match hold.address.split_once('@') {
+            Some((name, domain)) if domain == host.domain => cx.storage.accounts().find(host.id, name).await?.is_none(),
+            _ => false,
+        };
+        hosts.place_legal_hold(host.id, &hold).await?;
+        let address = hold.address;
+        Ok(PlacedLegalHold { address, is_unknown })
     }
 }
 
 impl Command for PlaceLegalHold {
-    fn print(&self, (): &()) -> Printout {
-        format!("the messages of {} are kept until the hold is released", self.address).into()
+    fn print(&self, hold: &PlacedLegalHold) -> Printout {
+        let placed = format!("the messages of {} are kept until the hold is released", hold.address);
+        let warning = "no account has this address: check it, unless the account was deleted";
+        Printout::from(placed).with_note(hold.is_unknown.then_some(warning))
     }
 }
 

@@ -159,3 +159,17 @@ async fn a_legal_hold_keeps_old_messages_and_the_recording() {
     run_job(&fixture, "Delete old messages of compliance archives").await;
     assert!(found(&fixture, [""; 3]).await.is_empty());
 }
+
+#[tokio::test]
+async fn a_legal_hold_says_if_no_account_has_its_address() {
+    let fixture = recorded().await;
+    for (address, is_unknown) in [("Juliet", false), ("julia", true), ("romeo@far.example", false)] {
+        let hold = PlaceLegalHold {
+            host: HOST.into(),
+            address: address.into(),
+            reason: String::new(),
+        };
+        let placed = fixture.services.call(&local(), hold).await.unwrap();
+        assert_eq!(placed.is_unknown, is_unknown, "{address}");
+    }
+}
