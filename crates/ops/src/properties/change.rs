@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use storage::{Audit, NewValue, Scope};
 
 use super::{Property, PropertyEdit, PropertyValue, ValueScope};
-use crate::{cluster, operation::prelude::*};
+use crate::{cluster, operation::prelude::*, rooms::require_no_service_at};
 use setting::Value;
 
 /// Upper limit for properties in one request.
@@ -117,10 +117,9 @@ impl Operation for UnsetProperty {
                 .require_no_loss(PropertyEdit::Unset(self.scope, &self.name))
                 .await?;
         }
-        let (name, scope) = (
-            cx.properties.changeable(&self.name)?.name,
-            cx.properties.scope(self.scope),
-        );
+        let definition = cx.properties.changeable(&self.name)?;
+        let (name, scope) = (definition.name, cx.properties.scope(self.scope));
+        require_no_service_at(cx, name, &definition.default.to_string()).await?;
         cx.storage
             .properties()
             .unset(&scope, name, &cx.actor.to_string(), Audit::Plain)
@@ -210,6 +209,9 @@ async fn write(
     first: &'static str,
     changes: &[NewValue<'_>],
 ) -> Result<(), OpsError> {
+    for change in changes {
+        require_no_service_at(cx, change.name, change.value.unwrap_or_default()).await?;
+    }
     let (stored, actor) = (cx.storage.properties(), cx.actor.to_string());
     match read_version {
         None => stored.set_all(scope, changes, &actor).await?,

@@ -216,9 +216,25 @@ pub(crate) async fn require_no_service(cx: Call<'_>, domain: &str) -> Result<(),
     let (subdomain, above) = domain.split_once('.').unwrap_or_default();
     let has_it = |host: &Host| host.domain == above && host.room_services.iter().any(|it| it.subdomain == subdomain);
     match cx.storage.hosts().list().await?.iter().any(has_it) {
-        true => Err(OpsError::Refused(text!("{domain} is in use: choose another subdomain"))),
+        true => Err(in_use(domain)),
         false => Ok(()),
     }
+}
+
+/// Checks that the value of a property does not take the domain of a further service for chat rooms.
+pub(crate) async fn require_no_service_at(cx: Call<'_>, property: &str, subdomain: &str) -> Result<(), OpsError> {
+    if ["muc.subdomain", "pubsub.service"].contains(&property) {
+        for host in cx.storage.hosts().list().await? {
+            if host.room_services.iter().any(|it| it.subdomain == subdomain) {
+                return Err(in_use(&format!("{subdomain}.{}", host.domain)));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn in_use(domain: &str) -> OpsError {
+    OpsError::Refused(text!("{domain} is in use: choose another subdomain"))
 }
 
 /// The services of a host with their domains, the main one first.
