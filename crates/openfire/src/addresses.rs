@@ -2,7 +2,7 @@
 
 use data_encoding::{BASE32HEX, HEXLOWER};
 use md5::{Digest as _, Md5};
-use protocol::{Element, Jid, element::Node};
+use protocol::{Element, Jid, element::Node, jid::escaping::localpart};
 use text::{Text, text};
 
 use crate::{
@@ -90,13 +90,6 @@ impl Addresses {
         .ok()
     }
 
-    /// The normalised localpart for a `username`; `None` if it is not valid.
-    pub(crate) fn localpart(&self, name: &str) -> Option<String> {
-        let local = |name: &str| Some(Jid::from_parts(Some(name), &self.host, None).ok()?.local()?.to_owned());
-        // Applications write names without the escapes of XEP-0106.
-        local(name).or_else(|| local(&protocol::jid::escaping::escape(name)))
-    }
-
     /// The localpart of an address at the host.
     pub(crate) fn user<'a>(&self, jid: &'a Jid) -> Option<&'a str> {
         jid.local().filter(|_| jid.domain() == self.host)
@@ -106,7 +99,7 @@ impl Addresses {
     pub(crate) fn user_or_name(&self, text: &str) -> Option<String> {
         match text.contains('@') {
             true => self.user(&self.jid(text)?).map(str::to_owned),
-            false => self.localpart(text),
+            false => localpart(text),
         }
     }
 
@@ -178,7 +171,6 @@ mod tests {
         ] {
             assert_eq!(addresses.jid(old).as_ref().map(Jid::as_str), Some(new));
         }
-        assert_eq!(addresses.localpart("John Doe").as_deref(), Some("john\\20doe"));
     }
 
     #[test]

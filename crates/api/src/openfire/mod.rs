@@ -4,9 +4,10 @@
 //! |---|---|
 //! | the caller, and the table of paths | here |
 //! | bodies and errors in JSON and XML | `format` |
-//! | the paths of one subject | `users`, `groups`, `rooms`, `system` |
+//! | the paths of one subject | `users`, `groups`, `rooms`, `affiliations`, `system` |
 //! | the oldest interface, with everything in the query | `user_service` |
 
+mod affiliations;
 mod format;
 mod groups;
 mod rooms;

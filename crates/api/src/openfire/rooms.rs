@@ -7,14 +7,14 @@ use ops::{
     access::ListAdministrators,
     openfire_api::{InviteToRoom, ReadHistory, ReadRoom, SetSubject, localpart},
     rooms::{
-        Affiliated, Affiliation, ConfigureRoom, CreateRoom, DestroyRoom, ListAffiliations, ListOccupants,
-        ListRoomGroups, ListRoomServices, ListRooms, SetAffiliation, SetRoomGroup, SetRoomService,
+        Affiliated, Affiliation, ConfigureRoom, CreateRoom, DestroyRoom, ListOccupants, ListRoomServices, ListRooms,
+        SetRoomService,
     },
 };
 use serde_json::{Value, json};
 
 use super::{
-    Call, done,
+    Call, affiliations, done,
     format::{Answer, Failure, Reply, list, required, text, texts},
     groups, name_of,
 };
@@ -44,16 +44,6 @@ const PASSWORD: &str = "muc#roomconfig_roomsecret";
 const HAS_PASSWORD: &str = "muc#roomconfig_passwordprotectedroom";
 const WHOIS: &str = "muc#roomconfig_whois";
 const BROADCAST: &str = "muc#roomconfig_presencebroadcast";
-
-/// An affiliation with the names of its list, of an entry, and of its list of groups.
-type List = (Affiliation, &'static str, &'static str, &'static str);
-/// Owners come first, because a room must have one at all times.
-const LISTS: [List; 4] = [
-    (Affiliation::Owner, "owners", "owner", "ownerGroups"),
-    (Affiliation::Admin, "admins", "admin", "adminGroups"),
-    (Affiliation::Member, "members", "member", "memberGroups"),
-    (Affiliation::Outcast, "outcasts", "outcast", "outcastGroups"),
-];
 
 pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
     let (body, room) = (&call.body, address(call, path.get(1).unwrap_or(&"")));
@@ -112,11 +102,7 @@ pub(super) async fn answer(call: &Call, method: &str, path: &[&str]) -> Answer {
             return Ok(Reply::Empty(StatusCode::OK));
         }
         (_, ["chatrooms", _, name, rest @ ..]) => {
-            let list = LISTS
-                .into_iter()
-                .find(|list| list.1 == *name)
-                .ok_or_else(Failure::no_path)?;
-            return affiliations(call, method, &room, list, rest).await;
+            return affiliations::answer(call, method, &room, name, rest).await;
         }
         _ => return Err(Failure::no_path()),
     }
@@ -202,37 +188,8 @@ async fn describe(call: &Call, room: &str) -> Result<Value, Failure> {
             _ => value(field).into(),
         };
     }
-    let (people, groups) = (
-        affiliated(call, room).await?,
-        call.run(ListRoomGroups { room: room.to_owned() }).await?.groups,
-    );
-    for (affiliation, list, _, of_groups) in LISTS {
-        let mut jids: Vec<_> = people
-            .iter()
-            .filter(|it| it.affiliation == affiliation)
-            .map(|it| it.jid.clone())
-            .collect();
-        let names: Vec<_> = groups
-            .iter()
-            .filter(|it| it.affiliation == affiliation)
-            .map(|it| it.name.as_str())
-            .collect();
-        for group in names.iter().filter(|_| call.is_set("expandGroups")) {
-            jids.extend(groups::members(call, group).await?.into_iter().map(|member| member.jid));
-        }
-        (described[list], described[of_groups]) = (jids.into(), names.into());
-    }
+    affiliations::describe(call, room, &mut described).await?;
     Ok(described)
-}
-
-async fn affiliated(call: &Call, room: &str) -> Result<Vec<Affiliated>, Failure> {
-    let request = |page| ListAffiliations {
-        room: room.to_owned(),
-        affiliation: None,
-        text: String::new(),
-        page,
-    };
-    call.all(request, |page| (page.affiliations, page.next)).await
 }
 
 /// Creates a room, or changes one that exists.
@@ -322,131 +279,14 @@ async fn change_lists(call: &Call, room: &str, fields: &Value) -> Result<(), Fai
         })
         .await?;
     }
-    for (affiliation, list, _, of_groups) in LISTS {
-        if let Some(names) = texts(fields, list).filter(|names| affiliation != Affiliation::Owner || !names.is_empty())
-        {
-            set_people(call, room, affiliation, &names, true).await?;
-        }
-        let Some(wanted) = texts(fields, of_groups) else {
-            continue;
-        };
-        let groups = call
-            .run(ListRoomGroups { room: room.to_owned() })
-            .await?
-            .groups
-            .into_iter();
-        for group in groups.filter(|it| it.affiliation == affiliation && !wanted.contains(&it.name)) {
-            set_group(call, room, &group.name, Affiliation::None).await?;
-        }
-        for group in &wanted {
-            set_group(call, room, group, affiliation).await?;
-        }
-    }
-    Ok(())
-}
-
-async fn affiliations(
-    call: &Call,
-    method: &str,
-    room: &str,
-    (affiliation, list, entry, _): List,
-    path: &[&str],
-) -> Answer {
-    match (method, path) {
-        ("GET", []) => {
-            let people = affiliated(call, room)
-                .await?
-                .into_iter()
-                .filter(|it| it.affiliation == affiliation);
-            return Ok(Reply::List(
-                [list, list, entry],
-                people.map(|it| it.jid.into()).collect(),
-            ));
-        }
-        ("POST" | "PUT", []) => {
-            set_people(
-                call,
-                room,
-                affiliation,
-                &texts(&call.body, list).unwrap_or_default(),
-                method == "PUT",
-            )
-            .await?;
-            return Ok(done("POST"));
-        }
-        ("POST", ["group", group]) => set_group(call, room, group, affiliation).await?,
-        ("DELETE", ["group", group]) => set_group(call, room, group, Affiliation::None).await?,
-        ("POST", [name]) => set_people(call, room, affiliation, &[(*name).to_owned()], false).await?,
-        ("DELETE", [name]) => {
-            let address = call.address(name);
-            let mut people = affiliated(call, room).await?.into_iter();
-            if people.any(|it| it.affiliation == affiliation && it.jid.eq_ignore_ascii_case(&address)) {
-                set_person(call, room, address, Affiliation::None).await?;
-            }
-        }
-        _ => return Err(Failure::no_path()),
-    }
-    Ok(done(method))
-}
-
-/// Gives people an affiliation. With `replaces`, all others lose it.
-async fn set_people(
-    call: &Call,
-    room: &str,
-    affiliation: Affiliation,
-    names: &[String],
-    replaces: bool,
-) -> Result<(), Failure> {
-    let before = affiliated(call, room)
-        .await?
-        .into_iter()
-        .filter(|it| it.affiliation == affiliation);
-    let before: Vec<String> = before.map(|it| it.jid).collect();
-    // A list that a program has read may have a domain, which is no user name.
-    let address = |name: &String| {
-        if before.contains(name) {
-            name.clone()
-        } else {
-            call.address(name).to_lowercase()
-        }
-    };
-    let wanted: Vec<String> = names.iter().map(address).collect();
-    for jid in wanted.iter().filter(|jid| !before.contains(jid)) {
-        set_person(call, room, jid.clone(), affiliation).await?;
-        if call.is_set("sendInvitations") && affiliation != Affiliation::Outcast {
-            invite(call, room, jid).await?;
-        }
-    }
-    for jid in before.iter().filter(|jid| replaces && !wanted.contains(jid)) {
-        set_person(call, room, jid.clone(), Affiliation::None).await?;
-    }
-    Ok(())
-}
-
-async fn set_person(call: &Call, room: &str, address: String, affiliation: Affiliation) -> Result<(), Failure> {
-    call.run(SetAffiliation {
-        room: room.to_owned(),
-        address,
-        affiliation,
-        reason: String::new(),
-    })
-    .await
-}
-
-async fn set_group(call: &Call, room: &str, group: &str, affiliation: Affiliation) -> Result<(), Failure> {
-    call.run(SetRoomGroup {
-        room: room.to_owned(),
-        group: group.to_owned(),
-        affiliation,
-    })
-    .await
+    affiliations::replace(call, room, fields).await
 }
 
 /// Invites a person, or the members of a group. They become members if the room is only for members.
-async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
+pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
     let (details, people) = (
         call.run(ReadRoom { room: room.to_owned() }).await?,
-        affiliated(call, room).await?,
+        affiliations::all(call, room).await?,
     );
     let is_on = |field| details.values(field).iter().any(|it| it == "1" || it == "true");
     let is_group = !name.contains('@') && groups::all(call).await?.iter().any(|group| group.name == name);
@@ -465,7 +305,7 @@ async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
                 ..
             }) => continue,
             None if is_on("muc#roomconfig_membersonly") => {
-                set_person(call, room, to.clone(), Affiliation::Member).await?;
+                affiliations::set_person(call, room, to.clone(), Affiliation::Member).await?;
             }
             _ => {}
         }

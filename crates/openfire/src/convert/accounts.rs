@@ -1,7 +1,7 @@
 //! Accounts: passwords, locks, profiles, private data and offline messages.
 
 use portable::records::{Category, Part, Record, RecordKind};
-use protocol::{Element, Jid, Kind, ns};
+use protocol::{Element, Jid, Kind, jid::escaping::localpart, ns};
 use text::{StaticText, Text, text};
 
 use super::{
@@ -104,7 +104,7 @@ impl Converter<'_> {
     fn find_users(&mut self, survey: &Survey) -> Result<(), Text> {
         let (tables, addresses) = (&self.data.tables, &self.data.addresses);
         tables.each("ofuser", |row| {
-            match addresses.localpart(row.text("username")) {
+            match localpart(row.text("username")) {
                 Some(name) => drop(self.users.insert(name)),
                 None => self.lose(
                     Category::Accounts,

@@ -1,7 +1,7 @@
 //! Rosters (RFC 6121) and privacy lists (XEP-0016). Contacts from shared groups have no rows.
 
 use portable::records::{Category, Part};
-use protocol::{Element, Jid, Kind, PresenceType, Stanza};
+use protocol::{Element, Jid, Kind, PresenceType, Stanza, jid::escaping::localpart};
 use text::{Text, text};
 
 use super::{Converter, accounts::NAME_BYTES_MAX, invalid_address, stored};
@@ -64,7 +64,7 @@ impl Converter<'_> {
         let mut jid = addresses.jid(written).ok_or_else(invalid_address)?.to_bare();
         // Applications write the name of a user alone, which looks like a domain.
         if jid.local().is_none() && addresses.service(&jid).is_none() && jid.domain() != addresses.host() {
-            if let Some(user) = addresses.localpart(written).filter(|user| self.users.contains(user)) {
+            if let Some(user) = localpart(written).filter(|user| self.users.contains(user)) {
                 jid = Jid::from_parts(Some(&user), addresses.host(), None).map_err(|_| invalid_address())?;
                 self.differ(
                     Category::Contacts,

@@ -17,7 +17,7 @@ use portable::{
     parse_leniently,
     records::{Category, Note, Part, Record, RecordKind},
 };
-use protocol::{Element, Jid, Stanza, element::Node, ns};
+use protocol::{Element, Jid, Stanza, element::Node, jid::escaping::localpart, ns};
 use text::{Text, text};
 use tokio::sync::mpsc;
 
@@ -240,9 +240,8 @@ impl Converter<'_> {
 
     /// Indexes a table by the normalised names in its column `username`.
     fn by_user<'d>(data: &'d Data, table: &str) -> Result<Index<'d>, Text> {
-        data.tables.index(table, |row| {
-            data.addresses.localpart(row.text("username")).unwrap_or_default()
-        })
+        data.tables
+            .index(table, |row| localpart(row.text("username")).unwrap_or_default())
     }
 
     /// Whether an address is at the host, but is no account there. Whoever registered it would get its rights.

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use portable::records::{Category, Part, Record, RecordKind};
 use protocol::{
-    Element, Jid, MessageType, Stanza, ns,
+    Element, Jid, MessageType, Stanza,
+    jid::escaping::localpart,
+    ns,
     xep::{
         data_forms::{Field, FieldKind, Form, FormKind},
         stanza_id::StanzaId,
@@ -54,7 +56,7 @@ pub(super) fn by_id(data: &Data) -> Result<HashMap<String, Room>, Text> {
             .find(|service| service.text("serviceid") == row.text("serviceid"));
         let subdomain = service.map(|service| service.text("subdomain").to_lowercase());
         let room = subdomain
-            .zip(data.addresses.localpart(row.text("name")))
+            .zip(localpart(row.text("name")))
             .and_then(|(subdomain, local)| {
                 let jid =
                     Jid::from_parts(Some(&local), &format!("{subdomain}.{}", data.addresses.host()), None).ok()?;

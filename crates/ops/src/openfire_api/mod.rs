@@ -13,7 +13,7 @@ use std::net::IpAddr;
 
 use auth::LoginKind;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use protocol::Jid;
+use protocol::{Jid, jid::escaping};
 use setting::{Check, Choice, Properties};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
@@ -222,7 +222,5 @@ pub fn parse_xml(xml: &str) -> Option<Element> {
 /// The normalised localpart for a user name, which may have characters that need the escapes of XEP-0106.
 #[must_use]
 pub fn localpart(name: &str) -> String {
-    let normalised = |name: &str| Some(Jid::from_parts(Some(name), "localhost", None).ok()?.local()?.to_owned());
-    let escaped = protocol::jid::escaping::escape(name);
-    normalised(name).or_else(|| normalised(&escaped)).unwrap_or(escaped)
+    escaping::localpart(name).unwrap_or_else(|| escaping::escape(name))
 }

@@ -1,5 +1,7 @@
 //! XEP-0106: JID Escaping. Turns names of other systems, such as `o'brien`, into localparts, and back.
 
+use super::Jid;
+
 /// Characters with their escape sequences (§3.2).
 const SEQUENCES: [(char, &str); 10] = [
     (' ', r"\20"),
@@ -27,6 +29,13 @@ pub fn escape(name: &str) -> String {
         }
     }
     escaped
+}
+
+/// The prepared localpart for a name that may be escaped already; `None` if it is not valid even with escapes.
+#[must_use]
+pub fn localpart(name: &str) -> Option<String> {
+    let prepared = |name: &str| Some(Jid::from_parts(Some(name), "localhost", None).ok()?.local()?.to_owned());
+    prepared(name).or_else(|| prepared(&escape(name)))
 }
 
 /// The name for which a localpart stands.
@@ -70,5 +79,13 @@ mod tests {
             assert_eq!(escape(name), localpart);
             assert_eq!(unescape(localpart), name);
         }
+    }
+
+    #[test]
+    fn a_name_is_escaped_only_once() {
+        for name in ["John Doe", r"john\20doe"] {
+            assert_eq!(localpart(name).as_deref(), Some(r"john\20doe"));
+        }
+        assert_eq!(localpart(""), None);
     }
 }

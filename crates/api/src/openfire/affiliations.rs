@@ -1,0 +1,180 @@
+//! The owners, administrators, members and outcasts of a room
+
+use ops::rooms::{Affiliated, Affiliation, ListAffiliations, ListRoomGroups, SetAffiliation, SetRoomGroup};
+use serde_json::Value;
+
+use super::{
+    Call, done,
+    format::{Answer, Failure, Reply, texts},
+    groups,
+    rooms::invite,
+};
+
+/// An affiliation with the names of its list, of an entry, and of its list of groups.
+type List = (Affiliation, &'static str, &'static str, &'static str);
+/// Owners come first, because a room must have one at all times.
+const LISTS: [List; 4] = [
+    (Affiliation::Owner, "owners", "owner", "ownerGroups"),
+    (Affiliation::Admin, "admins", "admin", "adminGroups"),
+    (Affiliation::Member, "members", "member", "memberGroups"),
+    (Affiliation::Outcast, "outcasts", "outcast", "outcastGroups"),
+];
+
+/// Answers a request for the list with this name. `path` is what follows the name.
+pub(super) async fn answer(call: &Call, method: &str, room: &str, name: &str, path: &[&str]) -> Answer {
+    let list = LISTS.into_iter().find(|list| list.1 == name);
+    let (affiliation, list, entry, _) = list.ok_or_else(Failure::no_path)?;
+    match (method, path) {
+        ("GET", []) => {
+            let people = all(call, room)
+                .await?
+                .into_iter()
+                .filter(|it| it.affiliation == affiliation);
+            return Ok(Reply::List(
+                [list, list, entry],
+                people.map(|it| it.jid.into()).collect(),
+            ));
+        }
+        ("POST" | "PUT", []) => {
+            set_people(
+                call,
+                room,
+                affiliation,
+                &texts(&call.body, list).unwrap_or_default(),
+                method == "PUT",
+            )
+            .await?;
+            return Ok(done("POST"));
+        }
+        ("POST", ["group", group]) => set_group(call, room, group, affiliation).await?,
+        ("DELETE", ["group", group]) => set_group(call, room, group, Affiliation::None).await?,
+        ("POST", [name]) => set_people(call, room, affiliation, &[(*name).to_owned()], false).await?,
+        ("DELETE", [name]) => {
+            let address = call.address(name);
+            let mut people = all(call, room).await?.into_iter();
+            if people.any(|it| it.affiliation == affiliation && it.jid.eq_ignore_ascii_case(&address)) {
+                set_person(call, room, address, Affiliation::None).await?;
+            }
+        }
+        _ => return Err(Failure::no_path()),
+    }
+    Ok(done(method))
+}
+
+pub(super) async fn all(call: &Call, room: &str) -> Result<Vec<Affiliated>, Failure> {
+    let request = |page| ListAffiliations {
+        room: room.to_owned(),
+        affiliation: None,
+        text: String::new(),
+        page,
+    };
+    call.all(request, |page| (page.affiliations, page.next)).await
+}
+
+/// Adds the lists to the description of a room.
+pub(super) async fn describe(call: &Call, room: &str, described: &mut Value) -> Result<(), Failure> {
+    let (people, groups) = (
+        all(call, room).await?,
+        call.run(ListRoomGroups { room: room.to_owned() }).await?.groups,
+    );
+    for (affiliation, list, _, of_groups) in LISTS {
+        let mut jids: Vec<_> = people
+            .iter()
+            .filter(|it| it.affiliation == affiliation)
+            .map(|it| it.jid.clone())
+            .collect();
+        let names: Vec<_> = groups
+            .iter()
+            .filter(|it| it.affiliation == affiliation)
+            .map(|it| it.name.as_str())
+            .collect();
+        for group in names.iter().filter(|_| call.is_set("expandGroups")) {
+            jids.extend(groups::members(call, group).await?.into_iter().map(|member| member.jid));
+        }
+        (described[list], described[of_groups]) = (jids.into(), names.into());
+    }
+    Ok(())
+}
+
+/// Replaces the lists that a request has.
+pub(super) async fn replace(call: &Call, room: &str, fields: &Value) -> Result<(), Failure> {
+    for (affiliation, list, _, of_groups) in LISTS {
+        if let Some(names) = texts(fields, list).filter(|names| affiliation != Affiliation::Owner || !names.is_empty())
+        {
+            set_people(call, room, affiliation, &names, true).await?;
+        }
+        let Some(wanted) = texts(fields, of_groups) else {
+            continue;
+        };
+        let groups = call
+            .run(ListRoomGroups { room: room.to_owned() })
+            .await?
+            .groups
+            .into_iter();
+        for group in groups.filter(|it| it.affiliation == affiliation && !wanted.contains(&it.name)) {
+            set_group(call, room, &group.name, Affiliation::None).await?;
+        }
+        for group in &wanted {
+            set_group(call, room, group, affiliation).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives people an affiliation. With `replaces`, all others lose it.
+async fn set_people(
+    call: &Call,
+    room: &str,
+    affiliation: Affiliation,
+    names: &[String],
+    replaces: bool,
+) -> Result<(), Failure> {
+    let before = all(call, room)
+        .await?
+        .into_iter()
+        .filter(|it| it.affiliation == affiliation);
+    let before: Vec<String> = before.map(|it| it.jid).collect();
+    // A list that a program has read may have a domain, which is no user name.
+    let address = |name: &String| {
+        if before.contains(name) {
+            name.clone()
+        } else {
+            call.address(name).to_lowercase()
+        }
+    };
+    let wanted: Vec<String> = names.iter().map(address).collect();
+    for jid in wanted.iter().filter(|jid| !before.contains(jid)) {
+        set_person(call, room, jid.clone(), affiliation).await?;
+        if call.is_set("sendInvitations") && affiliation != Affiliation::Outcast {
+            invite(call, room, jid).await?;
+        }
+    }
+    for jid in before.iter().filter(|jid| replaces && !wanted.contains(jid)) {
+        set_person(call, room, jid.clone(), Affiliation::None).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn set_person(
+    call: &Call,
+    room: &str,
+    address: String,
+    affiliation: Affiliation,
+) -> Result<(), Failure> {
+    call.run(SetAffiliation {
+        room: room.to_owned(),
+        address,
+        affiliation,
+        reason: String::new(),
+    })
+    .await
+}
+
+async fn set_group(call: &Call, room: &str, group: &str, affiliation: Affiliation) -> Result<(), Failure> {
+    call.run(SetRoomGroup {
+        room: room.to_owned(),
+        group: group.to_owned(),
+        affiliation,
+    })
+    .await
+}
