@@ -172,7 +172,13 @@ fn quoted(field: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::quoted;
+    use super::{quoted, table};
+
+    #[test]
+    fn a_long_cell_does_not_widen_the_other_rows() {
+        let rows = ["x".repeat(70_000), "y".to_owned()].map(|cell| vec![cell, "end".to_owned()]);
+        assert_eq!(table(&["A", "B"], &rows).lines().last().map(str::len), Some(205));
+    }
 
     #[test]
     fn fields_are_quoted_and_never_run_as_formulas() {

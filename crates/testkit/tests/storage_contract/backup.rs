@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::{
-    Audit, FileBegun, FilePlace, FileQuota, GroupConfig, NewFile, NodeOwner, NodeOwnerId, Options, PIECE_BYTES,
-    Restore, RestoreError, Role, RosterItem, Scope, ShownTo, Snapshot, SnapshotInfo, Storage, Subscription,
+    ArchiveFilter, Audit, FileBegun, FilePlace, FileQuota, GroupConfig, LogId, NewFile, NodeOwner, NodeOwnerId,
+    Options, PIECE_BYTES, PageEnd, Restore, RestoreError, Role, RosterItem, Scope, SearchedWords, ShownTo, Snapshot,
+    SnapshotInfo, Storage, StoredMessage, Subscription,
 };
 use testkit::databases::{Kind, fresh};
 
@@ -14,6 +15,7 @@ use crate::fixture::{START, credentials};
 
 on_every_database!(
     a_copy_can_be_restored_to_every_kind_of_database,
+    imported_messages_are_found_by_their_words_after_a_restore,
     a_copy_has_the_data_of_one_moment,
     a_copy_can_leave_out_uploaded_files,
     accounts_are_replaced_only_on_request,
@@ -153,6 +155,20 @@ async fn a_copy_can_be_restored_to_every_kind_of_database(g: Fixture) {
         );
         storage.close().await.unwrap();
     }
+}
+
+async fn imported_messages_are_found_by_their_words_after_a_restore(g: Fixture) {
+    let (juliet, database) = (g.account("juliet").await, fresh(Kind::Sqlite).await.unwrap());
+    let old = StoredMessage::archived(juliet, LogId::first_at(1), "far@far.example", "balcony");
+    g.storage.log().add_backdated(vec![old]).await.unwrap();
+    restore(copy(&g.storage).await, database.url(), false).await.unwrap();
+    let storage = Storage::open(&Options::new(database.url())).await.unwrap();
+    let (log, words, all) = (storage.log(), SearchedWords::of("balcony"), ArchiveFilter::default());
+    log.index_words(|text| String::from_utf8(text.to_vec()).ok(), 9)
+        .await
+        .unwrap();
+    let found = log.search(juliet.into(), &all, &words, PageEnd::Oldest, 9).await;
+    assert_eq!(found.unwrap().rows.len(), 1);
 }
 
 async fn a_copy_has_the_data_of_one_moment(g: Fixture) {
