@@ -159,9 +159,9 @@ impl Openfire {
 }
 
 impl Data {
-    /// Whether some rows could not be read.
+    /// Whether some rows could not be read, or may be missing.
     fn is_incomplete(&self) -> bool {
-        !self.tables.unreadable.is_empty()
+        !self.tables.unreadable.is_empty() || self.tables.may_be_cut
     }
 }
 

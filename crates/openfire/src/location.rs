@@ -24,6 +24,8 @@ use crate::{
 /// has them in `/etc/openfire` and `/var/lib/openfire`, with links in its home directory.
 const CONFIGURATIONS: [&str; 3] = ["conf", ".", "../conf"];
 const EMBEDDED: [&str; 3] = ["embedded-db", ".", "../embedded-db"];
+/// Number of the sequence for the audit log, in the table `ofID`. Only a running Openfire adds it.
+const AUDIT_SEQUENCE: i64 = 25;
 
 /// Openfire's database and files.
 pub(crate) struct Location {
@@ -146,6 +148,18 @@ fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>),
         dump::read(&beside("log"), &mut tables, progress)?;
     }
     let mut tables = tables.finish()?;
+    // The script has no mark at its end.
+    tables.may_be_cut = tables.is_last_empty();
+    let has_run = tables
+        .all("ofid")?
+        .iter()
+        .any(|row| row.int("idtype") == Some(AUDIT_SEQUENCE));
+    if tables.may_be_cut && has_run {
+        return Err(text!(
+            "{file} is damaged: its last lines are missing. Copy it again, or make a new dump",
+            file = path.display()
+        ));
+    }
     tables.lobs = Lobs::open(&beside("lobs"), &tables)?;
     let is_open = fs::read_to_string(beside("properties")).is_ok_and(|state| state.contains("modified=yes"));
     Ok((

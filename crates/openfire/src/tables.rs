@@ -15,7 +15,7 @@ use std::{
 use text::{Text, text};
 
 /// The tables that are read.
-const WANTED: &str = "jiveversion ofversion ofproperty ofuser ofuserscram ofuserflag ofuserprop ofpresence ofroster \
+const WANTED: &str = "jiveversion ofversion ofid ofproperty ofuser ofuserscram ofuserflag ofuserprop ofpresence ofroster \
     ofrostergroups ofvcard ofoffline ofprivate ofprivacylist ofgroup ofgroupprop ofgroupuser ofextcomponentconf \
     ofremoteserverconf ofmucservice ofmucserviceprop ofmucroom ofmucroomretiree ofmucaffiliation ofmucmember \
     ofmucconversationlog ofpubsubnode ofpubsubitem ofpubsubaffiliation ofpubsubsubscription ofpubsubnodegroups \
@@ -33,6 +33,8 @@ pub(crate) struct Tables {
     empty: Vec<String>,
     /// Rows that could not be read, each with its table and its line.
     pub(crate) unreadable: Vec<(String, u64)>,
+    /// Whether the end of the file may be missing.
+    pub(crate) may_be_cut: bool,
     /// The large values of an embedded database.
     pub(crate) lobs: Option<crate::dump::Lobs>,
 }
@@ -115,6 +117,7 @@ impl Collector {
             by_name,
             empty,
             unreadable: self.unreadable,
+            may_be_cut: false,
             lobs: None,
         })
     }
@@ -222,9 +225,10 @@ impl Table {
 }
 
 impl Tables {
-    /// Whether a table exists, but has no rows.
-    pub(crate) fn is_empty(&self, table: &str) -> bool {
-        self.empty.iter().any(|it| it == table) && self.len(table) == 0
+    /// Whether the last of Openfire's own tables exists, but has no rows. Openfire fills it at each start.
+    pub(crate) fn is_last_empty(&self) -> bool {
+        const LAST: &str = "ofpubsubdefaultconf";
+        self.empty.iter().any(|it| it == LAST) && self.len(LAST) == 0
     }
 
     /// Number of rows of a table, including those that a log has deleted.

@@ -97,7 +97,7 @@ fn column_type<'a>(column: &str, text: &'a str) -> &'a str {
 
 /// Writes Openfire's directory with an embedded database. From schema 32 on, published items are in a file of their own.
 pub(super) fn embedded(home: &Path, tables: &[Table], schema: u32) {
-    let (mut script, mut lobs, mut large) = (String::new(), Vec::new(), String::new());
+    let (mut script, mut data, mut lobs, mut large) = (String::new(), String::new(), Vec::new(), String::new());
     let prefix = if schema < 25 { "" } else { "PUBLIC." };
     for table in tables {
         let (name, columns) = (
@@ -133,19 +133,28 @@ pub(super) fn embedded(home: &Path, tables: &[Table], schema: u32) {
             }
         };
         for row in rows(table, ",", value) {
-            write!(script, "INSERT INTO {name} VALUES({row})\r\n").unwrap();
+            write!(data, "INSERT INTO {name} VALUES({row})\r\n").unwrap();
         }
     }
     let database = home.join("embedded-db");
     fs::create_dir_all(&database).unwrap();
     fs::write(
         database.join("openfire.script"),
-        format!("{script}SET SCHEMA SYSTEM_LOBS\n{large}"),
+        format!("{script}{data}SET SCHEMA SYSTEM_LOBS\n{large}"),
     )
     .unwrap();
     fs::write(database.join("openfire.lobs"), lobs).unwrap();
     fs::write(database.join("openfire.properties"), "modified=no\n").unwrap();
     security(home);
+}
+
+/// Turns an embedded database into one of a new Openfire that still runs: all is in the log, and a row has changed.
+pub(super) fn move_to_log(home: &Path) {
+    let [script, log] = ["script", "log"].map(|it| home.join("embedded-db/openfire").with_extension(it));
+    let earlier = "INSERT INTO OFUSERFLAG VALUES('alice','lockout',NULL,NULL)\nCOMMIT\n\
+        /*C2*/DELETE FROM OFUSERFLAG WHERE USERNAME='alice' AND NAME='lockout'\nCOMMIT\n";
+    fs::write(log, fs::read_to_string(&script).unwrap() + earlier).unwrap();
+    fs::write(script, "GRANT DBA TO SA\n").unwrap();
 }
 
 /// Writes `conf/security.xml`.

@@ -1,30 +1,20 @@
 //! `hearth import openfire`: people log in with their old passwords, and see what they saw before.
 
+mod errors;
 mod files;
 mod office;
+mod room_services;
+mod sources;
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use protocol::{Element, Jid, ns};
 use serde_json::Value;
 use testkit::{
     client::{Client, Connect},
-    databases::{self, Kind, fresh},
+    databases::{Kind, fresh},
 };
-use tests::support::{
-    namespaces::in_own_machine,
-    ports,
-    process::{Home, Server},
-};
-
-use crate::{
-    directory::{READER_PASSWORD, SECRET},
-    people::POLL_INTERVAL,
-    slapd::Slapd,
-};
-
-/// Changes the text of a file.
-type Damage = fn(String) -> String;
+use tests::support::process::{Home, Server};
 
 const SCHEMAS: [u32; 4] = [21, 29, 34, 38];
 
@@ -264,6 +254,16 @@ async fn embedded_databases_are_taken_over() {
     }
 }
 
+#[tokio::test]
+async fn the_log_of_a_running_embedded_database_is_taken_over_on_request() {
+    let (server, directory) = (Server::start().unwrap(), tempfile::tempdir().unwrap());
+    files::embedded(directory.path(), &office::tables(38), 38);
+    files::move_to_log(directory.path());
+    let refused = import(server.home(), directory.path(), "s38.example", &[]).unwrap_err();
+    assert_has(&format!("{refused:#}"), &["Stop it and import again"]);
+    check(&server, directory.path(), 38, &["--while-running"]).await;
+}
+
 /// One schema comes from a server, and goes to a database of the same kind. The others come from dumps.
 async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statements: fn(&[office::Table]) -> String) {
     let (own, theirs, directory) = (
@@ -276,17 +276,19 @@ async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statem
         .with("HEARTH_DATABASE__URL", own.url())
         .start()
         .unwrap();
+    theirs.execute(&statements(&office::tables(34))).await.unwrap();
     files::security(directory.path());
     for schema in [21, 29, 38] {
         let path = directory.path().join("openfire.sql");
         fs::write(&path, dump(&office::tables(schema), schema)).unwrap();
         check(&server, path, schema, &[]).await;
     }
-    theirs.execute(&statements(&office::tables(34))).await.unwrap();
-    // The connection that has filled the database may not have ended yet.
-    check(&server, theirs.url(), 34, &["--while-running"]).await;
-    let running = import(server.home(), own.url(), "x.example", &[]).unwrap_err();
-    assert_has(&format!("{running:#}"), &["not a whole database of Openfire"]);
+    check(&server, theirs.url(), 34, &[]).await;
+    let refusal = || format!("{:#}", import(server.home(), own.url(), "x.example", &[]).unwrap_err());
+    assert_has(&refusal(), &["not a whole database of Openfire"]);
+    // The connections of this server stand for those of an Openfire.
+    own.execute(&statements(&office::tables(34))).await.unwrap();
+    assert_has(&refusal(), &["other connections", "Stop it and import again"]);
 }
 
 #[tokio::test]
@@ -337,6 +339,8 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
         .replace("boss\tx\t", "boss\ty\t")
         .replace("\nbob\t\\N\ta4b9", "\nbobby\t\\N\ta4b9")
         .replace("fired\tlockout", "fired\tnothing")
+        .replace("\nIT\t\\N\n", "\n")
+        .replace("\tnews\t", "\tarticles\t")
         .replace("5\talice\tpest@far.example\t0\t-1\t-1\t\\N\n", "")
         .replace(
             "9\talice@10.0.0.7/desk\tAl\t001453382255003",
@@ -362,6 +366,11 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
             .await
             .contains("pest@")
     );
+    assert!(!run("group list --host office.example").contains("IT"));
+    for (node, answer) in [("news", "item-not-found"), ("articles", "end</entry>")] {
+        let items = format!("<pubsub xmlns='{}'><items node='{node}'/></pubsub>", ns::PUBSUB);
+        assert_has(&get(&mut alice, Some("pubsub.office.example"), &items).await, &[answer]);
+    }
     let seen = enter(&mut alice, "team@conference.office.example/a", "").await;
     assert_has(&seen, &["team@conference.office.example/j", "in a temporary room"]);
     assert_eq!(seen.matches("<body>first").count(), 1, "{seen}");
@@ -372,41 +381,28 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
     for (name, password) in [("boss", "y"), ("bob", "pä😀")] {
         assert!(log_in(&server, name, host, password).await.is_some(), "{name}");
     }
+    fs::write(&path, dump).unwrap();
+    import(server.home(), &path, host, &[]).unwrap();
+    let mut john = log_in(&server, "john\\20doe", host, "o'n\\e").await.unwrap();
+    let roster = get(&mut john, None, &format!("<query xmlns='{}'/>", ns::ROSTER)).await;
+    assert_has(&roster, &["<group>IT</group>"]);
 }
 
 #[test]
-fn after_a_full_disk_the_next_import_goes_on() -> anyhow::Result<()> {
-    in_own_machine(|| {
-        let (home, directory, host) = (Home::new()?, tempfile::tempdir()?, "office.example");
-        let mount = |options: &str| {
-            let status = Command::new("mount")
-                .args(["-t", "tmpfs", "-o", options, "tmpfs"])
-                .arg(home.data())
-                .status();
-            assert!(status.unwrap().success());
-        };
-        fs::create_dir_all(home.data())?;
-        mount("size=6m,mode=700");
-        let (text, path) = ("x".repeat(100_000), directory.path().join("openfire.sql"));
-        let many =
-            (0..60).map(|number| format!("boss@10.0.0.7\tfar@far.example\t\\N\t15000000000{number:02}\t{text}\t\\N\n"));
-        let first = "alice@10.0.0.7\tbob@10.0.0.7\t";
-        let dump = files::postgres_dump(&office::tables(34));
-        fs::write(
-            &path,
-            dump.replace(first, &format!("{}{first}", many.collect::<String>())),
-        )?;
-        assert_has(
-            &format!("{:#}", import(&home, &path, host, &[]).unwrap_err()),
-            &["make room there"],
-        );
-        mount("remount,size=100m");
-        let report = import(&home, &path, host, &[])?;
-        assert_eq!(report["counts"]["accounts"]["new"], 0);
-        let found = home.hearth(&["archive", "search", "boss@office.example", "--limit", "99"], "")?;
-        assert_eq!(found.matches("far@far.example").count(), 60);
-        Ok(())
-    })
+fn nobody_gets_more_rights_than_in_openfire() {
+    let (home, directory) = (Home::new().unwrap(), tempfile::tempdir().unwrap());
+    let properties = "provider.admin.className\torg.jivesoftware.openfire.admin.JDBCAdminProvider\t0\n\
+        plugin.restapi.enabled\ttrue\t0\nplugin.restapi.secret\tunused\t0\nxmpp.domain";
+    let (path, dump) = (
+        directory.path().join("openfire.sql"),
+        files::postgres_dump(&office::tables(34)),
+    );
+    fs::write(&path, dump.replace("xmpp.domain", properties)).unwrap();
+    let report = import(&home, &path, "office.example", &[]).unwrap();
+    assert_has(&report["notes"].to_string(), &["hearth admin grant"]);
+    assert!(!home.hearth(&["admin", "list"], "").unwrap().contains("boss@"));
+    let authentication = home.hearth(&["property", "get", "openfire_api.authentication"], "");
+    assert_has(&authentication.unwrap(), &["basic"]);
 }
 
 #[tokio::test]
@@ -452,152 +448,4 @@ async fn a_stranger_with_an_old_name_gets_nothing_and_private_messages_stay_priv
             "{command}: {found}"
         );
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn people_in_ldap_log_in_there_and_find_their_contacts_and_shared_groups() {
-    let (server, slapd, directory) = (
-        Server::start().unwrap(),
-        Slapd::start(0).await.unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
-    let port = slapd.url.rsplit(':').next().unwrap().trim_end_matches('/');
-    let providers = ["Auth", "User", "Group"].map(|it| {
-        format!(
-            "provider.{}.className\torg.jivesoftware.openfire.ldap.Ldap{it}Provider\t0\n",
-            it.to_lowercase()
-        )
-    });
-    let properties = format!(
-        "{}ldap.host\t127.0.0.1\t0\nldap.port\t{port}\t0\nldap.baseDN\tdc=\"example\",dc=\"org\"\t0\nldap.nameField\t{{cn}}\t0\n\
-         ldap.adminDN\tcn=reader,dc=example,dc=org\t0\nldap.adminPassword\t{READER_PASSWORD}\t0\nxmpp.domain",
-        providers.concat()
-    );
-    let (path, dump) = (
-        directory.path().join("openfire.sql"),
-        files::postgres_dump(&office::tables(34)),
-    );
-    let dump = dump
-        .replace("xmpp.domain", &properties)
-        .replace("3\tghost", "3\tdana")
-        .replace("IT\tshared", "team\tshared");
-    fs::write(&path, dump).unwrap();
-    let report = import(server.home(), &path, "corp.example", &[]).unwrap();
-    assert_has(
-        &report["remarks"].to_string(),
-        &["hearth source test corp.example ldap"],
-    );
-    let mut dana = log_in(&server, "dana", "corp.example", SECRET).await.unwrap();
-    let roster = format!("<query xmlns='{}'/>", ns::ROSTER);
-    assert_has(&get(&mut dana, None, &roster).await, &["alice@corp.example"]);
-    // The first comparison with the directory brings the members of its groups.
-    while !get(&mut dana, None, &roster).await.contains("ben@corp.example") {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    assert!(log_in(&server, "boss", "corp.example", "x").await.is_none());
-}
-
-#[test]
-fn errors_say_what_to_do_and_change_nothing() {
-    let (home, directory) = (
-        Home::new().unwrap().with_database().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
-    let script = "embedded-db/openfire.script";
-    let damages: [(&str, Damage, &str); 7] = [
-        (script, |it| it.replace("YJ1nKWyrMeGvTKu", "another key"), "--security"),
-        (
-            "embedded-db/openfire.properties",
-            |it| it.replace("no", "yes"),
-            "Stop it and import again",
-        ),
-        (
-            script,
-            |it| it.replace("'openfire','38'", "'openfire','77'"),
-            "update Hearth",
-        ),
-        (
-            script,
-            |it| it.replace("'openfire','38'", "'openfire','16'"),
-            "update Openfire first",
-        ),
-        (
-            script,
-            |it| it[..it.find("Liddell").unwrap()].to_owned(),
-            "is damaged: it ends in the middle of line",
-        ),
-        (
-            "embedded-db/openfire.lobs",
-            |_| String::new(),
-            "copy the whole directory",
-        ),
-        (
-            "conf/security.xml",
-            |it| it.replace("</security>", ""),
-            "security.xml is damaged",
-        ),
-    ];
-    for (file, damage, advice) in damages {
-        files::embedded(directory.path(), &office::tables(38), 38);
-        let path = directory.path().join(file);
-        fs::write(
-            &path,
-            damage(String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned()),
-        )
-        .unwrap();
-        assert_has(
-            &format!(
-                "{:#}",
-                import(&home, directory.path(), "office.example", &[]).unwrap_err()
-            ),
-            &[advice],
-        );
-    }
-    files::embedded(directory.path(), &office::tables(38), 38);
-    let home = home.with("TMPDIR", "/dev/full");
-    assert_has(
-        &format!(
-            "{:#}",
-            import(&home, directory.path(), "office.example", &[]).unwrap_err()
-        ),
-        &["Make room there"],
-    );
-    assert!(!home.hearth(&["host", "list"], "").unwrap().contains("office"));
-}
-
-#[tokio::test]
-async fn accounts_of_a_jdbc_provider_log_in_at_their_database_and_find_their_contacts() {
-    let (server, directory, port) = (
-        Server::start().unwrap(),
-        tempfile::tempdir().unwrap(),
-        ports::free().unwrap(),
-    );
-    let shop = databases::Server::start_on_port(port).unwrap();
-    shop.query(&files::postgres_statements(&office::tables(34))).unwrap();
-    let statements = "CREATE TABLE users (name text, hash text);
-        INSERT INTO users VALUES ('ghost', md5('boo')), ('boss', md5('own'));
-        INSERT INTO ofProperty VALUES ('provider.auth.className', 'org.jivesoftware.openfire.auth.JDBCAuthProvider'),
-            ('provider.user.className', 'org.jivesoftware.openfire.user.JDBCUserProvider'),
-            ('jdbcAuthProvider.useConnectionProvider', 'true'), ('jdbcAuthProvider.passwordType', 'MD5'),
-            ('jdbcAuthProvider.passwordSQL', 'SELECT hash FROM users WHERE name=?')";
-    shop.query(statements).unwrap();
-    // Openfire's directory names its database.
-    let configuration = format!(
-        "<jive><database><defaultProvider><serverURL>jdbc:postgresql://127.0.0.1:{port}/postgres</serverURL>\
-         <username>postgres</username></defaultProvider></database></jive>"
-    );
-    files::security(directory.path());
-    fs::write(directory.path().join("conf/openfire.xml"), configuration).unwrap();
-    import(server.home(), directory.path(), "shop.example", &["--while-running"]).unwrap();
-    let mut ghost = log_in(&server, "ghost", "shop.example", "boo").await.unwrap();
-    assert_has(
-        &get(&mut ghost, None, &format!("<query xmlns='{}'/>", ns::ROSTER)).await,
-        &["alice@shop.example"],
-    );
-    assert!(log_in(&server, "boss", "shop.example", "own").await.is_some());
-    assert!(log_in(&server, "boss", "shop.example", "x").await.is_none());
-    assert_has(
-        &server.home().hearth(&["admin", "list"], "").unwrap(),
-        &["boss@shop.example"],
-    );
 }

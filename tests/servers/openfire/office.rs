@@ -76,6 +76,7 @@ fn accounts(schema: u32) -> Vec<Table> {
     };
     vec![
         table("ofVersion", "name version", &[&format!("openfire | {schema}"), "monitoring | 0", "fastpath | 1"]),
+        table("ofID", "idType id", &["25 | 4"]),
         table("ofProperty", "name propValue encrypted", &[
             "xmpp.domain | $D | 0",
             "passwordKey | YJ1nKWyrMeGvTKu | ~",
@@ -220,6 +221,7 @@ fn published(schema: u32) -> Vec<Table> {
         "serviceID nodeID id jid creationDate payload",
         &items,
     ));
+    tables.push(table("ofPubsubDefaultConf", "serviceID leaf", &["pubsub | 1"]));
     tables
 }
 

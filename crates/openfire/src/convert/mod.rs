@@ -71,11 +71,10 @@ pub(crate) fn all(
     }
     if data.is_incomplete() && !converter.known.is_empty() {
         converter.remark(text!(
-            "Some rows are damaged. So nothing that seems to be deleted in Openfire is deleted here."
+            "Some rows are damaged or missing. So nothing that seems to be deleted in Openfire is deleted here."
         ));
     }
-    // The script of HSQLDB has no mark at its end. This table is the last one that every Openfire fills.
-    if data.tables.is_empty("ofpubsubdefaultconf") {
+    if data.tables.may_be_cut {
         converter.remark(text!(
             "The table ofPubsubDefaultConf is empty, although Openfire fills it when it starts. If the file was cut off, copy it \
              again."

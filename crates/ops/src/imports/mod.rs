@@ -1,4 +1,4 @@
-//! Import of a whole server. The crate `openfire` reads its database, and sends [`records`](portable::records) in batches.
+//! Import of a whole server. The crate `openfire` reads its database, and sends [`records`] in batches.
 //!
 //! A record is compared with the digests of its parts from the last import, and only the differences are applied. The new
 //! digests are stored last. So an import can be interrupted at any moment: the next one applies the same differences again.

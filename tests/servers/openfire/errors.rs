@@ -1,0 +1,135 @@
+//! Damaged data, wrong keys and full disks.
+
+use std::{fs, process::Command};
+
+use tests::support::{namespaces::in_own_machine, process::Home};
+
+use super::{assert_has, files, import, office, sum};
+
+/// Changes the text of a file.
+type Damage = fn(String) -> String;
+
+#[test]
+fn errors_say_what_to_do_and_change_nothing() {
+    let (home, directory) = (
+        Home::new().unwrap().with_database().unwrap(),
+        tempfile::tempdir().unwrap(),
+    );
+    let script = "embedded-db/openfire.script";
+    let damages: [(&str, Damage, &str); 8] = [
+        (script, cut_at_rooms, "its last lines are missing"),
+        (script, |it| it.replace("YJ1nKWyrMeGvTKu", "another key"), "--security"),
+        (
+            "embedded-db/openfire.properties",
+            |it| it.replace("no", "yes"),
+            "Stop it and import again",
+        ),
+        (
+            script,
+            |it| it.replace("'openfire','38'", "'openfire','77'"),
+            "update Hearth",
+        ),
+        (
+            script,
+            |it| it.replace("'openfire','38'", "'openfire','16'"),
+            "update Openfire first",
+        ),
+        (
+            script,
+            |it| it[..it.find("Liddell").unwrap()].to_owned(),
+            "is damaged: it ends in the middle of line",
+        ),
+        (
+            "embedded-db/openfire.lobs",
+            |_| String::new(),
+            "copy the whole directory",
+        ),
+        (
+            "conf/security.xml",
+            |it| it.replace("</security>", ""),
+            "security.xml is damaged",
+        ),
+    ];
+    for (file, damage, advice) in damages {
+        files::embedded(directory.path(), &office::tables(38), 38);
+        let path = directory.path().join(file);
+        fs::write(
+            &path,
+            damage(String::from_utf8_lossy(&fs::read(&path).unwrap()).into_owned()),
+        )
+        .unwrap();
+        assert_has(
+            &format!(
+                "{:#}",
+                import(&home, directory.path(), "office.example", &[]).unwrap_err()
+            ),
+            &[advice],
+        );
+    }
+    files::embedded(directory.path(), &office::tables(38), 38);
+    let home = home.with("TMPDIR", "/dev/full");
+    assert_has(
+        &format!(
+            "{:#}",
+            import(&home, directory.path(), "office.example", &[]).unwrap_err()
+        ),
+        &["Make room there"],
+    );
+    assert!(!home.hearth(&["host", "list"], "").unwrap().contains("office"));
+}
+
+#[test]
+fn a_script_that_may_be_cut_off_deletes_nothing() {
+    let (home, directory) = (Home::new().unwrap(), tempfile::tempdir().unwrap());
+    let mut tables = office::tables(29);
+    // Without this table, it is not sure that Openfire has ever run.
+    tables.retain(|table| table.name != "ofID");
+    files::embedded(directory.path(), &tables, 29);
+    import(&home, directory.path(), "office.example", &[]).unwrap();
+    let path = directory.path().join("embedded-db/openfire.script");
+    fs::write(&path, cut_at_rooms(fs::read_to_string(&path).unwrap())).unwrap();
+    let report = import(&home, directory.path(), "office.example", &[]).unwrap();
+    assert_eq!(sum(&report, "removed"), 0, "{report:#}");
+    assert_has(&report["remarks"].to_string(), &["cut off"]);
+}
+
+/// Cuts a script off at the end of a line.
+fn cut_at_rooms(mut script: String) -> String {
+    script.truncate(script.find("INSERT INTO OFMUCROOM").unwrap());
+    script
+}
+
+#[test]
+fn after_a_full_disk_the_next_import_goes_on() -> anyhow::Result<()> {
+    in_own_machine(|| {
+        let (home, directory, host) = (Home::new()?, tempfile::tempdir()?, "office.example");
+        let mount = |options: &str| {
+            let status = Command::new("mount")
+                .args(["-t", "tmpfs", "-o", options, "tmpfs"])
+                .arg(home.data())
+                .status();
+            assert!(status.unwrap().success());
+        };
+        fs::create_dir_all(home.data())?;
+        mount("size=6m,mode=700");
+        let (text, path) = ("x".repeat(100_000), directory.path().join("openfire.sql"));
+        let many =
+            (0..60).map(|number| format!("boss@10.0.0.7\tfar@far.example\t\\N\t15000000000{number:02}\t{text}\t\\N\n"));
+        let first = "alice@10.0.0.7\tbob@10.0.0.7\t";
+        let dump = files::postgres_dump(&office::tables(34));
+        fs::write(
+            &path,
+            dump.replace(first, &format!("{}{first}", many.collect::<String>())),
+        )?;
+        assert_has(
+            &format!("{:#}", import(&home, &path, host, &[]).unwrap_err()),
+            &["make room there"],
+        );
+        mount("remount,size=100m");
+        let report = import(&home, &path, host, &[])?;
+        assert_eq!(report["counts"]["accounts"]["new"], 0);
+        let found = home.hearth(&["archive", "search", "boss@office.example", "--limit", "99"], "")?;
+        assert_eq!(found.matches("far@far.example").count(), 60);
+        Ok(())
+    })
+}

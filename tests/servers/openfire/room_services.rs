@@ -1,0 +1,36 @@
+//! Further services for chat rooms, as offices had them in Openfire.
+
+use protocol::ns;
+use tests::support::process::Server;
+
+use super::{assert_has, enter, get, log_in};
+use crate::people::POLL_INTERVAL;
+
+#[tokio::test]
+async fn a_further_service_for_rooms_keeps_its_domain_and_its_rules() {
+    let server = Server::start().unwrap();
+    let run = |line: &str| server.home().hearth(&line.split(' ').collect::<Vec<_>>(), "");
+    server.home().add_account("alice", "Vom Eise befreit").unwrap();
+    run("room service set localhost board --hidden --restricted").unwrap();
+    run("room service set localhost open").unwrap();
+    let mut alice = log_in(&server, "alice", "localhost", "Vom Eise befreit").await.unwrap();
+    let query = format!("<query xmlns='{}'/>", ns::DISCO_ITEMS);
+    let mut listed = String::new();
+    while !listed.contains("open.localhost") {
+        listed = get(&mut alice, Some("localhost"), &query).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    assert!(!listed.contains("board."), "{listed}");
+    assert_has(&enter(&mut alice, "a@board.localhost/a", "").await, &["not-allowed"]);
+    assert_has(&enter(&mut alice, "a@open.localhost/a", "").await, &["code='201'"]);
+    for (line, why) in [
+        ("host add open.localhost", "in use"),
+        ("property set muc.subdomain open", "in use"),
+        ("property set pubsub.service open", "in use"),
+        ("room service set localhost pubsub", "in use"),
+        ("room service remove localhost open", "still has rooms"),
+    ] {
+        assert_has(&format!("{:#}", run(line).unwrap_err()), &[why]);
+    }
+    run("room service remove localhost board").unwrap();
+}
