@@ -1,4 +1,4 @@
-//! Space on the disk for the build.
+//! Space on the disk for the build, and what earlier builds have left there.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,4 +15,15 @@ pub(super) fn is_nearly_full(target: &Path) -> bool {
     let printed = command::output(df.args(["--output=avail", "-k"]).arg(target));
     let free: Option<u64> = printed.ok().and_then(|text| text.lines().nth(1)?.trim().parse().ok());
     free.is_some_and(|free| free < SPACE_FOR_INCREMENTAL)
+}
+
+/// Whether an earlier build of the server has left incremental data. Those of this program do not count.
+pub(super) fn has_incremental_data(target: &Path) -> bool {
+    let mut entries = target
+        .join("debug/incremental")
+        .read_dir()
+        .into_iter()
+        .flatten()
+        .flatten();
+    entries.any(|entry| entry.file_name().to_string_lossy().starts_with("protocol-"))
 }

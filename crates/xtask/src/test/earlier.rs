@@ -29,7 +29,7 @@ pub(super) fn build(commit: &str, target: &Path) -> Result<PathBuf> {
     command::output(Command::new("tar").arg("-xf").arg(&archive).current_dir(&source))?;
     // Not optimised, because that takes a third of the time. The toolchain is today's.
     let mut build = command::cargo(["build", "--locked", "-p", "hearth", "--target-dir", "target"]);
-    build.envs([("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")]);
+    build.envs(command::SINGLE_BUILD);
     ensure!(command::succeeds(build.current_dir(&source))?, "cannot build {commit}");
     fs::rename(source.join("target/debug/hearth"), &program)?;
     fs::remove_dir_all(source)?;

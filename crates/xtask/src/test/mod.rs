@@ -140,7 +140,11 @@ impl Setup {
         let target = &metadata.target_directory;
         let tools = tools::install(target);
         let mut environment = Vec::new();
-        if disk::is_nearly_full(target) {
+        // A fresh clone without a terminal is built only once, as in CI. This saves a third of the time for our crates.
+        if !std::io::stdout().is_terminal() && !disk::has_incremental_data(target) {
+            println!("building without incremental data and debug information");
+            environment.extend(command::SINGLE_BUILD.map(|(name, value)| (name.to_owned(), value.into())));
+        } else if disk::is_nearly_full(target) {
             println!("the disk is nearly full: building without incremental data");
             environment.push(("CARGO_INCREMENTAL".to_owned(), "0".into()));
         }
