@@ -16,9 +16,9 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
         .strip_prefix("jdbc:")
         .and_then(|it| it.split_once(':'))
         .ok_or_else(unknown)?;
-    let (scheme, mode, preferred) = match kind {
-        "postgresql" => ("postgres", "sslmode", "prefer"),
-        "mysql" | "mariadb" => ("mysql", "ssl-mode", "preferred"),
+    let scheme = match kind {
+        "postgresql" => "postgres",
+        "mysql" | "mariadb" => "mysql",
         _ => return Err(unknown()),
     };
     // PostgreSQL allows the name of the database alone.
@@ -47,20 +47,60 @@ pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, 
             .find(|(known, _)| known == name)
             .map(|(_, value)| value.as_str())
     };
-    // As in Java, encryption is optional unless the address demands it.
-    url.set_query(Some(&format!(
-        "{mode}={}",
-        parameter("sslmode").unwrap_or(preferred).to_lowercase()
-    )));
+    url.set_query(None);
+    match scheme {
+        "postgres" => url
+            .query_pairs_mut()
+            .append_pair("sslmode", postgres_mode(parameter))
+            .extend_pairs(parameter("sslrootcert").map(|file| ("sslrootcert", file)))
+            .finish(),
+        _ => url
+            .query_pairs_mut()
+            .append_pair("ssl-mode", &mysql_mode(parameter))
+            .finish(),
+    };
     url.set_username(parameter("user").unwrap_or(user))
         .map_err(|()| unknown())?;
     Ok((url.into(), parameter("password").unwrap_or(password).to_owned()))
+}
+
+/// The encryption that the parameters of an address demand. As in Java, it is optional without any.
+fn postgres_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> &'a str {
+    let is_unchecked = parameter("sslfactory").is_some_and(|class| class.ends_with("NonValidatingFactory"));
+    match (parameter("sslmode"), is_true(parameter("ssl"))) {
+        (Some(mode), _) => mode,
+        (None, true) if is_unchecked => "require",
+        (None, true) => "verify-full",
+        (None, false) => "prefer",
+    }
+}
+
+/// The same for the drivers of MySQL and MariaDB, which have different names for the modes.
+fn mysql_mode<'a>(parameter: impl Fn(&str) -> Option<&'a str>) -> String {
+    let mode = parameter("sslmode").map(str::to_lowercase);
+    let mode = match mode.as_deref() {
+        Some("disable") => "disabled",
+        Some("trust") => "required",
+        Some("verify-ca") => "verify_ca",
+        Some("verify-full") => "verify_identity",
+        Some(same) => same,
+        None if is_true(parameter("verifyservercertificate")) => "verify_ca",
+        None if is_true(parameter("usessl")) || is_true(parameter("requiressl")) => "required",
+        None => "preferred",
+    };
+    mode.to_owned()
+}
+
+fn is_true(value: Option<&str>) -> bool {
+    value.is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
 /// An address without its user, its password and its parameters. Any other text stays as it is.
 pub(crate) fn without_secrets(address: &str) -> String {
     match address.split_once("://") {
         Some((scheme, rest)) => {
+            // A password among the parameters may have an `@`.
+            let rest = rest.split("password=").next().unwrap_or_default();
             let has_user = !scheme.starts_with("jdbc:");
             let place = rest
                 .rsplit_once('@')
@@ -105,5 +145,36 @@ mod tests {
             assert!(!without_secrets(jdbc).contains("tiger") && !without_secrets(jdbc).contains("a@1"));
         }
         assert_eq!(without_secrets("mysql://of:p@ss@db/x?a=b"), "mysql://db/x");
+        assert_eq!(without_secrets("postgres://db/x?password=p@ss"), "postgres://db/x");
+    }
+
+    #[test]
+    fn encryption_that_an_address_demands_stays() {
+        for (kind, parameters, expected) in [
+            ("postgresql", "ssl=true", "sslmode=verify-full"),
+            (
+                "postgresql",
+                "ssl=true&sslfactory=org.postgresql.ssl.NonValidatingFactory",
+                "sslmode=require",
+            ),
+            (
+                "postgresql",
+                "ssl=true&sslmode=verify-ca&sslrootcert=ca.pem",
+                "sslmode=verify-ca&sslrootcert=ca.pem",
+            ),
+            ("mysql", "useSSL=false", "ssl-mode=preferred"),
+            ("mysql", "useSSL=true", "ssl-mode=required"),
+            (
+                "mysql",
+                "requireSSL=true&verifyServerCertificate=true",
+                "ssl-mode=verify_ca",
+            ),
+            ("mysql", "sslMode=VERIFY_IDENTITY", "ssl-mode=verify_identity"),
+            ("mariadb", "sslMode=verify-full", "ssl-mode=verify_identity"),
+        ] {
+            let found = to_url(&format!("jdbc:{kind}://db/x?{parameters}"), "of", "").ok();
+            let query = found.as_ref().and_then(|(url, _)| Some(url.split_once('?')?.1));
+            assert_eq!(query, Some(expected), "{parameters}");
+        }
     }
 }
