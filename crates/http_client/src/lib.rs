@@ -1,7 +1,10 @@
 //! The client for all outgoing HTTP. It keeps connections open for further requests, and follows no redirects.
 
+mod resolver;
+
 use std::{
     fmt,
+    net::IpAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -22,6 +25,8 @@ use hyper_util::{
 use rustls::ClientConfig;
 use tokio::{net::TcpStream, time::timeout};
 use tower_service::Service;
+
+use resolver::Resolver;
 
 /// Time for which an unused connection stays open. Most servers wait longer, so a request seldom meets one that closes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -50,7 +55,7 @@ pub enum Error {
     #[error("no complete response from {server}: {why}")]
     Response { server: String, why: String },
     /// The time is over.
-    #[error("{server} did not answer within {} s", limit.as_secs())]
+    #[error("{server} did not answer within {} s", limit.as_secs_f32())]
     Timeout { server: String, limit: Duration },
 }
 
@@ -60,6 +65,18 @@ impl Client {
     pub fn new(tls: TlsSource) -> Self {
         Self::with(Connector {
             tls,
+            resolver: Resolver::new(|_| true),
+            refusal_of_others: None,
+        })
+    }
+
+    /// A client for addresses that somebody else chooses. It connects only to IP addresses that `is_public`, whatever the
+    /// DNS answers.
+    #[must_use]
+    pub fn for_the_internet(tls: TlsSource, is_public: fn(IpAddr) -> bool) -> Self {
+        Self::with(Connector {
+            tls,
+            resolver: Resolver::new(is_public),
             refusal_of_others: None,
         })
     }
@@ -69,6 +86,7 @@ impl Client {
     pub fn for_this_machine(refusal: &'static str) -> Self {
         Self::with(Connector {
             tls: Arc::new(move || Err(refusal.to_owned())),
+            resolver: Resolver::new(|_| true),
             refusal_of_others: Some(refusal),
         })
     }
@@ -161,6 +179,7 @@ fn first_cause(error: &dyn std::error::Error) -> String {
 #[derive(Clone)]
 struct Connector {
     tls: TlsSource,
+    resolver: Resolver,
     /// If set, connections to other machines are refused with this reason.
     refusal_of_others: Option<&'static str>,
 }
@@ -175,10 +194,16 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, url: Uri) -> Self::Future {
-        let (Self { tls, refusal_of_others }, mut tcp) = (self.clone(), HttpConnector::new());
+        let Self {
+            tls,
+            resolver,
+            refusal_of_others,
+        } = self.clone();
+        let mut tcp = HttpConnector::new_with_resolver(resolver.clone());
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         Box::pin(async move {
+            resolver.check_literal(url.host().unwrap_or_default())?;
             if url.scheme_str() != Some("http") {
                 let mut connector = HttpsConnector::from((tcp, tls()?));
                 return connector.call(url).await;

@@ -16,6 +16,7 @@ mod io;
 mod listener;
 mod network;
 mod plain;
+mod public_address;
 mod public_url;
 mod settings;
 mod thread_buffers;
@@ -28,6 +29,7 @@ pub use io::Io;
 pub use listener::{Accepted, BindError, Listener, bind_unlimited};
 pub use network::{Network, NetworkError, client_network};
 pub use plain::PlainStream;
+pub use public_address::is_public;
 pub use public_url::PublicUrl;
 pub use settings::{ConnectionLimits, ListenerSettings, TlsSettings, TlsVersion};
 pub use tls::{

@@ -1,7 +1,6 @@
 //! Finds the addresses of the server of a domain: from the settings, SRV records (RFC 6120 §3.2, XEP-0368), or the
 //! addresses of the domain itself.
 
-mod public;
 mod targets;
 
 use std::net::{IpAddr, SocketAddr};
@@ -12,9 +11,9 @@ use hickory_resolver::{
     net::NetError,
     proto::rr::{RData, RecordType},
 };
+use transport::is_public;
 
 use crate::{Settings, failure::Failure};
-use public::is_public;
 use targets::{SrvRecord, Target, in_order};
 
 /// Port of servers without an SRV record (RFC 6120 §3.2.2).

@@ -4,7 +4,8 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
 /// Whether an address can belong to another machine on the internet (RFC 6890).
-pub(super) fn is_public(ip: IpAddr) -> bool {
+#[must_use]
+pub fn is_public(ip: IpAddr) -> bool {
     let ip = ip.to_canonical();
     let is_global = match ip {
         IpAddr::V4(ip) => is_global_v4(ip),
