@@ -12,5 +12,6 @@ pub mod support {
     pub mod ports;
     pub mod process;
     pub mod random;
+    pub mod receiver;
     pub mod tools;
 }

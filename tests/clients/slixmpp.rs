@@ -55,6 +55,31 @@ fn a_component_answers_users() -> Result<()> {
     server.run_script(script)
 }
 
+#[test]
+fn slidge_fills_a_roster_copies_a_message_and_uploads_a_file() -> Result<()> {
+    // Without the privilege for requests, the file is the gateway's own.
+    for (privileges, uploader) in [
+        ("gateway", "juliet@localhost"),
+        ("roster,message,upload", "pigeon.localhost@localhost"),
+    ] {
+        let secrets = ("HEARTH_PROPERTIES__COMPONENTS__SECRETS", "pigeon.localhost=swordfish");
+        let server = TestServer::start_with(Security::DirectTls, &[secrets])?;
+        server.hearth(&["component", "privileges", "pigeon.localhost", privileges])?;
+        server.hearth(&["feed", "set", "files", "--types", "file.uploaded"])?;
+        let address = server
+            .components()
+            .context("the server does not listen for components")?;
+        let mut script = script("gateway.py")?;
+        script
+            .environment
+            .push(("COMPONENT_ADDRESS", address.to_string().into()));
+        server.run_script(script)?;
+        let events = server.output(&["feed", "read", "files", "--wait", "15"])?;
+        anyhow::ensure!(events.contains(&format!("\"owner\":\"{uploader}\"")), "{events}");
+    }
+    Ok(())
+}
+
 fn check(security: Security) -> Result<()> {
     TestServer::start(security)?.run_script(script("steps.py")?)
 }

@@ -93,7 +93,12 @@ impl TestServer {
 
     /// Runs a command of the server's administrator.
     pub(crate) fn hearth(&self, arguments: &[&str]) -> Result<()> {
-        self.server.home().hearth(arguments, "").map(|_| ())
+        self.output(arguments).map(|_| ())
+    }
+
+    /// Like [`Self::hearth`], with the output of the command.
+    pub(crate) fn output(&self, arguments: &[&str]) -> Result<String> {
+        self.server.home().hearth(arguments, "")
     }
 
     /// Adds the end of the server's log to an error.

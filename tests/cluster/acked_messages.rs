@@ -52,6 +52,11 @@ impl AckClient {
         self.send_as(to, chat).await;
     }
 
+    /// Sends a tracked message to a chat room.
+    pub(crate) async fn send_to_room(&mut self, room: &Jid) {
+        self.send_as(room, groupchat).await;
+    }
+
     /// Sends a tracked message to a chat room, and waits until the room repeats it. Returns its text.
     pub(crate) async fn say(&mut self, room: &Jid) -> Result<String> {
         let text = self.send_as(room, groupchat).await;

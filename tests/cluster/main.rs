@@ -24,6 +24,7 @@ mod crowd;
 mod cut_off;
 mod database;
 mod discovery;
+mod events;
 mod failover;
 mod faults;
 mod flap;

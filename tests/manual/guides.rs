@@ -16,7 +16,16 @@ use tests::support::{
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Kinds of blocks that are not run here. `cargo xtask package --test` runs the first one.
-const NOT_RUN: [&str; 7] = ["sh package", "sh untested", "ini", "json", "nginx", "text", "yaml"];
+const NOT_RUN: [&str; 8] = [
+    "sh package",
+    "sh untested",
+    "ini",
+    "json",
+    "nginx",
+    "python",
+    "text",
+    "yaml",
+];
 
 /// Makes one test for each guide. Its name is that of the chapter.
 macro_rules! guides {
@@ -32,7 +41,8 @@ macro_rules! guides {
 }
 
 guides! {
-    accounts api backup calls certificates clients cluster compliance configuration domain failover federation first_start ldap monitoring
+    accounts api backup calls certificates clients cluster compliance configuration domain failover federation first_start integrations
+    ldap monitoring
     moving_in openfire phones production proxies public_server rooms sign_on sources troubleshooting upgrade
 }
 
@@ -79,6 +89,7 @@ fn run(chapter: &Path) -> Result<()> {
     shell.arg(&file).current_dir(directory.path()).env_clear();
     shell.env("PATH", format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", programs.display()));
     shell.env("SOURCES", tools::source("manual"));
+    shell.env("PYTHON_PROGRAMS", tools::installed("python/bin")?);
     println!("{}", child::run(&mut shell, "")?);
     Ok(())
 }

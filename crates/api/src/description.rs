@@ -1,6 +1,9 @@
 //! The OpenAPI 3.1 description, generated from the operations and the comments of their types.
 
-use ops::Success;
+use ops::{
+    Success,
+    integrations::{Event, HookAnswer, HookQuestion},
+};
 use serde_json::{Map, Value, json};
 use utoipa::PartialSchema as _;
 
@@ -19,7 +22,10 @@ const ABOUT: &str = "The functions of the admin console, for programs. Every req
 /// Builds the description of all endpoints.
 #[must_use]
 pub fn description() -> Value {
-    let endpoints = Endpoints::new();
+    let mut endpoints = Endpoints::new();
+    endpoints.add_schema::<Event>();
+    endpoints.add_schema::<HookQuestion>();
+    endpoints.add_schema::<HookAnswer>();
     let mut schemas: Map<String, Value> = endpoints
         .schemas
         .into_iter()
@@ -33,15 +39,46 @@ pub fn description() -> Value {
         schemas.extend(body_schema(endpoint));
     }
     // The types of flattened parts of requests are not in the description.
-    let text = json!([paths, schemas]).to_string();
+    let webhooks = outgoing_requests();
+    let text = json!([paths, schemas, webhooks]).to_string();
     schemas.retain(|name, _| text.contains(&reference(name)["$ref"].to_string()));
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Hearth", "description": ABOUT, "version": env!("CARGO_PKG_VERSION") },
         "servers": [{ "url": "/api/v1" }],
         "paths": paths,
+        "webhooks": webhooks,
         "components": { "schemas": schemas, "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } } },
         "security": [{ "token": [] }],
+    })
+}
+
+/// The requests that the server sends to other programs.
+fn outgoing_requests() -> Value {
+    let header = |name: &str| json!({ "name": name, "in": "header", "required": true, "schema": { "type": "string" } });
+    let content = |schema: Value| json!({ "application/json": { "schema": schema } });
+    let post = |id: &str, summary: &str, body: Value, responses: Value| {
+        json!({ "post": {
+            "operationId": id,
+            "summary": summary,
+            "description": "The request is signed by the scheme of Standard Webhooks.",
+            "security": [],
+            "parameters": (["webhook-id", "webhook-timestamp", "webhook-signature"].map(header)),
+            "requestBody": { "required": true, "content": content(body) },
+            "responses": responses,
+        } })
+    };
+    let events = json!({ "type": "array", "items": reference("Event") });
+    let batch = json!({ "type": "object", "required": ["events"], "properties": { "events": events } });
+    let taken =
+        json!({ "2XX": { "description": "The events have arrived. After any other status they are sent again." } });
+    let answers = json!({
+        "200": { "description": "The decision.", "content": content(reference("HookAnswer")) },
+        "204": { "description": "The action is allowed." },
+    });
+    json!({
+        "events": post("webhook", "Events for a webhook.", json!({ "oneOf": [batch, reference("Event")] }), taken),
+        "question": post("hook", "A question to a hook.", reference("HookQuestion"), answers),
     })
 }
 
@@ -60,6 +97,10 @@ fn operation(method: &str, endpoint: &Endpoint) -> Value {
         .map(|field| parameter(field, "path"));
     let parameters: Vec<Value> = in_path
         .chain(endpoint.query_fields().map(|field| parameter(field, "query")))
+        .chain(route.header.map(|(name, field)| {
+            let description = format!("In place of `{field}`.");
+            json!({ "name": name, "in": "header", "description": description, "required": false, "schema": { "type": "string" } })
+        }))
         .collect();
     if !parameters.is_empty() {
         operation["parameters"] = parameters.into();

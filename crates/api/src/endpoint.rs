@@ -63,6 +63,12 @@ impl Endpoints {
         endpoints
     }
 
+    /// Notes the schema of `T`, and those of the types in it.
+    pub(crate) fn add_schema<T: ToSchema>(&mut self) {
+        let schema = self.schema_of::<T>();
+        self.schemas.insert(T::name().into_owned(), schema);
+    }
+
     /// Notes the schemas of the types that `T` contains, and returns its own.
     fn schema_of<T: ToSchema>(&mut self) -> RefOr<Schema> {
         let mut contained = Vec::new();
@@ -78,8 +84,7 @@ impl Table for Endpoints {
         let content = if is_empty::<O::Output>() {
             Content::None
         } else {
-            let schema = self.schema_of::<O::Output>();
-            self.schemas.insert(name.clone(), schema);
+            self.add_schema::<O::Output>();
             Content::Json(name)
         };
         self.all.push(Endpoint {
@@ -121,6 +126,12 @@ impl Content {
             Self::Json(_) => "application/json",
             Self::File(media_type) => media_type,
         };
+        if media_type == "text/event-stream" {
+            // Otherwise nginx holds the events back.
+            response
+                .headers_mut()
+                .insert("x-accel-buffering", HeaderValue::from_static("no"));
+        }
         response
             .headers_mut()
             .insert(CONTENT_TYPE, HeaderValue::from_static(media_type));

@@ -17,6 +17,7 @@
 //! | the fields of a request; reading them from path, query and body | `fields`; `request` |
 //! | errors (RFC 9457) | `problem` |
 //! | the paths of Openfire's plugin REST API | `openfire/` |
+//! | the secret addresses of rooms, on the listener for browsers | `room_webhooks` |
 //! | the OpenAPI description | `description` |
 //! | the API for commands, without a listener; addresses of their requests | `local`; `url` |
 
@@ -29,6 +30,7 @@ mod middleware;
 mod openfire;
 mod problem;
 mod request;
+mod room_webhooks;
 mod routes;
 mod url;
 
@@ -42,6 +44,7 @@ pub use description::description;
 pub use endpoint::Endpoint;
 pub use local::LocalApi;
 pub use problem::Problem;
+pub use room_webhooks::room_webhook_router;
 pub use routes::{PUBLIC, table};
 pub use url::{path_of, query_of};
 

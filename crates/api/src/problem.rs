@@ -1,7 +1,10 @@
 //! Errors as problem details (RFC 9457), for programs and for people who read their output.
 
 use axum::{
-    http::{StatusCode, header::CONTENT_TYPE},
+    http::{
+        StatusCode,
+        header::{CONTENT_TYPE, RETRY_AFTER},
+    },
     response::{IntoResponse, Response},
 };
 use ops::OpsError;
@@ -130,6 +133,13 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
         OpsError::NoNode(_) => ("no-node", Status::NOT_FOUND, Some("node")),
         OpsError::NoSession(_) => ("no-session", Status::NOT_FOUND, Some("jid")),
         OpsError::NoToken(_) => ("no-token", Status::NOT_FOUND, Some("name")),
+        OpsError::NoIntegration(_) => ("no-integration", Status::NOT_FOUND, Some("name")),
+        OpsError::NoScope(_) => ("no-scope", Status::FORBIDDEN, None),
+        OpsError::EventsExpired(_) => ("events-expired", Status::GONE, Some("after")),
+        OpsError::NotSent(_) => ("not-sent", Status::UNPROCESSABLE_ENTITY, None),
+        OpsError::InDoubt => ("in-doubt", Status::GATEWAY_TIMEOUT, None),
+        OpsError::TryLater(_) => ("try-later", Status::SERVICE_UNAVAILABLE, None),
+        OpsError::TooFast => ("too-fast", Status::TOO_MANY_REQUESTS, None),
         OpsError::NoRoom(_) => ("no-room", Status::NOT_FOUND, Some("room")),
         OpsError::NoRoomAddress(_) => ("no-room-address", Status::UNPROCESSABLE_ENTITY, Some("room")),
         OpsError::RoomExists(_) => ("room-exists", Status::CONFLICT, Some("jid")),
@@ -189,6 +199,7 @@ impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let json = serde_json::to_vec(&self).expect("texts and a number are always JSON");
-        (status, [(CONTENT_TYPE, MEDIA_TYPE)], json).into_response()
+        let retry = (self.is("too-fast") || self.is("try-later")).then_some([(RETRY_AFTER, "1")]);
+        (status, retry, [(CONTENT_TYPE, MEDIA_TYPE)], json).into_response()
     }
 }

@@ -78,6 +78,12 @@ async fn handle(api: &Api, endpoint: &Endpoint, request: Request) -> Result<Resp
         let bytes = to_bytes(body, api.scope.body_bytes_max()).await.unwrap_or_default();
         values.extend(endpoint.read_body(&parts.headers, &bytes)?);
     }
+    if let Some((name, field)) = endpoint.route.header
+        && let Some(value) = parts.headers.get(name)
+    {
+        values.retain(|(other, _)| other != field);
+        values.push((field.to_owned(), String::from_utf8_lossy(value.as_bytes()).into()));
+    }
     Ok(endpoint
         .content
         .label((endpoint.run)(&api.services, &actor, values).await?))

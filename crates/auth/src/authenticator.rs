@@ -48,6 +48,7 @@ pub(crate) struct Inner {
     pub(crate) lockout: Lockout,
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
     pub(crate) sources: OnceLock<Arc<dyn Sources>>,
+    pub(crate) screening: OnceLock<Arc<dyn crate::Screening>>,
     pub(crate) refusal_time: RefusalTime,
     /// Cache of host ids. The id of a host never changes; the cache is replaced when hosts are added or deleted.
     hosts: RwLock<HashMap<String, HostId>>,
@@ -82,6 +83,7 @@ impl Authenticator {
             lockout: Lockout::new(secret.clone()),
             failure_reports: Batcher::new(&failure_report::UNWRITTEN, failure_report::UNWRITTEN_MAX),
             sources: OnceLock::new(),
+            screening: OnceLock::new(),
             refusal_time: RefusalTime::default(),
             fake_credentials: FakeCredentials::new(secret),
             iterations_changed: Notify::new(),

@@ -58,6 +58,7 @@ mod random;
 mod refusal_time;
 mod registration;
 mod scram;
+mod screening;
 mod settings;
 mod sources;
 mod step;
@@ -79,6 +80,7 @@ pub use lockout::{CountedLogin, LimitedSource, LoginKind, LoginSource, Outcome, 
 pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
 pub use registration::{Applicant, PreparedRegistration, Registered, RegistrationError, RegistrationSettings};
+pub use screening::{Attempt, Refusal, Screening};
 pub use settings::{BadCertificateAccount, CertificateAccount, Settings};
 pub use sources::{AccountChange, Decision, Proof, SourceNeeds, Sources, no_source_answer};
 pub use step::{Authenticated, Step};

@@ -18,7 +18,7 @@ use storage::{
 };
 use text::{Text, Translatable, text};
 
-use crate::{Authenticator, PasswordError};
+use crate::{Attempt, Authenticator, PasswordError, Refusal};
 
 pub(crate) const REGISTRATIONS: Limit = Limit {
     name: "registration_accounts",
@@ -137,6 +137,8 @@ pub enum RegistrationError {
     TooMany(RegistrationLimit),
     /// A source of accounts does not answer, and may have the name.
     NoSource,
+    /// A rule or a hook does not allow it.
+    Refused(Refusal),
     /// The password cannot be used.
     Password(#[from] PasswordError),
     /// The database failed.
@@ -174,6 +176,13 @@ impl Authenticator {
         };
         Box::pin(prepared.check()).await?;
         self.check_new_password(applicant.name(), applicant.password, false)?;
+        let attempt = Attempt {
+            jid: applicant.jid,
+            address: applicant.address,
+            mechanism: None,
+            software: None,
+        };
+        self.screen(attempt).await.map_err(RegistrationError::Refused)?;
         prepared.credentials = self.make_credentials(applicant.password).await?;
         Ok(prepared)
     }
@@ -323,6 +332,7 @@ impl Translatable for RegistrationError {
                 text!("too many accounts wait for approval: try again in a few days")
             }
             Self::NoSource => text!("the server cannot reach its source of accounts: try again later"),
+            Self::Refused(refusal) => Text::untranslated(&refusal.text),
             Self::Password(error) => error.text(),
             Self::Storage(error) => error.text(),
         }

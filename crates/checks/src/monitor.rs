@@ -62,6 +62,8 @@ struct Results {
     absent_sources: Vec<Finding>,
     /// Sources that were not fully taken over. Each member has all of them, from the database.
     incomplete_sources: Vec<Finding>,
+    /// Webhooks and feeds that are late, and hooks that fail. Each member has all of them, from the database.
+    integrations: Vec<Finding>,
     /// Problems of the other members, each with the name of its server.
     others: Vec<(String, ops::logins::Finding)>,
     ordered: OrderedCertificates,
@@ -101,7 +103,14 @@ impl HealthMonitor {
         let own = self.own_findings().into_iter();
         let results = self.results.lock();
         let own = own.chain(results.senders.clone());
-        let own = own.chain(results.incomplete_sources.iter().cloned().map(Into::into));
+        let own = own.chain(
+            results
+                .incomplete_sources
+                .iter()
+                .chain(&results.integrations)
+                .cloned()
+                .map(Into::into),
+        );
         let own = own.map(|it| (self.server.to_string(), it));
         HealthWarnings {
             looked_at: results.looked_at,
@@ -187,6 +196,25 @@ impl HealthMonitor {
             let (absent, incomplete) = findings.partition(|finding| finding.level == crate::Level::Error);
             self.results.lock().absent_sources = absent;
             self.results.lock().incomplete_sources = incomplete;
+            tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Looks for webhooks and feeds that are late, and for hooks that fail. Never returns.
+    pub async fn watch_integrations(self, services: Arc<Services>) {
+        loop {
+            // Database errors are reported by other checks.
+            if let Ok(warnings) = services.integrations.warnings().await {
+                let findings = warnings.into_iter().map(|it| Finding {
+                    level: if it.is_serious {
+                        crate::Level::Error
+                    } else {
+                        crate::Level::Warning
+                    },
+                    ..Finding::error(text::StaticText("integration"), it.message, it.advice)
+                });
+                self.results.lock().integrations = findings.collect();
+            }
             tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
         }
     }

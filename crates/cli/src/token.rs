@@ -18,9 +18,12 @@ pub(crate) struct Add {
     /// Administrator for whom the token acts. It never has more rights than they have.
     #[arg(long, value_name = "ADDRESS")]
     owner: String,
-    /// Role of the token.
-    #[arg(long)]
-    role: RoleName,
+    /// Role of the token. One with --scopes needs none.
+    #[arg(long, required_unless_present = "scopes")]
+    role: Option<RoleName>,
+    /// The only things that it may do: send:ADDRESS, send:* or events:FEED.
+    #[arg(long, value_delimiter = ',')]
+    scopes: Vec<String>,
     /// Host of a token with the role `host`.
     #[arg(long, required_if_eq("role", "host"))]
     host: Option<String>,
@@ -33,13 +36,14 @@ impl Handmade for Add {
     const COMMAND: &str = "token.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        if let Some(why) = self.role.wrong_flags(self.host.as_deref()) {
+        if let Some(why) = self.role.unwrap_or(RoleName::Owner).wrong_flags(self.host.as_deref()) {
             return Err(Failure::Usage(why.to_owned()));
         }
         let request = CreateToken {
             name: self.name,
             role: self.role,
             host: self.host,
+            scopes: self.scopes,
             expires_at: self.days.map(|days| Timestamp::now() + (i64::from(days) * 24).hours()),
             owner: Some(self.owner),
         };

@@ -54,13 +54,16 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "Components: programs that serve a domain of their own, such as gateways to other networks",
         "",
     ),
+    ("feed", "Feeds: events that a program reads", ""),
     ("file", "Uploaded files", "list"),
     ("group", "Groups of accounts, which can appear in rosters", ""),
     ("group.member", "Add and remove members and group administrators", ""),
+    ("hook", "Hooks: programs that are asked before a decision", ""),
     ("host", "Hosts: the domains that are served", ""),
     ("import", "Take over another server with all its data", ""),
     ("lockout", "Addresses that are blocked after failed logins", ""),
     ("mail", "Mail: test its settings", ""),
+    ("message", "Send a message for an account", ""),
     (
         "property",
         "System properties: settings that change while the server runs",
@@ -94,6 +97,12 @@ const NOUNS: &[(&str, &str, &str)] = &[
     ),
     ("room.message", "Messages of a room", "search delete"),
     ("room.service", "Further domains with chat rooms", ""),
+    ("room.webhook", "Secret addresses at which programs post to a room", ""),
+    (
+        "rule",
+        "Rules: who may write to whom, and which words and links are allowed",
+        "",
+    ),
     (
         "s2s",
         "Connections with the servers of other domains",
@@ -121,6 +130,7 @@ const NOUNS: &[(&str, &str, &str)] = &[
         "Warnings: failed servers, and problems with DNS and certificates",
         "",
     ),
+    ("webhook", "Webhooks: addresses that get events", ""),
 ];
 
 /// A command that is more than one operation. The comment of the type is its help.

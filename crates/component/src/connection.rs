@@ -13,9 +13,10 @@ use stream::{
     Connection, ConnectionError, OpenStream, QueueFull, QueueLimits, StanzaQueue, StreamEvent, Timeouts, TimerEvent,
     random_id,
 };
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Server, negotiation::shutting_down};
+use crate::{Privileges, Server, negotiation::shutting_down, privileged::Privileged};
 
 /// Limits for the stanzas that wait for one component.
 pub(crate) const QUEUE: QueueLimits = QueueLimits {
@@ -73,6 +74,7 @@ pub(crate) struct Component {
     remote: Budget<String>,
     /// Cancelled when the stream has to end.
     pub(crate) closing: CancellationToken,
+    pub(crate) settings_changed: Notify,
 }
 
 /// A stanza for a component.
@@ -93,6 +95,8 @@ struct ComponentStream<'a> {
     component: Arc<Component>,
     stream: OpenStream,
     queues: SenderQueues,
+    /// The privileges that the component was told of, and the number of their hosts.
+    announced: Option<(Privileges, usize)>,
 }
 
 /// End of a stream, with an error if there is one.
@@ -126,6 +130,7 @@ pub(crate) async fn serve(
         queue: StanzaQueue::default(),
         remote: Budget::new(&REMOTE_WAITING, REMOTE_BYTES_MAX, DOMAIN_BYTES_MAX),
         closing: CancellationToken::new(),
+        settings_changed: Notify::new(),
     });
     server
         .connected
@@ -138,7 +143,9 @@ pub(crate) async fn serve(
         queues: SenderQueues::new(&server.router, |task| {
             server.tasks.spawn(task);
         }),
+        announced: None,
     };
+    stream.announce_privileges();
     // The claim is released before the stream is closed, which may take long.
     let end = stream.run(claim).await;
     server.forget(&component);
@@ -221,6 +228,10 @@ impl ComponentStream<'_> {
                     }
                     return Some(Some(shutting_down()));
                 }
+                () = component.settings_changed.notified() => {
+                    self.announce_privileges();
+                    continue;
+                }
                 () = component.closing.cancelled() => {
                     let text = "another connection has replaced this one, or the component was removed";
                     return Some(Some(StreamError::with_text(StreamCondition::Conflict, text)));
@@ -280,7 +291,29 @@ impl ComponentStream<'_> {
             return Ok(());
         }
         monitoring::COMPONENT_STANZAS_RECEIVED.increment();
-        self.queues.push(stanza).await
+        let privileged = Privileged::of(self.server, domain, &stanza);
+        let Some((sender, privileged)) = privileged.and_then(|it| Some((it.sender(&stanza)?.clone(), it))) else {
+            return self.queues.push(stanza).await;
+        };
+        let (bytes, work) = (stanza.size(), self.server.clone().act(stanza, privileged));
+        self.queues.push_work(&sender, bytes, Box::pin(work)).await
+    }
+
+    /// Tells the component of its privileges, unless it knows them.
+    fn announce_privileges(&mut self) {
+        let settings = self.server.settings.load();
+        let Some(privileges) = settings.privileges_of(&self.component.domain) else {
+            self.announced = None;
+            return;
+        };
+        let announcements = self.server.announcements(privileges);
+        let announced = Some((privileges.clone(), announcements.len()));
+        if announced != self.announced {
+            for stanza in announcements.iter().chain(&self.server.present_users(privileges)) {
+                self.stream.connection().write_stanza(stanza);
+            }
+            self.announced = announced;
+        }
     }
 
     fn timer(&mut self, event: TimerEvent) -> Result<(), StreamError> {

@@ -7,6 +7,7 @@
 //! | claim of a domain, also from an earlier connection that is dead | `claim` |
 //! | stream of a component | `connection` |
 //! | stanzas for components, also from other nodes | `service` |
+//! | components that act for users (XEP-0356) | `privileges`, `privileged`, `presence` |
 //! | stanzas of chat rooms that wait for a component to connect again | `outage` |
 //!
 //! A component is connected to one node of a cluster. The other nodes send its stanzas there.
@@ -15,6 +16,9 @@ mod claim;
 mod connection;
 mod negotiation;
 mod outage;
+mod presence;
+mod privileged;
+mod privileges;
 mod service;
 mod settings;
 
@@ -30,6 +34,8 @@ use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use transport::{Accepted, Io, Listener};
 
+pub use presence::PrivilegedPresence;
+pub use privileges::{NoPrivilege, Privileges};
 pub use settings::{ComponentSecret, LiveSettings, NoComponentSecret, Settings};
 
 use connection::Component;
@@ -40,7 +46,7 @@ use service::ComponentService;
 pub const LIMITS: &[&limits::Limit] = &[&connection::BYTES, &connection::WAITING, &connection::REMOTE_WAITING];
 
 /// XEPs about components.
-pub const XEPS: &[Xep] = &[Xep(114, "1.6")];
+pub const XEPS: &[Xep] = &[Xep(114, "1.6"), Xep(356, "0.4.1")];
 
 /// Serves components.
 pub struct Server {
@@ -115,6 +121,9 @@ impl Server {
         for component in connected.values().filter(|component| !is_known(&component.domain)) {
             component.closing.cancel();
         }
+        connected
+            .values()
+            .for_each(|component| component.settings_changed.notify_one());
     }
 
     /// Accepts components until this server stops.

@@ -6,6 +6,8 @@ use arc_swap::ArcSwap;
 use protocol::Jid;
 use setting::{Check, Properties, StaticText};
 
+use crate::Privileges;
+
 /// Settings that may change at any time. After a change, call [`Server::register`](crate::Server::register).
 pub type LiveSettings = setting::Live<Settings>;
 
@@ -22,6 +24,11 @@ pub struct Settings {
     /// Domains of the components that guests can write to.
     #[property("components.for_guests", "Components that guests can write to", list = router::DOMAINS)]
     pub for_guests: Vec<String>,
+    /// Components that act for users (XEP-0356), each with its privileges: gateway, roster, roster-get, message, presence,
+    /// upload, iq:NAMESPACE, iq-get:NAMESPACE. They hold for the host above the component, unless host:DOMAIN or host:* names
+    /// others.
+    #[property("components.privileges", "Privileges of components", list = PRIVILEGES)]
+    pub privileges: Vec<Privileges>,
     /// Time for a component to answer a ping (1 s to 1 min). Default 5 s.
     #[default(Duration::from_secs(5))]
     pub answer_limit: Duration,
@@ -53,6 +60,12 @@ impl Settings {
     pub(crate) fn allows_guests(&self, domain: &str) -> bool {
         let mut listed = self.for_guests.iter().filter_map(|text| text.parse::<Jid>().ok());
         listed.any(|jid| jid.as_str() == domain)
+    }
+
+    /// Privileges of the component of a domain.
+    #[must_use]
+    pub fn privileges_of(&self, domain: &str) -> Option<&Privileges> {
+        self.privileges.iter().find(|privileges| privileges.domain == domain)
     }
 
     /// Secret of the component of a domain; `None`: there is no such component.
@@ -93,6 +106,14 @@ impl fmt::Debug for ComponentSecret {
             .finish_non_exhaustive()
     }
 }
+
+const PRIVILEGES: Check = Check {
+    allowed: StaticText(
+        "domains with privileges, such as \"gateway.example.org=roster message\"; the privileges are gateway, roster, \
+         roster-get, message, presence, upload, iq:NAMESPACE, iq-get:NAMESPACE and host:DOMAIN",
+    ),
+    is_allowed: |text| text.parse::<Privileges>().is_ok(),
+};
 
 const COMPONENTS: Check = Check {
     allowed: StaticText("domains with a secret, such as \"gateway.example.org=secret\""),

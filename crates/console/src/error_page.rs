@@ -72,6 +72,7 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
         | OpsError::NoSession(_)
         | OpsError::NoSessionAddress(_)
         | OpsError::NoToken(_)
+        | OpsError::NoIntegration(_)
         | OpsError::NoChange(_)
         | OpsError::NoAccountAddress(_) => StatusCode::NOT_FOUND,
         OpsError::TooManyCodes | OpsError::TooManyTries => StatusCode::TOO_MANY_REQUESTS,

@@ -44,12 +44,15 @@ const ADMINISTRATION: &[Page] = &[
     ("/settings", Label("Settings")),
     ("/administrators", Label("Administrators")),
     ("/tokens", Label("API tokens")),
+    ("/integrations", Label("Integrations")),
     ("/lockouts", Label("Blocked logins")),
     ("/audit", Label("Audit")),
     ("/compliance", Label("Compliance archive")),
 ];
 
-/// Pages under the entry "Abuse". Each has a tab on all of them.
+/// Pages that share an entry of the menu, which is the first of them. Each has a tab on all of them.
+const TABS: [&[Page]; 2] = [ABUSE, INTEGRATIONS];
+
 const ABUSE: &[Page] = &[
     ("/abuse", Label("Senders")),
     ("/reports", Label("Reports")),
@@ -57,8 +60,18 @@ const ABUSE: &[Page] = &[
     ("/abuse/strangers", Label("Messages of strangers")),
 ];
 
+const INTEGRATIONS: &[Page] = &[
+    ("/integrations", Label("Webhooks")),
+    ("/integrations/feeds", Label("Feeds")),
+    ("/integrations/hooks", Label("Hooks")),
+    ("/integrations/rules", Label("Rules")),
+];
+
 /// Pages that only the search box finds.
 const OTHERS: &[Page] = &[
+    ("/integrations/feeds", Label("Feeds")),
+    ("/integrations/hooks", Label("Hooks")),
+    ("/integrations/rules", Label("Rules")),
     ("/reports", Label("Reports")),
     ("/blocklist", Label("Block list")),
     ("/abuse/strangers", Label("Messages of strangers")),
@@ -138,7 +151,14 @@ const SEARCH_WORDS: &[Page] = &[
         Label("configuration options system properties limits##search"),
     ),
     ("/administrators", Label("owner role rights colleague##search")),
-    ("/tokens", Label("rest scripts##search")),
+    ("/tokens", Label("rest scripts bots scopes##search")),
+    ("/integrations", Label("webhooks events plugins bots##search")),
+    ("/integrations/feeds", Label("events sse##search")),
+    ("/integrations/hooks", Label("plugins interceptor##search")),
+    (
+        "/integrations/rules",
+        Label("packet filter content filter words links censor who may write to whom##search"),
+    ),
     ("/lockouts", Label("cannot log in failed address unblock##search")),
     ("/audit", Label("who changed a setting an account##search")),
     (
@@ -172,7 +192,7 @@ pub(crate) struct MenuItem {
 /// The menu for this role, on the page with this path.
 pub(crate) fn menu(role: &Role, path: &str) -> Vec<MenuGroup> {
     let allowed = paths(role);
-    let path = if is_about_abuse(path) { "/abuse" } else { path };
+    let path = tabs_of(path).first().map_or(path, |(first, _)| *first);
     let item = |&(page, label): &Page| MenuItem {
         path: page,
         label,
@@ -191,24 +211,25 @@ pub(crate) fn menu(role: &Role, path: &str) -> Vec<MenuGroup> {
 
 /// The tabs for this role, on the page with this path.
 pub(crate) fn tabs(role: &Role, path: &str) -> Vec<MenuItem> {
-    if !is_about_abuse(path) {
+    let tabs = tabs_of(path);
+    if tabs.is_empty() {
         return Vec::new();
     }
-    let (allowed, here) = (paths(role), ABUSE.iter().rfind(|(page, _)| path.starts_with(page)));
+    let (allowed, here) = (paths(role), tabs.iter().rfind(|(page, _)| path.starts_with(page)));
     let item = |&(page, label): &Page| MenuItem {
         path: page,
         label,
         is_here: here.is_some_and(|(here, _)| *here == page),
     };
-    ABUSE
-        .iter()
+    tabs.iter()
         .filter(|(page, _)| allowed.contains(page))
         .map(item)
         .collect()
 }
 
-fn is_about_abuse(path: &str) -> bool {
-    ABUSE.iter().any(|(page, _)| path.starts_with(page))
+fn tabs_of(path: &str) -> &'static [Page] {
+    let has_page = |tabs: &&[Page]| tabs.iter().any(|(page, _)| path.starts_with(page));
+    TABS.into_iter().find(has_page).unwrap_or_default()
 }
 
 /// Words of a search, which is in lower case. Fillers are left out if there are other words.

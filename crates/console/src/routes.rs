@@ -72,6 +72,8 @@ fn routes() -> Vec<Route> {
         pages::registrations::routes(),
         pages::room_administrators::routes(),
         pages::room_services::routes(),
+        pages::room_webhooks::routes(),
+        pages::integrations::routes(),
         pages::compliance::routes(),
         pages::import::routes(),
         pages::room::routes(),

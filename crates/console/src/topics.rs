@@ -158,6 +158,12 @@ pub(crate) const TOPICS: &[Topic] = &[
         prefixes: &["acme."],
     },
     Topic {
+        slug: "events",
+        title: Label("Events"),
+        about: Label("How long events wait for webhooks and feeds."),
+        prefixes: &["events."],
+    },
+    Topic {
         slug: "mail",
         title: Label("Mail"),
         about: Label("The server that sends mail: warnings, and links for new passwords."),

@@ -19,6 +19,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Limit> {
         proxy65::LIMITS,
         storage::LIMITS,
         sources::LIMITS,
+        integrations::LIMITS,
         ops::LIMITS,
     ];
     crates.into_iter().flatten().copied()

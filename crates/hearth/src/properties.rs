@@ -30,6 +30,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<s2s::Settings>()
         .with::<router::Settings>()
         .with::<component::Settings>()
+        .with::<integrations::Settings>()
         .with::<muc::Settings>()
         .with::<files::Settings>()
         .with::<proxy65::Settings>()

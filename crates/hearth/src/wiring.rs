@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use auth::{Authenticator, SystemRandom, TokenPepper};
 use backup::ServerFiles;
+use integrations::Integrations;
 use ops::{
     Services,
     accounts::AccountCounts,
@@ -58,12 +59,10 @@ pub(crate) fn sources(
     certificates: &CertificateManager,
     settings: &Current,
 ) -> Arc<Sources> {
-    let certificates = certificates.clone();
-    let tls = move || certificates.client_tls().map_err(|why| why.to_string());
     let sources = Sources::new(
         storage.clone(),
         sealing.clone(),
-        Arc::new(tls),
+        client_tls(certificates),
         config.node_name.clone(),
     );
     let configured = Arc::clone(&sources);
@@ -72,12 +71,42 @@ pub(crate) fn sources(
     sources
 }
 
+/// Webhooks, feeds, hooks and rules. They apply from now on, also to logins.
+pub(crate) async fn integrations(
+    config: &Config,
+    storage: &Storage,
+    sealing: &Sealing,
+    authenticator: &Authenticator,
+    certificates: &CertificateManager,
+    settings: &Current,
+) -> Result<Arc<Integrations>, StorageError> {
+    let tls = client_tls(certificates);
+    let integrations = Integrations::new(
+        storage.clone(),
+        sealing.clone(),
+        tls,
+        settings.live(),
+        &config.node_name,
+    );
+    integrations.load().await?;
+    authenticator.use_screening(integrations.clone());
+    Ok(integrations)
+}
+
+fn client_tls(
+    certificates: &CertificateManager,
+) -> Arc<dyn Fn() -> Result<Arc<rustls::ClientConfig>, String> + Send + Sync> {
+    let certificates = certificates.clone();
+    Arc::new(move || certificates.client_tls().map_err(|why| why.to_string()))
+}
+
 /// Dependencies of [`Services`].
 pub(crate) struct ServiceParts<'a> {
     pub(crate) storage: &'a Storage,
     pub(crate) properties: &'a Properties,
     pub(crate) authenticator: &'a Authenticator,
     pub(crate) sources: &'a Arc<Sources>,
+    pub(crate) integrations: &'a Arc<Integrations>,
     /// Router of the running server.
     pub(crate) router: Option<Arc<router::Router>>,
     pub(crate) live: Arc<dyn SessionControl>,
@@ -104,6 +133,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         properties,
         authenticator,
         sources,
+        integrations,
         router,
         live,
         cluster,
@@ -136,6 +166,7 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         database_address: mask_url(&config.database.url),
         federation: remote_servers,
         files: links.files.clone(),
+        integrations: Arc::clone(integrations),
         invitations: Invitations {
             storage: storage.clone(),
             sessions: Arc::clone(&live),

@@ -32,6 +32,21 @@ declare! {
     /// Times that a limit has refused or delayed something.
     LIMIT_REFUSALS: LabelledCounter = Counter "hearth_limit_refusals_total" [LIMIT];
 
+    // Other programs
+
+    /// Events that this server has created for webhooks and feeds.
+    EVENTS: Counter = Counter "hearth_events_total";
+    /// Events that are lost, because the database did not take them.
+    EVENTS_DROPPED: Counter = Counter "hearth_events_dropped_total";
+    /// Requests to webhooks that have failed. They are repeated.
+    WEBHOOK_FAILURES: Counter = Counter "hearth_webhook_failures_total";
+    /// Age of the oldest event that a webhook or the reader of a feed has not got yet.
+    EVENTS_DELAY: Gauge = Gauge "hearth_events_delay_seconds";
+    /// Questions to hooks that have got no valid answer in time.
+    HOOK_FAILURES: Counter = Counter "hearth_hook_failures_total";
+    /// Times that a rule or a hook has refused something.
+    POLICY_REFUSALS: Counter = Counter "hearth_policy_refusals_total";
+
     // Logins
 
     /// Successful logins.

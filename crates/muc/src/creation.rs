@@ -10,6 +10,7 @@ use crate::{
     config::Config,
     persist::{self, Loaded},
     room::no_such_room,
+    room_events,
     service::Shared,
     settings::{Creation, Settings},
     standing::counts_by_domain,
@@ -67,6 +68,7 @@ pub(crate) async fn create(
         ));
     }
     check_address(cx, service.clone(), address, creator, &settings).await?;
+    cx.check_new_room(creator, address).await?;
     if is_admin {
         return add(cx, service, address, creator, &settings).await;
     }
@@ -84,7 +86,14 @@ pub(crate) async fn create(
 }
 
 async fn take_back(cx: &Context, created: &Created) {
-    if let Err(error) = cx.storage().rooms().destroy(created.number, false, None).await {
+    let event = room_events::destroyed(cx, &created.state.address);
+    if let Err(error) = cx
+        .storage()
+        .rooms()
+        .publishing(event)
+        .destroy(created.number, false, None)
+        .await
+    {
         // It is a temporary room without occupants, and those are deleted from time to time.
         tracing::warn!(
             target: "muc", room = %created.state.address, %error,
@@ -133,7 +142,10 @@ async fn add(
     let mut state = RoomState::new(address.clone(), config, affiliations);
     state.is_locked = true;
     let name = address.local().unwrap_or_default();
-    let rooms = cx.storage().rooms();
+    let rooms = cx
+        .storage()
+        .rooms()
+        .publishing(room_events::created(cx, address, owner));
     let created = rooms
         .create(service, name, owner.bare_str(), &persist::stored_config(&state))
         .await;

@@ -73,6 +73,7 @@ mod relays;
 mod request;
 mod rights;
 mod room;
+mod room_events;
 mod room_limit;
 mod room_request;
 mod service;

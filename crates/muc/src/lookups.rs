@@ -9,6 +9,7 @@ use storage::{LogId, LogOwner, RoomNumber};
 use crate::{
     behaviours::Strangers,
     logged::Logged,
+    nickname::Nickname,
     request::{Invitation, IqRequest, MessageRequest, PresenceRequest, Request},
     rights::Right,
     room_request::{Facts, Invitee},
@@ -47,9 +48,10 @@ pub(crate) async fn facts(
     cx: &Context,
     shared: &Shared,
     (state, number): (&RoomState, Option<RoomNumber>),
-    sender: &Jid,
+    (sender, stanza): (&Jid, &Stanza),
     request: &Request,
 ) -> Result<Facts, StanzaError> {
+    check_rules(cx, state, (sender, stanza), request)?;
     let mut facts = Facts::of_room(shared, cx.node());
     match request {
         Request::Presence(PresenceRequest::Join(_) | PresenceRequest::Update(_)) => {
@@ -60,6 +62,9 @@ pub(crate) async fn facts(
         Request::Message(MessageRequest::Invite(invitations)) => {
             facts.standing = Standing::of(cx, state, sender);
             facts.invitees = invitees(cx, state, sender, invitations).await?;
+        }
+        Request::Message(MessageRequest::Post(_)) if !cx.hosts().contains(sender.domain()) => {
+            return Err(Condition::NotAcceptable.into());
         }
         Request::Message(MessageRequest::WritePrivately(nick)) => {
             facts.is_blocked = is_blocked(cx, state, sender, nick).await?;
@@ -79,6 +84,40 @@ pub(crate) async fn facts(
         _ => {}
     }
     Ok(facts)
+}
+
+/// Applies the server's rules where only the room knows the recipient or the nickname. No hook is asked here: the whole room
+/// would wait for it.
+fn check_rules(
+    cx: &Context,
+    state: &RoomState,
+    (sender, stanza): (&Jid, &Stanza),
+    request: &Request,
+) -> Result<(), StanzaError> {
+    let own = state.occupants.of(sender);
+    let as_occupant = |nick: &str| {
+        state
+            .address
+            .with_resource(nick)
+            .map_or(Ok(()), |it| cx.check_occupant(sender, &it))
+    };
+    match request {
+        Request::Message(MessageRequest::WritePrivately(nick)) | Request::Iq(IqRequest::ToOccupant(nick)) => {
+            let recipient = own.and(state.occupants.named(nick));
+            recipient.map_or(Ok(()), |recipient| cx.check_passed_on(stanza, &recipient.user))
+        }
+        Request::Message(MessageRequest::Invite(all)) => {
+            all.iter().try_for_each(|it| cx.check_passed_on(stanza, &it.to))
+        }
+        Request::Message(MessageRequest::Decline(answer)) => cx.check_passed_on(stanza, &answer.to),
+        Request::Presence(PresenceRequest::Update(nick)) if own.is_some_and(|own| own.nick != *nick) => {
+            as_occupant(nick.as_str())
+        }
+        Request::Message(MessageRequest::Post(nick)) => sender
+            .local()
+            .map_or(Ok(()), |name| as_occupant(nick.as_ref().map_or(name, Nickname::as_str))),
+        _ => Ok(()),
+    }
 }
 
 /// Largest list for an asker, in bytes. Other servers close a stream that has a longer stanza.

@@ -5,7 +5,8 @@ use std::{collections::VecDeque, sync::Arc};
 use protocol::{Jid, ns, stream::tree, xep::muc::Affiliation};
 use router::{Context, Trust};
 use storage::{
-    ArchiveFilter, DestroyedRoom, PageEnd, RoomConfig, RoomNumber, RoomService, Storage, StorageError, StoredMessage,
+    Appended, ArchiveFilter, DestroyedRoom, PageEnd, RoomConfig, RoomNumber, RoomService, Storage, StorageError,
+    StoredMessage,
 };
 
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
     hats::Hats,
     logged::{Logged, Origin},
     notification::Recipients,
+    room_events,
     room_request::Output,
     settings::Settings,
     state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
@@ -140,7 +142,7 @@ pub(crate) fn stored_config(state: &RoomState) -> RoomConfig {
 
 /// Whether a request has changed anything that must be stored.
 pub(crate) fn is_change(before: &RoomState, after: &RoomState, output: &Output) -> bool {
-    output.message.is_some() || has_other_changes(before, after, output)
+    output.message.is_some() || output.unstored.is_some() || has_other_changes(before, after, output)
 }
 
 /// Whether a request has done nothing but send a message to everybody.
@@ -167,23 +169,27 @@ fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> 
 /// Writes the differences between two states, and the output of the request between them. Nothing is written for most requests.
 /// `stranger`: see [`stranger`].
 pub(crate) async fn save(
-    storage: &Storage,
+    cx: &Context,
     room: RoomNumber,
     (before, after): (&RoomState, &RoomState),
     output: &Output,
     settings: &Settings,
     stranger: Option<&str>,
 ) -> Result<(), StorageError> {
-    let rooms = storage.rooms();
+    let (storage, rooms) = (cx.storage(), cx.storage().rooms());
     if let Some(destruction) = &output.destroyed {
         let alternate = destruction.alternate.as_ref().map(Jid::as_str);
         let keeps_address = before.config.is_persistent && !before.is_locked && settings.reserved_days > 0;
-        return rooms.destroy(room, keeps_address, alternate).await;
+        let mut events = room_events::visits(cx, before, after);
+        events.extend(room_events::destroyed(cx, &after.address));
+        return rooms.publishing(events).destroy(room, keeps_address, alternate).await;
     }
     if !Arc::ptr_eq(&before.affiliations, &after.affiliations) {
         let (changed, removed) = after.affiliations.changes_since(&before.affiliations);
         // Affiliations by groups are stored with the groups.
         if !changed.is_empty() || !removed.is_empty() {
+            let addresses = changed.iter().map(|row| &row.jid).chain(&removed);
+            let rooms = rooms.publishing(room_events::affiliations(cx, (before, after), addresses));
             rooms.set_affiliations(room, &changed, &removed).await?;
         }
     }
@@ -211,29 +217,40 @@ pub(crate) async fn save(
             .replace_archived(room.into(), message.id, &row.stanza)
             .await?;
     }
-    let Some(message) = &output.message else { return Ok(()) };
-    storage
-        .log()
-        .append(row(room, after, message, settings, stranger))?
-        .await?;
+    let appended = append(cx, room, after, output, settings, stranger)?;
+    let Some((appended, message)) = appended.zip(output.message.as_ref()) else {
+        return Ok(());
+    };
+    appended.await?;
     if after.subject.as_ref().is_some_and(|subject| subject.id == message.id) {
         rooms.set_subject(room, &message.to_subject(&after.address)).await?;
     }
     Ok(())
 }
 
-/// The row of a new message. `stranger`: see [`stranger`].
-pub(crate) fn row(
+/// Queues the new message of a request for the log, with its event. `None` if it is not stored. `stranger`: see
+/// [`stranger`].
+pub(crate) fn append(
+    cx: &Context,
     room: RoomNumber,
     state: &RoomState,
-    message: &Logged,
+    output: &Output,
     settings: &Settings,
     stranger: Option<&str>,
-) -> StoredMessage {
-    StoredMessage {
+) -> Result<Option<Appended>, StorageError> {
+    let log = cx.storage().log();
+    if let Some(message) = &output.unstored {
+        log.publish(room_events::message(cx, &state.address, message, false));
+    }
+    let Some(message) = &output.message else {
+        return Ok(None);
+    };
+    let row = StoredMessage {
         stranger: stranger.map(str::to_owned),
         ..message.to_row(room, expiry(state, settings, message))
-    }
+    };
+    let event = room_events::message(cx, &state.address, message, true);
+    log.append_with(row, Vec::from_iter(event)).map(Some)
 }
 
 /// Whether a change of a room changes the bookmarks that the members of its groups have.

@@ -203,9 +203,12 @@ impl Way {
             Request::Presence(PresenceRequest::Leave) | Request::Undelivered if occupant.is_some() => Self::Exit,
             Request::Presence(PresenceRequest::Update(_)) if occupant.is_some() => Self::Everybody,
             Request::Presence(PresenceRequest::Join(_))
-            | Request::Message(MessageRequest::Speak | MessageRequest::Retract(_) | MessageRequest::ChangeSubject) => {
-                Self::Everybody
-            }
+            | Request::Message(
+                MessageRequest::Speak
+                | MessageRequest::Post(_)
+                | MessageRequest::Retract(_)
+                | MessageRequest::ChangeSubject,
+            ) => Self::Everybody,
             Request::Iq(IqRequest::ToOccupant(nick)) if occupant.is_some_and(|own| own.nick.as_str() == nick) => {
                 Self::Room
             }

@@ -80,6 +80,8 @@ pub(crate) struct HistoryLimits {
 pub(crate) enum MessageRequest {
     /// §7.4: to everybody.
     Speak,
+    /// To everybody, from a program that is not in the room. It may ask for a nickname.
+    Post(Option<Nickname>),
     /// XEP-0424: takes back the sender's message with this ID. Everybody gets the message that says so.
     Retract(String),
     /// §8.1.
@@ -181,7 +183,7 @@ impl Request {
                     return Err(bad_request("a message for one occupant cannot have the type groupchat"));
                 }
                 Some(nick) => MessageRequest::WritePrivately(nick.to_owned()),
-                None if kind == MessageType::Groupchat => public_message(stanza),
+                None if kind == MessageType::Groupchat => public_message(stanza, room)?,
                 // Nobody waits for an answer to a headline.
                 None if kind == MessageType::Headline => return Ok(Self::Ignore),
                 None => message_to_room(stanza)?,
@@ -237,11 +239,17 @@ impl HistoryLimits {
     }
 }
 
-fn public_message(stanza: &Stanza) -> MessageRequest {
-    if is_subject_change(stanza) {
-        return MessageRequest::ChangeSubject;
+fn public_message(stanza: &Stanza, room: &Jid) -> Result<MessageRequest, StanzaError> {
+    if stanza.from.as_ref().is_some_and(Jid::is_bare)
+        && let Some(post) = stanza.find("post", ns::ROOM_POST)
+    {
+        let nick = post.attr("nick").map(|nick| Nickname::parse(&nick, room));
+        return nick.transpose().map(MessageRequest::Post);
     }
-    retraction::retracted_id(stanza).map_or(MessageRequest::Speak, MessageRequest::Retract)
+    if is_subject_change(stanza) {
+        return Ok(MessageRequest::ChangeSubject);
+    }
+    Ok(retraction::retracted_id(stanza).map_or(MessageRequest::Speak, MessageRequest::Retract))
 }
 
 /// Messages for the room itself that are not of the type groupchat.

@@ -89,6 +89,8 @@ pub(crate) struct Output {
     pub(crate) notifications: Vec<Notification>,
     /// Message to store before anybody gets a stanza.
     pub(crate) message: Option<Arc<Logged>>,
+    /// Message that is not stored, but is worth an event.
+    pub(crate) unstored: Option<Box<Logged>>,
     /// Set if everybody gets the message of the sender, stored or not. It must not be sent twice.
     pub(crate) public: Option<Origin>,
     /// Stored message to replace, because it was retracted.

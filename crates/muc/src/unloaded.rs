@@ -10,7 +10,7 @@ use crate::{
     lookups,
     notification::Recipients,
     persist,
-    request::{IqRequest, PresenceRequest, Request},
+    request::{IqRequest, MessageRequest, PresenceRequest, Request},
     room::no_such_room,
     room_request::{Output, RoomRequest},
     service::Shared,
@@ -86,10 +86,10 @@ async fn try_answer(
         // Only a room that runs knows who has hats.
         (Request::Iq(IqRequest::RunCommand(_)), Some(_)) => return Ok(None),
         (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::AnswerToOccupant(_)), None) => {}
-        (Request::Iq(_), None) => return Err(no_such_room()),
+        (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),
         _ => {}
     }
-    let facts = lookups::facts(cx, shared, (&state, number), sender, &parsed).await?;
+    let facts = lookups::facts(cx, shared, (&state, number), (sender, stanza), &parsed).await?;
     let before = state.clone();
     let request = RoomRequest {
         room: &mut state,

@@ -39,6 +39,9 @@ pub(crate) fn fate(name: &str) -> Text {
         "broadcast" | "motd" | "registration" | "subscription" | "emaillistener" | "blacklistspam" | "mucrtbl" => {
             text!("its settings are left out; the manual names its counterpart")
         }
+        "packetfilter" | "contentfilter" => {
+            text!("built in, but its rules are left out: enter them on the page Integrations")
+        }
         "gateway" | "kraken" => text!("its data is left out: connect a gateway as a component"),
         _ => text!("it has no counterpart, and its data is left out"),
     }

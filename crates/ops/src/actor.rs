@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use protocol::Jid;
 use text::{Text, Translatable, text};
 
-use crate::OpsError;
+use crate::{OpsError, integrations::Scope};
 
 /// A person or program that requests an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +55,13 @@ pub enum Role {
     GroupAdmin,
     /// No permissions beyond the own account. Nobody grants this role: every other account has it.
     User,
+    /// Permission for these scopes, and nothing else. A token with scopes has it.
+    Program {
+        /// The role that the token would have without them: [`Role::Owner`] or [`Role::Host`].
+        within: Box<Role>,
+        /// The scopes.
+        scopes: Vec<Scope>,
+    },
 }
 
 /// Minimum role for an operation. The operation itself decides which accounts and hosts the actor can access.
@@ -70,6 +77,8 @@ pub enum Needs {
     Change,
     /// A role that can change the members of a group.
     Members,
+    /// A token with scopes, or a role that can change the whole server or one host. The operation checks the scope.
+    Program,
     /// Role of an owner.
     Owner,
 }
@@ -79,7 +88,8 @@ impl Needs {
     #[must_use]
     pub fn allows(self, role: &Role) -> bool {
         match self {
-            Self::Account => true,
+            Self::Account => !matches!(role, Role::Program { .. }),
+            Self::Program => matches!(role, Role::Owner | Role::Host(_) | Role::Program { .. }),
             Self::Login => matches!(role, Role::Owner | Role::Host(_) | Role::ReadOnly),
             Self::Server => matches!(role, Role::Owner | Role::ReadOnly),
             Self::Change => matches!(role, Role::Owner | Role::Host(_)),
@@ -112,7 +122,7 @@ impl Actor {
     pub fn require_host(&self, domain: &str) -> Result<(), OpsError> {
         match self.role() {
             Role::Host(own) if own != domain => Err(self.denied(Text::untranslated(domain))),
-            Role::GroupAdmin | Role::User => Err(self.denied(Text::untranslated(domain))),
+            Role::GroupAdmin | Role::User | Role::Program { .. } => Err(self.denied(Text::untranslated(domain))),
             Role::Owner | Role::Host(_) | Role::ReadOnly => Ok(()),
         }
     }
@@ -184,6 +194,10 @@ impl Translatable for Role {
             Self::ReadOnly => text!("read-only"),
             Self::GroupAdmin => text!("administrator of groups"),
             Self::User => text!("user"),
+            Self::Program { scopes, .. } => {
+                let scopes: Vec<_> = scopes.iter().map(Scope::to_string).collect();
+                text!("only {scopes}", scopes = scopes.join(", "))
+            }
         }
     }
 }

@@ -260,6 +260,20 @@ pub enum OpsError {
     NoSessionAddress(String),
     /// Unknown session.
     NoSession(Jid),
+    /// Unknown webhook, feed, hook or rule.
+    NoIntegration(String),
+    /// The token lacks this scope.
+    NoScope(String),
+    /// Events have expired unread. The value is the cursor of the last one.
+    EventsExpired(i64),
+    /// The server or the recipient has refused a message.
+    NotSent(Text),
+    /// It is not known yet whether a message was sent.
+    InDoubt,
+    /// Nothing was done, but a later attempt may succeed.
+    TryLater(Text),
+    /// A program sends too many requests.
+    TooFast,
     /// The database failed.
     Storage(#[from] StorageError),
 }

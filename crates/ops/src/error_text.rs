@@ -61,6 +61,17 @@ impl Translatable for OpsError {
             Self::NoDevice => text!("the account has no such device; it may be logged out already"),
             Self::NoAdministrator(account) => text!("{account} is not an administrator"),
             Self::LastOwner(account) => text!("{account} is the only owner: make another account an owner first"),
+            Self::NoIntegration(name) => text!("there is nothing with the name {name}"),
+            Self::NoScope(scope) => text!("this needs a token with the scope {scope}"),
+            Self::EventsExpired(cursor) => {
+                text!(
+                    "events have expired before they were read: continue without them, with after={cursor}",
+                    cursor = cursor.to_string()
+                )
+            }
+            Self::NotSent(why) | Self::TryLater(why) => why.clone(),
+            Self::InDoubt => text!("the message may still be sent: repeat the request with the same idempotency key"),
+            Self::TooFast => text!("there are too many requests: try again in a second"),
             Self::NoToken(name) => text!("there is no token {name}"),
             Self::TokenExists(name) => text!("there is a token {name} already"),
             Self::TokenName => text!("a token name has 1 to 64 characters: letters a to z, digits, and - _ ."),

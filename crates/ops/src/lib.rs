@@ -26,6 +26,7 @@ pub mod files;
 pub mod groups;
 pub mod hosts;
 pub mod imports;
+pub mod integrations;
 pub mod invitations;
 pub mod logins;
 pub mod openfire_api;
@@ -89,6 +90,7 @@ pub fn declare(table: &mut impl Table) {
     groups::declare(table);
     hosts::declare(table);
     imports::declare(table);
+    integrations::declare(table);
     invitations::declare(table);
     properties::declare(table);
     pubsub::declare(table);

@@ -55,6 +55,8 @@ pub struct Services {
     pub files: files::Files,
     /// The import that the console has started on this server.
     pub import: RunningImport,
+    /// Webhooks, feeds, hooks and rules.
+    pub integrations: Arc<integrations::Integrations>,
     /// Links of invitations.
     pub invitations: Invitations,
     /// Logging in to the console, and out.

@@ -163,6 +163,15 @@ pub const PUSH: &str = "urn:xmpp:push:0";
 pub const STANZA_IDS: &str = "urn:xmpp:sid:0";
 /// XEP-0363: HTTP File Upload.
 pub const HTTP_UPLOAD: &str = "urn:xmpp:http:upload:0";
+/// XEP-0356: Privileged Entity.
+pub const PRIVILEGE: &str = "urn:xmpp:privilege:2";
+/// Of this server: `<post nick='…'/>` marks the message of a program that is not in the room. It counts only from a
+/// bare JID of a local host, so no client can use it.
+pub const ROOM_POST: &str = "urn:hearth:post";
+/// XEP-0071: XHTML-IM.
+pub const XHTML_IM: &str = "http://jabber.org/protocol/xhtml-im";
+/// XEP-0066: Out of Band Data.
+pub const OUT_OF_BAND: &str = "jabber:x:oob";
 /// XEP-0379: Pre-Authenticated Roster Subscription.
 pub const PRE_AUTH: &str = "urn:xmpp:pars:0";
 /// XEP-0377: Spam Reporting.

@@ -426,9 +426,8 @@ impl Feature for Pubsub {
     }
 
     fn remote_presence(&self, cx: &Context, account: &Arc<Account>, presence: &Stanza) {
-        let Some(client) = presence.from.as_ref().filter(|from| !from.is_bare()) else {
-            return;
-        };
+        // A gateway has no resource.
+        let Some(client) = &presence.from else { return };
         let (clients, bare) = (&self.engine.remote_clients, client.bare_str());
         let is_watcher = account.may_be_seen_by(bare);
         match (presence.kind, Capabilities::of(presence)) {

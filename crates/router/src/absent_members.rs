@@ -225,6 +225,7 @@ impl Router {
             stanza: message.clone(),
             ack_guard: None,
             is_counted: false,
+            is_new: false,
         };
         feature.store_message(&self.context(), Some(account), message).await?;
         Ok(())

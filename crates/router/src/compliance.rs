@@ -82,7 +82,7 @@ impl Router {
             stranger: stranger.map(|from| self.origin(from).to_owned()),
             ..StoredMessage::archived(LogOwner::Host(host), id, sender, message_store::stored_bytes(message))
         };
-        message_store::queue(self, row, flow.ack_guard())?;
+        message_store::queue(self, row, Vec::new(), flow.ack_guard())?;
         flow.keep_commit();
         message_store::throttle_sender(self, flow);
         if let Some(archive) = self

@@ -11,8 +11,8 @@ use protocol::{Jid, Stanza, StanzaError, StreamError, sasl::anonymous::is_guest_
 use storage::{LogDirection, LogId, Storage, StorageError, StoredMessage};
 
 use crate::{
-    Account, AckGuard, AnswerPermit, AskError, DomainTaken, Features, Hosts, LockError, LogCursor, Registration,
-    RequestError, Router, Service, Session, SessionEntry, SharingIndex, WorkGuard, deliver, directory::Sessions,
+    Account, AnswerPermit, AskError, DomainTaken, Features, Hosts, LockError, LogCursor, Registration, RequestError,
+    Router, Service, Session, SessionEntry, SharingIndex, UndeliveredMessage, WorkGuard, deliver, directory::Sessions,
     message_store,
 };
 
@@ -36,6 +36,12 @@ impl Context {
     #[must_use]
     pub fn hosts(&self) -> &Hosts {
         self.router.hosts()
+    }
+
+    /// Like [`Self::hosts`], to keep. Filters have no context.
+    #[must_use]
+    pub fn shared_hosts(&self) -> Arc<Hosts> {
+        self.router.hosts.clone()
     }
 
     /// The features of this server.
@@ -148,20 +154,21 @@ impl Context {
 
 /// The message log, for the feature that stores messages.
 impl Context {
-    /// Adds a message that no session takes to the log of its recipient, and returns its row. Settles `ack_guard` when
+    /// Adds a message that no session takes to the log of its recipient, and returns its row. Settles its guard when
     /// the row is in the database.
     ///
     /// # Errors
     /// `resource-constraint` if too many messages wait for the database.
-    pub fn append(
-        &self,
-        account: &Account,
-        stanza: &Stanza,
-        ack_guard: Option<AckGuard>,
-    ) -> Result<LogId, StanzaError> {
-        let id = self.router.storage().log().next_id();
-        let is_archived = self.router.is_archived(account, stanza, LogDirection::Received);
-        message_store::append(&self.router, account, id, stanza, is_archived, ack_guard)?;
+    pub fn append(&self, account: &Account, message: UndeliveredMessage) -> Result<LogId, StanzaError> {
+        let (router, stanza) = (&self.router, &message.stanza);
+        let id = router.storage().log().next_id();
+        let is_archived = router.is_archived(account, stanza, LogDirection::Received);
+        let sent = message
+            .is_new
+            .then(|| router.sent_event(stanza, id, Some(id)))
+            .flatten();
+        let events = sent.into_iter().chain(router.offline_event(stanza, id)).collect();
+        message_store::append(router, account, id, stanza, is_archived, (events, message.ack_guard))?;
         if is_archived {
             self.trace(stanza, crate::Step::Archived);
         }
@@ -279,6 +286,13 @@ impl Context {
     #[must_use]
     pub fn nodes(&self) -> Vec<u64> {
         self.router.cluster_state().peers().nodes()
+    }
+
+    /// Whether this node is in a cluster, and no live node has a smaller ID. It does what all nodes learn of, and one is
+    /// enough for.
+    #[must_use]
+    pub fn is_first_node(&self) -> bool {
+        !self.is_standalone() && self.nodes().iter().all(|node| *node > self.node())
     }
 
     /// The node that makes the changes of the service at this domain: [`Peers::writer_of`](crate::Peers::writer_of).

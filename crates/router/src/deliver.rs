@@ -93,6 +93,7 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
     if let Some(account) = &account {
         router.note_devices(flow, account, to);
     }
+    flow.is_new = router.is_new_message(flow);
     let outcome = deliver_to_sessions(router, flow, account.as_ref(), to)?;
     match (outcome, account) {
         (DeliveryOutcome::Done, None) => Ok(()),
@@ -103,6 +104,7 @@ async fn deliver_to_account(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid)
         // The row makes it an offline message already.
         (DeliveryOutcome::StoredOnly(row), Some(account)) => {
             router.trace_flow(flow, Step::StoredOffline);
+            router.storage().log().publish(router.offline_event(&flow.stanza, row));
             account.in_flight().abandon(row);
             account.mark_waiting(row);
             router.wake_unreached(flow, &account);
@@ -212,6 +214,7 @@ async fn store_undelivered(
         stanza: flow.stanza.clone(),
         ack_guard: flow.ack_guard(),
         is_counted: flow.is_counted,
+        is_new: flow.is_new,
     };
     let stored = feature
         .store_message(&router.context(), account.as_ref(), message)

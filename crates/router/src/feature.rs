@@ -88,7 +88,7 @@ pub trait Feature: Any + Send + Sync {
     /// An available session has sent available presence again. `before` is its last one.
     fn presence_changed(&self, _cx: &Context, _session: &Arc<Session>, _before: &Stanza) {}
 
-    /// The account's sessions on this node got available or unavailable presence from another server.
+    /// The account's sessions on this node got available or unavailable presence from another server, or from a component.
     fn remote_presence(&self, _cx: &Context, _account: &Arc<Account>, _presence: &Stanza) {}
 
     /// A contact sees the account's presence from now on, and has got it.

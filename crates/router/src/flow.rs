@@ -34,6 +34,10 @@ pub struct Flow<'a> {
     pub(crate) local_only: bool,
     /// Whether the message counts against the quota of its recipient already.
     pub(crate) is_counted: bool,
+    /// Whether it was on its way to a session before, which has gone.
+    pub(crate) is_rerouted: bool,
+    /// Whether the message still needs its event `message.sent`.
+    pub(crate) is_new: bool,
     /// ID under which the message was held, if it is being released.
     pub(crate) held_id: Option<storage::LogId>,
     /// Hash of a message that may arrive once for each device: see `deliver::repeats`.
@@ -67,6 +71,8 @@ impl<'a> Flow<'a> {
             hops: 0,
             local_only: false,
             is_counted: false,
+            is_rerouted: false,
+            is_new: false,
             held_id: None,
             trace: None,
             fingerprint: None,
@@ -153,6 +159,8 @@ pub struct UndeliveredMessage {
     /// Whether [`MessageStore::check_quota`](crate::MessageStore::check_quota) has counted it already, for sessions
     /// that did not take it.
     pub is_counted: bool,
+    /// Whether it still needs its event `message.sent`.
+    pub(crate) is_new: bool,
 }
 
 /// An IQ request for a feature.

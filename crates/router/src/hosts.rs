@@ -74,7 +74,8 @@ impl Hosts {
     }
 
     /// The host that a service at this domain belongs to: the nearest one above it.
-    pub(crate) fn above<'a>(&self, domain: &'a str) -> Option<&'a str> {
+    #[must_use]
+    pub fn above<'a>(&self, domain: &'a str) -> Option<&'a str> {
         let mut parents = domain.match_indices('.').map(|(dot, _)| &domain[dot + 1..]);
         parents.find(|parent| self.contains(parent))
     }

@@ -8,6 +8,8 @@
 //! | accepting stanzas, and finishing those that wait for the database | `slow_stanzas`, `database_timeout` |
 //! | filters of the sender, errors to the sender | `route`, `filter`; after a panic: `panics` |
 //! | the block list of the server | `blocklist` |
+//! | rules and hooks of administrators; events for other programs | `policy`; `message_events` |
+//! | stanzas that programs send for an account | `on_behalf` |
 //! | choosing the service of the recipient's domain | `service`, `hosts` |
 //! | streams with many senders: order of their stanzas, and errors for them | `sender_queues`, `undeliverable` |
 //! | messages: filters of the recipient, and the choice of sessions | `deliver`; copies for other clients: `carbons` |
@@ -71,14 +73,17 @@ mod inbox_overflow;
 mod invited;
 mod iq;
 mod lost_commits;
+mod message_events;
 mod message_rules;
 mod message_store;
 mod missing_accounts;
 mod multicast;
+mod on_behalf;
 mod panics;
 mod peers;
 mod pending_acks;
 mod pending_requests;
+mod policy;
 mod ports;
 mod presence;
 mod push;
@@ -136,9 +141,11 @@ pub use inbox::{
     slow_reader,
 };
 pub use iq::UNGUESSABLE_RESOURCE;
+pub use message_events::{content_of, is_news, text_in_all_languages};
 pub use message_rules::{has_readable_content, is_transient, should_archive, should_store};
 pub use message_store::read_stored;
 pub use missing_accounts::MissingAccounts;
+pub use on_behalf::Sent;
 pub use panics::catch_panic;
 pub use peers::{
     ActivityGate, AskError, DetachResult, DetachedStream, FlushStatus, LockError, LogCursor, Peers, PublishError,
@@ -146,6 +153,7 @@ pub use peers::{
 };
 pub use pending_acks::{AckGuard, PendingAcks};
 pub use pending_requests::RequestError;
+pub use policy::Policy;
 pub use ports::{Archive, Expanded, MessageStore, Multicast, Ports, PresenceHandler, Push, Subscriptions};
 pub use protocol::xep::Xep;
 pub use push::{Alert, must_see};
@@ -173,6 +181,7 @@ pub const LIMITS: &[&limits::Limit] = &[
     &remote_strangers::MESSAGES,
     &remote_strangers::REQUESTS,
     &remote_strangers::PRESENCE,
+    &sender_queues::BEHIND_HOOKS,
     &senders::LOG_LINES,
     &admission::INBOX,
     &correspondents::REMEMBERED,

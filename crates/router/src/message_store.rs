@@ -7,14 +7,14 @@ use protocol::{
     xep::stanza_id::{self, StanzaId},
 };
 use smallvec::SmallVec;
-use storage::{LogDirection, LogId, StorageError, StoredMessage};
+use storage::{LogDirection, LogId, NewEvent, StorageError, StoredMessage};
 
 use crate::{
     Account, AckGuard, Delivery, FilterResult, Flow, Router, Session, delay::add_delay, message_rules::should_store,
 };
 
 /// Adds a message to the log of its recipient, as the row `id`. Settles `ack_guard` when the row is in the database.
-/// `is_archived`: see [`Router::is_archived`].
+/// `is_archived`: see [`Router::is_archived`]. The events are written with the row.
 ///
 /// # Errors
 /// `resource-constraint` if too many messages wait for the database. The sender's stanza is then acknowledged, because
@@ -25,7 +25,7 @@ pub(crate) fn append(
     id: LogId,
     stanza: &Stanza,
     is_archived: bool,
-    ack_guard: Option<AckGuard>,
+    (events, ack_guard): (Vec<NewEvent>, Option<AckGuard>),
 ) -> Result<(), StanzaError> {
     let peer = stanza.from.as_ref().map_or("", AsRef::as_ref);
     let sender = is_archived.then(|| router.sender_of(account, stanza));
@@ -35,14 +35,14 @@ pub(crate) fn append(
         stranger: stranger.as_ref().map(|sender| router.origin(&sender.jid).to_owned()),
         ..StoredMessage::received(account.id, id, peer, stored_bytes(stanza))
     };
-    queue(router, row, ack_guard)?;
+    queue(router, row, events, ack_guard)?;
     if is_archived {
         router.announce_archived(account, stanza, id, stranger.is_some());
     }
     Ok(())
 }
 
-/// Adds a message to the archive of the account that sends it, and returns its row. Settles `ack_guard` when the row is
+/// Adds a message to the archive of the account that sends it, as the row `id`. Settles `ack_guard` when the row is
 /// in the database.
 ///
 /// # Errors
@@ -52,16 +52,16 @@ pub(crate) fn append_sent(
     account: &Account,
     to: &Jid,
     stanza: &Stanza,
+    (id, event): (LogId, Option<NewEvent>),
     ack_guard: Option<AckGuard>,
-) -> Result<LogId, StanzaError> {
-    let id = router.storage().log().next_id();
+) -> Result<(), StanzaError> {
     let row = StoredMessage {
         direction: LogDirection::Sent,
         ..StoredMessage::archived(account.id, id, to.as_str(), stored_bytes(stanza))
     };
-    queue(router, row, ack_guard)?;
+    queue(router, row, Vec::from_iter(event), ack_guard)?;
     router.announce_archived(account, stanza, id, false);
-    Ok(id)
+    Ok(())
 }
 
 /// Slows the sender's stream down while many messages wait for the database.
@@ -77,18 +77,31 @@ pub(crate) fn stored_bytes(stanza: &Stanza) -> Vec<u8> {
     bytes
 }
 
-pub(crate) fn queue(router: &Router, row: StoredMessage, ack_guard: Option<AckGuard>) -> Result<(), StanzaError> {
-    let log = router.storage().log();
-    let queued = log.append_then(row, move |result| match (result, ack_guard) {
+pub(crate) fn queue(
+    router: &Router,
+    row: StoredMessage,
+    events: Vec<NewEvent>,
+    ack_guard: Option<AckGuard>,
+) -> Result<(), StanzaError> {
+    let queued = router.storage().log().append_then(row, events, settling(ack_guard));
+    queued.map_err(|error| not_queued(router, &error))
+}
+
+/// A function for the end of a commit, which allows the acknowledgement.
+pub(crate) fn settling(ack_guard: Option<AckGuard>) -> impl FnOnce(Result<(), StorageError>) + Send + 'static {
+    move |result| match (result, ack_guard) {
         (Ok(()), Some(ack_guard)) => ack_guard.settle(),
         (Ok(()), None) => {}
         // The guard is dropped. So the stanza is never acknowledged, and its sender sends it again.
         (Err(error), _) => tracing::error!(target: "router", %error, "could not store a message"),
-    });
-    match queued {
-        Ok(()) => Ok(()),
-        Err(StorageError::Full | StorageError::Closed) => Err(queue_full()),
-        Err(error) => Err(router.unavailable("storing a message", &error)),
+    }
+}
+
+/// The error for the sender of a message that the log has not taken.
+pub(crate) fn not_queued(router: &Router, error: &StorageError) -> StanzaError {
+    match error {
+        StorageError::Full | StorageError::Closed => queue_full(),
+        error => router.unavailable("storing a message", error),
     }
 }
 
@@ -131,7 +144,7 @@ impl Router {
             .in_flight()
             .start_and_store(id, &[session.generation], SmallVec::new(), bytes, || {
                 // If it belonged in the archive, it would have a row already.
-                append(self, account, id, &delivery.stanza, false, None)
+                append(self, account, id, &delivery.stanza, false, (Vec::new(), None))
             });
         if stored.is_ok() {
             add_stanza_id(account, &mut delivery.stanza, id);

@@ -43,7 +43,7 @@ impl Router {
                 sender.add_cost(flow.stanza.size());
                 self.send_for_client(&mut flow).await
             }
-            None => self.dispatch(&mut flow).await,
+            None => self.screen_and_dispatch(&mut flow).await,
         };
         self.finish(flow, outcome).await;
     }

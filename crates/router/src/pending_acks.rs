@@ -89,6 +89,11 @@ impl PendingAcks {
         StanzaNumber { number, era }
     }
 
+    /// Whether the client has not resumed its stream since it sent the stanza. Otherwise it sends the stanza again.
+    pub(crate) fn is_current(&self, number: StanzaNumber) -> bool {
+        self.state.lock().era == number.era
+    }
+
     /// Forgets commits that a stanza waits for, because its sender gets an error. Returns true if the client waits for
     /// an answer and the count has grown.
     pub(crate) fn release(&self, number: StanzaNumber, commits: u32) -> bool {
@@ -171,9 +176,9 @@ impl AckGuard {
         }
     }
 
-    /// Whether the client has not resumed its stream since it sent the stanza. Otherwise it sends the stanza again.
+    /// See [`PendingAcks::is_current`].
     pub(crate) fn is_current(&self) -> bool {
-        self.session.pending_acks.state.lock().era == self.number.era
+        self.session.pending_acks.is_current(self.number)
     }
 
     /// Allows the acknowledgement: the data is in the database, or need not be stored.

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use protocol::{IqType, Jid, Kind, Stanza, StanzaError};
+use protocol::{IqType, Jid, Kind, MessageType, Stanza, StanzaError};
 use tokio::{sync::oneshot, time::timeout};
 
 use crate::{
@@ -28,9 +28,9 @@ pub enum RequestError {
     TooMany,
 }
 
-/// Requests that wait for an answer, by the id of their stanza.
-#[derive(Default)]
-pub(crate) struct PendingRequests(Mutex<HashMap<String, Pending>>);
+/// Requests that wait for an answer, by the id of their stanza; messages that wait for an error, by [`message_key`].
+#[derive(Clone, Default)]
+pub(crate) struct PendingRequests(Arc<Mutex<HashMap<String, Pending>>>);
 
 struct Pending {
     /// Sender of the request, one of our addresses.
@@ -41,14 +41,14 @@ struct Pending {
 }
 
 /// One pending request. Dropping it removes it from the table.
-struct PendingRequest<'a> {
-    requests: &'a PendingRequests,
+pub(crate) struct PendingRequest {
+    requests: PendingRequests,
     id: String,
-    answer: oneshot::Receiver<Stanza>,
+    pub(crate) answer: oneshot::Receiver<Stanza>,
 }
 
 impl PendingRequests {
-    fn add(&self, id: String, request: &Stanza) -> Result<PendingRequest<'_>, RequestError> {
+    pub(crate) fn add(&self, id: String, request: &Stanza) -> Result<PendingRequest, RequestError> {
         let (sender, answer) = oneshot::channel();
         let pending = Pending {
             from: request.from.clone(),
@@ -61,7 +61,7 @@ impl PendingRequests {
         }
         requests.insert(id.clone(), pending);
         Ok(PendingRequest {
-            requests: self,
+            requests: self.clone(),
             id,
             answer,
         })
@@ -83,7 +83,7 @@ impl PendingRequests {
     }
 }
 
-impl Drop for PendingRequest<'_> {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
         self.requests.0.lock().remove(&self.id);
     }
@@ -124,6 +124,9 @@ impl Router {
     /// Takes an answer to a request of this server, or passes it to the node that sent the request. Returns false for
     /// other stanzas.
     pub(crate) fn take_answer(&self, stanza: &Stanza) -> bool {
+        if let (Kind::Message(MessageType::Error), Some(id), Some(to)) = (stanza.kind, &stanza.id, &stanza.to) {
+            return to.is_bare() && self.pending_requests().answer(&message_key(to, id), stanza);
+        }
         let (Kind::Iq(IqType::Result | IqType::Error), Some(id), Some(to)) = (stanza.kind, &stanza.id, &stanza.to)
         else {
             return false;
@@ -153,8 +156,13 @@ impl Router {
     }
 }
 
+/// The key of a message that a program sends for an account. The message keeps its id.
+pub(crate) fn message_key(account: &Jid, id: &str) -> String {
+    format!("{account} {id}")
+}
+
 /// Creates an id that contains the node's number and cannot be guessed.
-fn new_id(node: u64) -> String {
+pub(crate) fn new_id(node: u64) -> String {
     format!("{node:x}-{}", secure_random::hex_id())
 }
 

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use protocol::{Jid, PresenceType, Stanza, StanzaError};
 use storage::{HostId, LogDirection, LogId, PushService};
 
-use crate::{Account, Alert, Context, FilterResult, Flow, ReplayEnd, Session, UndeliveredMessage};
+use crate::{Account, Alert, Context, FilterResult, Flow, Policy, ReplayEnd, Session, UndeliveredMessage};
 
 /// The features behind the ports. A later feature replaces an earlier one.
 #[derive(Default)]
@@ -23,6 +23,8 @@ pub struct Ports {
     pub multicast: Option<Arc<dyn Multicast>>,
     /// Push notifications.
     pub push: Option<Arc<dyn Push>>,
+    /// Rules and hooks of administrators.
+    pub policy: Option<Arc<dyn Policy>>,
 }
 
 impl Ports {

@@ -38,7 +38,8 @@ async fn deliver_to_sessions(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid
     }
     router.screen_presence(&mut flow.stanza, &account);
     if let Some(from) = &flow.stanza.from
-        && !router.services().is_local(from.domain())
+        && !router.hosts().contains(from.domain())
+        && !router.is_relay(from)
     {
         let cx = router.context();
         let features = router.features().iter();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use events::EventType;
 use protocol::{Condition, IqType, Jid, Kind, MessageType, PresenceType, Stanza, StanzaError, ns};
 use storage::LogDirection;
 
@@ -39,6 +40,9 @@ impl Router {
         {
             Box::pin(self.count_new_recipients(sender, &limits, &flow.stanza)).await?;
         }
+        if !self.screen(flow).await? {
+            return Ok(());
+        }
         let may_release = self.note_outgoing(flow);
         note_recipient(flow);
         if self.multicast(flow).await? {
@@ -71,18 +75,22 @@ impl Router {
         if to.bare_str() == account.jid.as_str() {
             return Ok(());
         }
-        let mut row = None;
-        if self.is_archived(account, &flow.stanza, LogDirection::Sent) {
-            row = Some(message_store::append_sent(
-                self,
-                account,
-                to,
-                &flow.stanza,
-                flow.ack_guard(),
-            )?);
+        let is_archived = self.is_archived(account, &flow.stanza, LogDirection::Sent);
+        // Local accounts write the event when they take the message, and rooms have their own.
+        let needs_event = self.storage().events().are_wanted(EventType::MessageSent)
+            && !self.hosts().contains(to.domain())
+            && !self.is_relay(to);
+        let id = (is_archived || needs_event).then(|| self.storage().log().next_id());
+        let event = id.filter(|_| needs_event);
+        let event = event.and_then(|id| self.sent_event(&flow.stanza, id, None));
+        let row = id.filter(|_| is_archived);
+        if let Some(row) = row {
+            message_store::append_sent(self, account, to, &flow.stanza, (row, event), flow.ack_guard())?;
             flow.keep_commit();
             self.trace_flow(flow, Step::ArchivedForSender);
             message_store::throttle_sender(self, flow);
+        } else {
+            self.publish_for(flow, event)?;
         }
         self.copy_sent(sender, &flow.stanza, row);
         Ok(())
@@ -122,6 +130,15 @@ impl Router {
         self.route_for(stanza, None).await;
     }
 
+    /// Like [`Self::route`], for a stanza of another server or of a component. Rules and hooks decide about it first.
+    pub(crate) async fn route_incoming(self: &Arc<Self>, stanza: Stanza) {
+        self.trace_returned_error(&stanza);
+        let mut flow = Flow::new(stanza, None);
+        self.begin_trace(&mut flow);
+        let outcome = catch_panic(self.screen_and_dispatch(&mut flow)).await;
+        self.finish(flow, outcome).await;
+    }
+
     /// Like [`Self::route`], with the [initiator](Flow::initiator) of the stanza.
     pub(crate) async fn route_for(self: &Arc<Self>, stanza: Stanza, initiator: Option<Jid>) {
         let mut flow = Flow::new(stanza, None);
@@ -133,7 +150,7 @@ impl Router {
     /// Like [`Self::route`], for a stanza that was sent to `hops` nodes without reaching its recipient.
     pub(crate) async fn route_after(self: &Arc<Self>, stanza: Stanza, hops: u8) {
         let mut flow = Flow::new(stanza, None);
-        flow.hops = hops;
+        (flow.hops, flow.is_rerouted) = (hops, true);
         self.route_flow(flow).await;
     }
 

@@ -131,11 +131,12 @@ struct End {
 }
 
 impl ClientInfo {
-    /// Whether the client has logged in with a device password, or with the token of an issuer. It may chat, but not
-    /// take the account over (XEP-0493 §3).
+    /// Whether the client has logged in with a device password or with the token of an issuer, or is a program that acts
+    /// for the account. It may chat, but not take the account over (XEP-0493 §3).
     #[must_use]
     pub fn is_delegated(&self) -> bool {
-        self.mechanism == "OAUTHBEARER" || self.id.starts_with(storage::DevicePassword::CLIENT_PREFIX)
+        matches!(self.mechanism, "OAUTHBEARER" | crate::on_behalf::NO_LOGIN)
+            || self.id.starts_with(storage::DevicePassword::CLIENT_PREFIX)
     }
 }
 
@@ -231,7 +232,8 @@ impl Session {
 
     /// Sends the session's priority and state to other nodes.
     fn publish_change(&self) {
-        if !self.cluster_state.is_standalone() {
+        // A program that acts for an account has no resource, and is in no table.
+        if !self.cluster_state.is_standalone() && !self.jid.is_bare() {
             self.cluster_state.peers().update(self.entry());
         }
     }

@@ -64,6 +64,7 @@ impl Router {
         self.on_disconnected(session);
         let cx = self.context_for(Some(session.account.jid.clone()));
         let goes_on = self.end_or_keep_record(session);
+        cx.publish_left_behind(session, waiting.iter().filter(|_| !goes_on));
         for feature in self.features().iter().filter(|_| !goes_on) {
             feature.session_ended(&cx, session).await;
         }

@@ -140,6 +140,10 @@ impl Sealing {
         if self.storage.acme().count_sealed().await? > 0 {
             return Ok(false);
         }
+        let integrations = self.storage.integrations().list().await?;
+        if integrations.iter().any(|it| it.secret.is_some()) {
+            return Ok(false);
+        }
         let properties = self.storage.properties().list().await?;
         let factors = self.storage.second_factors().secrets().await?;
         let is_sealed = |(_, secret): &(_, Vec<u8>)| id_of(secret).is_some();

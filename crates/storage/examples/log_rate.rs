@@ -92,7 +92,7 @@ async fn run(
         let row = StoredMessage::received(*account, id, "romeo@montague.example/orchard", vec![b'x'; STANZA_BYTES]);
         let (key, sender) = ((*account, id), sender.clone());
         let acknowledge_when_written = matches!(when, Acknowledged::Afterwards);
-        storage.log().append_then(row, move |result| {
+        storage.log().append_then(row, Vec::new(), move |result| {
             if acknowledge_when_written && result.is_ok() {
                 let _ = sender.send(key);
             }

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use events::EventData;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -231,8 +232,20 @@ impl Accounts {
         let reason = lock.and_then(|lock| lock.reason.as_deref());
         let until = lock.and_then(|lock| lock.until);
         let values = args![lock.is_some(), reason, until, account];
-        let changed = self.logins.changing(Some(account), self.db.execute(SET, values));
-        Ok(changed.await? > 0)
+        let event = if lock.is_some() {
+            EventData::AccountLocked
+        } else {
+            EventData::AccountUnlocked
+        };
+        let change = async {
+            let mut tx = self.db.begin().await?;
+            if tx.execute(SET, values).await? == 0 {
+                return Ok(false);
+            }
+            self.log.events.write_of_account(&mut tx, account, event).await?;
+            tx.commit().await.map(|()| true)
+        };
+        self.logins.changing(Some(account), change).await
     }
 
     /// Deletes an account and all its data, and reserves its name.
@@ -269,6 +282,10 @@ impl Accounts {
         rooms::forget_account(&mut tx, address).await?;
         tx.delete_log(account).await?;
         pubsub::leave_nodes(&mut tx, account).await?;
+        self.log
+            .events
+            .write_of_account(&mut tx, account, EventData::AccountDeleted)
+            .await?;
         let deleted = tx.execute("DELETE FROM accounts WHERE id = ?", args![account]).await?;
         if let Some(row) = row.filter(|_| deleted > 0) {
             Box::pin(tx.erase_traces(address, self.clock.now_micros())).await?;

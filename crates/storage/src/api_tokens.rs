@@ -21,6 +21,8 @@ pub struct NewApiToken {
     pub role: Role,
     /// Expiry time; `None` for no expiry.
     pub expires_at: Option<Timestamp>,
+    /// The only things that it may do. Empty: everything that its role may.
+    pub scopes: Vec<String>,
 }
 
 /// A stored token.
@@ -50,6 +52,8 @@ pub struct ApiToken {
     pub used_at: Option<Timestamp>,
     /// `true` if the token has expired.
     pub has_expired: bool,
+    /// The only things that it may do. Empty: everything that its role may.
+    pub scopes: Vec<String>,
 }
 
 /// Result of adding a token.
@@ -90,6 +94,7 @@ impl ApiTokens {
     pub async fn add(&self, token_hash: &[u8], token: &NewApiToken) -> Result<ApiTokenAdded, StorageError> {
         const ADD: &str = "INSERT INTO api_tokens (name, token_hash, account_id, role, host_id, created_at, expires_at) \
                            VALUES (?, ?, ?, ?, ?, ?, ?)";
+        const SCOPES: &str = "INSERT INTO api_token_scopes (token_name, scopes) VALUES (?, ?)";
         let name = key(
             StaticText("the token's name, in bytes,"),
             &token.name,
@@ -107,8 +112,17 @@ impl ApiTokens {
         }
         let (role, host, now) = (token.role.word(), token.role.host(), self.clock.now());
         let values = args![name, token_hash, token.account, role, host, now, token.expires_at];
-        match self.db.execute(ADD, values).await {
-            Ok(_) => Ok(ApiTokenAdded::Done),
+        let add = async {
+            let mut tx = self.db.begin().await?;
+            tx.execute(ADD, values).await?;
+            if !token.scopes.is_empty() {
+                let scopes = serde_json::Value::from(token.scopes.clone()).to_string();
+                tx.execute(SCOPES, args![name, scopes.as_str()]).await?;
+            }
+            tx.commit().await
+        };
+        match add.await {
+            Ok(()) => Ok(ApiTokenAdded::Done),
             Err(StorageError::Conflict(_)) if self.by_name(name).await?.is_some() => Ok(ApiTokenAdded::Exists),
             Err(error) => Err(error),
         }
@@ -173,7 +187,8 @@ macro_rules! select {
     ($which:literal) => {
         concat!(
             "SELECT t.name, a.localpart, h.domain, t.role, t.host_id, o.domain, d.role, d.host_id, p.domain, a.locked, \
-             a.locked_until, t.created_at, t.expires_at, t.used_at, a.left_source_at FROM api_tokens t \
+             a.locked_until, t.created_at, t.expires_at, t.used_at, a.left_source_at, s.scopes \
+             FROM api_tokens t LEFT JOIN api_token_scopes s ON s.token_name = t.name \
              JOIN accounts a ON a.id = t.account_id JOIN hosts h ON h.id = a.host_id \
              LEFT JOIN hosts o ON o.id = t.host_id LEFT JOIN administrators d ON d.account_id = t.account_id \
              LEFT JOIN hosts p ON p.id = d.host_id ",
@@ -190,7 +205,10 @@ impl ApiToken {
             Some(_) => Some(Role::read(row, 6)?),
             None => None,
         };
+        let scopes = row.maybe_text(15)?.map(|json| serde_json::from_str(&json)).transpose();
+        let scopes = scopes.map_err(|_| StorageError::corrupt("the scopes of a token are damaged"))?;
         Ok(Self {
+            scopes: scopes.unwrap_or_default(),
             name: row.text(0)?,
             localpart: row.text(1)?,
             domain: row.text(2)?,

@@ -7,10 +7,11 @@
 use std::time::Duration;
 use std::{pin::Pin, sync::Arc};
 
+use events::{EventData, EventType, OperationData};
 use jiff::Timestamp;
 
-use crate::db::{Db, Row, Sql, args, audit_scope};
-use crate::{Clock, LogClock, LogId, StorageError};
+use crate::db::{Db, Row, Sql, Transaction, args, audit_scope};
+use crate::{Clock, Events, LogClock, LogId, StorageError};
 
 /// An administrative action that is about to start.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -75,6 +76,7 @@ pub struct AuditLog {
     db: Db,
     clock: Arc<dyn Clock>,
     ids: Arc<LogClock>,
+    events: Events,
 }
 
 impl AuditLog {
@@ -87,8 +89,8 @@ impl AuditLog {
     /// Maximum length of an action's name, in bytes.
     const MAX_OPERATION_BYTES: usize = 64;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, ids: Arc<LogClock>) -> Self {
-        Self { db, clock, ids }
+    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, ids: Arc<LogClock>, events: Events) -> Self {
+        Self { db, clock, ids, events }
     }
 
     /// Adds an entry before an action starts, and returns its id.
@@ -112,6 +114,9 @@ impl AuditLog {
         audit_scope::outside(async {
             let mut tx = self.db.begin().await?;
             tx.execute(ADD, values).await?;
+            if self.events.are_wanted(EventType::OperationStarted) {
+                self.write_event(&mut tx, id.raw(), EventData::OperationStarted).await?;
+            }
             tx.commit().await
         })
         .await?;
@@ -130,7 +135,37 @@ impl AuditLog {
         const END: &str = "UPDATE audit_log SET outcome = ? WHERE id = ? AND (outcome IS NULL OR outcome = ?)";
         let outcome = cut(outcome, Self::MAX_TEXT_BYTES);
         let values = args![outcome, id, Self::CHANGED];
-        audit_scope::outside(self.db.execute(END, values)).await.map(|_| ())
+        audit_scope::outside(async {
+            if !self.events.are_wanted(EventType::OperationFinished) {
+                return self.db.execute(END, values).await.map(drop);
+            }
+            let mut tx = self.db.begin().await?;
+            tx.execute(END, values).await?;
+            self.write_event(&mut tx, id, EventData::OperationFinished).await?;
+            tx.commit().await
+        })
+        .await
+    }
+
+    /// Writes an event about an entry. The values before and after are left out: they may have texts of users.
+    async fn write_event(
+        &self,
+        tx: &mut Transaction,
+        id: i64,
+        event: fn(OperationData) -> EventData,
+    ) -> Result<(), StorageError> {
+        const GET: &str = "SELECT actor, action, target, outcome FROM audit_log WHERE id = ?";
+        let Some(row) = tx.row(GET, args![id]).await? else {
+            return Ok(());
+        };
+        let data = OperationData {
+            id: id.to_string(),
+            actor: row.text(0)?,
+            operation: row.text(1)?,
+            target: row.text(2)?,
+            outcome: row.maybe_text(3)?,
+        };
+        tx.write_events(self.events.create("", &event(data)).as_slice()).await
     }
 
     /// Replaces the outcome of an entry for failed console logins, which counts them.

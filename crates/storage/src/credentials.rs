@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use events::EventData;
 use serde::{Deserialize, Serialize};
 
 use crate::db::{Row, Sql, Transaction, Value, args};
@@ -165,6 +166,10 @@ impl Accounts {
         tx.end_push(account, spared).await?;
         tx.end_logins(account).await?;
         tx.end_device_passwords(account).await?;
+        self.log
+            .events
+            .write_of_account(&mut tx, account, EventData::PasswordChanged)
+            .await?;
         tx.commit().await?;
         Ok(Some(current + 1))
     }

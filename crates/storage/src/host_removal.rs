@@ -2,6 +2,7 @@
 
 use crate::db::{Transaction, args};
 use crate::{AccountId, HostId, Hosts, LogOwner, Roster, StorageError, audit_erasure, pubsub, rooms};
+use events::EventData;
 
 /// Result of a change to a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -193,6 +194,10 @@ impl Hosts {
         for id in &ids {
             tx.delete_log(*id).await?;
             pubsub::leave_nodes(&mut tx, *id).await?;
+            self.log
+                .events
+                .write_of_account(&mut tx, *id, EventData::AccountDeleted)
+                .await?;
         }
         for row in &rows {
             let jid = format!("{}@{domain}", row.text(1)?);

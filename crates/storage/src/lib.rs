@@ -10,6 +10,7 @@
 //! |---|---|
 //! | message log: offline messages, and the rows of the archive | `log/` |
 //! | nodes of accounts and services, and their items (publish-subscribe) | `pubsub/` |
+//! | events for other programs | `event_log/` |
 //! | common interface to the three databases; pools, and the search for the primary | `db/` |
 //! | registry of servers, cluster lease, notifications of changes | `cluster/` |
 //! | tables | `/migrations/{sqlite,postgres,mysql}/`, run by `migrate`; listed in `tables` |
@@ -51,6 +52,7 @@ mod device_passwords;
 mod devices;
 mod dismissed_warnings;
 mod error;
+mod event_log;
 mod failed_logins;
 mod files;
 mod foreign;
@@ -60,7 +62,9 @@ mod health;
 mod held;
 mod host_removal;
 mod hosts;
+mod idempotency;
 mod imports;
+mod integrations;
 mod invitations;
 mod key_shapes;
 mod list_quota;
@@ -136,6 +140,7 @@ pub use device_passwords::DevicePassword;
 pub use devices::{Device, DeviceId, DeviceUse, Devices};
 pub use dismissed_warnings::DismissedWarnings;
 pub use error::{Cause, StorageError};
+pub use event_log::{Backlog, EventBlock, EventRecord, Events, NewEvent};
 pub use failed_logins::{FailedLogin, FailedLogins, LoginFailure};
 pub use files::{
     FileBegun, FileFilter, FilePlace, FileQuota, FileRoom, FileUsage, Files, NewFile, PIECE_BYTES, StoredFile,
@@ -146,6 +151,8 @@ pub use health::{COUNTED_ROWS_MAX, Diagnostics, Health, Known, PoolUsage, Shared
 pub use held::{HELD_DAYS, HeldFrom, HeldMessage, HeldMessages, HeldSender};
 pub use host_removal::{HostChange, HostDeleted};
 pub use hosts::{Host, HostId, Hosts};
+pub use idempotency::{IdempotencyKeys, SendAttempt};
+pub use integrations::{Integration, IntegrationKind, Integrations, NewIntegration};
 pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitations, NewInvitation};
 pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
@@ -176,7 +183,7 @@ pub use rooms::{
     DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange,
     RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
     RoomOrder, RoomService, RoomServiceConfig, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter,
-    VisitorsChange,
+    VisitorsChange, WebhookRoom,
 };
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};

@@ -1,5 +1,6 @@
 //! Creation of accounts, with a check for look-alike names.
 
+use events::EventData;
 use jiff::Timestamp;
 use text::StaticText;
 
@@ -203,6 +204,10 @@ impl Accounts {
         if let Some(data) = new.data {
             Box::pin(tx.add_data(&[(id, data)])).await?;
         }
+        self.log
+            .events
+            .write_of_account(&mut tx, id, EventData::AccountCreated)
+            .await?;
         tx.commit().await?;
         if groups_version.is_some() {
             self.db.notify().await;

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use events::EventData;
 use jiff::Timestamp;
 
 use crate::db::{Transaction, args, many};
@@ -50,6 +51,12 @@ impl Accounts {
             .filter_map(|(new, id)| (*id).zip(new.data))
             .collect();
         tx.add_data(&data).await?;
+        for id in ids.iter().flatten() {
+            self.log
+                .events
+                .write_of_account(&mut tx, *id, EventData::AccountCreated)
+                .await?;
+        }
         tx.commit().await?;
         Ok(ids)
     }

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use events::EventData;
 use jiff::Timestamp;
 
 use crate::db::{Reader, Row, Sql, Transaction, args};
@@ -201,6 +202,10 @@ impl Accounts {
             }
             tx.execute(YOUNG, args![young_until, account]).await?;
             tx.execute(APPROVED, args![account]).await?;
+            self.log
+                .events
+                .write_of_account(&mut tx, account, EventData::AccountUnlocked)
+                .await?;
             tx.commit().await.map(|()| true)
         };
         self.logins.changing(Some(account), approval).await

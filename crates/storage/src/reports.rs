@@ -1,12 +1,15 @@
 //! XEP-0377: Spam Reporting. Reports of spam and abuse, which users send when they block an address.
 
+use events::{EventData, EventType, ReportData};
+
 use crate::db::{Db, Row, args};
-use crate::{AccountId, LogId, StorageError};
+use crate::{AccountId, Events, LogId, StorageError};
 
 /// The reports of all accounts.
 #[derive(Clone)]
 pub struct Reports {
     db: Db,
+    events: Events,
 }
 
 /// A report.
@@ -45,8 +48,8 @@ macro_rules! select {
 }
 
 impl Reports {
-    pub(crate) fn new(db: Db) -> Self {
-        Self { db }
+    pub(crate) fn new(db: Db, events: Events) -> Self {
+        Self { db, events }
     }
 
     /// Stores reports of an account. A report replaces an older one about the same address. If the account then has more
@@ -72,6 +75,21 @@ impl Reports {
                 args![account, newest.int(0)?],
             )
             .await?;
+        }
+        if self.events.are_wanted(EventType::ReportCreated)
+            && let Some((reporter, host)) = tx.address_of(account).await?
+        {
+            let event = |report: &Report| {
+                let data = ReportData {
+                    reporter: reporter.clone(),
+                    reported: report.jid.clone(),
+                    reason: report.reason.clone(),
+                    text: report.text.clone(),
+                };
+                self.events.create(&host, &EventData::ReportCreated(data))
+            };
+            tx.write_events(&Vec::from_iter(reports.iter().filter_map(event)))
+                .await?;
         }
         tx.commit().await
     }

@@ -1,5 +1,6 @@
 //! Accounts that belong to a source of accounts, such as an LDAP directory.
 
+use events::EventData;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -103,6 +104,13 @@ impl Accounts {
                 tx.end_all_access(account).await?;
             } else if has_new_password {
                 tx.end_logins(account).await?;
+            }
+            if from.left_at.is_some() != to.left_at.is_some() {
+                let event = match to.left_at {
+                    Some(_) => EventData::AccountLocked,
+                    None => EventData::AccountUnlocked,
+                };
+                self.log.events.write_of_account(&mut tx, account, event).await?;
             }
             tx.commit().await?;
             if is_renamed {

@@ -38,6 +38,8 @@ struct Inner {
     acme: Acme,
     stored_certificates: StoredCertificates,
     audit: AuditLog,
+    idempotency_keys: crate::IdempotencyKeys,
+    integrations: crate::Integrations,
     tokens: Tokens,
     devices: Devices,
     roster: Roster,
@@ -108,7 +110,7 @@ impl Storage {
             groups: Groups::new(db.clone(), Arc::clone(&clock)),
             accounts: Accounts::new(db.clone(), Arc::clone(&clock), log.clone(), logins.clone()),
             failed_logins: FailedLogins::new(db.clone()),
-            files: Files::new(db.clone(), Arc::clone(&clock)),
+            files: Files::new(db.clone(), Arc::clone(&clock), log.events.clone()),
             invitations: Invitations::new(db.clone(), Arc::clone(&clock)),
             administrators: Administrators::new(db.clone(), Arc::clone(&clock)),
             console_sessions: ConsoleSessions::new(db.clone(), Arc::clone(&clock)),
@@ -118,7 +120,9 @@ impl Storage {
             api_tokens: ApiTokens::new(db.clone(), Arc::clone(&clock)),
             acme: Acme::new(db.clone(), Arc::clone(&clock)),
             stored_certificates: StoredCertificates::new(db.clone(), Arc::clone(&clock)),
-            audit: AuditLog::new(db.clone(), Arc::clone(&clock), ids),
+            audit: AuditLog::new(db.clone(), Arc::clone(&clock), ids, log.events.clone()),
+            idempotency_keys: crate::IdempotencyKeys::new(db.clone()),
+            integrations: crate::Integrations::new(db.clone()),
             tokens: Tokens::new(db.clone(), Arc::clone(&clock), logins.clone()),
             devices: Devices::new(db.clone(), Arc::clone(&clock), logins.clone()),
             roster: Roster::new(db.clone()),
@@ -132,7 +136,7 @@ impl Storage {
             blocklist: Blocklist::new(db.clone(), Arc::clone(&clock)),
             waiting: Waiting::new(db.clone(), log.clone()),
             push_services: PushServices::new(db.clone(), Arc::clone(&clock)),
-            reports: Reports::new(db.clone()),
+            reports: Reports::new(db.clone(), log.events.clone()),
             held: HeldMessages::new(db.clone(), Arc::clone(&clock)),
             stranger_policies: StrangerPolicies::new(db.clone()),
             properties: Properties::new(db.clone(), Arc::clone(&clock)),
@@ -300,6 +304,24 @@ impl Storage {
     #[must_use]
     pub fn audit(&self) -> &AuditLog {
         &self.inner.audit
+    }
+
+    /// Events for other programs.
+    #[must_use]
+    pub fn events(&self) -> &crate::Events {
+        &self.inner.log.events
+    }
+
+    /// Webhooks, feeds, hooks and rules.
+    #[must_use]
+    pub fn integrations(&self) -> &crate::Integrations {
+        &self.inner.integrations
+    }
+
+    /// Idempotency keys of the messages that programs send.
+    #[must_use]
+    pub fn idempotency_keys(&self) -> &crate::IdempotencyKeys {
+        &self.inner.idempotency_keys
     }
 
     /// XEP-0484 login tokens of clients.

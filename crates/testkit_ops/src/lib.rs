@@ -109,6 +109,13 @@ impl Parts {
         );
         let public_url = Arc::new(PublicUrl::new(Some(443)));
         let no_tls = Arc::new(|| Err("there is no TLS".to_owned()));
+        let integrations = integrations::Integrations::new(
+            storage.clone(),
+            sealing.clone(),
+            no_tls.clone(),
+            Arc::default(),
+            "node1",
+        );
         let sources = sources::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
         Services {
             import: ops::imports::RunningImport::default(),
@@ -150,6 +157,7 @@ impl Parts {
             properties,
             sealing,
             sessions,
+            integrations,
             sources,
             storage,
         }

@@ -23,6 +23,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("protocol", Layer(0)),
     ("setting", Layer(0)),
     ("http_client", Layer(0)),
+    ("events", Layer(0)),
     ("limits", Layer(0)),
     ("jobs", Layer(0)),
     ("mail", Layer(1)),
@@ -45,6 +46,7 @@ const POSITIONS: &[(&str, Position)] = &[
     ("coturn", Layer(4)),
     ("sources", Layer(4)),
     ("openfire", Layer(4)),
+    ("integrations", Layer(4)),
     ("ops", Layer(5)),
     ("features", Layer(5)),
     ("web", Layer(5)),
@@ -78,7 +80,10 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("lettre", &["mail"]),
     ("askama", &["console"]),
     ("axum", &["web", "console", "api", "certificates"]),
-    ("utoipa", &["setting", "sources", "ops", "api"]),
+    (
+        "utoipa",
+        &["setting", "events", "sources", "integrations", "ops", "api"],
+    ),
 ];
 
 /// Direct dependencies that a crate must not have, although its layer would allow them.

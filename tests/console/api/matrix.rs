@@ -166,6 +166,28 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/components", SERVER),
     ("PUT", "/components/{domain}", OWNER),
     ("DELETE", "/components/{domain}", OWNER),
+    ("PUT", "/components/{domain}/privileges", OWNER),
+    ("GET", "/webhooks", ALL),
+    ("PUT", "/webhooks/{name}", CHANGE),
+    ("POST", "/webhooks/{name}/resend", CHANGE),
+    ("DELETE", "/webhooks/{name}", CHANGE),
+    ("GET", "/feeds", ALL),
+    ("PUT", "/feeds/{name}", CHANGE),
+    ("GET", "/feeds/{name}/events", CHANGE),
+    ("GET", "/feeds/{name}/stream", CHANGE),
+    ("POST", "/feeds/{name}/resend", CHANGE),
+    ("DELETE", "/feeds/{name}", CHANGE),
+    ("GET", "/hooks", ALL),
+    ("PUT", "/hooks/{name}", CHANGE),
+    ("DELETE", "/hooks/{name}", CHANGE),
+    ("GET", "/rules", ALL),
+    ("PUT", "/rules/{name}", CHANGE),
+    ("DELETE", "/rules/{name}", CHANGE),
+    // The operation also needs a scope.
+    ("POST", "/messages", CHANGE),
+    ("GET", "/rooms/{room}/webhooks", ALL),
+    ("PUT", "/rooms/{room}/webhooks/{name}", CHANGE),
+    ("DELETE", "/rooms/{room}/webhooks/{name}", CHANGE),
     ("GET", "/sources", SERVER),
     ("GET", "/sources/{host}/{name}", SERVER),
     ("PUT", "/sources/{host}/{name}", OWNER),
@@ -232,6 +254,16 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
                 answer.is(403).says(403, "may not do this");
             }
         }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_token_with_scopes_has_access_to_nothing_else() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let program = fixture.bot("send:*");
+    for (method, path, _) in EXPECTED.iter().filter(|(_, path, _)| *path != "/messages") {
+        ask(&program, method, &fill_path(path, &format!("bob@{DOMAIN}"), DOMAIN)).is(403);
     }
     Ok(())
 }

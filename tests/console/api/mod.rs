@@ -2,6 +2,7 @@
 
 mod account_data;
 mod bad_input;
+mod integrations;
 mod matrix;
 pub(crate) mod program;
 mod resources;
@@ -19,6 +20,18 @@ impl Fixture {
         let owner = format!("{owner}@{DOMAIN}");
         let arguments = [&["token", "add", &name, "--owner", &owner, "--role"], role].concat();
         let token = self.hearth(&arguments).unwrap();
+        Program::new(self.console(), token.trim())
+    }
+
+    /// A program with a token that has only these scopes.
+    pub(crate) fn bot(&self, scopes: &str) -> Program {
+        let (name, owner) = (
+            scopes.replace(|it: char| !it.is_ascii_alphanumeric(), "-"),
+            format!("owner@{DOMAIN}"),
+        );
+        let token = self
+            .hearth(&["token", "add", &name, "--owner", &owner, "--scopes", scopes])
+            .unwrap();
         Program::new(self.console(), token.trim())
     }
 

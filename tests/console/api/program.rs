@@ -9,7 +9,7 @@ use crate::browser::{Answer, Browser};
 /// A client of the API.
 pub(crate) struct Program {
     pub(crate) address: SocketAddr,
-    authorization: String,
+    pub(super) authorization: String,
 }
 
 impl Program {

@@ -166,7 +166,10 @@ fn refusal(error: &RegistrationError) -> StanzaError {
             with_text(Condition::ResourceConstraint)
         }
         RegistrationError::NotInvited | RegistrationError::Password(_) => with_text(Condition::NotAcceptable),
-        RegistrationError::NoSource => with_text(Condition::InternalServerError).of_type(ErrorType::Wait),
+        RegistrationError::Refused(refusal) if !refusal.is_temporary => with_text(Condition::NotAllowed),
+        RegistrationError::NoSource | RegistrationError::Refused(_) => {
+            with_text(Condition::InternalServerError).of_type(ErrorType::Wait)
+        }
         RegistrationError::Storage(error) => unavailable(error),
     }
 }

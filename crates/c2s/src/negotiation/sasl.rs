@@ -66,7 +66,15 @@ impl Negotiation {
     ) -> Result<Result<Authenticated, Failure>, ConnectionError> {
         loop {
             step = match step {
-                Exchange::Success(authenticated) => return Ok(Ok(*authenticated)),
+                Exchange::Success(authenticated) => {
+                    let connection = Box::new(self.connection_info());
+                    let screened = self
+                        .server
+                        .authenticator
+                        .screen_login(&authenticated, &connection)
+                        .await;
+                    return Ok(screened.map(|()| *authenticated));
+                }
                 Exchange::Failure(failure) => return Ok(Err(failure)),
                 Exchange::Challenge(data, exchange) => match challenge(self.connection(), ns, &data).await? {
                     // The client has sent no initial response, so its account is looked up now.

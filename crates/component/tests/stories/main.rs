@@ -1,6 +1,8 @@
 //! Components on real connections, and clients as sessions that the test reads.
 #![allow(clippy::unwrap_used, missing_docs)]
 
+mod privileges;
+
 use std::{
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
@@ -43,12 +45,18 @@ impl TestServer {
     }
 
     fn on(harness: Harness) -> Self {
+        Self::sharing(harness, LiveSettings::default())
+    }
+
+    /// Starts it with settings that a feature has, too.
+    fn sharing(harness: Harness, live: LiveSettings) -> Self {
         let settings = Settings {
             components: vec![format!("{GATEWAY}={SECRET}").parse().unwrap()],
             answer_limit: Duration::from_secs(1),
             ..Settings::default()
         };
-        let settings = settings.live();
+        live.store(Arc::new(settings));
+        let settings = live;
         let server = Server::new(
             &harness.router,
             harness.authenticator.clone(),

@@ -3,7 +3,7 @@
 use askama::Template;
 use ops::{
     Operation as _, OpsError,
-    federation::{AddComponent, Component, ListComponents, RemoveComponent},
+    federation::{AddComponent, Component, ListComponents, RemoveComponent, SetPrivileges},
 };
 
 use super::sessions::{name, node_names};
@@ -19,6 +19,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![
         Route::get("/components", ListComponents::NEEDS, page),
         Route::post("/components", AddComponent::NEEDS, add),
+        Route::post("/components/privileges", SetPrivileges::NEEDS, set_privileges),
         Route::post("/components/remove", RemoveComponent::NEEDS, remove),
     ]
 }
@@ -38,6 +39,7 @@ struct Row {
     domain: String,
     /// Name of the server that the component is connected to.
     node: Option<String>,
+    privileges: String,
 }
 
 async fn page(request: PageRequest) -> Answer {
@@ -57,6 +59,14 @@ async fn add(request: PageRequest) -> Answer {
     }
 }
 
+async fn set_privileges(request: PageRequest) -> Answer {
+    let (domain, privileges) = (request.form.get("component"), vec![request.form.get("privileges")]);
+    match request.call(SetPrivileges { domain, privileges }).await {
+        Ok(()) => Ok(request.done("/components", Label("The privileges were set."))),
+        Err(error) => show(&request, None, Some(error)).await,
+    }
+}
+
 async fn remove(request: PageRequest) -> Answer {
     let domain = request.form.get("domain");
     match request.call(RemoveComponent { domain: domain.clone() }).await {
@@ -68,7 +78,12 @@ async fn remove(request: PageRequest) -> Answer {
 async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: Option<OpsError>) -> Answer {
     let components = request.call(ListComponents {}).await?.components;
     let names = node_names(request).await;
-    let row = |Component { domain, node }| Row {
+    let row = |Component {
+                   domain,
+                   node,
+                   privileges,
+               }| Row {
+        privileges: privileges.join(" "),
         domain,
         node: node.map(|node| name(&names, node)),
     };

@@ -20,11 +20,12 @@ pub(crate) struct RoomNav {
 }
 
 /// Pages of a room: suffix of the path, and label.
-const PAGES: [(&str, Label); 4] = [
+const PAGES: [(&str, Label); 5] = [
     ("", Label("Room")),
     ("/settings", Label("Settings")),
     ("/archive", Label("Archive")),
     (VISITS, Label("Visits")),
+    ("/webhooks", Label("Webhooks")),
 ];
 /// Suffix of the page that only owners of the server may see.
 const VISITS: &str = "/visits";

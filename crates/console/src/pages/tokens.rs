@@ -38,6 +38,7 @@ struct Page {
     created: Option<String>,
     name: String,
     days: String,
+    scopes: String,
     name_error: Option<String>,
     days_error: Option<String>,
     error: Option<String>,
@@ -69,11 +70,21 @@ async fn add(request: PageRequest) -> Answer {
     let Ok(expires_at) = expiry(&request.form.get("days")) else {
         return show(&request, Outcome::BadDays).await;
     };
+    let scopes: Vec<String> = request
+        .form
+        .get("scopes")
+        .split([' ', ','])
+        .filter(|it| !it.is_empty())
+        .map(str::to_owned)
+        .collect();
     let (role, host) = RoleName::of(&role);
+    // The first role in the list is chosen unless the user chooses one. With scopes, they say what the token may do.
+    let role = (scopes.is_empty() || role != RoleName::ReadOnly).then_some(role);
     let params = CreateToken {
         name: request.form.get("name"),
         role,
         host,
+        scopes,
         expires_at,
         owner: None,
     };
@@ -110,6 +121,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         created: None,
         name: request.form.get("name"),
         days: request.form.get("days"),
+        scopes: request.form.get("scopes"),
         name_error: None,
         days_error: None,
         error: None,
@@ -120,6 +132,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         Outcome::Created(token) => {
             page.created = Some(token);
             page.name.clear();
+            page.scopes.clear();
         }
         Outcome::BadDays => {
             status = StatusCode::UNPROCESSABLE_ENTITY;

@@ -210,7 +210,7 @@ impl Offline {
         account: &Account,
         message: UndeliveredMessage,
     ) -> Result<Option<LogId>, StanzaError> {
-        let row = cx.append(account, &message.stanza, message.ack_guard)?;
+        let row = cx.append(account, message)?;
         account.mark_waiting(row);
         monitoring::OFFLINE_MESSAGES_STORED.increment();
         cx.replay_again(account).await;

@@ -52,6 +52,8 @@ pub(crate) const ROOMS: CacheId = CacheId(10);
 pub(crate) const COMPONENTS: CacheId = CacheId(11);
 /// Pubsub services by domain. Each entry belongs to the node that makes the changes of the service.
 const WRITERS: CacheId = CacheId(12);
+/// The node that numbers events and sends webhooks.
+pub(crate) const EVENTS: CacheId = CacheId(13);
 
 /// Services of this server for the cluster. Must be called within the tokio runtime.
 pub(crate) fn services(

@@ -104,11 +104,14 @@ impl Backend {
         let links = Links::new(config, &web_addresses, &storage, &sealing, &certificates, &settings);
         let authenticator = wiring::authenticator(&storage, &settings, None).await?;
         let sources = wiring::sources(config, &storage, &sealing, &authenticator, &certificates, &settings);
+        let integrations =
+            wiring::integrations(config, &storage, &sealing, &authenticator, &certificates, &settings).await?;
         let services = wiring::services(wiring::ServiceParts {
             storage: &storage,
             properties: &properties,
             authenticator: &authenticator,
             sources: &sources,
+            integrations: &integrations,
             router: None,
             live: Arc::new(NoSessions),
             cluster: Arc::new(NoCluster),

@@ -26,7 +26,8 @@ use logs::Logs;
 
 /// The order of the commands in the help. Others come after these.
 const ORDER: &str = "run check health config import account archive compliance admin token invite registration file group host source \
-                     lockout property session announce published room calls s2s component report blocklist \
+                     lockout property session announce published room calls s2s component message webhook feed hook rule \
+                     report blocklist \
                      sender trace stranger certificate cluster warning job mail log backup restore completions man-pages";
 
 /// Hearth, an XMPP chat server.

@@ -160,6 +160,7 @@ impl Startup<'_> {
             properties: &store.properties,
             authenticator: &xmpp.authenticator,
             sources: &xmpp.sources,
+            integrations: &xmpp.integrations,
             router: Some(Arc::clone(&xmpp.router)),
             live: Arc::new(LocalSessions(Arc::clone(&xmpp.router))),
             cluster: Arc::new(LocalCluster {
@@ -390,6 +391,11 @@ impl Startup<'_> {
         background.spawn_until_stopped(Arc::clone(&xmpp.router).adopt_sessions());
         background.spawn_until_stopped(Arc::clone(&xmpp.router).follow_blocklist());
         background.spawn(|stop| maintenance::write_traces(Arc::clone(&xmpp.router), stop));
+        let integrations = || Arc::clone(&xmpp.integrations);
+        background.spawn(|stop| integrations().follow(stop));
+        background.spawn_until_stopped(integrations().serve(Arc::clone(&xmpp.router), xmpp.event_node.clone()));
+        background.spawn_until_stopped(node.health.clone().watch_integrations(Arc::clone(services)));
+        xmpp.integrations.follow_cluster(&xmpp.router, &node.cluster);
         self.start_jobs(services);
         background.spawn_until_stopped(node.health.clone().run(
             Configuration::clone(configuration),

@@ -58,6 +58,7 @@ impl Startup<'_> {
                 },
                 others: web::file_routes(self.links.files.clone(), tasks)
                     .merge(user_pages)
+                    .merge(::api::room_webhook_router(Arc::clone(services), tasks))
                     .merge(provider_file.clone()),
                 for_browsers: ::console::start_pages(Arc::clone(&self_service), channel),
             };

@@ -31,6 +31,8 @@ pub(super) struct Xmpp {
     pub(super) tls: TlsServer,
     pub(super) authenticator: Authenticator,
     pub(super) sources: Arc<sources::Sources>,
+    pub(super) integrations: Arc<integrations::Integrations>,
+    pub(super) event_node: integrations::EventNode,
     /// Caches shared by the cluster.
     pub(super) caches: Caches,
     pub(super) failed_logins: FailedLogins,
@@ -93,6 +95,19 @@ impl Xmpp {
         let rooms = rooms.context("the chat rooms cannot be started")?;
         rooms.set_archive(Arc::new(RoomArchives::new(&feature_settings)));
         features.push(Arc::new(RoomAccounts::new(&rooms)));
+        let (config, storage) = (&configuration.config, &store.storage);
+        let integrations = wiring::integrations(
+            config,
+            storage,
+            &store.sealing,
+            &authenticator,
+            &certificate_manager,
+            settings,
+        );
+        let integrations = integrations.await.context("the webhooks and rules cannot be read")?;
+        features.push(integrations.clone());
+        let component_settings = settings.live();
+        features.push(component::PrivilegedPresence::new(&component_settings));
         let router = Router::new(store.storage.clone(), store.hosts.clone(), features, settings.read());
         certificate_manager.router = Some(Arc::clone(&router));
         sources.connect(&router);
@@ -126,10 +141,11 @@ impl Xmpp {
             authenticator.clone(),
             &caches,
             cluster::COMPONENTS,
-            settings.live(),
+            component_settings,
         );
         let registered = Arc::clone(&components);
         settings.apply(move |_| registered.register());
+        let event_node = integrations::EventNode::new(&caches, cluster::EVENTS);
         // Features start their services.
         router.announce_settings().await;
 
@@ -141,6 +157,8 @@ impl Xmpp {
             tls,
             authenticator,
             sources,
+            integrations,
+            event_node,
             caches,
             failed_logins,
             commands,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use protocol::{Child, Condition, Kind, Stanza, StanzaError, xep::retraction::is_retraction};
+use protocol::{Child, Condition, Jid, Kind, Stanza, StanzaError, xep::retraction::is_retraction};
 
 use super::{admission, slow_mode};
 use crate::{
@@ -31,15 +31,20 @@ pub(super) fn speak(request: &mut RoomRequest<'_>, retractions: &[Child]) -> Res
 /// Sends the message in the name of an occupant, without further checks. `retractions` are those whose author the room
 /// has checked. Others are removed.
 pub(super) fn send_to_all(request: &mut RoomRequest<'_>, occupant: &Occupant, retractions: &[Child]) {
+    send_from(request, occupant.address.clone(), &occupant.id, retractions);
+}
+
+/// Like [`send_to_all`], with the address in the room and the occupant ID of the sender.
+pub(super) fn send_from(request: &mut RoomRequest<'_>, address: Jid, id: &str, retractions: &[Child]) {
     let mut stanza = Stanza {
         to: None,
-        from: Some(occupant.address.clone()),
+        from: Some(address),
         ..request.stanza.clone()
     };
     stanza.children.retain(|child| !is_retraction(child));
     stanza.children.extend(retractions.iter().cloned());
     strip(&mut stanza.children);
-    publish(request, stanza.child(&occupant_id(&occupant.id)));
+    publish(request, stanza.child(&occupant_id(id)));
 }
 
 /// Sends a message to everybody. Stores it if [`is_kept`] says so.
@@ -47,15 +52,17 @@ pub(super) fn publish(request: &mut RoomRequest<'_>, stanza: Stanza) {
     let is_message = matches!(request.stanza.kind, Kind::Message(_));
     let origin = request.facts.origin.filter(|_| is_message);
     request.output.public = origin;
-    if !is_kept(&stanza) {
-        return request.output.notifications.push(Notification::to_everybody(stanza));
-    }
-    let message = Arc::new(Logged {
+    let logged = |stanza| Logged {
         id: request.now,
         stanza,
         sender: request.sender.clone(),
         origin,
-    });
+    };
+    if !is_kept(&stanza) {
+        request.output.unstored = router::is_news(&stanza).then(|| Box::new(logged(stanza.clone())));
+        return request.output.notifications.push(Notification::to_everybody(stanza));
+    }
+    let message = Arc::new(logged(stanza));
     let stanza = message.live(&request.room.address);
     request.output.notifications.push(Notification::to_everybody(stanza));
     request.room.remember(message.clone());

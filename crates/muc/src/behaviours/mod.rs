@@ -18,6 +18,7 @@ mod moderated;
 mod nicknames;
 mod password;
 mod places;
+mod posts;
 mod private_messages;
 mod queries;
 mod registration;
@@ -72,6 +73,7 @@ fn presence(request: &mut RoomRequest<'_>, parsed: PresenceRequest) -> Result<()
 fn message(request: &mut RoomRequest<'_>, parsed: MessageRequest) -> Result<(), StanzaError> {
     match parsed {
         MessageRequest::Speak => messages::speak(request, &[]),
+        MessageRequest::Post(nick) => posts::post(request, nick.as_ref()),
         MessageRequest::Retract(id) => retraction::retract(request, &id),
         MessageRequest::ChangeSubject => subject::change(request),
         MessageRequest::WritePrivately(nick) => private_messages::send(request, &nick),

@@ -13,6 +13,7 @@ use crate::{
     persist,
     record::note,
     relays::RelayEvent,
+    room_events,
     room_request::{Facts, Output, RoomRequest},
     slow_readers,
     state::RoomState,
@@ -31,8 +32,8 @@ impl Room {
     ) -> Result<(), StanzaError> {
         let number = self.number.ok_or_else(no_such_room)?;
         let settings = self.shared.settings.load_full();
-        let (storage, stranger) = (self.cx.storage(), persist::stranger(&self.cx, &after, &output));
-        let saved = persist::save(storage, number, (&self.state, &after), &output, &settings, stranger).await;
+        let stranger = persist::stranger(&self.cx, &after, &output);
+        let saved = persist::save(&self.cx, number, (&self.state, &after), &output, &settings, stranger).await;
         saved.map_err(|error| self.not_stored(error))?;
         if let Some((archive, message)) = self.shared.archive.get().zip(output.message.as_ref()) {
             archive.message_archived(&self.cx, number, message.stanza.size(), stranger.is_some());
@@ -108,6 +109,13 @@ impl Room {
     ) {
         for message in new_messages {
             note(&mut self.messages, *message);
+        }
+        // Those of a destroyed room were written with its end.
+        if self.number.is_some() {
+            let visits = room_events::visits(&self.cx, before, &self.state);
+            visits
+                .into_iter()
+                .for_each(|event| self.cx.storage().log().publish(Some(event)));
         }
         let fan_out = FanOut {
             before,
@@ -219,7 +227,15 @@ impl Room {
         let Some(number) = self.number.filter(|_| is_abandoned) else {
             return;
         };
-        match self.cx.storage().rooms().destroy(number, false, None).await {
+        let event = room_events::destroyed(&self.cx, &self.state.address);
+        match self
+            .cx
+            .storage()
+            .rooms()
+            .publishing(event)
+            .destroy(number, false, None)
+            .await
+        {
             Ok(()) => {
                 self.number = None;
                 self.clear(number);

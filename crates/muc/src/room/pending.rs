@@ -120,13 +120,16 @@ impl Room {
         request: (u64, i64),
     ) -> Result<(), StanzaError> {
         let (log, stranger) = (self.cx.storage().log(), persist::stranger(&self.cx, &after, &output));
-        let commit = match &output.message {
-            Some(message) => {
-                let row = persist::row(number, &after, message, &self.shared.settings.load(), stranger);
-                Commit::Waiting(log.append(row).map_err(|error| self.not_stored(error))?)
-            }
-            None => Commit::Done(Ok(())),
-        };
+        let appended = persist::append(
+            &self.cx,
+            number,
+            &after,
+            &output,
+            &self.shared.settings.load(),
+            stranger,
+        );
+        let appended = appended.map_err(|error| self.not_stored(error))?;
+        let commit = appended.map_or(Commit::Done(Ok(())), Commit::Waiting);
         let is_stranger = stranger.is_some();
         self.state = after;
         self.pending.bytes += stanza.size();

@@ -111,7 +111,14 @@ impl Room {
         {
             self.restore_messages().await;
         }
-        let mut facts = lookups::facts(&self.cx, &self.shared, (&self.state, self.number), sender, &request).await?;
+        let mut facts = lookups::facts(
+            &self.cx,
+            &self.shared,
+            (&self.state, self.number),
+            (sender, stanza),
+            &request,
+        )
+        .await?;
         (facts.node, facts.origin) = (node, Some(origin));
         match (&request, self.number) {
             // Only this server is known to refuse private messages, and no messages for everybody, with these errors.
@@ -142,7 +149,7 @@ impl Room {
             // XEP-0410: the errors for these requests tell a client that it is not in the room. A missing room gives
             // the same errors.
             (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::AnswerToOccupant(_)), None) => {}
-            (Request::Iq(_), None) => return Err(no_such_room()),
+            (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),
             _ => {}
         }
         let is_reload = matches!(request, Request::Iq(IqRequest::Reload));

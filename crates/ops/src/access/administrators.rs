@@ -274,7 +274,7 @@ pub(super) async fn stored_role(cx: Call<'_>, role: &Role) -> Result<storage::Ro
         Role::Owner => storage::Role::Owner,
         Role::Host(domain) => storage::Role::Host(cx.host(domain).await?),
         // No request can name the last two.
-        Role::ReadOnly | Role::GroupAdmin | Role::User => storage::Role::ReadOnly,
+        Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Program { .. } => storage::Role::ReadOnly,
     })
 }
 
@@ -286,7 +286,7 @@ impl RoleName {
             Role::Owner => (Self::Owner, None),
             Role::Host(domain) => (Self::Host, Some(domain.clone())),
             // No token and no administrator in the list has one of the last two roles.
-            Role::ReadOnly | Role::GroupAdmin | Role::User => (Self::ReadOnly, None),
+            Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Program { .. } => (Self::ReadOnly, None),
         }
     }
 

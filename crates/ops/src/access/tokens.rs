@@ -7,16 +7,25 @@ use std::net::IpAddr;
 
 use auth::LoginKind;
 use protocol::Jid;
-use storage::{ApiToken, ApiTokenAdded, ApiTokens};
+use storage::{ApiToken, ApiTokenAdded, ApiTokens, IntegrationKind};
 
 use super::{
     RoleName,
     administrators::{account_id, stored_role},
 };
-use crate::{Role, Services, Success, logins::Token, lookup::account_address, operation::prelude::*};
+use crate::{
+    Role, Services, Success,
+    integrations::Scope,
+    logins::Token,
+    lookup::{account_address, find_account},
+    operation::prelude::*,
+};
 
 /// Prefix of all tokens. It helps people and secret scanners to recognise one.
 const PREFIX: &str = "hearth_";
+/// Prefix of those with scopes.
+const SCOPED_PREFIX: &str = "hearth_scoped_";
+const SCOPES_MAX: usize = 50;
 
 /// List the tokens.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
@@ -45,6 +54,9 @@ pub struct TokenInfo {
     pub effective_role: Option<RoleName>,
     /// The host, for the effective role `host`.
     pub effective_host: Option<String>,
+    /// The only things that it may do. Empty: all that its role may.
+    #[serde(default)]
+    pub scopes: Vec<String>,
     /// Whether it is valid now. It is not if it has expired, or if its owner is locked or has lost the role.
     pub usable: bool,
     /// Creation time.
@@ -73,13 +85,19 @@ impl Command for ListTokens {
     fn print(&self, list: &TokenList) -> Printout {
         let headings = ["NAME", "OWNER", "ROLE", "NOW", "EXPIRES", "LAST USED"];
         Printout::table(&list.tokens, headings, |token| {
+            let rights = |role: Role| match (token.scopes.is_empty(), role) {
+                (true, role) => role.to_string(),
+                (false, Role::Host(host)) => format!("only {} at {host}", token.scopes.join(",")),
+                (false, _) => format!("only {}", token.scopes.join(",")),
+            };
             [
                 token.name.clone(),
                 token.owner.clone(),
-                token.role.on(token.host.as_deref()).to_string(),
+                rights(token.role.on(token.host.as_deref())),
                 token
                     .role_now()
-                    .map_or_else(|| "no rights".to_owned(), |role| role.to_string()),
+                    .filter(|_| token.usable)
+                    .map_or_else(|| "no rights".to_owned(), rights),
                 token.expires_at.map_or_else(|| "never".to_owned(), time_text),
                 or_dash(token.used_at.map(time_text)),
             ]
@@ -92,10 +110,14 @@ impl Command for ListTokens {
 pub struct CreateToken {
     /// Unique name: letters, digits, `-`, `_` and `.`.
     pub name: String,
-    /// Its role.
-    pub role: RoleName,
+    /// Its role. A token with scopes needs none; with `host`, its scopes hold for that host only.
+    pub role: Option<RoleName>,
     /// The host, for the role `host`.
     pub host: Option<String>,
+    /// The only things that it may do: `send:ADDRESS` sends messages as that account, `send:*` for any account, and
+    /// `events:FEED` reads that feed. Default: all that its role may, which is neither sending nor reading texts.
+    #[serde(default)]
+    pub scopes: Vec<String>,
     /// Expiry time. None: it does not expire.
     #[serde(default, deserialize_with = "read_time")]
     pub expires_at: Option<Timestamp>,
@@ -123,12 +145,25 @@ impl Operation for CreateToken {
     type Output = CreatedToken;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        Some(Entry::of(&self.name).after(self.role.on(self.host.as_deref()).to_string()))
+        let role = self.role.map(|role| role.on(self.host.as_deref()).to_string());
+        let rights: Vec<_> = role.into_iter().chain(self.scopes.iter().cloned()).collect();
+        Some(Entry::of(&self.name).after(rights.join(", ")))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<CreatedToken, OpsError> {
         in_future(self.expires_at, cx.now(), "expires_at")?;
-        let (role, expires_at) = (self.role.with(self.host.as_deref())?, self.expires_at);
+        let scopes = checked_scopes(cx, &self.scopes).await?;
+        let role = match (self.role, scopes.is_empty()) {
+            (None, true) => return Err(OpsError::invalid("role", text!("Choose a role, or scopes."))),
+            (Some(RoleName::ReadOnly), false) => {
+                return Err(OpsError::invalid(
+                    "role",
+                    text!("A read-only token cannot have scopes."),
+                ));
+            }
+            (role, _) => role.unwrap_or(RoleName::Owner),
+        };
+        let (role, expires_at) = (role.with(self.host.as_deref())?, self.expires_at);
         if !is_name(&self.name) {
             return Err(OpsError::TokenName);
         }
@@ -144,13 +179,18 @@ impl Operation for CreateToken {
             return Err(OpsError::NoAdministrator(owner));
         }
         let token = Token::new();
+        let (prefix, hash) = match scopes.is_empty() {
+            true => (PREFIX, token.api_hash()),
+            false => (SCOPED_PREFIX, token.scoped_hash()),
+        };
         let new = storage::NewApiToken {
             name: self.name,
             account,
             role: stored_role(cx, &role).await?,
             expires_at,
+            scopes,
         };
-        match cx.storage.api_tokens().add(&token.api_hash(), &new).await? {
+        match cx.storage.api_tokens().add(&hash, &new).await? {
             ApiTokenAdded::Done => {}
             ApiTokenAdded::Exists => return Err(OpsError::TokenExists(new.name)),
             ApiTokenAdded::TooMany => return Err(OpsError::TooManyTokens(ApiTokens::MAX_TOKENS)),
@@ -159,7 +199,7 @@ impl Operation for CreateToken {
         let made = made.ok_or(OpsError::NoToken(new.name))?;
         tracing::info!(actor = %cx.actor, name = made.name, %role, "a token was created");
         Ok(CreatedToken {
-            token: format!("{PREFIX}{}", token.reveal()),
+            token: format!("{prefix}{}", token.reveal()),
             info: TokenInfo::of(&made),
         })
     }
@@ -217,13 +257,12 @@ impl Services {
     #[crate::boxed]
     pub async fn token_actor(&self, text: &str, from: IpAddr) -> Result<Actor, TokenError> {
         let failed = |error: storage::StorageError| TokenError::Failed(error.into());
-        let found = match text.strip_prefix(PREFIX).and_then(Token::read) {
-            Some(token) => self
-                .storage
-                .api_tokens()
-                .find(&token.api_hash())
-                .await
-                .map_err(failed)?,
+        let scoped = text
+            .strip_prefix(SCOPED_PREFIX)
+            .and_then(Token::read)
+            .map(|token| token.scoped_hash());
+        let found = match scoped.or_else(|| Some(Token::read(text.strip_prefix(PREFIX)?)?.api_hash())) {
+            Some(hash) => self.storage.api_tokens().find(&hash).await.map_err(failed)?,
             None => None,
         };
         let Some(token) = found else {
@@ -234,7 +273,7 @@ impl Services {
             return Err(TokenError::Wrong);
         };
         // The token was correct once, so this does not count as an attack.
-        let (role, jid) = effective_role(&token).zip(owner_of(&token)).ok_or(TokenError::Wrong)?;
+        let (role, jid) = actor_role(&token).zip(owner_of(&token)).ok_or(TokenError::Wrong)?;
         self.storage.api_tokens().touch(&token).await.map_err(failed)?;
         Ok(Actor::Token {
             name: token.name,
@@ -243,6 +282,15 @@ impl Services {
             address: Some(from),
             ends_at: token.expires_at,
         })
+    }
+
+    /// Whether the token of an actor still has the same rights, for a request that lasts.
+    pub(crate) async fn is_still_valid(&self, actor: &Actor) -> Result<bool, OpsError> {
+        let Actor::Token { name, role, .. } = actor else {
+            return Ok(true);
+        };
+        let token = self.storage.api_tokens().by_name(name).await?;
+        Ok(token.as_ref().and_then(actor_role).as_ref() == Some(role))
     }
 }
 
@@ -257,7 +305,8 @@ impl TokenInfo {
             host,
             effective_role,
             effective_host: effective_host.flatten(),
-            usable: effective_role.is_some(),
+            scopes: token.scopes.clone(),
+            usable: actor_role(token).is_some(),
             created_at: token.created_at,
             expires_at: token.expires_at,
             used_at: token.used_at,
@@ -288,9 +337,9 @@ fn owner_of(token: &ApiToken) -> Option<Jid> {
     format!("{}@{}", token.localpart, token.domain).parse().ok()
 }
 
-/// Checks a token name. Names are part of URLs and of the audit log, so they have no spaces or similar-looking
+/// Checks the name of a token or of an integration. Names are part of URLs and of the audit log, so they have no spaces or similar-looking
 /// characters.
-fn is_name(name: &str) -> bool {
+pub(crate) fn is_name(name: &str) -> bool {
     let is_part = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     (1..=ApiTokens::MAX_NAME_BYTES).contains(&name.len())
         && name.bytes().all(is_part)
@@ -305,7 +354,51 @@ fn role(stored: storage::Role, host: Option<&str>) -> Option<Role> {
     }
 }
 
-/// Effective role of a token.
+/// Scopes in their normal form. One with a typing error would only show when the program runs.
+async fn checked_scopes(cx: Call<'_>, texts: &[String]) -> Result<Vec<String>, OpsError> {
+    if texts.len() > SCOPES_MAX {
+        return Err(OpsError::invalid("scopes", text!("A token has at most 50 scopes.")));
+    }
+    let mut scopes = Vec::new();
+    for text in texts {
+        let scope: Scope = text.parse().map_err(|why| OpsError::invalid("scopes", why))?;
+        let missing = match &scope {
+            Scope::Send(jid) if find_account(&cx.storage, jid).await?.is_none() => {
+                OpsError::NoAccount(jid.clone()).text()
+            }
+            Scope::Events(name)
+                if cx
+                    .storage
+                    .integrations()
+                    .get(IntegrationKind::Feed, name)
+                    .await?
+                    .is_none() =>
+            {
+                text!("there is no feed {name}")
+            }
+            _ => {
+                scopes.push(scope.to_string());
+                continue;
+            }
+        };
+        return Err(OpsError::invalid("scopes", missing));
+    }
+    Ok(scopes)
+}
+
+/// The role with which a token acts. Scopes of later versions give it nothing.
+fn actor_role(token: &ApiToken) -> Option<Role> {
+    match effective_role(token)? {
+        role if token.scopes.is_empty() => Some(role),
+        Role::ReadOnly => None,
+        role => Some(Role::Program {
+            within: Box::new(role),
+            scopes: token.scopes.iter().filter_map(|scope| scope.parse().ok()).collect(),
+        }),
+    }
+}
+
+/// Effective role of a token, apart from its scopes.
 fn effective_role(token: &ApiToken) -> Option<Role> {
     if token.has_expired || token.is_locked {
         return None;

@@ -82,7 +82,7 @@ fn text(role: &Role, waiting: &[Registration]) -> Option<String> {
     let can_approve = |jid: &&str| match role {
         Role::Owner => true,
         Role::Host(host) => jid.rsplit('@').next() == Some(host),
-        Role::ReadOnly | Role::GroupAdmin | Role::User => false,
+        Role::ReadOnly | Role::GroupAdmin | Role::User | Role::Program { .. } => false,
     };
     let jids: Vec<&str> = waiting.iter().map(|it| it.jid.as_str()).filter(can_approve).collect();
     let (named, others) = jids.split_at(jids.len().min(NAMED_MAX));

@@ -6,6 +6,8 @@ use crate::{lookup::prepared, operation::prelude::*, properties::change_list};
 
 /// Property with the domains and secrets of the components, as `domain=secret`.
 const SECRETS: &str = "components.secrets";
+/// Property with their privileges, as `domain=words`.
+const PRIVILEGES: &str = "components.privileges";
 
 /// Functions of the running servers that operations use.
 pub trait ComponentControl: Send + Sync {
@@ -41,6 +43,9 @@ pub struct Component {
     pub domain: String,
     /// Number of the node that it is connected to. None: it is not connected.
     pub node: Option<u64>,
+    /// What it may do for users (XEP-0356).
+    #[serde(default)]
+    pub privileges: Vec<String>,
 }
 
 impl Operation for ListComponents {
@@ -52,7 +57,20 @@ impl Operation for ListComponents {
     async fn run(self, cx: Call<'_>) -> Result<ComponentList, OpsError> {
         let secrets = cx.properties.effective_list(SECRETS).await?;
         let domains = secrets.iter().filter_map(|entry| Some(entry.split_once('=')?.0));
+        let privileges = cx.properties.effective_list(PRIVILEGES).await?;
+        let words_of = |domain: &str| {
+            privileges
+                .iter()
+                .find(|entry| is_of(entry, domain))?
+                .split_once('=')
+                .map(|(_, words)| words)
+        };
         let components = domains.map(|domain| Component {
+            privileges: words_of(domain)
+                .unwrap_or_default()
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect(),
             node: cx.components.node_of(domain),
             domain: domain.to_owned(),
         });
@@ -64,9 +82,13 @@ impl Operation for ListComponents {
 
 impl Command for ListComponents {
     fn print(&self, list: &ComponentList) -> Printout {
-        Printout::table(&list.components, ["DOMAIN", "STATE"], |component| {
+        Printout::table(&list.components, ["DOMAIN", "STATE", "PRIVILEGES"], |component| {
             let state = component.node.map_or("not connected", |_| "connected");
-            [component.domain.clone(), state.to_owned()]
+            [
+                component.domain.clone(),
+                state.to_owned(),
+                component.privileges.join(" "),
+            ]
         })
     }
 }
@@ -152,7 +174,8 @@ impl Operation for RemoveComponent {
             }
             Ok(())
         };
-        change_list(cx, SECRETS, remove).await
+        change_list(cx, SECRETS, remove).await?;
+        set_privileges(cx, &domain, &[]).await
     }
 }
 
@@ -160,6 +183,72 @@ impl Command for RemoveComponent {
     fn print(&self, (): &()) -> Printout {
         format!("{} is removed", self.domain).into()
     }
+}
+
+/// Let a component act for users (XEP-0356). Without privileges, it loses all.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct SetPrivileges {
+    /// Domain of the component.
+    pub domain: String,
+    /// `gateway` for all that a gateway needs; or `roster`, `roster-get`, `message`, `presence`, `upload`, `iq:NAMESPACE`,
+    /// `iq-get:NAMESPACE`. They hold for the host above the component, unless `host:DOMAIN` or `host:*` names others.
+    pub privileges: Vec<String>,
+}
+
+impl Operation for SetPrivileges {
+    const NAME: &str = "component.privileges";
+    const ROUTE: Route = Route::put("/components/{domain}/privileges").body("ComponentPrivileges");
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.domain).after(self.privileges.join(" ")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let domain = prepared(&self.domain)?;
+        if !cx
+            .properties
+            .effective_list(SECRETS)
+            .await?
+            .iter()
+            .any(|entry| is_of(entry, &domain))
+        {
+            return Err(OpsError::Field(text!("there is no component {domain}")));
+        }
+        let words: Vec<&str> = self
+            .privileges
+            .iter()
+            .flat_map(|it| it.split([' ', ',']))
+            .filter(|it| !it.is_empty())
+            .collect();
+        if !words.is_empty() {
+            cx.actor.require_lasting()?;
+            let is_below = |host: &String| domain.ends_with(&format!(".{host}"));
+            if !words.iter().any(|word| word.starts_with("host:")) && !cx.domains().await?.iter().any(is_below) {
+                return Err(OpsError::invalid(
+                    "privileges",
+                    text!("{domain} is below no host. Add host:DOMAIN or host:*."),
+                ));
+            }
+        }
+        set_privileges(cx, &domain, &words).await
+    }
+}
+
+impl Command for SetPrivileges {
+    fn print(&self, (): &()) -> Printout {
+        format!("the privileges of {} are set", self.domain).into()
+    }
+}
+
+async fn set_privileges(cx: Call<'_>, domain: &str, words: &[&str]) -> Result<(), OpsError> {
+    let replace = |entries: &mut Vec<String>| {
+        entries.retain(|entry| !is_of(entry, domain));
+        entries.extend((!words.is_empty()).then(|| format!("{domain}={}", words.join(" "))));
+        Ok(())
+    };
+    change_list(cx, PRIVILEGES, replace).await
 }
 
 /// Whether an entry of the property is for this domain.

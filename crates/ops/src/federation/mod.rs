@@ -14,5 +14,6 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<UnblockDomain>();
     table.add_with_command::<ListComponents>();
     table.add_with_command::<AddComponent>();
+    table.add_with_command::<SetPrivileges>();
     table.add_with_command::<RemoveComponent>();
 }

@@ -169,7 +169,9 @@ fn refusal(error: RegistrationError) -> OpsError {
         // The answer does not say which name it resembles.
         RegistrationError::Taken | RegistrationError::LooksLike => OpsError::NameTaken,
         RegistrationError::NotInvited => OpsError::NoInvitation,
-        RegistrationError::TooMany(_) | RegistrationError::NoSource => OpsError::Refused(error.text()),
+        RegistrationError::TooMany(_) | RegistrationError::NoSource | RegistrationError::Refused(_) => {
+            OpsError::Refused(error.text())
+        }
         RegistrationError::Password(error) => error.into(),
         RegistrationError::Storage(error) => error.into(),
     }

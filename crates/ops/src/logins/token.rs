@@ -49,6 +49,16 @@ impl Token {
         self.derived(b"api")
     }
 
+    /// Hash for the database, for API tokens with scopes. Servers that know no scopes do not find such a token.
+    pub(crate) fn scoped_hash(&self) -> [u8; 32] {
+        self.derived(b"scoped")
+    }
+
+    /// Hash for the database, for webhooks of rooms.
+    pub(crate) fn webhook_hash(&self) -> [u8; 32] {
+        self.derived(b"room webhook")
+    }
+
     /// Hash for the database, for logins at the page for users.
     pub(crate) fn user_hash(&self) -> [u8; 32] {
         self.derived(b"user")

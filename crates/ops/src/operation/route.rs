@@ -14,6 +14,8 @@ pub struct Route {
     pub body: Option<Body>,
     /// Fields that are in the query although there is a body.
     pub query: &'static [&'static str],
+    /// A header that may be sent in place of a field: its name, and that of the field.
+    pub header: Option<(&'static str, &'static str)>,
     /// The status of a successful response.
     pub success: Success,
     /// Whether only users of the server's machine may send the request.
@@ -89,6 +91,7 @@ impl Route {
             path,
             body: None,
             query: &[],
+            header: None,
             success: Success::Done,
             is_local: false,
         }
@@ -123,6 +126,15 @@ impl Route {
     #[must_use]
     pub const fn query(self, query: &'static [&'static str]) -> Self {
         Self { query, ..self }
+    }
+
+    /// Lets a header stand for a field. If a request has both, the header counts.
+    #[must_use]
+    pub const fn header(self, name: &'static str, field: &'static str) -> Self {
+        Self {
+            header: Some((name, field)),
+            ..self
+        }
     }
 
     /// Sets the status of a successful response.

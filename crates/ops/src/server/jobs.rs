@@ -131,6 +131,7 @@ impl Services {
             self.clustering.history_job(),
             crate::compliance::copy_job(self),
             crate::compliance::retention_job(self),
+            self.integrations.job(),
             invitations::job(self),
             super::warning_messages::job(self),
         ]);

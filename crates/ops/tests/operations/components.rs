@@ -70,6 +70,7 @@ async fn each_component_has_a_secret_of_its_own_that_can_be_replaced() {
     let info = |domain: &str, node| Component {
         domain: domain.to_owned(),
         node,
+        privileges: Vec::new(),
     };
     let listed = fixture.call(&local(), ListComponents {}).await.unwrap().components;
     assert_eq!(listed, [info("bot.example.org", None), info(GATEWAY, Some(7))]);

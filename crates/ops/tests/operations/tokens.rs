@@ -62,8 +62,9 @@ async fn token_fixture() -> (Arc<ManualClock>, crate::Fixture) {
 fn token_request(name: &str, owner: Option<&str>) -> CreateToken {
     CreateToken {
         name: name.into(),
-        role: RoleName::Owner,
+        role: Some(RoleName::Owner),
         host: None,
+        scopes: Vec::new(),
         expires_at: None,
         owner: owner.map(Into::into),
     }

@@ -42,4 +42,5 @@ pub use header::StreamHeader;
 pub use limits::Limits;
 pub(crate) use peek::{first_attribute, plain_content};
 pub use reader::{DocumentPart, DocumentReader};
+pub use text::is_character;
 pub use tokenizer::{Frame, Malformed, Tokenizer};

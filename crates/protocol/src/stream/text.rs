@@ -183,8 +183,9 @@ fn numbered(number: &str) -> Option<char> {
     char::from_u32(code).filter(|&character| is_character(character))
 }
 
-/// XML 1.0 production 2.
-pub(super) fn is_character(character: char) -> bool {
+/// Whether XML can have this character (XML 1.0 production 2).
+#[must_use]
+pub fn is_character(character: char) -> bool {
     match character {
         '\t' | '\n' | '\r' => true,
         '\u{fffe}' | '\u{ffff}' => false,

@@ -73,14 +73,21 @@ pub(super) fn deliver_live(
                     || flow.fingerprint.is_some() && is_of_room(&flow.stanza)
                     || recipients.local.iter().any(is_crowded)),
     };
+    let is_new = std::mem::take(&mut flow.is_new);
+    let event = is_new
+        .then(|| router.sent_event(&flow.stanza, id.id, id.row()))
+        .flatten();
     if let Some(row) = id.row() {
         let (sessions, nodes) = (recipients.generations(), recipients.nodes());
         account.in_flight().start_and_store(row, &sessions, nodes, bytes, || {
-            message_store::append(router, account, row, &flow.stanza, is_archived, flow.ack_guard())
+            let commit = (Vec::from_iter(event), flow.ack_guard());
+            message_store::append(router, account, row, &flow.stanza, is_archived, commit)
         })?;
         message_store::add_stanza_id(account, &mut flow.stanza, row);
         router.repeats.add_first(flow, row, recipients.jids());
         router.trace_flow(flow, if is_archived { Step::Archived } else { Step::Stored });
+    } else {
+        router.publish_for(flow, event)?;
     }
     message_store::throttle_sender(router, flow);
     let taken = send_to_recipients(router, flow, account, id, &recipients);

@@ -90,6 +90,16 @@ impl Router {
         self.cluster_state().remote_sessions.of(account.bare_str()).into_vec()
     }
 
+    /// Sessions of all accounts of a host on other nodes.
+    #[must_use]
+    pub fn remote_sessions_at(&self, host: &str) -> Vec<Arc<SessionEntry>> {
+        let accounts = self.cluster_state().remote_sessions.accounts_at(host);
+        accounts
+            .iter()
+            .flat_map(|account| self.remote_sessions(account))
+            .collect()
+    }
+
     /// Closes the sessions of a bare JID, or the one of a full JID, on all nodes. For a bare JID also the streams that
     /// have no resource yet. Keeps the local session whose generation is `spared`. Returns the number of sessions
     /// closed on this node.

@@ -11,12 +11,13 @@ mod quota;
 
 use std::sync::Arc;
 
+use events::{EventData, EventType, FileData};
 use jiff::Timestamp;
 use sha2::{Digest as _, Sha256};
 use text::StaticText;
 
-use crate::db::{Db, MAX_PART_BYTES, Row, args, key};
-use crate::{AccountId, Clock, HostId, StorageError};
+use crate::db::{Db, MAX_PART_BYTES, Row, Transaction, Value, args, key};
+use crate::{AccountId, Clock, Events, HostId, StorageError};
 
 pub use pieces::PIECE_BYTES;
 pub use quota::{FileQuota, FileRoom, FileUsage};
@@ -101,6 +102,7 @@ pub struct FileFilter {
 pub struct Files {
     db: Db,
     clock: Arc<dyn Clock>,
+    events: Events,
 }
 
 impl Files {
@@ -111,8 +113,8 @@ impl Files {
     /// Maximum number of files that [`Files::expired`] returns.
     pub const EXPIRED_BATCH_SIZE: u32 = 200;
 
-    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>) -> Self {
-        Self { db, clock }
+    pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, events: Events) -> Self {
+        Self { db, clock, events }
     }
 
     /// Adds a file whose upload begins, if there is room for it. Nobody can read it before [`Files::complete`].
@@ -169,7 +171,50 @@ impl Files {
         const COMPLETE: &str = "UPDATE files SET is_complete = 1, expires_at = ? \
                                 WHERE id = ? AND account_id IS NOT NULL AND expires_at > ?";
         let values = args![expires_at, id, self.clock.now()];
-        Ok(self.db.execute(COMPLETE, values).await? > 0)
+        let mut tx = self.db.begin().await?;
+        if tx.execute(COMPLETE, values).await? == 0 {
+            return Ok(false);
+        }
+        if self.events.are_wanted(EventType::FileUploaded) {
+            self.write_event(&mut tx, id, EventData::FileUploaded).await?;
+        }
+        tx.commit().await.map(|()| true)
+    }
+
+    /// Runs a statement that deletes a file, and returns whether it has found a row.
+    async fn delete_by(&self, sql: &'static str, id: &str, values: &[Value<'_>]) -> Result<bool, StorageError> {
+        if !self.events.are_wanted(EventType::FileDeleted) {
+            return Ok(self.db.execute(sql, values).await? > 0);
+        }
+        let mut tx = self.db.begin().await?;
+        self.write_event(&mut tx, id, EventData::FileDeleted).await?;
+        let is_found = tx.execute(sql, values).await? > 0;
+        tx.commit().await.map(|()| is_found)
+    }
+
+    /// Writes an event about a file, if it is complete and its account exists.
+    async fn write_event(
+        &self,
+        tx: &mut Transaction,
+        id: &str,
+        event: fn(FileData) -> EventData,
+    ) -> Result<(), StorageError> {
+        let Some(row) = tx
+            .row(select!("WHERE f.id = ? AND f.is_complete = 1"), args![id])
+            .await?
+        else {
+            return Ok(());
+        };
+        let file = StoredFile::read(&row)?;
+        let data = FileData {
+            id: file.handle,
+            owner: format!("{}@{}", file.localpart, file.domain),
+            name: file.name,
+            media_type: file.media_type,
+            bytes: file.bytes,
+        };
+        tx.write_events(self.events.create(&file.domain, &event(data)).as_slice())
+            .await
     }
 
     /// Finds a complete file that has not expired.
@@ -226,7 +271,7 @@ impl Files {
     #[crate::boxed]
     pub async fn expire(&self, id: &str, until: Timestamp) -> Result<bool, StorageError> {
         const EXPIRE: &str = "UPDATE files SET is_complete = 0, bytes = 0, expires_at = ? WHERE id = ?";
-        Ok(self.db.execute(EXPIRE, args![until, id]).await? > 0)
+        self.delete_by(EXPIRE, id, args![until, id]).await
     }
 
     /// Finds files whose contents can be deleted: expired ones, interrupted uploads, and files of deleted accounts.
@@ -252,8 +297,9 @@ impl Files {
     /// Removes a file whose content was deleted. Pieces in the database are deleted with it.
     #[crate::boxed]
     pub async fn remove(&self, id: &str) -> Result<(), StorageError> {
-        self.db.execute("DELETE FROM files WHERE id = ?", args![id]).await?;
-        Ok(())
+        self.delete_by("DELETE FROM files WHERE id = ?", id, args![id])
+            .await
+            .map(drop)
     }
 }
 

@@ -47,7 +47,9 @@ impl Log {
             }
         }
         new.sort_unstable_by_key(|row| row.id);
-        Statements::new(self.db.clone()).write(&new, &Notes::default()).await?;
+        Statements::new(self.db.clone())
+            .write(&new, &[], &Notes::default())
+            .await?;
         let indexed = new.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
         if let Some(first) = indexed {
             self.index_again_from(first.id).await?;

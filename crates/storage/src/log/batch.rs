@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashSet};
 use tokio::sync::oneshot;
 
 use super::{LogOwner, StoredMessage};
-use crate::{AccountId, LogId, StorageError};
+use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Callback for the result of writing one row.
 pub(super) type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
@@ -14,17 +14,23 @@ pub(super) type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 #[derive(Default)]
 pub(super) struct Appends {
     rows: Vec<StoredMessage>,
-    callbacks: Vec<Callback>,
+    /// With each, the number of the batch's events that must not be committed after its row.
+    callbacks: Vec<(Callback, usize)>,
 }
 
 impl Appends {
-    pub(super) fn push(&mut self, row: StoredMessage, callback: Callback) {
+    pub(super) fn push(&mut self, row: StoredMessage, callback: (Callback, usize)) {
         self.rows.push(row);
         self.callbacks.push(callback);
     }
 
     pub(super) fn rows(&self) -> &[StoredMessage] {
         &self.rows
+    }
+
+    /// Number of the batch's events up to those of the last row.
+    pub(super) fn events_end(&self) -> usize {
+        self.callbacks.last().map_or(0, |(_, end)| *end)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -54,10 +60,34 @@ impl Appends {
 
     /// Calls all callbacks with this result.
     pub(super) fn report(self, result: &Result<(), StorageError>) {
-        for callback in self.callbacks {
+        for (callback, _) in self.callbacks {
             callback(result.clone());
         }
     }
+}
+
+/// Events, and the callbacks that wait for them.
+#[derive(Default)]
+pub(super) struct Published {
+    pub(super) events: Vec<NewEvent>,
+    pub(super) callbacks: Vec<Callback>,
+}
+
+impl Published {
+    pub(super) fn is_empty(&self) -> bool {
+        self.events.is_empty()
+    }
+
+    /// Lets rows that need not be written wait for the events, which may be theirs.
+    pub(super) fn add_waiting(&mut self, rows: Appends) {
+        self.callbacks
+            .extend(rows.callbacks.into_iter().map(|(callback, _)| callback));
+    }
+}
+
+/// Size of events, as counted by the bound of the queue.
+pub(super) fn bytes_of(events: &[NewEvent]) -> usize {
+    events.iter().map(|event| event.bytes.len()).sum()
 }
 
 /// Times of an account's last login and logout, in microseconds since 1970.
@@ -136,27 +166,32 @@ const ACKNOWLEDGEMENTS_PER_COMMIT: usize = 1_000;
 /// Number of acknowledgements, or of logins, that are committed without waiting for messages.
 const NOTES_PER_COMMIT: usize = 500;
 
-/// Rows, notes and flush requests since the last commit.
+/// Rows, events, notes and flush requests since the last commit.
 #[derive(Default)]
 pub(super) struct Batch {
     pub(super) appends: Appends,
+    pub(super) published: Published,
     pub(super) notes: Notes,
     pub(super) flushes: Vec<oneshot::Sender<Result<(), StorageError>>>,
 }
 
 impl Batch {
     pub(super) fn is_empty(&self) -> bool {
-        self.appends.is_empty() && self.notes.is_empty() && self.flushes.is_empty()
+        self.has_only_flushes() && self.flushes.is_empty()
     }
 
     /// Whether there is nothing to write, and only flushes to report.
     pub(super) fn has_only_flushes(&self) -> bool {
-        self.appends.is_empty() && self.notes.is_empty()
+        !self.has_rows_or_events() && self.notes.is_empty()
+    }
+
+    pub(super) fn has_rows_or_events(&self) -> bool {
+        !self.appends.is_empty() || !self.published.is_empty()
     }
 
     /// Whether the batch should be committed soon, because a caller waits for it or it has many notes.
     pub(super) fn is_due(&self) -> bool {
-        !self.appends.is_empty() || self.must_write_notes()
+        self.has_rows_or_events() || self.must_write_notes()
     }
 
     /// Whether the notes should be written with the next commit.
@@ -240,7 +275,7 @@ mod tests {
             let sender = sender.clone();
             batch.appends.push(
                 row(7, id),
-                Box::new(move |result| sender.send((id, result.is_ok())).unwrap()),
+                (Box::new(move |result| sender.send((id, result.is_ok())).unwrap()), 0),
             );
         }
         // The second of these rows was written earlier, and the third belongs to another account.
@@ -261,7 +296,7 @@ mod tests {
             is_archived: true,
             ..row(7, 1)
         };
-        batch.appends.push(archived.clone(), Box::new(|_| {}));
+        batch.appends.push(archived.clone(), (Box::new(|_| {}), 0));
         batch.notes.acknowledged = keys(&[(7, 1)]);
 
         assert!(batch.take_unneeded().is_empty());

@@ -48,7 +48,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 use crate::db::Db;
-use crate::{AccountId, Clock, LogClock, LogId, Options, StorageError};
+use crate::{AccountId, Clock, Events, LogClock, LogId, NewEvent, Options, StorageError};
 use batch::Seen;
 use queue::Queue;
 
@@ -76,6 +76,7 @@ pub struct LogUsage {
 pub struct Log {
     db: Db,
     ids: Arc<LogClock>,
+    pub(crate) events: Events,
     clock: Arc<dyn Clock>,
     /// Number of times that the limits of archives were applied.
     limit_runs: Arc<AtomicU32>,
@@ -100,6 +101,7 @@ pub(crate) fn start(db: Db, ids: Arc<LogClock>, options: &Options) -> Log {
     let queue = Arc::new(Queue::new(options.log_queue_rows, options.log_queue_bytes));
     tokio::spawn(writer::run(db.for_log(), Arc::clone(&queue)));
     Log {
+        events: Events::new(db.clone(), Arc::clone(&ids)),
         db,
         ids,
         clock: Arc::clone(&options.clock),
@@ -131,15 +133,23 @@ impl Log {
     /// # Errors
     /// [`StorageError::Full`] at once if the queue is full.
     pub fn append(&self, row: StoredMessage) -> Result<Appended, StorageError> {
+        self.append_with(row, Vec::new())
+    }
+
+    /// Like [`Log::append`]. The events are written in the commit of the row, or before it.
+    ///
+    /// # Errors
+    /// As [`Log::append`].
+    pub fn append_with(&self, row: StoredMessage, events: Vec<NewEvent>) -> Result<Appended, StorageError> {
         let (sender, receiver) = oneshot::channel();
-        self.append_then(row, move |result| {
+        self.append_then(row, events, move |result| {
             // The future may have been dropped.
             let _ = sender.send(result);
         })?;
         Ok(Appended(receiver))
     }
 
-    /// Queues a row for the writer, which calls `then` with the result of the commit. `then` runs in the writer task,
+    /// Queues a row and its events for the writer, which calls `then` with the result of the commit. `then` runs in the writer task,
     /// so it must return quickly.
     ///
     /// While the database is unavailable, the writer retries and `then` is not called.
@@ -149,12 +159,34 @@ impl Log {
     pub fn append_then(
         &self,
         row: StoredMessage,
+        events: Vec<NewEvent>,
         then: impl FnOnce(Result<(), StorageError>) + Send + 'static,
     ) -> Result<(), StorageError> {
         if row.peer.contains('\0') || row.peer_resource.contains('\0') {
             return Err(StorageError::Nul);
         }
-        self.handle.queue.append(row, Box::new(then))
+        self.handle.queue.append(row, events, Box::new(then))
+    }
+
+    /// Like [`Log::append_then`], for the event of a message that has no row.
+    ///
+    /// # Errors
+    /// As [`Log::append_then`].
+    pub fn publish_then(
+        &self,
+        event: NewEvent,
+        then: impl FnOnce(Result<(), StorageError>) + Send + 'static,
+    ) -> Result<(), StorageError> {
+        self.handle.queue.publish(event, Some(Box::new(then)))
+    }
+
+    /// Queues the event of something that cannot be refused, such as a logout. It has room beyond the bound for messages.
+    /// If the database is away for so long that this is full too, the event is lost, and the log says so.
+    pub fn publish(&self, event: Option<NewEvent>) {
+        if let Some(Err(error)) = event.map(|event| self.handle.queue.publish(event, None)) {
+            monitoring::EVENTS_DROPPED.increment();
+            tracing::error!(target: "events", %error, "could not store an event; it is lost");
+        }
     }
 
     /// Records that the owner has received these messages. Archived rows are marked as delivered, the others are

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::batch::{BYTES_PER_COMMIT, Batch, Callback, Notes, ROWS_PER_COMMIT, Seen};
+use super::batch::{BYTES_PER_COMMIT, Batch, Callback, Notes, ROWS_PER_COMMIT, Seen, bytes_of};
 use super::{LogOwner, StoredMessage};
-use crate::{AccountId, LogId, StorageError};
+use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Time between the starts of two commits, unless a batch is full earlier. A commit is much more expensive than a row,
 /// and acknowledgements come only a few milliseconds later.
@@ -44,6 +44,9 @@ const BUSY_BYTES: (usize, usize) = (8 << 20, 2 << 20);
 /// Maximum size of a short message, in bytes.
 const SHORT_BYTES_MAX: usize = 4 << 10;
 
+/// Divisor of the bound: the further room for events that cannot be refused.
+const EVENT_RESERVE_PART: usize = 2;
+
 /// Time without a successful write after which the writer counts as stuck.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -75,7 +78,7 @@ struct State {
     gathered: Batch,
     /// Rows that are queued or being written.
     rows: usize,
-    /// Size of these rows.
+    /// Size of these rows, and of the events that are queued or being written.
     bytes: usize,
     /// The writer is writing notes.
     is_writing_notes: bool,
@@ -161,8 +164,13 @@ impl Queue {
         for_row.max(for_size.mul_f64(over_half(bytes, busy_bytes)))
     }
 
-    pub(super) fn append(&self, row: StoredMessage, callback: Callback) -> Result<(), StorageError> {
-        let bytes = row.bytes();
+    pub(super) fn append(
+        &self,
+        row: StoredMessage,
+        events: Vec<NewEvent>,
+        callback: Callback,
+    ) -> Result<(), StorageError> {
+        let bytes = row.bytes() + bytes_of(&events);
         let (is_first, is_full) = {
             let mut state = self.state.lock();
             if state.is_closed {
@@ -175,7 +183,9 @@ impl Queue {
             }
             state.rows += 1;
             state.bytes += bytes;
-            state.gathered.appends.push(row, callback);
+            state.gathered.published.events.extend(events);
+            let events_end = state.gathered.published.events.len();
+            state.gathered.appends.push(row, (callback, events_end));
             (state.gathered.appends.rows().len() == 1, self.is_batch_full(&state))
         };
         if is_first {
@@ -183,6 +193,32 @@ impl Queue {
         }
         if is_full {
             self.commit_now.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Queues an event without a row. If nobody waits for it, it may exceed the bound by a part.
+    pub(super) fn publish(&self, event: NewEvent, callback: Option<Callback>) -> Result<(), StorageError> {
+        let reserve = if callback.is_none() {
+            self.max_bytes / EVENT_RESERVE_PART
+        } else {
+            0
+        };
+        let mut state = self.state.lock();
+        if state.is_closed {
+            return Err(StorageError::Closed);
+        }
+        if state.bytes + event.bytes.len() > self.max_bytes + reserve {
+            QUEUE.count_refusal();
+            return Err(StorageError::Full);
+        }
+        let is_first = !state.gathered.has_rows_or_events();
+        state.bytes += event.bytes.len();
+        state.gathered.published.events.push(event);
+        state.gathered.published.callbacks.extend(callback);
+        drop(state);
+        if is_first {
+            self.wake.notify_one();
         }
         Ok(())
     }
@@ -327,7 +363,7 @@ impl Queue {
         } else {
             state.take_rows()
         };
-        let is_busy = batch.appends.rows().len() >= BUSY_ROWS;
+        let is_busy = batch.appends.rows().len().max(batch.published.events.len()) >= BUSY_ROWS;
         state.next_commit_at = Some(now + if is_busy { BUSY_COMMIT_INTERVAL } else { COMMIT_INTERVAL });
         state.is_writing_notes = !batch.notes.is_empty();
         state.is_changing_rows = batch.notes.are_about_messages();
@@ -389,19 +425,20 @@ impl State {
         }
         Batch {
             appends,
+            published: std::mem::take(&mut self.gathered.published),
             notes,
             flushes: Vec::new(),
         }
     }
 
-    /// Whether all rows and their changes are written.
+    /// Whether all events, all rows and their changes are written.
     fn has_written_messages(&self) -> bool {
-        self.rows == 0 && !self.is_changing_rows && !self.gathered.notes.are_about_messages()
+        self.rows == 0 && self.bytes == 0 && !self.is_changing_rows && !self.gathered.notes.are_about_messages()
     }
 
     /// Whether everything queued so far is written.
     fn is_idle(&self) -> bool {
-        self.rows == 0 && !self.is_writing_notes && self.gathered.is_empty()
+        self.rows == 0 && self.bytes == 0 && !self.is_writing_notes && self.gathered.is_empty()
     }
 }
 
@@ -423,7 +460,7 @@ mod tests {
 
     fn append(queue: &Queue, rows: usize) {
         for _ in 0..rows {
-            queue.append(row(1), Box::new(|_| {})).unwrap();
+            queue.append(row(1), Vec::new(), Box::new(|_| {})).unwrap();
         }
     }
 
@@ -434,13 +471,13 @@ mod tests {
             let queue = Queue::new(rows_max, bytes_max);
             let mut pauses = Vec::new();
             for _ in 0..100 {
-                queue.append(row(100), Box::new(|_| {})).unwrap();
+                queue.append(row(100), Vec::new(), Box::new(|_| {})).unwrap();
                 pauses.push(queue.pause(100));
             }
             assert!(pauses[..50].iter().all(Duration::is_zero), "{pauses:?}");
             assert!(pauses[50..].is_sorted_by(|one, next| one < next), "{pauses:?}");
             assert_eq!(pauses[99], PAUSE_MAX);
-            assert!(queue.append(row(100), Box::new(|_| {})).is_err());
+            assert!(queue.append(row(100), Vec::new(), Box::new(|_| {})).is_err());
         }
     }
 
@@ -448,7 +485,7 @@ mod tests {
     fn senders_of_long_messages_pause_long_before_the_queue_is_half_full() {
         const LONG: usize = 256 * 1024;
         let queue = Queue::new(50_000, 32 << 20);
-        let add = |bytes| queue.append(row(bytes), Box::new(|_| {})).unwrap();
+        let add = |bytes| queue.append(row(bytes), Vec::new(), Box::new(|_| {})).unwrap();
         add(1_000_000);
         assert!(queue.pause(LONG).is_zero());
         add(2 << 20);
@@ -461,7 +498,7 @@ mod tests {
     #[test]
     fn pause_is_bounded_for_a_queue_of_one_row() {
         let queue = Queue::new(1, 1000);
-        queue.append(row(1), Box::new(|_| {})).unwrap();
+        queue.append(row(1), Vec::new(), Box::new(|_| {})).unwrap();
         assert!(queue.pause(1) <= PAUSE_MAX);
     }
 

@@ -8,7 +8,7 @@ use super::read::GET;
 use super::sized::Sized;
 use super::{StoredMessage, arrays};
 use crate::db::{AT_ONCE, Connection, Db, Sql, Value, args, many, padded};
-use crate::{AccountId, StorageError};
+use crate::{AccountId, NewEvent, StorageError};
 
 /// Statements of the writer.
 pub(super) struct Statements {
@@ -29,19 +29,24 @@ impl Statements {
         self.db.kind().is_shared()
     }
 
-    /// Writes rows and notes in one transaction.
-    pub(super) async fn write(&self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
-        if rows.is_empty() && notes.is_empty() {
+    /// Writes rows, events and notes in one transaction.
+    pub(super) async fn write(
+        &self,
+        rows: &[StoredMessage],
+        events: &[NewEvent],
+        notes: &Notes,
+    ) -> Result<(), StorageError> {
+        if rows.is_empty() && events.is_empty() && notes.is_empty() {
             return Ok(());
         }
         let started = Instant::now();
-        let mut result = self.try_write(rows, notes).await;
+        let mut result = self.try_write(rows, events, notes).await;
         if result
             .as_ref()
             .is_err_and(|error| error.is_broken_connection() && !error.is_contention())
         {
             // The connection was probably lost while it was idle.
-            result = self.try_write(rows, notes).await;
+            result = self.try_write(rows, events, notes).await;
         }
         self.db.stats.took("a commit of the message log", started);
         let archived = rows.iter().rfind(|row| row.is_archived);
@@ -52,7 +57,10 @@ impl Statements {
     }
 
     /// Uses one statement if that is enough. `BEGIN` and `COMMIT` would each cost a round trip.
-    async fn try_write(&self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
+    async fn try_write(&self, rows: &[StoredMessage], events: &[NewEvent], notes: &Notes) -> Result<(), StorageError> {
+        if !events.is_empty() {
+            return self.write_transaction(rows, events, notes).await;
+        }
         if rows.is_empty() && !notes.are_about_messages() && (1..=AT_ONCE).contains(&notes.seen.len()) {
             return self
                 .db
@@ -76,10 +84,15 @@ impl Statements {
                 return Ok(());
             }
         }
-        self.write_transaction(rows, notes).await
+        self.write_transaction(rows, events, notes).await
     }
 
-    async fn write_transaction(&self, rows: &[StoredMessage], notes: &Notes) -> Result<(), StorageError> {
+    async fn write_transaction(
+        &self,
+        rows: &[StoredMessage],
+        events: &[NewEvent],
+        notes: &Notes,
+    ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
         if !notes.forgotten.is_empty() {
             // `delete_log` needs this lock. All others take it before they lock messages, so there are no deadlocks.
@@ -95,6 +108,7 @@ impl Statements {
         };
         tx.connection.finish(written)?;
         tx.mark_strangers(rows).await?;
+        tx.write_events(events).await?;
         tx.execute_for_rows(RECORD_SEEN, &seen_rows(&notes.seen)).await?;
         for account in &notes.forgotten {
             tx.delete_log(*account).await?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tracing::{error, warn};
 
 use super::StoredMessage;
-use super::batch::{Appends, BYTES_PER_COMMIT, Batch, ROWS_PER_COMMIT};
+use super::batch::{Appends, BYTES_PER_COMMIT, Batch, Published, ROWS_PER_COMMIT, bytes_of};
 use super::queue::Queue;
 use super::statements::Statements;
 use crate::StorageError;
@@ -42,11 +42,22 @@ impl Writer {
     /// Writes a batch in as many commits as it needs, and reports all results.
     async fn write(&mut self, mut batch: Batch) {
         let unneeded = batch.take_unneeded();
-        self.report(unneeded, &Ok(()));
+        if batch.published.is_empty() {
+            self.report(unneeded, &Ok(()));
+        } else {
+            self.release(&unneeded, &Ok(()));
+            batch.published.add_waiting(unneeded);
+        }
+        let mut events_written = 0;
         while let Some(count) = first_commit(batch.appends.rows()) {
             let appends = batch.appends.split_to(count);
+            let events = appends.events_end() - std::mem::replace(&mut events_written, appends.events_end());
             let part = Batch {
                 appends,
+                published: Published {
+                    events: batch.published.events.drain(..events).collect(),
+                    callbacks: Vec::new(),
+                },
                 ..Batch::default()
             };
             self.commit_before(part, &mut batch).await;
@@ -98,6 +109,16 @@ impl Writer {
     /// if the connection was lost after an earlier commit. That is a success.
     async fn commit_one_by_one(&mut self, mut batch: Batch, error: &StorageError) {
         warn!(rows = batch.appends.rows().len(), %error, "the database refused messages; writing them one by one");
+        let mut events = Batch {
+            published: std::mem::take(&mut batch.published),
+            ..Batch::default()
+        };
+        let result = self.persist(&mut events).await;
+        if let Err(error) = &result {
+            monitoring::EVENTS_DROPPED.add(events.published.events.len() as u64);
+            error!(target: "events", %error, "the database refused events; they are lost");
+        }
+        self.finish(events, &result);
         while !batch.appends.is_empty() {
             let mut one = Batch {
                 appends: batch.appends.split_to(1),
@@ -124,7 +145,10 @@ impl Writer {
         let (mut delay, mut collisions) = (RETRY_DELAYS.0, 0);
         loop {
             let started = Instant::now();
-            let result = self.statements.write(batch.appends.rows(), &batch.notes).await;
+            let result = self
+                .statements
+                .write(batch.appends.rows(), &batch.published.events, &batch.notes)
+                .await;
             let Err(error @ StorageError::Unavailable(_)) = &result else {
                 self.queue.record_attempt(None);
                 monitoring::LOG_COMMIT_TIME.record(started.elapsed());
@@ -150,20 +174,29 @@ impl Writer {
 
     /// Reports the result to all callers that wait for a batch.
     fn finish(&self, batch: Batch, result: &Result<(), StorageError>) {
+        let Published { events, callbacks } = batch.published;
+        self.queue.release(0, bytes_of(&events));
         self.report(batch.appends, result);
+        for callback in callbacks {
+            callback(result.clone());
+        }
         for flush in batch.flushes {
             let _ = flush.send(result.clone());
         }
     }
 
     fn report(&self, appends: Appends, result: &Result<(), StorageError>) {
+        self.release(&appends, result);
+        appends.report(result);
+    }
+
+    fn release(&self, appends: &Appends, result: &Result<(), StorageError>) {
         if appends.is_empty() {
             return;
         }
         let outcome = if result.is_ok() { "written" } else { "failed" };
         monitoring::LOG_ROWS.with(outcome).add(appends.rows().len() as u64);
         self.queue.release(appends.rows().len(), appends.bytes());
-        appends.report(result);
     }
 }
 

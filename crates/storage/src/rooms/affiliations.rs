@@ -75,6 +75,7 @@ impl Rooms {
         for affiliation in changed {
             put(&mut tx, room, affiliation).await?;
         }
+        tx.write_events(&self.events).await?;
         tx.commit().await
     }
 }

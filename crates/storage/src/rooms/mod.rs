@@ -28,6 +28,7 @@ mod removal;
 mod search;
 mod services;
 mod visits;
+mod webhooks;
 
 use std::sync::Arc;
 
@@ -46,6 +47,7 @@ pub use search::{FoundRoom, RoomFilter, RoomOrder};
 use services::of_service;
 pub use services::{RoomService, RoomServiceConfig};
 pub use visits::{RoomVisit, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange};
+pub use webhooks::WebhookRoom;
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, key};
 use crate::{Clock, Log, StorageError};
@@ -149,11 +151,28 @@ pub struct Rooms {
     db: Db,
     clock: Arc<dyn Clock>,
     log: Log,
+    /// See [`Rooms::publishing`].
+    events: Vec<crate::NewEvent>,
 }
 
 impl Rooms {
     pub(crate) fn new(db: Db, clock: Arc<dyn Clock>, log: Log) -> Self {
-        Self { db, clock, log }
+        Self {
+            db,
+            clock,
+            log,
+            events: Vec::new(),
+        }
+    }
+
+    /// A handle that writes these events in the commit of its one call of [`Self::create`], [`Self::set_affiliations`]
+    /// or [`Self::destroy`].
+    #[must_use]
+    pub fn publishing(&self, events: impl IntoIterator<Item = crate::NewEvent>) -> Self {
+        Self {
+            events: events.into_iter().collect(),
+            ..self.clone()
+        }
     }
 
     /// Finds a room by the localpart of its address, also a destroyed one that keeps the address.
@@ -224,6 +243,7 @@ impl Rooms {
         let row = row.ok_or_else(|| StorageError::corrupt("a room is missing right after its creation"))?;
         let number = RoomNumber(row.int(0)?);
         affiliations::put(&mut tx, number, &RoomAffiliation::new(owner, "owner")).await?;
+        tx.write_events(&self.events).await?;
         tx.commit().await?;
         Ok(Some(number))
     }

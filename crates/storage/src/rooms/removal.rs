@@ -41,6 +41,7 @@ impl Rooms {
         }
         let had_groups = tx.execute(GROUPS, args![room.get()]).await? > 0;
         tx.execute(OCCUPANTS, args![room.get()]).await?;
+        tx.write_events(&self.events).await?;
         tx.commit().await?;
         // Without the announcement, members lose their bookmarks at their next login.
         if had_groups && let Err(error) = self.announce_groups().await {

@@ -19,6 +19,7 @@ fn token(name: &str, account: storage::AccountId, role: Role) -> NewApiToken {
         account,
         role,
         expires_at: None,
+        scopes: Vec::new(),
     }
 }
 

@@ -94,7 +94,8 @@ fn changes<'a>(g: &'a Fixture, juliet: storage::AccountId, group: storage::Group
                 name: "t".into(),
                 account: juliet,
                 role: Role::Owner,
-                expires_at: None
+                expires_at: None,
+                scopes: Vec::new()
             }
         ),
         s.api_tokens().remove("t"),

@@ -96,6 +96,7 @@ async fn deleting_a_host_deletes_its_data_and_nothing_else(g: Fixture) {
             account,
             role,
             expires_at: None,
+            scopes: Vec::new(),
         };
         tokens.add(&[hash; 32], &token).await.unwrap();
     }

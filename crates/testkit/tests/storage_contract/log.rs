@@ -516,7 +516,7 @@ async fn a_callback_gets_the_result_of_a_write(g: Fixture) {
         let sender = sender.clone();
         g.storage
             .log()
-            .append_then(g.message(juliet, "x"), move |result| {
+            .append_then(g.message(juliet, "x"), Vec::new(), move |result| {
                 sender.send((index, result)).unwrap();
             })
             .unwrap();

@@ -38,6 +38,7 @@ mod groups;
 mod health;
 mod held;
 mod host_ends;
+mod integrations;
 mod invitations;
 mod log;
 mod logins;

@@ -18,6 +18,8 @@ const NEEDED: &[(&str, &str)] = &[
     ("chromium", "chromium"),
     ("curl", "curl"),
     ("dnsmasq", "dnsmasq-base"),
+    // Slidge needs its library.
+    ("file", "file"),
     ("go-sendxmpp", "go-sendxmpp"),
     ("haproxy", "haproxy"),
     ("ip", "iproute2"),

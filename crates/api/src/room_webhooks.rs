@@ -1,0 +1,146 @@
+//! The secret addresses of rooms. They take the format of Slack's incoming webhooks, which most tools can send.
+
+use std::sync::Arc;
+
+use axum::{
+    Router,
+    body::{Body, to_bytes},
+    extract::{Path, State},
+    http::StatusCode,
+    response::{IntoResponse, Response},
+    routing::post,
+};
+use ops::{
+    Actor, OpsError, Services,
+    integrations::{PostToRoom, ROOM_WEBHOOK_PATH},
+};
+use serde_json::Value;
+use tokio_util::task::TaskTracker;
+
+use crate::{auth::run_change, problem::Problem};
+
+const BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// Builds the route of all rooms' webhooks. It needs no token. `changes` is used as by [`router`](crate::router).
+pub fn room_webhook_router(services: Arc<Services>, changes: &TaskTracker) -> Router {
+    let route = Router::new().route(&format!("{ROOM_WEBHOOK_PATH}{{secret}}"), post(handle));
+    route.with_state((services, changes.clone()))
+}
+
+async fn handle(
+    State((services, changes)): State<(Arc<Services>, TaskTracker)>,
+    Path(secret): Path<String>,
+    body: Body,
+) -> Response {
+    let Ok(body) = to_bytes(body, BODY_BYTES_MAX).await else {
+        return Problem::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            "The body is longer than 64 KiB, or incomplete.",
+        )
+        .into_response();
+    };
+    let Some(text) = read(&body) else {
+        return Problem::new(StatusCode::BAD_REQUEST, r#"Send JSON with a text: {"text": "Hello"}"#).into_response();
+    };
+    let post = async move {
+        match services.call(&Actor::server(), PostToRoom { secret, text }).await {
+            // Tools compare the body with Slack's.
+            Ok(()) => "ok".into_response(),
+            Err(OpsError::NoIntegration(_)) => {
+                Problem::new(StatusCode::NOT_FOUND, "No room has this address.").into_response()
+            }
+            Err(error) if error.is_unavailable() => Problem::failed(StatusCode::SERVICE_UNAVAILABLE).into_response(),
+            Err(error) => Problem::from(error).into_response(),
+        }
+    };
+    run_change(&changes, post).await
+}
+
+/// The text of a request: JSON, or a form with the JSON in the field `payload`. Tools often name the wrong type.
+fn read(body: &[u8]) -> Option<String> {
+    let in_form = || serde_json::from_str(&form_urlencoded::parse(body).find(|(name, _)| name == "payload")?.1).ok();
+    let message: Value = serde_json::from_slice(body).ok().or_else(in_form)?;
+    let mut lines = Vec::new();
+    add_lines(&message, &mut lines);
+    Some(plain(&lines.join("\n"))).filter(|text| !text.trim().is_empty())
+}
+
+/// Adds the texts of a message, an attachment, a block or a field, in the order in which Slack shows them.
+fn add_lines(part: &Value, lines: &mut Vec<String>) {
+    let (before, text) = (lines.len(), |name: &str| {
+        part[name].as_str().filter(|text| !text.is_empty())
+    });
+    let parts = |name: &str| part[name].as_array().into_iter().flatten();
+    lines.extend(text("pretext").map(str::to_owned));
+    let title: Vec<_> = ["title", "value", "title_link"].into_iter().filter_map(text).collect();
+    lines.extend((!title.is_empty()).then(|| title.join(": ")));
+    let before_blocks = lines.len();
+    parts("blocks").for_each(|block| add_lines(block, lines));
+    // With blocks, the text is only their summary.
+    if lines.len() == before_blocks {
+        lines.extend(text("text").or(part["text"]["text"].as_str()).map(str::to_owned));
+    }
+    lines.extend(text("url").map(str::to_owned));
+    ["fields", "elements", "attachments"]
+        .into_iter()
+        .flat_map(parts)
+        .for_each(|inner| add_lines(inner, lines));
+    if lines.len() == before {
+        lines.extend(text("fallback").map(str::to_owned));
+    }
+}
+
+/// Writes Slack's `<address|label>` and its three entities as plain text.
+fn plain(markup: &str) -> String {
+    let mut parts = markup.split('<');
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let link = part
+            .split_once('>')
+            .filter(|(inner, _)| inner.starts_with(['!', '@', '#']) || inner.starts_with("http"));
+        match link.map(|(inner, rest)| (inner.split_once('|').unwrap_or((inner, "")), rest)) {
+            Some(((target, ""), rest)) => text.extend([
+                &target
+                    .strip_prefix('!')
+                    .map_or(target.to_owned(), |all| format!("@{all}")),
+                rest,
+            ]),
+            Some(((target, label), rest)) if target.starts_with("http") => {
+                text.extend([label, " (", target, ")", rest]);
+            }
+            Some(((_, label), rest)) => text.extend([label, rest]),
+            None => text.extend(["<", part]),
+        }
+    }
+    text.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_formats_of_tools_become_plain_text() {
+        for (body, text) in [
+            (r#"{"text": "a < b &amp; c"}"#, Some("a < b & c")),
+            ("payload=%7B%22text%22%3A+%22form%22%7D", Some("form")),
+            (
+                r#"{"text": "<!here> <https://ci.example/7|build 7> failed"}"#,
+                Some("@here build 7 (https://ci.example/7) failed"),
+            ),
+            (
+                r#"{"attachments": [{"fallback": "no", "title": "FIRING", "title_link": "https://a.example", "text": "disk",
+                    "fields": [{"title": "host", "value": "db1"}]}, {"fallback": "second"}]}"#,
+                Some("FIRING: https://a.example\ndisk\nhost: db1\nsecond"),
+            ),
+            (
+                r#"{"text": "summary", "blocks": [{"type": "section", "text": {"type": "mrkdwn", "text": "*all*"}}]}"#,
+                Some("*all*"),
+            ),
+            (r#"{"text": " "}"#, None),
+            ("hello", None),
+        ] {
+            assert_eq!(read(body.as_bytes()).as_deref(), text, "{body}");
+        }
+    }
+}

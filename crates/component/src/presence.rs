@@ -1,0 +1,106 @@
+//! XEP-0356 §7: the presence of all users of a host, for components with that privilege.
+
+use std::sync::{Arc, OnceLock};
+
+use protocol::{Jid, Kind, PresenceType, Stanza};
+use router::{Context, Feature, FilterResult, Flow, Hosts, Phase, Session, SessionEntry, Side, async_trait};
+
+use crate::{LiveSettings, Privileges, Server};
+
+/// Copies the presence of users to privileged components.
+pub struct PrivilegedPresence {
+    settings: LiveSettings,
+    hosts: OnceLock<Arc<Hosts>>,
+}
+
+impl PrivilegedPresence {
+    /// Creates the feature.
+    #[must_use]
+    pub fn new(settings: &LiveSettings) -> Arc<Self> {
+        Arc::new(Self {
+            settings: settings.clone(),
+            hosts: OnceLock::new(),
+        })
+    }
+
+    /// A copy for each component that may see the sender.
+    fn copies(&self, presence: &Stanza) -> Vec<Stanza> {
+        let (settings, host) = (self.settings.load(), presence.from.as_ref().map_or("", Jid::domain));
+        let may_see =
+            |it: &&Privileges| it.sees_presence && self.hosts.get().is_some_and(|hosts| it.cover(hosts, host));
+        let components = settings.privileges.iter().filter(may_see);
+        components
+            .filter_map(|it| Some(presence.clone().to(it.domain.parse().ok()?)))
+            .collect()
+    }
+
+    async fn send_unavailable(&self, cx: &Context, client: &Jid) {
+        for copy in self.copies(&Stanza::presence(PresenceType::Unavailable).from(client.clone())) {
+            cx.send(copy).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Feature for PrivilegedPresence {
+    fn name(&self) -> &'static str {
+        "privileged_presence"
+    }
+
+    async fn settings_changed(&self, cx: &Context) {
+        self.hosts.get_or_init(|| cx.shared_hosts());
+    }
+
+    fn filters(&self) -> &'static [(Side, Phase)] {
+        &[(Side::Sending, Phase::Observe)]
+    }
+
+    fn filter(&self, _side: Side, _phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
+        if let Kind::Presence(PresenceType::Available | PresenceType::Unavailable) = flow.stanza.kind
+            && flow.stanza.to.is_none()
+        {
+            self.copies(&flow.stanza).into_iter().for_each(|copy| flow.send(copy));
+        }
+        FilterResult::Continue
+    }
+
+    async fn session_ended(&self, cx: &Context, session: &Arc<Session>) {
+        if session.has_been_available() {
+            self.send_unavailable(cx, &session.jid).await;
+        }
+    }
+
+    async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
+        let is_first = cx.is_first_node();
+        for entry in lost.iter().filter(|entry| is_first && entry.priority.is_some()) {
+            self.send_unavailable(cx, &entry.jid).await;
+        }
+    }
+}
+
+impl Server {
+    /// The presence of all who are online, for a component that has just got the privilege (§7.2). Of the sessions on other
+    /// nodes, only the address is known here.
+    pub(crate) fn present_users(&self, privileges: &Privileges) -> Vec<Stanza> {
+        let Some(to) = privileges
+            .domain
+            .parse::<Jid>()
+            .ok()
+            .filter(|_| privileges.sees_presence)
+        else {
+            return Vec::new();
+        };
+        let here = self.router.directory().all().into_iter();
+        let here = here.filter_map(|session| Some(Stanza::clone(&*session.presence()?).from(session.jid.clone())));
+        let hosts = self.router.hosts().list().into_iter();
+        let elsewhere = hosts
+            .flat_map(|host| self.router.remote_sessions_at(&host))
+            .filter(|entry| entry.priority.is_some());
+        let elsewhere = elsewhere.map(|entry| Stanza::presence(PresenceType::Available).from(entry.jid.clone()));
+        let is_covered = |it: &Stanza| privileges.cover(self.router.hosts(), it.from.as_ref().map_or("", Jid::domain));
+        here.chain(elsewhere)
+            .filter(is_covered)
+            .map(|presence| presence.to(to.clone()))
+            .collect()
+    }
+}

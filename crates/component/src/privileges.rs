@@ -1,0 +1,131 @@
+//! The privileges of a component (XEP-0356), as an administrator writes them, and as the component learns them.
+
+use std::{collections::BTreeMap, fmt, str::FromStr};
+
+use protocol::{Element, IqType, Jid, ns};
+use router::Hosts;
+
+/// Namespaces of the requests that gateways send for their users: for bookmarks, read markers and files.
+const OF_GATEWAYS: [&str; 3] = [ns::PUBSUB, ns::PUBSUB_OWNER, ns::HTTP_UPLOAD];
+
+/// A component with its privileges: `gateway.example.org=roster message`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Privileges {
+    /// Domain of the component, normalised.
+    pub domain: String,
+    /// The privileges as they were written.
+    pub words: Vec<String>,
+    /// Hosts whose accounts they are for, or `*`. Empty: the host above the component.
+    hosts: Vec<String>,
+    pub(crate) roster: Option<Access>,
+    pub(crate) sends_messages: bool,
+    pub(crate) sees_presence: bool,
+    pub(crate) uploads: bool,
+    /// Requests that it may send for an account, by namespace.
+    pub(crate) requests: BTreeMap<String, Access>,
+}
+
+/// Types of IQ that are allowed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    Get,
+    Both,
+}
+
+/// The part of a text that is neither a domain nor a privilege.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is no privilege; write gateway.example.org=roster message")]
+pub struct NoPrivilege(pub String);
+
+impl Privileges {
+    /// Whether they are for the accounts of a host.
+    pub(crate) fn cover(&self, hosts: &Hosts, host: &str) -> bool {
+        match self.hosts.is_empty() {
+            true => hosts.above(&self.domain) == Some(host),
+            false => hosts.contains(host) && self.hosts.iter().any(|named| named == host || named == "*"),
+        }
+    }
+
+    /// The element that tells the component of them (§4.2, §5.1, §6.2, §7.1).
+    pub(crate) fn to_element(&self) -> Element {
+        let permission = |access| Element::new("perm", ns::PRIVILEGE).attr("access", access);
+        let roster = self
+            .roster
+            .map(|it| permission("roster").attr("type", it.as_str()).attr("push", "false"));
+        let message = self
+            .sends_messages
+            .then(|| permission("message").attr("type", "outgoing"));
+        let presence = self
+            .sees_presence
+            .then(|| permission("presence").attr("type", "managed_entity"));
+        let namespace = |(name, access): (&String, &Access)| {
+            let element = Element::new("namespace", ns::PRIVILEGE);
+            element.attr("ns", name).attr("type", access.as_str())
+        };
+        let requests =
+            (!self.requests.is_empty()).then(|| permission("iq").children_from(self.requests.iter().map(namespace)));
+        Element::new("privilege", ns::PRIVILEGE)
+            .children_from([roster, message, requests, presence].into_iter().flatten())
+    }
+
+    fn add(&mut self, word: &str) -> Option<()> {
+        match word.split_once(':').unwrap_or((word, "")) {
+            ("gateway", "") => {
+                (self.roster, self.sends_messages, self.uploads) = (Some(Access::Both), true, true);
+                self.requests
+                    .extend(OF_GATEWAYS.map(|name| (name.to_owned(), Access::Both)));
+            }
+            ("roster", "") => self.roster = Some(Access::Both),
+            ("roster-get", "") => _ = self.roster.get_or_insert(Access::Get),
+            ("message", "") => self.sends_messages = true,
+            ("presence", "") => self.sees_presence = true,
+            ("upload", "") => self.uploads = true,
+            (_, "") => return None,
+            ("iq", name) => _ = self.requests.insert(name.to_owned(), Access::Both),
+            ("iq-get", name) => _ = self.requests.entry(name.to_owned()).or_insert(Access::Get),
+            ("host", "*") => self.hosts.push("*".to_owned()),
+            ("host", host) => self.hosts.push(Jid::from_parts(None, host, None).ok()?.to_string()),
+            _ => return None,
+        }
+        self.words.push(word.to_owned());
+        Some(())
+    }
+}
+
+impl Access {
+    pub(crate) fn allows(self, kind: IqType) -> bool {
+        self == Self::Both || kind == IqType::Get
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Get => "get",
+            Self::Both => "both",
+        }
+    }
+}
+
+impl FromStr for Privileges {
+    type Err = NoPrivilege;
+
+    fn from_str(text: &str) -> Result<Self, NoPrivilege> {
+        let (domain, words) = text.split_once('=').ok_or_else(|| NoPrivilege(text.to_owned()))?;
+        let jid = Jid::from_parts(None, domain.trim(), None).map_err(|_| NoPrivilege(domain.to_owned()))?;
+        let mut privileges = Self {
+            domain: jid.to_string(),
+            ..Self::default()
+        };
+        for word in words.split_whitespace() {
+            let is_plain = word.bytes().all(|byte| byte.is_ascii_graphic() && byte != b',');
+            let added = is_plain.then(|| privileges.add(word)).flatten();
+            added.ok_or_else(|| NoPrivilege(word.to_owned()))?;
+        }
+        Ok(privileges)
+    }
+}
+
+impl fmt::Display for Privileges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}={}", self.domain, self.words.join(" "))
+    }
+}

@@ -1,0 +1,214 @@
+//! XEP-0356: Privileged Entity.
+
+use component::{PrivilegedPresence, Settings};
+use protocol::ns;
+use testkit::test_router::Harness;
+
+use crate::{GATEWAY, Gateway, SECRET, TestServer};
+
+impl TestServer {
+    fn grant(&self, words: &str) {
+        let privileges = vec![format!("{GATEWAY}={words}").parse().unwrap()];
+        self.settings.rcu(|settings| Settings {
+            privileges: privileges.clone(),
+            ..Settings::clone(settings)
+        });
+        self.server.register();
+    }
+}
+
+impl Gateway {
+    async fn ask(&mut self, xml: &str) -> String {
+        self.send(xml).await;
+        self.stanza().await.to_xml()
+    }
+
+    async fn expect(&mut self, parts: &[&str]) {
+        let stanza = self.stanza().await.to_xml();
+        assert!(
+            parts.iter().all(|part| stanza.contains(part)),
+            "{parts:?} are not in {stanza}"
+        );
+    }
+}
+
+fn roster(kind: &str, items: &str) -> String {
+    format!("<iq type='{kind}' to='juliet@localhost' id='r'><query xmlns='jabber:iq:roster'>{items}</query></iq>")
+}
+
+fn message(from: &str) -> String {
+    let inner = format!(
+        "<message xmlns='jabber:client' from='{from}' to='romeo@localhost' type='chat'><body>Hi</body></message>"
+    );
+    format!(
+        "<message to='localhost'><privilege xmlns='{}'><forwarded xmlns='{}'>{inner}</forwarded></privilege></message>",
+        ns::PRIVILEGE,
+        ns::FORWARD
+    )
+}
+
+fn request(kind: &str, inner_attributes: &str, payload: &str) -> String {
+    let inner = format!("<iq xmlns='jabber:client' type='{kind}' id='inner' {inner_attributes}>{payload}</iq>");
+    format!(
+        "<iq type='{kind}' to='juliet@localhost' id='outer'><privileged_iq xmlns='{}'>{inner}</privileged_iq></iq>",
+        ns::PRIVILEGE
+    )
+}
+
+#[tokio::test]
+async fn a_component_may_do_only_what_it_was_granted() {
+    let server = TestServer::start().await;
+    let (mut gateway, mut juliet) = server.connected().await;
+    let (item, private) = (
+        "<item jid='a@gateway.localhost' subscription='both'/>",
+        "<query xmlns='jabber:iq:private'><a xmlns='a'/></query>",
+    );
+    let all = [
+        roster("set", item),
+        message("juliet@localhost"),
+        request("set", "", private),
+        roster("get", ""),
+        request("get", "", private),
+    ];
+    for (words, refused) in [
+        ("", 5),
+        ("gateway host:elsewhere.example", 5),
+        ("roster-get iq-get:jabber:iq:private", 3),
+    ] {
+        server.grant(words);
+        if refused < 5 {
+            gateway
+                .expect(&[
+                    "from='localhost'",
+                    "access='roster' type='get'",
+                    "ns='jabber:iq:private' type='get'",
+                ])
+                .await;
+        } else if words.is_empty() {
+            gateway.expect(&["<privilege xmlns='urn:xmpp:privilege:2'/>"]).await;
+        }
+        for (number, stanza) in all.iter().enumerate() {
+            let answer = gateway.ask(stanza).await;
+            assert_eq!(
+                answer.contains("<forbidden"),
+                number < refused,
+                "{words}: {stanza}: {answer}"
+            );
+        }
+    }
+    server.grant("gateway");
+    gateway.expect(&["access='message'"]).await;
+    for forged in [
+        message("juliet@localhost/balcony"),
+        message("juliet@elsewhere.example"),
+        message("localhost"),
+        request(
+            "get",
+            "from='romeo@localhost'",
+            "<pubsub xmlns='http://jabber.org/protocol/pubsub'/>",
+        ),
+        request("set", "", "<query xmlns='jabber:iq:register'><remove/></query>"),
+    ] {
+        assert!(gateway.ask(&forged).await.contains("type='error'"), "{forged}");
+    }
+    juliet.receives_nothing();
+}
+
+#[tokio::test]
+async fn a_privileged_request_gets_its_answer_from_anywhere() {
+    let server = TestServer::start().await;
+    server.grant("roster iq:urn:xmpp:ping");
+    let (mut gateway, mut juliet) = server.connected().await;
+    gateway.expect(&["access='iq'"]).await;
+    let two = "<item jid='a@gateway.localhost' subscription='both'/><item jid='b@gateway.localhost' name='B'/>";
+    // Slidge does not wait for the result.
+    let probe = "<presence from='gateway.localhost' to='juliet@localhost' type='probe'/>";
+    gateway
+        .send(&(roster("set", &format!("<item jid='{GATEWAY}' subscription='both'/>")) + probe))
+        .await;
+    let answers = [gateway.stanza().await.to_xml(), gateway.stanza().await.to_xml()].concat();
+    assert!(answers.contains("from='juliet@localhost/balcony'"), "{answers}");
+    assert!(gateway.ask(&roster("set", two)).await.contains("type='result'"));
+    assert!(juliet.next_stanza().unwrap().to_xml().contains("subscription='both'"));
+    gateway.send(&roster("get", "")).await;
+    gateway
+        .expect(&["from='juliet@localhost'", "id='r'", "a@gateway.localhost", "name='B'"])
+        .await;
+
+    let ping = |to| request("get", &format!("to='{to}'"), "<ping xmlns='urn:xmpp:ping'/>");
+    gateway.send(&ping("localhost")).await;
+    gateway
+        .expect(&["id='outer'", "<forwarded", "id='inner'", "type='result'"])
+        .await;
+    gateway.send(&ping("a@gateway.localhost")).await;
+    let asked = gateway.stanza().await;
+    assert_eq!(asked.from.as_ref().unwrap().as_str(), "juliet@localhost");
+    gateway
+        .send(&asked.bounce(&protocol::Condition::Gone.into()).unwrap().to_xml())
+        .await;
+    let answer = gateway.stanza().await;
+    assert!(
+        answer.kind.is_error() && answer.has("privilege", ns::PRIVILEGE),
+        "{}",
+        answer.to_xml()
+    );
+}
+
+#[tokio::test]
+async fn a_component_sees_the_presence_of_all_users_if_it_may() {
+    let settings = Settings::default().live();
+    let harness = Harness::adding(PrivilegedPresence::new(&settings)).await;
+    harness.router.announce_settings().await;
+    let server = TestServer::sharing(harness, settings);
+    let _early = server.harness.online("romeo@localhost/orchard").await;
+    server.grant("presence");
+    let mut gateway = server.connect(GATEWAY, SECRET).await.unwrap();
+    gateway.expect(&["managed_entity"]).await;
+    gateway.expect(&["<presence", "from='romeo@localhost/orchard'"]).await;
+    let juliet = server.harness.online("juliet@localhost/balcony").await;
+    gateway.expect(&["<presence", "from='juliet@localhost/balcony'"]).await;
+    juliet.drop_connection().await;
+    gateway
+        .expect(&["type='unavailable'", "from='juliet@localhost/balcony'"])
+        .await;
+}
+
+#[tokio::test]
+async fn a_gateway_without_a_resource_gets_the_avatars_of_its_contacts() {
+    let server = TestServer::start().await;
+    server.grant("roster");
+    let (mut gateway, mut juliet) = server.connected().await;
+    gateway.expect(&["access='roster'"]).await;
+    gateway
+        .ask(&roster("set", &format!("<item jid='{GATEWAY}' subscription='both'/>")))
+        .await;
+    let publish = |id| {
+        let item = format!("<item id='{id}'><metadata xmlns='urn:xmpp:avatar:metadata'/></item>");
+        format!(
+            "<iq type='set' id='p'><pubsub xmlns='{}'><publish node='urn:xmpp:avatar:metadata'>{item}</publish></pubsub></iq>",
+            ns::PUBSUB
+        )
+    };
+    juliet.sends(&publish("first")).await;
+    let caps = "<c xmlns='http://jabber.org/protocol/caps' node='urn:gateway' ver='1'/>";
+    gateway
+        .send(&format!("<presence to='juliet@localhost'>{caps}</presence>"))
+        .await;
+    for id in ["first", "second"] {
+        loop {
+            let stanza = gateway.stanza().await;
+            if stanza.has("query", ns::DISCO_INFO) {
+                let info = format!(
+                    "<query xmlns='{}'><feature var='urn:xmpp:avatar:metadata+notify'/></query>",
+                    ns::DISCO_INFO
+                );
+                gateway
+                    .send(&stanza.result(None).to_xml().replace("/>", &format!(">{info}</iq>")))
+                    .await;
+            } else if stanza.to_xml().contains(&format!("<item id='{id}'")) {
+                break;
+            }
+        }
+        juliet.sends(&publish("second")).await;
+    }
+}

@@ -1,0 +1,416 @@
+//! `/integrations`: webhooks, feeds, hooks and rules. Each kind has a tab with its list and its form.
+
+use askama::Template;
+use jiff::Timestamp;
+use ops::{
+    Needs, Operation, OpsError,
+    hosts::ListDomains,
+    integrations::{
+        Conditions, IntegrationState, ListFeeds, ListHooks, ListRules, ListWebhooks, RemoveFeed, RemoveHook,
+        RemoveRule, RemoveWebhook, ResendFeed, ResendWebhook, SavedIntegration, SetFeed, SetHook, SetRule, SetWebhook,
+        Subscription, default_batch, default_order, default_timeout,
+    },
+};
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use text::text;
+
+use super::integration_forms::{self as forms, Field, Filled};
+use crate::{
+    error_page::rendered_with,
+    format,
+    frame::Frame,
+    language::{Label, filters, t, t1, t2, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+/// Entries of a list that a row shows.
+const SHOWN_MAX: usize = 5;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Webhook,
+    Feed,
+    Hook,
+    Rule,
+}
+
+pub(crate) fn routes() -> Vec<Route> {
+    let of_kind = |kind: Kind| {
+        [
+            Route::get(kind.path(), Needs::Login, page),
+            Route::post(kind.path(), Needs::Change, change).with_reauth(),
+        ]
+    };
+    Kind::ALL.into_iter().flat_map(of_kind).collect()
+}
+
+#[derive(Template)]
+#[template(path = "integrations.html")]
+struct Page {
+    frame: Frame,
+    kind: Kind,
+    rows: Vec<Row>,
+    /// A new key for signatures, with the name of its webhook or hook. It is shown only now.
+    created: Option<(String, String)>,
+    /// Whether the form changes one that exists.
+    is_change: bool,
+    name: String,
+    /// The hosts to choose from, and the chosen one.
+    hosts: Vec<String>,
+    host: String,
+    fields: Vec<Filled>,
+    error: Option<String>,
+    wrong_field: &'static str,
+}
+
+struct Row {
+    name: String,
+    host: Option<String>,
+    may_change: bool,
+    /// Its settings in words.
+    about: Vec<String>,
+    /// `good`, `warn` or `bad`, and its state in words.
+    severity: &'static str,
+    state: Vec<String>,
+    /// Its settings for the form.
+    values: Value,
+}
+
+impl Kind {
+    const ALL: [Self; 4] = [Self::Webhook, Self::Feed, Self::Hook, Self::Rule];
+
+    fn of(request: &PageRequest) -> Self {
+        Self::ALL
+            .into_iter()
+            .find(|kind| kind.path() == request.path())
+            .unwrap_or(Self::Webhook)
+    }
+
+    fn path(self) -> &'static str {
+        match self {
+            Self::Webhook => "/integrations",
+            Self::Feed => "/integrations/feeds",
+            Self::Hook => "/integrations/hooks",
+            Self::Rule => "/integrations/rules",
+        }
+    }
+
+    /// Title of the page, its explanation, its text without entries, and the heading of the form.
+    fn texts(self) -> [Label; 4] {
+        match self {
+            Self::Webhook => [
+                Label("Webhooks"),
+                Label(
+                    "A webhook sends events to a program, signed and in order. While the program is away, they wait.",
+                ),
+                Label("There are no webhooks."),
+                Label("Add a webhook"),
+            ],
+            Self::Feed => [
+                Label("Feeds"),
+                Label("A feed keeps events for a program that fetches them. Its token needs the scope events:NAME."),
+                Label("There are no feeds."),
+                Label("Add a feed"),
+            ],
+            Self::Hook => [
+                Label("Hooks"),
+                Label(
+                    "A hook asks a program before something happens. The program allows it, refuses it, or changes the message.",
+                ),
+                Label("There are no hooks."),
+                Label("Add a hook"),
+            ],
+            Self::Rule => [
+                Label("Rules"),
+                Label(
+                    "Rules say who may do what, and which words and links are allowed. They cannot read encrypted messages.",
+                ),
+                Label("There are no rules."),
+                Label("Add a rule"),
+            ],
+        }
+    }
+
+    fn fields(self) -> impl Iterator<Item = &'static Field> {
+        let parts: &[&[Field]] = match self {
+            Self::Webhook => &[forms::ADDRESS, forms::SUBSCRIPTION, forms::WEBHOOK],
+            Self::Feed => &[forms::SUBSCRIPTION],
+            Self::Hook => &[forms::ADDRESS, forms::CONDITIONS, forms::HOOK],
+            Self::Rule => &[forms::CONDITIONS, forms::RULE],
+        };
+        parts.iter().copied().flatten()
+    }
+
+    fn is_signed(self) -> bool {
+        matches!(self, Self::Webhook | Self::Hook)
+    }
+
+    fn has_events(self) -> bool {
+        matches!(self, Self::Webhook | Self::Feed)
+    }
+}
+
+async fn page(request: PageRequest) -> Answer {
+    show(&request, None, None).await
+}
+
+/// Saves one, removes it, or sends its events again. The response itself shows a new key, which no page shows again.
+async fn change(request: PageRequest) -> Answer {
+    let (kind, name) = (Kind::of(&request), request.form.get("name"));
+    let (outcome, notice) = match request.form.raw("act") {
+        "remove" => (remove(&request, kind, name).await, Label("It was removed.")),
+        "resend" => (
+            resend(&request, kind, name).await,
+            Label("It continues with the events from that time on."),
+        ),
+        _ => match save(&request, kind).await {
+            Ok(SavedIntegration { secret: Some(secret) }) => return show(&request, Some((name, secret)), None).await,
+            saved => (saved.map(drop), Label("It was saved.")),
+        },
+    };
+    match outcome {
+        Ok(()) => Ok(request.done(kind.path(), notice)),
+        Err(error) => show(&request, None, Some(error)).await,
+    }
+}
+
+async fn remove(request: &PageRequest, kind: Kind, name: String) -> Result<(), OpsError> {
+    match kind {
+        Kind::Webhook => request.call(RemoveWebhook { name }).await,
+        Kind::Feed => request.call(RemoveFeed { name }).await,
+        Kind::Hook => request.call(RemoveHook { name }).await,
+        Kind::Rule => request.call(RemoveRule { name }).await,
+    }
+}
+
+async fn resend(request: &PageRequest, kind: Kind, name: String) -> Result<(), OpsError> {
+    let typed = request.form.get("since");
+    let since = (!typed.is_empty())
+        .then(|| format!("{typed}Z").parse::<Timestamp>())
+        .transpose();
+    let since = since.map_err(|_| OpsError::Field(text!("write a time such as 2027-01-31T12:00")))?;
+    match kind {
+        Kind::Feed => request.call(ResendFeed { name, since }).await,
+        _ => request.call(ResendWebhook { name, since }).await,
+    }
+}
+
+async fn save(request: &PageRequest, kind: Kind) -> Result<SavedIntegration, OpsError> {
+    async fn set<O>(request: &PageRequest, values: Value) -> Result<SavedIntegration, OpsError>
+    where
+        O: Operation<Output = SavedIntegration> + DeserializeOwned,
+    {
+        let operation: O =
+            serde_json::from_value(values).map_err(|error| OpsError::Field(text::Text::untranslated(error)))?;
+        request.call(operation).await
+    }
+
+    let values = submitted(request, kind);
+    if let Some(field) = kind.fields().find_map(|field| field.lacking_number(&values)) {
+        return Err(OpsError::Invalid {
+            field,
+            why: text!("Enter a whole number."),
+        });
+    }
+    if !request.form.is_set("is_change") && rows(request, kind).await?.iter().any(|row| values["name"] == row.name) {
+        return Err(OpsError::Invalid {
+            field: "name",
+            why: text!("This name is in use. Choose another one."),
+        });
+    }
+    match kind {
+        Kind::Webhook => set::<SetWebhook>(request, values).await,
+        Kind::Feed => set::<SetFeed>(request, values).await,
+        Kind::Hook => set::<SetHook>(request, values).await,
+        Kind::Rule => set::<SetRule>(request, values).await,
+    }
+}
+
+fn submitted(request: &PageRequest, kind: Kind) -> Value {
+    let mut values = Value::from(forms::read(kind.fields(), &request.form));
+    values["name"] = request.form.get("name").into();
+    values["host"] = request.form.get("host").into();
+    values["new_secret"] = request.form.is_set("new_secret").into();
+    values
+}
+
+async fn show(request: &PageRequest, created: Option<(String, String)>, wrong: Option<OpsError>) -> Answer {
+    let kind = Kind::of(request);
+    let rows = rows(request, kind).await?;
+    let is_refused = wrong.is_some() && request.form.raw("act").is_empty();
+    let chosen = rows
+        .iter()
+        .find(|row| row.may_change && row.name == request.query.raw("change"));
+    let values = match chosen {
+        _ if is_refused => submitted(request, kind),
+        Some(row) => row.values.clone(),
+        None => json!({ "batch": default_batch(), "timeout_ms": default_timeout(), "order": default_order() }),
+    };
+    let text = |name: &str| values[name].as_str().unwrap_or_default().to_owned();
+    let page = Page {
+        frame: request.frame(kind.texts()[0].translate()).await,
+        kind,
+        created,
+        is_change: if is_refused {
+            request.form.is_set("is_change")
+        } else {
+            chosen.is_some()
+        },
+        name: text("name"),
+        hosts: request.call(ListDomains).await?,
+        host: text("host"),
+        fields: kind.fields().map(|field| field.fill(&values)).collect(),
+        error: wrong.as_ref().map(translate_message),
+        wrong_field: match wrong {
+            Some(OpsError::Invalid { field, .. }) => field,
+            _ => "",
+        },
+        rows,
+    };
+    Ok(rendered_with(&page, wrong.as_ref()))
+}
+
+async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
+    macro_rules! rows {
+        ($list:expr, |$it:ident| $words:expr) => {{
+            let rows = $list.into_iter().map(|$it| {
+                let (values, (about, (severity, state))) = (json!($it), $words);
+                Row {
+                    name: $it.name,
+                    host: $it.host,
+                    may_change: $it.may_change,
+                    about,
+                    severity,
+                    state,
+                    values,
+                }
+            });
+            rows.collect()
+        }};
+    }
+    Ok(match kind {
+        Kind::Webhook => rows!(request.call(ListWebhooks {}).await?.webhooks, |it| (
+            [vec![it.settings.url.clone()], events(&it.settings.events)].concat(),
+            delivery(&it.state, it.settings.paused)
+        )),
+        Kind::Feed => rows!(request.call(ListFeeds {}).await?.feeds, |it| (
+            events(&it.settings),
+            delivery(&it.state, false)
+        )),
+        Kind::Hook => rows!(request.call(ListHooks {}).await?.hooks, |it| (
+            [vec![it.settings.url.clone()], cases(&it.settings.conditions)].concat(),
+            questions(&it.state, it.settings.paused)
+        )),
+        Kind::Rule => {
+            let mut rules = request.call(ListRules {}).await?.rules;
+            rules.sort_by_key(|rule| rule.settings.order);
+            rows!(rules, |it| {
+                let effect = forms::label_of(forms::EFFECTS, json!(it.settings.effect).as_str().unwrap_or_default());
+                let (severity, mode) = if it.settings.only_count {
+                    ("warn", t("only counts"))
+                } else {
+                    ("good", t("in force"))
+                };
+                let state = vec![mode.to_owned(), t1("Hits: {0}", it.state.hits)];
+                (
+                    [
+                        cases(&it.settings.conditions),
+                        vec![t1("Effect: {0}", effect), t1("Place: {0}", it.settings.order)],
+                    ]
+                    .concat(),
+                    (severity, state),
+                )
+            })
+        }
+    })
+}
+
+/// The first entries of a list. `None` if it is empty.
+fn some_of(list: &[String]) -> Option<String> {
+    let more = if list.len() > SHOWN_MAX { ", …" } else { "" };
+    (!list.is_empty()).then(|| format!("{}{more}", list[..list.len().min(SHOWN_MAX)].join(", ")))
+}
+
+fn events(subscription: &Subscription) -> Vec<String> {
+    let about = some_of(&subscription.addresses).map(|list| t1("About: {0}", list));
+    let texts = subscription.texts.then(|| t("With the texts of messages").to_owned());
+    [Some(t1("Events: {0}", subscription.types.join(", "))), about, texts]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn cases(it: &Conditions) -> Vec<String> {
+    let actions: Vec<_> = it
+        .actions
+        .iter()
+        .map(|action| forms::label_of(forms::ACTIONS, &action.name()))
+        .collect();
+    let lines = [
+        Some(actions.join(", ")),
+        some_of(&it.from).map(|list| t1("From: {0}", list)),
+        some_of(&it.to).map(|list| t1("To: {0}", list)),
+        some_of(&it.networks).map(|list| t1("Networks: {0}", list)),
+        some_of(&it.words).map(|list| t1("Words: {0}", list)),
+        it.links.then(|| {
+            some_of(&it.allowed_links)
+                .map_or_else(|| t("All links").to_owned(), |list| t1("Links, except to: {0}", list))
+        }),
+    ];
+    lines.into_iter().flatten().collect()
+}
+
+/// The state of a webhook or a feed. A position is stored once a second, so a shorter delay says nothing.
+fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
+    let delay = state
+        .waiting_since
+        .map(|since| format::secs_between(since, Timestamp::now()));
+    let delay = delay.filter(|secs| *secs > 2 || state.failures > 0);
+    let first = match delay {
+        Some(secs) => t2(
+            "{0} behind ({1})",
+            format::span(secs),
+            format::bytes(&state.waiting_bytes),
+        ),
+        None => t("up to date").to_owned(),
+    };
+    let lines = [
+        is_paused.then(|| t("paused").to_owned()),
+        Some(first),
+        state
+            .has_lost_events
+            .then(|| t("Events have expired before they arrived.").to_owned()),
+        (state.failures > 0).then(|| t1("Failures: {0}", state.failures)),
+        last_failure(state),
+    ];
+    let severity = match state.has_lost_events || state.failures > 0 {
+        true => "bad",
+        false if is_paused || delay.is_some() => "warn",
+        false => "good",
+    };
+    (severity, lines.into_iter().flatten().collect())
+}
+
+/// The state of a hook.
+fn questions(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
+    let is_failing = state
+        .failed_at
+        .is_some_and(|at| format::secs_between(at, Timestamp::now()) < 300);
+    let lines = [
+        is_paused.then(|| t("paused").to_owned()),
+        Some(t1("Questions: {0}", state.hits)),
+        Some(t1("Failures: {0}", state.failures)),
+        last_failure(state),
+    ];
+    (
+        if is_failing || is_paused { "warn" } else { "good" },
+        lines.into_iter().flatten().collect(),
+    )
+}
+
+fn last_failure(state: &IntegrationState) -> Option<String> {
+    let (at, why) = state.failed_at.zip(state.failure.as_ref())?;
+    Some(t2("Last failure, {0}: {1}", format::time(&at), why))
+}

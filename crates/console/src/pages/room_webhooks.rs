@@ -1,0 +1,66 @@
+//! `/rooms/{room}/webhooks`: secret addresses at which programs post to a chat room.
+
+use askama::Template;
+use ops::{
+    Operation as _, OpsError,
+    integrations::{AddRoomWebhook, ListRoomWebhooks, RemoveRoomWebhook, RoomWebhook},
+};
+
+use super::room_nav::RoomNav;
+use crate::{
+    error_page::rendered_with,
+    format,
+    frame::Frame,
+    language::{Label, filters, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/rooms/{room}/webhooks", ListRoomWebhooks::NEEDS, page),
+        Route::post("/rooms/{room}/webhooks", AddRoomWebhook::NEEDS, change),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "room_webhooks.html")]
+struct Page {
+    frame: Frame,
+    nav: RoomNav,
+    webhooks: Vec<RoomWebhook>,
+    /// A new address. It is shown only now.
+    created: Option<String>,
+    error: Option<String>,
+}
+
+async fn page(request: PageRequest) -> Answer {
+    show(&request, None, None).await
+}
+
+/// Adds a webhook, or removes one.
+async fn change(request: PageRequest) -> Answer {
+    let (room, name) = (request.param("room").to_owned(), request.form.get("name"));
+    let created = match request.form.raw("act") {
+        "remove" => request.call(RemoveRoomWebhook { room, name }).await.map(|()| None),
+        _ => request.call(AddRoomWebhook { room, name }).await.map(|it| Some(it.url)),
+    };
+    match created {
+        Ok(None) => Ok(request.done(request.path(), Label("It was removed."))),
+        Ok(url) => show(&request, url, None).await,
+        Err(error) => show(&request, None, Some(error)).await,
+    }
+}
+
+async fn show(request: &PageRequest, created: Option<String>, wrong: Option<OpsError>) -> Answer {
+    let nav = RoomNav::find(request, "/webhooks").await?;
+    let room = nav.room.jid.clone();
+    let page = Page {
+        frame: request.frame(&room).await,
+        webhooks: request.call(ListRoomWebhooks { room }).await?.webhooks,
+        nav,
+        created,
+        error: wrong.as_ref().map(translate_message),
+    };
+    Ok(rendered_with(&page, wrong.as_ref()))
+}

@@ -1,0 +1,70 @@
+//! Signed requests, by the scheme of Standard Webhooks.
+
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use data_encoding::BASE64;
+use http_client::Client;
+use hyper::{
+    Request,
+    header::{CONTENT_TYPE, USER_AGENT},
+};
+use jiff::Timestamp;
+use storage::IntegrationKind;
+
+/// An address that gets signed requests.
+pub(crate) struct Endpoint {
+    pub(crate) url: String,
+    /// The key, or the reason why this server cannot decrypt it.
+    pub(crate) key: Result<hmac::Key, String>,
+    pub(crate) client: Client,
+}
+
+/// Creates a key for signatures. Returns its bytes, and its form for the receiver.
+#[must_use]
+pub fn new_secret() -> ([u8; 32], String) {
+    let key = secure_random::bytes();
+    (key, format!("whsec_{}", BASE64.encode(&key)))
+}
+
+/// The context for which the key of an integration is encrypted.
+#[must_use]
+pub fn sealing_context(kind: IntegrationKind, name: &str) -> String {
+    format!("{} {name}", kind.word())
+}
+
+impl Endpoint {
+    /// Builds a request. `id` is the same in each attempt to send this body.
+    pub(crate) fn request(&self, id: &str, body: String) -> Result<Request<String>, String> {
+        // The receiver compares it with its own clock.
+        let time = Timestamp::now().as_second();
+        let request = Request::post(&self.url)
+            .header(CONTENT_TYPE, "application/json")
+            .header(USER_AGENT, "Hearth")
+            .header("webhook-id", id)
+            .header("webhook-timestamp", time)
+            .header("webhook-signature", signature(self.key.as_ref()?, id, time, &body));
+        request.body(body).map_err(|error| error.to_string())
+    }
+}
+
+fn signature(key: &hmac::Key, id: &str, time: i64, body: &str) -> String {
+    let mut signed = hmac::Context::with_key(key);
+    signed.update(format!("{id}.{time}.").as_bytes());
+    signed.update(body.as_bytes());
+    format!("v1,{}", BASE64.encode(signed.sign().as_ref()))
+}
+
+/// The failure for a status that is no success.
+pub(crate) fn wrong_status(status: hyper::StatusCode) -> String {
+    match status.is_redirection() {
+        true => format!("the answer has the status {status}, and redirects are not followed"),
+        false => format!("the answer has the status {status}"),
+    }
+}
+
+/// The delay that a response asks for (RFC 9110 §10.2.3), if it is in seconds.
+pub(crate) fn retry_after(headers: &hyper::HeaderMap) -> Option<Duration> {
+    let secs = headers.get(hyper::header::RETRY_AFTER)?.to_str().ok()?;
+    secs.parse().ok().map(Duration::from_secs)
+}

@@ -1,0 +1,239 @@
+//! Asks a program before a decision.
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use auth::Refusal;
+use clap::ValueEnum;
+use events::Content;
+use hyper::StatusCode;
+use jiff::Timestamp;
+use limits::{Bound, Budget, Full, Limit, Unit};
+use protocol::stream::is_character;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+use utoipa::ToSchema;
+
+use crate::{
+    Action, HookSettings,
+    endpoint::{Endpoint, wrong_status},
+    loaded::Counts,
+    policy::refusal,
+    settings::REFUSAL_BYTES_MAX,
+};
+
+/// Open questions to the hook of an owner, and to that of a host's administrator. One sender gets a quarter.
+const OPEN_MAX: usize = 512;
+const OPEN_OF_HOST_MAX: usize = 64;
+const ANSWER_BYTES_MAX: usize = 256 * 1024;
+
+pub(crate) const QUESTIONS: Limit = Limit {
+    name: "hook_questions",
+    subject: "Open questions to one hook; that of a host's administrator has an eighth",
+    unit: Unit::Count,
+    bounds: &[
+        ("server", Bound::Fixed(OPEN_MAX)),
+        ("account or remote domain", Bound::Fixed(OPEN_MAX / 4)),
+    ],
+    excess: "A sender above its share is refused. Other questions wait, as part of their time for the answer.",
+};
+
+/// The question to a hook. Fields that an action does not have are left out.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct HookQuestion {
+    /// The action.
+    #[serde(rename = "type")]
+    pub action: Action,
+    /// JID of the user who acts. For a registration, that of the new account.
+    pub from: String,
+    /// JID of the recipient, or of the room. That of a room to enter has the nickname as its resource.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to: Option<String>,
+    /// IP address of the user's client, if it is connected to this server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<String>)]
+    pub ip: Option<IpAddr>,
+    /// Name of the client's software, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub software: Option<String>,
+    /// SASL mechanism of a login.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mechanism: Option<&'static str>,
+    /// The file of an upload.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub file: Option<HookFile>,
+    /// The contents of a message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content: Option<Content>,
+}
+
+/// A file that a user wants to upload, as the client describes it.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct HookFile {
+    /// Name.
+    pub name: String,
+    /// Media type.
+    pub media_type: String,
+    /// Size in bytes.
+    pub bytes: u64,
+}
+
+/// The answer of a hook. The status 204 without a body allows, too.
+#[derive(Debug, Deserialize, ToSchema)]
+pub struct HookAnswer {
+    /// The decision.
+    pub decision: Decision,
+    /// With `refuse`: an explanation for the user, of up to 1000 bytes.
+    pub text: Option<String>,
+    /// With `allow`: another body for the message.
+    pub body: Option<String>,
+}
+
+/// Yes or no.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
+#[serde(rename_all = "snake_case")]
+#[schema(as = HookDecision)]
+pub enum Decision {
+    /// The action happens.
+    Allow,
+    /// The user gets an error.
+    Refuse,
+}
+
+/// A hook that is asked.
+pub(crate) struct Hook {
+    name: String,
+    endpoint: Endpoint,
+    timeout: Duration,
+    on_failure: Decision,
+    open: Budget<String>,
+    counts: Arc<Counts>,
+}
+
+impl Hook {
+    pub(crate) fn new(
+        stored: &storage::Integration,
+        settings: &HookSettings,
+        endpoint: Endpoint,
+        counts: Arc<Counts>,
+    ) -> Self {
+        let total = if stored.is_of_owner { OPEN_MAX } else { OPEN_OF_HOST_MAX };
+        Self {
+            name: stored.name.clone(),
+            endpoint,
+            timeout: Duration::from_millis(settings.timeout_ms.into()),
+            on_failure: settings.on_failure,
+            open: Budget::new(&QUESTIONS, total, total / 4),
+            counts,
+        }
+    }
+
+    /// Asks the hook for the sender `origin`. Returns the new body of the message, if there is one.
+    pub(crate) async fn ask(&self, question: &HookQuestion, origin: &str) -> Result<Option<String>, Refusal> {
+        let permit = match self.open.try_take(origin.to_owned(), 1) {
+            // With the decision on failure, a flood would get past the hook.
+            Err(Full::Share) => {
+                return Err(try_later(
+                    "too many of your requests wait for a decision; try again later",
+                ));
+            }
+            permit => permit.ok(),
+        };
+        self.counts.add_hit();
+        let answer = timeout(self.timeout, async {
+            let _permit = match permit {
+                Some(permit) => permit,
+                None => self.open.take(origin.to_owned(), 1).await,
+            };
+            self.fetch(question).await
+        });
+        let too_late = || format!("there was no answer within {} ms", self.timeout.as_millis());
+        match answer.await.unwrap_or_else(|_| Err(too_late())) {
+            Ok(answer) if answer.decision == Decision::Allow => Ok(answer.body),
+            Ok(answer) => Err(refusal(&answer.text.unwrap_or_default())),
+            Err(why) => self.fail(why),
+        }
+    }
+
+    async fn fetch(&self, question: &HookQuestion) -> Result<HookAnswer, String> {
+        let body = serde_json::to_string(question).map_err(|error| error.to_string())?;
+        let request = self.endpoint.request(&secure_random::hex_id(), body)?;
+        let response = self
+            .endpoint
+            .client
+            .fetch(request, self.timeout * 2, ANSWER_BYTES_MAX)
+            .await;
+        let response = response.map_err(|error| error.to_string())?;
+        read_answer(response.status(), response.body())
+    }
+
+    fn fail(&self, why: String) -> Result<Option<String>, Refusal> {
+        monitoring::HOOK_FAILURES.increment();
+        tracing::debug!(target: "events", hook = self.name, why, "a hook has failed");
+        self.counts.add_failure(Timestamp::now(), why);
+        match self.on_failure {
+            Decision::Allow => Ok(None),
+            Decision::Refuse => Err(try_later("this cannot be checked at the moment; try again later")),
+        }
+    }
+}
+
+fn try_later(text: &str) -> Refusal {
+    Refusal {
+        is_temporary: true,
+        ..refusal(text)
+    }
+}
+
+/// The error never repeats the response: an administrator must not read other people's pages this way.
+fn read_answer(status: StatusCode, body: &[u8]) -> Result<HookAnswer, String> {
+    let body = match status {
+        StatusCode::NO_CONTENT => br#"{"decision":"allow"}"#,
+        _ if status.is_success() => body,
+        _ => return Err(wrong_status(status)),
+    };
+    let answer = body
+        .trim_ascii_start()
+        .starts_with(b"{")
+        .then(|| serde_json::from_slice::<HookAnswer>(body).ok());
+    let mut answer = answer
+        .flatten()
+        .ok_or("the answer is no JSON object with the decision allow or refuse")?;
+    // A refusal holds whatever its text is.
+    if let Some(text) = &mut answer.text {
+        text.retain(is_character);
+        text.truncate(text.floor_char_boundary(REFUSAL_BYTES_MAX));
+    }
+    if let Some(body) = &mut answer.body {
+        body.retain(is_character);
+    }
+    Ok(answer)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn only_a_clear_answer_decides() {
+        for (status, body, decision) in [
+            (204, "", Some(Decision::Allow)),
+            (200, r#"{"decision":"allow","more":1}"#, Some(Decision::Allow)),
+            (
+                200,
+                r#"{"decision":"refuse","text":"no\u0000"}"#,
+                Some(Decision::Refuse),
+            ),
+            (200, "", None),
+            (200, "{}", None),
+            (200, r#"["allow",null,null]"#, None),
+            (200, r#"{"decision":"maybe"}"#, None),
+            (302, r#"{"decision":"allow"}"#, None),
+            (500, r#"{"decision":"allow"}"#, None),
+        ] {
+            let answer = read_answer(StatusCode::from_u16(status).unwrap(), body.as_bytes()).ok();
+            assert_eq!(answer.as_ref().map(|it| it.decision), decision, "{status} {body}");
+            assert!(answer.and_then(|it| it.text).is_none_or(|text| text == "no"));
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Finds links in a text.
+
+use std::ops::Range;
+
+use linkify::{Link, LinkFinder, LinkKind};
+use url::Url;
+
+/// Bytes and domain of each link. Without a scheme it needs `www.` or a path: the name of a file is no link.
+pub(crate) fn find_in(text: &str) -> Vec<(Range<usize>, String)> {
+    if !text.contains('/') && !text.as_bytes().windows(4).any(|it| it.eq_ignore_ascii_case(b"www.")) {
+        return Vec::new();
+    }
+    let mut finder = LinkFinder::new();
+    finder.kinds(&[LinkKind::Url]).url_must_have_scheme(false);
+    let has_no_scheme = |link: &Link<'_>| match link.as_str().split_once('/') {
+        Some((first, _)) => !first.ends_with(':'),
+        None => link.as_str().to_ascii_lowercase().starts_with("www."),
+    };
+    let others = finder.links(text).filter(has_no_scheme);
+    with_scheme(text)
+        .chain(others.map(|link| (link.start()..link.end(), domain_of(link.as_str()))))
+        .collect()
+}
+
+/// All that follows `://`. Clients and browsers accept more there than the standard does.
+fn with_scheme(text: &str) -> impl Iterator<Item = (Range<usize>, String)> {
+    text.match_indices("://").filter_map(|(at, separator)| {
+        let (before, after) = (&text[..at], &text[at + separator.len()..]);
+        let rest = after.split("://").next()?.split(char::is_whitespace).next()?;
+        let rest = rest.trim_end_matches(['.', ',', ';', ':', '!', '?', ')', ']', '>', '"', '\'']);
+        let start = before.trim_end_matches(|it: char| it.is_ascii_alphanumeric()).len();
+        (!rest.is_empty()).then(|| (start..at + separator.len() + rest.len(), domain_of(rest)))
+    })
+}
+
+/// The domain as a browser reads it, also if a user name looks like one. Empty if there is none.
+fn domain_of(without_scheme: &str) -> String {
+    let url = Url::parse(&format!("https://{without_scheme}")).ok();
+    url.as_ref().and_then(Url::host_str).unwrap_or_default().to_owned()
+}
+
+/// Whether a domain is one of these, or below one.
+pub(crate) fn is_allowed(domain: &str, allowed: &[String]) -> bool {
+    let is_below = |allowed: &String| {
+        domain
+            .strip_suffix(allowed)
+            .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
+    allowed.iter().any(is_below)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_links_to_other_domains_count() {
+        for (text, has_other) in [
+            ("see https://evil.example/x.", true),
+            ("WWW.evil.example", true),
+            ("bit.ly/x", true),
+            ("https://good.example@evil.example/", true),
+            ("https://notgood.example/", true),
+            ("evil.example/?https://good.example", true),
+            ("https:///evil.example", true),
+            ("https://134744072/", true),
+            ("1https://-a.evil.example", true),
+            ("https://good.example/,https://evil.example/", true),
+            ("(https://Wiki.GOOD.example:8443/page) or https://good.example.", false),
+            ("readme.md and/or ann@evil.example, or ://", false),
+        ] {
+            let others = find_in(text)
+                .into_iter()
+                .filter(|(_, domain)| !is_allowed(domain, &["good.example".to_owned()]));
+            assert_eq!(others.count() > 0, has_other, "{text}");
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! Reads all integrations from the database, follows their changes, and stores their counts.
+
+use std::{
+    collections::hash_map::Entry,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use aws_lc_rs::hmac;
+use foldhash::HashMap;
+use http_client::Client;
+use jiff::Timestamp;
+use parking_lot::Mutex;
+use storage::{Integration, IntegrationKind, StorageError};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Conditions, Configuration, HookSettings, Integrations, RuleSettings, Subscription, WebhookSettings,
+    endpoint::{Endpoint, sealing_context},
+    hook::Hook,
+    policy::{Lists, Rule},
+    table::{Members, Table},
+    webhook::Webhook,
+};
+
+/// Interval for storing counts, and for another attempt to load.
+const TICK: Duration = Duration::from_secs(1);
+
+/// All integrations at one moment.
+#[derive(Default)]
+pub(crate) struct Loaded {
+    /// The versions that it was made from. With the members, they tell whether anything has changed.
+    versions: Vec<i64>,
+    members: Members,
+    /// Whether this server cannot decrypt a key yet.
+    lacks_key: bool,
+    /// Number of webhooks and feeds.
+    pub(crate) subscribers: usize,
+    /// Those that are not paused.
+    pub(crate) webhooks: Vec<Arc<Webhook>>,
+    pub(crate) rules: Lists<Rule>,
+    pub(crate) hooks: Lists<Hook>,
+}
+
+/// Hits and failures on this server that are not stored yet.
+#[derive(Default)]
+pub(crate) struct Counts {
+    hits: AtomicU32,
+    failures: AtomicU32,
+    last_failure: Mutex<Option<(Timestamp, String)>>,
+}
+
+/// The counts of all rules and hooks. They outlast a load.
+pub(crate) type CountTable = Mutex<HashMap<(IntegrationKind, String), Arc<Counts>>>;
+
+impl Counts {
+    pub(crate) fn add_hit(&self) {
+        self.hits.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn add_failure(&self, at: Timestamp, why: String) {
+        *self.last_failure.lock() = Some((at, why));
+        self.failures.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+impl Integrations {
+    /// Reads all integrations, and applies them on this server.
+    ///
+    /// # Errors
+    /// If the database does not answer. The former ones stay.
+    #[crate::boxed]
+    pub async fn load(&self) -> Result<(), StorageError> {
+        let _one_at_a_time = self.loading.lock().await;
+        let stored = self.storage.integrations().list().await?;
+        let (webhooks, feeds) = (parse::<WebhookSettings>(&stored), parse::<Subscription>(&stored));
+        let (mut hooks, mut rules) = (parse::<HookSettings>(&stored), parse::<RuleSettings>(&stored));
+        hooks.retain(|(_, hook)| !hook.paused);
+        rules.sort_by_key(|(_, rule)| rule.order);
+        let conditions = hooks
+            .iter()
+            .map(|(_, it)| &it.conditions)
+            .chain(rules.iter().map(|(_, it)| &it.conditions));
+        let members = self
+            .read_members(conditions.flat_map(Conditions::groups).collect())
+            .await?;
+        let (versions, before) = (stored.iter().map(|it| it.version).collect(), self.loaded.load_full());
+        if versions == before.versions && members == before.members && !before.lacks_key {
+            return Ok(());
+        }
+        let subscriptions = webhooks.iter().map(|(stored, it)| (stored, &it.events));
+        let subscriptions = subscriptions.chain(feeds.iter().map(|(stored, it)| (stored, it)));
+        let filters: Vec<_> = subscriptions
+            .map(|(stored, it)| it.filter(stored.host.as_deref()))
+            .collect();
+        let mut loaded = Loaded {
+            versions,
+            subscribers: filters.len(),
+            ..Loaded::default()
+        };
+        self.storage.events().set_filters(filters);
+        for (stored, settings) in webhooks.into_iter().filter(|(_, it)| !it.paused) {
+            let endpoint = self.endpoint(stored, &settings.url).await;
+            loaded.lacks_key |= endpoint.key.is_err();
+            loaded
+                .webhooks
+                .push(Arc::new(Webhook::new(stored, &settings, endpoint)));
+        }
+        let mut asked = Vec::new();
+        for (stored, settings) in hooks {
+            let endpoint = self.endpoint(stored, &settings.url).await;
+            loaded.lacks_key |= endpoint.key.is_err();
+            asked.push((
+                stored,
+                Hook::new(stored, &settings, endpoint, self.counts_of(stored)),
+                settings.conditions,
+            ));
+        }
+        let has_policy = !asked.is_empty() || !rules.is_empty();
+        let rules = rules.into_iter().map(|(stored, settings)| {
+            let rule = Rule {
+                effect: (!settings.only_count).then_some(settings.effect),
+                text: settings.text,
+                counts: self.counts_of(stored),
+            };
+            (stored, rule, settings.conditions)
+        });
+        (loaded.rules, loaded.hooks) = (lists(rules.collect(), &members), lists(asked, &members));
+        self.loaded.store(Arc::new(Loaded { members, ..loaded }));
+        self.has_policy.store(has_policy, Ordering::Release);
+        self.changes.send_replace(());
+        Ok(())
+    }
+
+    async fn read_members(&self, groups: Vec<(String, String)>) -> Result<Members, StorageError> {
+        let mut members = Members::default();
+        for group in groups {
+            if let Entry::Vacant(entry) = members.entry(group) {
+                let mut found = self
+                    .storage
+                    .integrations()
+                    .members(&entry.key().0, &entry.key().1)
+                    .await?;
+                found.sort_unstable();
+                entry.insert(found);
+            }
+        }
+        Ok(members)
+    }
+
+    async fn endpoint(&self, stored: &Integration, url: &str) -> Endpoint {
+        let (context, sealed) = (sealing_context(stored.kind, &stored.name), stored.secret.as_deref());
+        let key = self.sealing.open(&context, sealed.unwrap_or_default()).await;
+        let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
+        Endpoint {
+            url: url.to_owned(),
+            key: key.map_err(|error| error.to_string()),
+            client: match stored.is_of_owner {
+                true => Client::new(self.tls.clone()),
+                false => Client::for_the_internet(self.tls.clone(), transport::is_public),
+            },
+        }
+    }
+
+    fn counts_of(&self, stored: &Integration) -> Arc<Counts> {
+        let mut counts = self.counts.lock();
+        counts.entry((stored.kind, stored.name.clone())).or_default().clone()
+    }
+
+    /// Applies the changes of all servers, and stores counts, until `stop`.
+    #[crate::boxed]
+    pub async fn follow(self: Arc<Self>, stop: CancellationToken) {
+        let following = async {
+            let (mut changes, mut known, mut is_due) = (self.storage.cluster().changes(), None, false);
+            let mut ticks = interval(TICK);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                tokio::select! {
+                    Some(new) = changes.changed() => {
+                        let groups = (!self.loaded.load().members.is_empty()).then_some(new.groups);
+                        let new = Some((new.properties, groups, new.lost_commits));
+                        is_due |= std::mem::replace(&mut known, new) != new;
+                    }
+                    _ = ticks.tick() => {
+                        self.store_counts().await;
+                        is_due |= self.loaded.load().lacks_key;
+                    }
+                }
+                is_due = is_due && self.load().await.is_err();
+            }
+        };
+        stop.run_until_cancelled(following).await;
+        self.stopping.cancel();
+        let _ = timeout(TICK, self.store_counts()).await;
+    }
+
+    /// Adds the counts of this server to those in the database. While that is away, they stay here.
+    #[crate::boxed]
+    pub async fn store_counts(&self) {
+        let all: Vec<_> = {
+            let mut all = self.counts.lock();
+            all.retain(|_, counts| Arc::strong_count(counts) > 1);
+            all.iter().map(|(key, counts)| (key.clone(), counts.clone())).collect()
+        };
+        for ((kind, name), counts) in all {
+            let (hits, failures) = (
+                counts.hits.swap(0, Ordering::Relaxed),
+                counts.failures.swap(0, Ordering::Relaxed),
+            );
+            if hits == 0 && failures == 0 {
+                continue;
+            }
+            let last_failure = counts.last_failure.lock().clone().filter(|_| failures > 0);
+            let stored = self
+                .storage
+                .integrations()
+                .count((kind, &name), (hits, failures), last_failure.as_ref())
+                .await;
+            if stored.is_err() {
+                counts.hits.fetch_add(hits, Ordering::Relaxed);
+                counts.failures.fetch_add(failures, Ordering::Relaxed);
+                return;
+            }
+        }
+    }
+}
+
+/// The integrations of one kind, with their settings.
+fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
+    let of_kind = stored.iter().filter(|it| it.kind == S::KIND);
+    let parsed = of_kind.filter_map(|it| match serde_json::from_str(&it.settings) {
+        Ok(settings) => Some((it, settings)),
+        Err(error) => {
+            let (kind, name) = (S::KIND.word(), &it.name);
+            tracing::error!(target: "events", kind, name, %error, "this server cannot apply an integration; update it");
+            None
+        }
+    });
+    parsed.collect()
+}
+
+/// Divides rules or hooks by who has set them.
+fn lists<T>(entries: Vec<(&Integration, T, Conditions)>, members: &Members) -> Lists<T> {
+    let (mut of_owners, mut of_hosts) = (Vec::new(), HashMap::<String, Vec<_>>::default());
+    for (stored, entry, conditions) in entries {
+        let host = stored.host.clone().filter(|_| !stored.is_of_owner);
+        let list = host.map_or(&mut of_owners, |host| of_hosts.entry(host).or_default());
+        list.push((entry, stored.host.clone(), conditions));
+    }
+    Lists {
+        of_owners: Table::new(of_owners, members),
+        of_hosts: of_hosts
+            .into_iter()
+            .map(|(host, list)| (host, Table::new(list, members)))
+            .collect(),
+    }
+}

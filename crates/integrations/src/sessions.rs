@@ -1,0 +1,114 @@
+//! Events about sessions and servers. They have no commit of their own to share, so they go to the database with the next
+//! messages.
+
+use std::sync::Arc;
+
+use cluster::{Cluster, Event};
+use events::{EventData, EventType, ServerData, SessionData};
+use foldhash::HashMap;
+use parking_lot::Mutex;
+use router::{Context, Feature, Ports, Router, Session, SessionEntry, async_trait};
+
+use crate::Integrations;
+
+#[async_trait]
+impl Feature for Integrations {
+    fn name(&self) -> &'static str {
+        "integrations"
+    }
+
+    fn connect(self: Arc<Self>, ports: &mut Ports) {
+        ports.policy = Some(self);
+    }
+
+    async fn session_bound(&self, _cx: &Context, session: &Arc<Session>, _data: Option<&storage::SessionData>) {
+        self.publish_session(EventType::SessionStarted, EventData::SessionStarted, session);
+    }
+
+    async fn session_ended(&self, _cx: &Context, session: &Arc<Session>) {
+        self.publish_session(EventType::SessionEnded, EventData::SessionEnded, session);
+    }
+
+    async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
+        let is_due = cx.is_first_node() && self.storage.events().are_wanted(EventType::SessionEnded);
+        for entry in lost.iter().filter(|_| is_due) {
+            let data = SessionData {
+                jid: entry.jid.to_string(),
+                ip: None,
+                software: None,
+                server: None,
+            };
+            self.publish(entry.jid.domain(), &EventData::SessionEnded(data));
+        }
+    }
+}
+
+impl Integrations {
+    fn publish(&self, host: &str, data: &EventData) {
+        self.storage.log().publish(self.storage.events().create(host, data));
+    }
+
+    fn publish_session(&self, kind: EventType, event: fn(SessionData) -> EventData, session: &Session) {
+        if self.storage.events().are_wanted(kind) {
+            let data = SessionData {
+                jid: session.jid.to_string(),
+                ip: Some(session.address().ip().to_canonical().to_string()),
+                software: session.client.software.as_deref().map(str::to_owned),
+                server: Some(self.server.clone()),
+            };
+            self.publish(session.jid.domain(), &event(data));
+        }
+    }
+
+    /// Writes `server.started`, and from now on the events about members of the cluster. Each node reports that it has
+    /// joined; one of the others reports that it has left.
+    pub fn follow_cluster(self: &Arc<Self>, router: &Arc<Router>, cluster: &Cluster) {
+        let (name, cx) = (Some(self.server.clone()), router.context());
+        self.publish("", &EventData::ServerStarted(ServerData { name, node: cx.node() }));
+        // A server that has left may be registered with another node by then.
+        let (this, names) = (Arc::downgrade(self), Arc::new(Mutex::new(HashMap::default())));
+        let router = Arc::downgrade(router);
+        cluster.subscribe("events", move |event| {
+            let (parts, names) = (this.upgrade().zip(router.upgrade()), names.clone());
+            async move {
+                if let Some((this, router)) = parts {
+                    this.publish_membership(&router.context(), &event, &names).await;
+                }
+                Ok(())
+            }
+        });
+    }
+
+    async fn publish_membership(&self, cx: &Context, event: &Event, names: &Mutex<HashMap<u64, String>>) {
+        match *event {
+            Event::JoinedCluster { node, is_self: true } => {
+                let (name, node) = (Some(self.server.clone()), node.0);
+                self.publish("", &EventData::ClusterJoined(ServerData { name, node }));
+            }
+            Event::JoinedCluster { .. } if self.storage.events().are_wanted(EventType::ClusterLeft) => {
+                self.read_names(names).await;
+            }
+            Event::LeftCluster { node, is_self: false } if self.storage.events().are_wanted(EventType::ClusterLeft) => {
+                self.read_names(names).await;
+                let (name, node) = (names.lock().remove(&node.0), node.0);
+                if cx.is_active()
+                    && !cx.is_standalone()
+                    && cx.nodes().iter().all(|other| *other == node || *other > cx.node())
+                {
+                    self.publish("", &EventData::ClusterLeft(ServerData { name, node }));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    async fn read_names(&self, names: &Mutex<HashMap<u64, String>>) {
+        // The other listeners wait for this one.
+        let servers = self.storage.cluster();
+        if let Ok(Ok(servers)) = tokio::time::timeout(crate::stream::RETRY_DELAY, servers.servers()).await {
+            names
+                .lock()
+                .extend(servers.into_iter().map(|server| (server.id, server.name)));
+        }
+    }
+}

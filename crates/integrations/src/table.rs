@@ -1,0 +1,386 @@
+//! Finds the rules or hooks whose conditions hold. The work does not grow with their number: each address, and each word
+//! that is found, has the set of all entries that name it.
+
+use std::{
+    fmt,
+    net::IpAddr,
+    ops::{BitAnd, BitOrAssign, Range},
+};
+
+use foldhash::HashMap;
+use protocol::Jid;
+use transport::Network;
+
+use crate::{Action, Conditions, links, words::Words};
+
+/// Words of a [`Set`].
+const SET_WORDS: usize = 8;
+
+/// Bare JIDs of the members of groups, by host and name.
+pub(crate) type Members = HashMap<(String, String), Vec<String>>;
+
+/// Entries of a table, by their positions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Set([u64; SET_WORDS]);
+
+/// Rules or hooks in their order, with an index of their conditions.
+pub(crate) struct Table<T> {
+    entries: Vec<T>,
+    by_action: [Set; Action::ALL.len()],
+    of_all_hosts: Set,
+    by_host: HashMap<String, Set>,
+    from: Addresses,
+    to: Addresses,
+    /// The networks of entries that have some, each with whether it is an exception.
+    networks: Vec<(usize, Vec<(Network, bool)>)>,
+    need_text: Set,
+    words: Words,
+    /// The allowed domains of entries about links.
+    links: Vec<(usize, Vec<String>)>,
+}
+
+/// An entry of a list of addresses.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Pattern {
+    /// A bare JID, or a domain with its subdomains.
+    Address(Jid),
+    Group {
+        host: String,
+        name: String,
+    },
+    Local,
+    Remote,
+}
+
+/// The entries that name something: first those that mean it, then those for which it is an exception.
+type Named = [Set; 2];
+
+#[derive(Default)]
+struct Addresses {
+    /// Entries that name nobody, apart from exceptions.
+    of_anybody: Set,
+    named: HashMap<String, Named>,
+    local: Named,
+    remote: Named,
+}
+
+/// Somebody who acts, or a recipient.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Party<'a> {
+    pub(crate) jid: &'a Jid,
+    /// Its host. Empty if it has none.
+    pub(crate) host: &'a str,
+    pub(crate) is_local: bool,
+}
+
+/// Something to decide about.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Case<'a> {
+    pub(crate) action: Action,
+    pub(crate) from: Party<'a>,
+    pub(crate) to: Option<Party<'a>>,
+    pub(crate) ip: Option<IpAddr>,
+}
+
+impl<T> Table<T> {
+    /// Indexes entries, each with its host and its conditions.
+    pub(crate) fn new(mut entries: Vec<(T, Option<String>, Conditions)>, members: &Members) -> Self {
+        entries.truncate(SET_WORDS * 64);
+        let words = entries.iter().enumerate();
+        let words = words.flat_map(|(entry, (_, _, it))| it.words.iter().map(move |word| (entry, word.as_str())));
+        let mut table = Self {
+            words: Words::new(words),
+            entries: Vec::new(),
+            by_action: Default::default(),
+            of_all_hosts: Set::default(),
+            by_host: HashMap::default(),
+            from: Addresses::default(),
+            to: Addresses::default(),
+            networks: Vec::new(),
+            need_text: Set::default(),
+            links: Vec::new(),
+        };
+        for (value, host, conditions) in entries {
+            table.add(host, conditions, members);
+            table.entries.push(value);
+        }
+        table
+    }
+
+    fn add(&mut self, host: Option<String>, conditions: Conditions, members: &Members) {
+        let entry = self.entries.len();
+        for action in &conditions.actions {
+            self.by_action[*action as usize].insert(entry);
+        }
+        host.map_or(&mut self.of_all_hosts, |host| self.by_host.entry(host).or_default())
+            .insert(entry);
+        self.from.add(entry, &conditions.from, members);
+        self.to.add(entry, &conditions.to, members);
+        if !conditions.networks.is_empty() {
+            let parse = |text: &String| Some((text.trim_start_matches('!').parse().ok()?, text.starts_with('!')));
+            self.networks
+                .push((entry, conditions.networks.iter().filter_map(parse).collect()));
+        }
+        if conditions.need_text() {
+            self.need_text.insert(entry);
+        }
+        if conditions.links {
+            self.links.push((entry, conditions.allowed_links));
+        }
+    }
+
+    /// Whether an entry is about this action.
+    pub(crate) fn has(&self, action: Action) -> bool {
+        !self.by_action[action as usize].is_empty()
+    }
+
+    /// The entries that match, in their order, each with its position. `texts` is only called if one depends on them.
+    pub(crate) fn matching<'t, F: FnOnce() -> &'t [String]>(
+        &self,
+        case: &Case<'_>,
+        texts: F,
+    ) -> impl Iterator<Item = (usize, &T)> + use<'_, T, F> {
+        let mut found = self.by_action[case.action as usize];
+        if !found.is_empty() {
+            found =
+                found & self.of_hosts(case) & self.from.matching(Some(&case.from)) & self.to.matching(case.to.as_ref());
+        }
+        for (entry, networks) in case.ip.map_or(&[][..], |_| &self.networks) {
+            if !case.ip.is_some_and(|ip| is_within(networks, ip)) {
+                found.remove(*entry);
+            }
+        }
+        let undecided = found & self.need_text;
+        if !undecided.is_empty() {
+            found = found.without(undecided);
+            for text in texts() {
+                self.find_in(text, undecided, |entries, _| found |= entries);
+            }
+        }
+        found.iter().map(|entry| (entry, &self.entries[entry]))
+    }
+
+    /// Reports the words and links of these entries in a text, each with those that mean it, and with its bytes.
+    pub(crate) fn find_in(&self, text: &str, entries: Set, mut found: impl FnMut(Set, Range<usize>)) {
+        let mut report = |meaning: Set, bytes| {
+            if !(meaning & entries).is_empty() {
+                found(meaning & entries, bytes);
+            }
+        };
+        self.words.find_in(text, &mut report);
+        if self.links.iter().any(|(entry, _)| entries.contains(*entry)) {
+            for (bytes, domain) in links::find_in(text) {
+                let mut meaning = Set::default();
+                let refusing = self
+                    .links
+                    .iter()
+                    .filter(|(_, allowed)| !links::is_allowed(&domain, allowed));
+                refusing.for_each(|(entry, _)| meaning.insert(*entry));
+                report(meaning, bytes);
+            }
+        }
+    }
+
+    fn of_hosts(&self, case: &Case<'_>) -> Set {
+        let mut found = self.of_all_hosts;
+        for party in [Some(&case.from), case.to.as_ref()].into_iter().flatten() {
+            found |= self.by_host.get(party.host).copied().unwrap_or_default();
+        }
+        found
+    }
+}
+
+impl<T> Default for Table<T> {
+    fn default() -> Self {
+        Self::new(Vec::new(), &Members::default())
+    }
+}
+
+fn is_within(networks: &[(Network, bool)], ip: IpAddr) -> bool {
+    let of_kind = |is_exception| networks.iter().filter(move |(_, kind)| *kind == is_exception);
+    let has = |is_exception| of_kind(is_exception).any(|(network, _)| network.contains(ip));
+    (has(false) || of_kind(false).next().is_none()) && !has(true)
+}
+
+impl Addresses {
+    fn add(&mut self, entry: usize, patterns: &[String], members: &Members) {
+        if patterns.iter().all(|pattern| pattern.starts_with('!')) {
+            self.of_anybody.insert(entry);
+        }
+        for (pattern, is_exception) in patterns.iter().filter_map(|text| Pattern::parse(text)) {
+            let side = usize::from(is_exception);
+            let mut name = |address: &str| self.named.entry(address.to_owned()).or_default()[side].insert(entry);
+            match pattern {
+                Pattern::Address(jid) => name(jid.as_str()),
+                Pattern::Group { host, name: group } => {
+                    members
+                        .get(&(host, group))
+                        .into_iter()
+                        .flatten()
+                        .for_each(|member| name(member));
+                }
+                Pattern::Local => self.local[side].insert(entry),
+                Pattern::Remote => self.remote[side].insert(entry),
+            }
+        }
+    }
+
+    fn matching(&self, party: Option<&Party<'_>>) -> Set {
+        let Some(party) = party else { return self.of_anybody };
+        let [mut meant, mut excepted] = if party.is_local { self.local } else { self.remote };
+        meant |= self.of_anybody;
+        // A host does not belong to the domains above it.
+        let parent = |domain: &&'_ str| (*domain != party.host).then(|| domain.find('.')).flatten();
+        let mut next = Some(party.jid.bare_str());
+        while let Some(address) = next.filter(|_| !self.named.is_empty()) {
+            if let Some(named) = self.named.get(address) {
+                meant |= named[0];
+                excepted |= named[1];
+            }
+            next = address
+                .find('@')
+                .or_else(|| parent(&address))
+                .map(|at| &address[at + 1..]);
+        }
+        meant.without(excepted)
+    }
+}
+
+impl Pattern {
+    /// Parses a pattern. The second value says whether it is an exception.
+    pub(crate) fn parse(text: &str) -> Option<(Self, bool)> {
+        let (text, is_exception) = text
+            .strip_prefix('!')
+            .map_or((text, false), |rest| (rest.trim_start(), true));
+        let pattern = match (text, text.strip_prefix("group:")) {
+            ("local", _) => Self::Local,
+            ("remote", _) => Self::Remote,
+            (_, Some(group)) => {
+                let (name, host) = group.rsplit_once('@')?;
+                let (host, name) = (Jid::from_parts(None, host, None).ok()?.to_string(), name.to_owned());
+                Self::Group { host, name }
+            }
+            _ if text.contains('*') => return None,
+            _ => Self::Address(text.parse().ok().filter(Jid::is_bare)?),
+        };
+        Some((pattern, is_exception))
+    }
+}
+
+impl fmt::Display for Pattern {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Address(jid) => jid.fmt(f),
+            Self::Group { host, name } => write!(f, "group:{name}@{host}"),
+            Self::Local => f.write_str("local"),
+            Self::Remote => f.write_str("remote"),
+        }
+    }
+}
+
+impl Set {
+    pub(crate) fn insert(&mut self, entry: usize) {
+        self.0[entry / 64] |= 1 << (entry % 64);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    fn remove(&mut self, entry: usize) {
+        self.0[entry / 64] &= !(1 << (entry % 64));
+    }
+
+    fn contains(&self, entry: usize) -> bool {
+        self.0[entry / 64] & 1 << (entry % 64) != 0
+    }
+
+    fn without(self, other: Self) -> Self {
+        self & Self(other.0.map(|word| !word))
+    }
+
+    fn iter(mut self) -> impl Iterator<Item = usize> {
+        std::iter::from_fn(move || {
+            let word = self.0.iter().position(|word| *word != 0)?;
+            let entry = word * 64 + self.0[word].trailing_zeros() as usize;
+            self.remove(entry);
+            Some(entry)
+        })
+    }
+}
+
+impl BitAnd for Set {
+    type Output = Self;
+
+    fn bitand(self, other: Self) -> Self {
+        Self(std::array::from_fn(|word| self.0[word] & other.0[word]))
+    }
+}
+
+impl BitOrAssign for Set {
+    fn bitor_assign(&mut self, other: Self) {
+        self.0 = std::array::from_fn(|word| self.0[word] | other.0[word]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+    use super::*;
+
+    #[test]
+    fn patterns_name_addresses_domains_and_groups_with_exceptions() {
+        let staff = (
+            ("a.example".to_owned(), "staff".to_owned()),
+            vec!["ann@a.example".to_owned()],
+        );
+        let members = Members::from_iter([staff]);
+        for (patterns, address, host, is_match) in [
+            ("", "eve@far.example", "", true),
+            ("ann@a.example", "ann@a.example/phone", "a.example", true),
+            ("ann@a.example", "bob@a.example", "a.example", false),
+            ("a.example", "room@conference.a.example", "a.example", true),
+            ("a.example", "bob@team.a.example", "team.a.example", false),
+            ("far.example", "eve@chat.far.example", "", true),
+            ("far.example", "far.example@evil.example", "", false),
+            ("far.example", "eve@afar.example", "", false),
+            ("group:staff@a.example", "ann@a.example", "a.example", true),
+            ("group:staff@a.example", "bob@a.example", "a.example", false),
+            ("group:gone@a.example", "bob@a.example", "a.example", false),
+            ("!group:staff@a.example", "bob@a.example", "a.example", true),
+            ("local,!group:staff@a.example", "ann@a.example", "a.example", false),
+            ("remote,!far.example", "eve@evil.example", "", true),
+            ("remote", "ann@a.example", "a.example", false),
+        ] {
+            let conditions = Conditions {
+                actions: vec![Action::Message],
+                from: patterns.split_terminator(',').map(str::to_owned).collect(),
+                ..Conditions::default()
+            };
+            // The entry is in the second word of the sets.
+            let mut entries = vec![((), None, Conditions::default()); 70];
+            entries.push(((), None, conditions));
+            let jid = address.parse().unwrap();
+            let from = Party {
+                jid: &jid,
+                host,
+                is_local: !host.is_empty(),
+            };
+            let case = Case {
+                action: Action::Message,
+                from,
+                to: None,
+                ip: None,
+            };
+            let found: Vec<_> = Table::new(entries, &members)
+                .matching(&case, || &[])
+                .map(|(entry, ())| entry)
+                .collect();
+            assert_eq!(
+                found,
+                Vec::from_iter(is_match.then_some(70)),
+                "{patterns} for {address}"
+            );
+        }
+    }
+}

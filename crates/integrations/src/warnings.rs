@@ -1,0 +1,101 @@
+//! Warnings about subscribers that are late, and about hooks that fail. Their texts stay the same while a problem lasts.
+
+use std::time::Duration;
+
+use storage::{Backlog, Integration, IntegrationKind, StorageError, earlier};
+use text::{Text, text};
+
+use crate::Integrations;
+
+/// Delay from which a webhook counts as late.
+const LATE: Duration = Duration::from_mins(10);
+/// Time for which the last failure of a hook is worth a warning.
+const FAILURE_SHOWN: Duration = Duration::from_mins(5);
+
+/// A problem of an integration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Warning {
+    /// Whether events are lost, or will be soon.
+    pub is_serious: bool,
+    /// The problem.
+    pub message: Text,
+    /// What to do.
+    pub advice: Text,
+}
+
+impl Integrations {
+    /// Looks for problems, and updates the metric of the delay.
+    ///
+    /// # Errors
+    /// If the database does not answer.
+    #[crate::boxed]
+    pub async fn warnings(&self) -> Result<Vec<Warning>, StorageError> {
+        let (mut warnings, now) = (Vec::new(), self.storage.now());
+        let mut oldest = now;
+        let has_any = self.loaded.load().subscribers > 0 || self.has_policy();
+        let all = if has_any {
+            self.storage.integrations().list().await?
+        } else {
+            Vec::new()
+        };
+        for it in &all {
+            let name = it.name.as_str();
+            match it.kind {
+                IntegrationKind::Webhook | IntegrationKind::Feed => {
+                    let backlog = self.storage.events().backlog(it.position).await?;
+                    oldest = oldest.min(backlog.since.unwrap_or(now));
+                    warnings.extend(self.warning_of(it, &backlog));
+                }
+                IntegrationKind::Hook
+                    if it
+                        .last_failure
+                        .as_ref()
+                        .is_some_and(|(at, _)| *at > earlier(now, FAILURE_SHOWN)) =>
+                {
+                    warnings.push(Warning {
+                        is_serious: false,
+                        message: text!("the hook {name} has failed in the last five minutes"),
+                        advice: text!("open the page Integrations, which shows the reason"),
+                    });
+                }
+                IntegrationKind::Hook | IntegrationKind::Rule => {}
+            }
+        }
+        monitoring::EVENTS_DELAY.set(usize::try_from(now.duration_since(oldest).as_secs()).unwrap_or_default());
+        Ok(warnings)
+    }
+
+    fn warning_of(&self, it: &Integration, backlog: &Backlog) -> Option<Warning> {
+        let (settings, name) = (self.settings.load(), it.name.as_str());
+        let has_waited = |time| {
+            backlog
+                .since
+                .is_some_and(|since| since < earlier(self.storage.now(), time))
+        };
+        let (is_serious, message, advice) = if backlog.expired.is_some() || it.lost_at.is_some() {
+            let advice = text!("repair its program, and let it continue on the page Integrations");
+            (true, text!("events have expired before {name} got them"), advice)
+        } else if backlog.bytes > settings.max_bytes / 2 || has_waited(storage::days(settings.keep_days) / 2) {
+            let advice = text!("repair its program, or raise events.keep_days and events.max_bytes");
+            (
+                true,
+                text!("the events that wait for {name} have used half of their time or space"),
+                advice,
+            )
+        } else if it.kind == IntegrationKind::Webhook && has_waited(LATE) {
+            let advice = text!("open the page Integrations, which shows the reason");
+            (
+                false,
+                text!("events have waited for the webhook {name} for more than ten minutes"),
+                advice,
+            )
+        } else {
+            return None;
+        };
+        Some(Warning {
+            is_serious,
+            message,
+            advice,
+        })
+    }
+}

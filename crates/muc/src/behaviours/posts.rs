@@ -1,0 +1,58 @@
+//! Messages of programs to everybody. A program has no session, so it does not enter the room.
+
+use protocol::{
+    Condition, StanzaError, ns,
+    xep::muc::{Affiliation, Role},
+};
+
+use super::{admission, messages, nicknames, slow_mode};
+use crate::{nickname::Nickname, room_request::RoomRequest};
+
+/// Sends the message of a program that acts for a local account, or for a host.
+pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> Result<(), StanzaError> {
+    if request.stanza.has("subject", ns::CLIENT) {
+        return Err(StanzaError::with_text(
+            Condition::Forbidden,
+            "a program cannot change the subject",
+        ));
+    }
+    let address = match request.sender.local() {
+        Some(name) => {
+            check_rights(request)?;
+            let present = request.room.occupants.of_user(request.sender);
+            let present = present.first().map(|occupant| &occupant.nick);
+            let wanted = match wanted.or(present).or(request.room.affiliations.nick_of(request.sender)) {
+                Some(wanted) => wanted.clone(),
+                None => Nickname::parse(name, &request.room.address)?,
+            };
+            nicknames::address(request.room, &nicknames::choose(request, &wanted)?.0)?
+        }
+        // An administrator has given the room a webhook. Nobody may silence it by taking its nickname.
+        None => match wanted.filter(|nick| nicknames::check_free(request.room, nick, request.sender).is_ok()) {
+            Some(nick) => nicknames::address(request.room, nick)?,
+            None => request.room.address.clone(),
+        },
+    };
+    messages::send_from(request, address, &request.occupant_id(request.sender), &[]);
+    Ok(())
+}
+
+/// Checks that the account could enter and speak. Membership stands in for the password.
+fn check_rights(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
+    admission::check(request)?;
+    let (room, affiliation) = (&request.room, request.privileges().affiliation);
+    if room.config.required_password().is_some() && affiliation < Affiliation::Member {
+        let text = "the room has a password; make the sender a member";
+        return Err(StanzaError::with_text(Condition::NotAuthorized, text));
+    }
+    let present = room.occupants.of_user(request.sender).into_iter();
+    let role = present.map(|occupant| occupant.role).max();
+    if role.unwrap_or_else(|| room.default_role(affiliation)) < Role::Participant {
+        let text = "visitors may not speak in this room; make the sender a member";
+        return Err(StanzaError::with_text(Condition::Forbidden, text));
+    }
+    match affiliation >= Affiliation::Admin {
+        true => Ok(()),
+        false => slow_mode::check(request),
+    }
+}

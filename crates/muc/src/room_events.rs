@@ -1,0 +1,93 @@
+//! Events about rooms, for other programs. Nothing is made that nobody wants.
+
+use std::collections::BTreeMap;
+
+use events::{AffiliationData, EventData, EventType, OccupantData, RoomData, RoomMessageData};
+use protocol::Jid;
+use router::{Context, content_of, is_news};
+use storage::NewEvent;
+
+use crate::{logged::Logged, state::RoomState};
+
+fn create(cx: &Context, room: &Jid, data: &EventData) -> Option<NewEvent> {
+    cx.storage().events().create(cx.host_of(room), data)
+}
+
+/// `room.created`.
+pub(crate) fn created(cx: &Context, room: &Jid, creator: &Jid) -> Option<NewEvent> {
+    let data = RoomData {
+        room: room.to_string(),
+        creator: Some(creator.bare_str().to_owned()),
+    };
+    create(cx, room, &EventData::RoomCreated(data))
+}
+
+/// `room.destroyed`.
+pub(crate) fn destroyed(cx: &Context, room: &Jid) -> Option<NewEvent> {
+    let data = RoomData {
+        room: room.to_string(),
+        creator: None,
+    };
+    create(cx, room, &EventData::RoomDestroyed(data))
+}
+
+/// `room.message`.
+pub(crate) fn message(cx: &Context, room: &Jid, message: &Logged, is_stored: bool) -> Option<NewEvent> {
+    let (events, stanza) = (cx.storage().events(), &message.stanza);
+    if !events.are_wanted(EventType::RoomMessage) || !is_news(stanza) {
+        return None;
+    }
+    let data = EventData::RoomMessage(RoomMessageData {
+        room: room.to_string(),
+        from: message.sender.to_string(),
+        nickname: stanza.from.as_ref().and_then(Jid::resource).map(str::to_owned),
+        id: stanza.id.as_deref().map(str::to_owned),
+        stanza_id: is_stored.then(|| message.id.to_string()),
+    });
+    events.create_for_message(message.id, [cx.host_of(room), ""], &data, || Some(content_of(stanza)))
+}
+
+/// `room.affiliation_changed`, for those of these addresses whose affiliation differs between two states.
+pub(crate) fn affiliations<'a>(
+    cx: &Context,
+    (before, after): (&RoomState, &RoomState),
+    addresses: impl Iterator<Item = &'a String>,
+) -> Vec<NewEvent> {
+    let is_wanted = cx.storage().events().are_wanted(EventType::RoomAffiliation);
+    let event = |address: &String| {
+        let jid: Jid = address.parse().ok()?;
+        let affiliation = after.affiliations.of(&jid);
+        let data = EventData::RoomAffiliation(AffiliationData {
+            room: after.address.to_string(),
+            jid: address.clone(),
+            affiliation: affiliation.as_str(),
+        });
+        (affiliation != before.affiliations.of(&jid)).then(|| create(cx, &after.address, &data))?
+    };
+    addresses.filter(|_| is_wanted).filter_map(event).collect()
+}
+
+/// `room.entered` and `room.left`. A further session or another nickname of a user is neither.
+pub(crate) fn visits(cx: &Context, before: &RoomState, after: &RoomState) -> Vec<NewEvent> {
+    let (events, mut visits) = (cx.storage().events(), Vec::new());
+    if !events.are_wanted(EventType::RoomEntered) && !events.are_wanted(EventType::RoomLeft) {
+        return visits;
+    }
+    let changes = after.occupants.changes_since(&before.occupants);
+    let changed = changes.into_iter().flat_map(|(old, new)| old.into_iter().chain(new));
+    let nicknames: BTreeMap<_, _> = changed.map(|occupant| (&occupant.user, &occupant.nick)).collect();
+    for (user, nickname) in nicknames {
+        let event = match [before, after].map(|state| state.occupants.of_user(user).is_empty()) {
+            [true, false] => EventData::RoomEntered,
+            [false, true] => EventData::RoomLeft,
+            _ => continue,
+        };
+        let data = event(OccupantData {
+            room: after.address.to_string(),
+            jid: user.to_string(),
+            nickname: nickname.as_str().to_owned(),
+        });
+        visits.extend(create(cx, &after.address, &data));
+    }
+    visits
+}

@@ -1,0 +1,290 @@
+//! What webhooks, feeds, hooks and rules have in common: who may see and change them, and their state.
+
+use integrations::{Author, Configuration, new_secret, sealing_context};
+use storage::{Integration, IntegrationKind, NewIntegration};
+
+use super::Scope;
+use crate::{Role, access::is_name, lookup::prepared, operation::prelude::*};
+
+/// Maximum size of the settings of one, as JSON.
+const SETTINGS_BYTES_MAX: usize = 60_000;
+
+/// How a webhook, a feed, a hook or a rule is doing, on all servers together.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct IntegrationState {
+    /// Time of the oldest event that a webhook or a feed has not passed yet. None: it is up to date. A feed is so until it
+    /// is a minute behind.
+    pub waiting_since: Option<Timestamp>,
+    /// Size of the events since then, in bytes. Those of other subscribers count, too.
+    pub waiting_bytes: u64,
+    /// Whether events have expired before it got them.
+    pub has_lost_events: bool,
+    /// Times that a rule has matched, or that a hook was asked.
+    pub hits: u64,
+    /// Failed requests: all of a hook, and those of a webhook since its last success.
+    pub failures: u64,
+    /// Time of the last failure.
+    pub failed_at: Option<Timestamp>,
+    /// Reason of the last failure.
+    pub failure: Option<String>,
+}
+
+/// A webhook, a feed, a hook or a rule was saved.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SavedIntegration {
+    /// The new key for the signatures of a webhook or a hook. It is returned only this once.
+    pub secret: Option<String>,
+}
+
+/// One entry of a list.
+pub(super) struct Listed<S> {
+    pub(super) name: String,
+    pub(super) host: Option<String>,
+    pub(super) may_change: bool,
+    pub(super) settings: S,
+    pub(super) state: IntegrationState,
+}
+
+/// A request to add or replace one.
+pub(super) struct Change<S> {
+    pub(super) name: String,
+    pub(super) host: Option<String>,
+    pub(super) settings: S,
+    pub(super) new_secret: bool,
+}
+
+pub(super) async fn list<S: Configuration>(cx: Call<'_>) -> Result<Vec<Listed<S>>, OpsError> {
+    cx.integrations.store_counts().await;
+    let mut listed = Vec::new();
+    for stored in cx.storage.integrations().list().await? {
+        let is_shown = stored.kind == S::KIND && is_visible(cx.actor.role(), &stored);
+        let Some(mut settings) = is_shown
+            .then(|| serde_json::from_str::<S>(&stored.settings).ok())
+            .flatten()
+        else {
+            continue;
+        };
+        let may_change = may_change(cx.actor.role(), &stored);
+        if !may_change {
+            hide_path(&mut settings);
+        }
+        listed.push(Listed {
+            state: state(cx, &stored).await?,
+            name: stored.name,
+            host: stored.host,
+            may_change,
+            settings,
+        });
+    }
+    Ok(listed)
+}
+
+async fn state(cx: Call<'_>, stored: &Integration) -> Result<IntegrationState, OpsError> {
+    let backlog = match stored.kind {
+        IntegrationKind::Webhook | IntegrationKind::Feed => cx.storage.events().backlog(stored.position).await?,
+        IntegrationKind::Hook | IntegrationKind::Rule => storage::Backlog::default(),
+    };
+    let (failed_at, failure) = stored.last_failure.clone().unzip();
+    Ok(IntegrationState {
+        // The reader of a feed confirms its place only with its next request.
+        waiting_since: backlog
+            .since
+            .filter(|since| stored.kind != IntegrationKind::Feed || storage::later(*since, MINUTE) < cx.now()),
+        waiting_bytes: backlog.bytes,
+        has_lost_events: backlog.expired.is_some() || stored.lost_at.is_some(),
+        hits: stored.hits,
+        failures: stored.failures,
+        failed_at,
+        failure,
+    })
+}
+
+/// The entry in the audit log for a change.
+pub(super) fn entry<S: Configuration>(name: &str, host: Option<&str>, settings: &S) -> Entry {
+    let mut shown = settings.clone();
+    hide_path(&mut shown);
+    let texts = if settings.reveals_texts() {
+        "with the texts of messages, "
+    } else {
+        ""
+    };
+    let (host, json) = (
+        host.unwrap_or("all hosts"),
+        serde_json::to_string(&shown).unwrap_or_default(),
+    );
+    Entry::of(name).after(format!("{texts}for {host}: {json}"))
+}
+
+pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Result<SavedIntegration, OpsError> {
+    let Change {
+        name,
+        host,
+        mut settings,
+        new_secret: wants_secret,
+    } = change;
+    if !is_name(&name) {
+        return Err(OpsError::invalid(
+            "name",
+            text!("A name has up to 64 letters, digits, and the signs - _ and ."),
+        ));
+    }
+    let own_host = match cx.actor.role() {
+        Role::Host(own) => Some(own.clone()),
+        _ => None,
+    };
+    let host = host
+        .filter(|host| !host.is_empty())
+        .map(|host| prepared(&host))
+        .transpose()?
+        .or(own_host.clone());
+    let host_id = cx.only_host(host.as_deref()).await?;
+    let all = cx.storage.integrations().list().await?;
+    let old = all.iter().find(|it| it.kind == S::KIND && it.name == name);
+    if old.is_some_and(|old| !may_change(cx.actor.role(), old)) {
+        return Err(OpsError::invalid(
+            "name",
+            text!("Another administrator uses this name. Choose another one."),
+        ));
+    }
+    // An owner who pauses the webhook of a host's administrator does not mean to let it into private networks.
+    let stays_of_host = old.is_some_and(|old| !old.is_of_owner && old.host == host)
+        && host
+            .as_deref()
+            .is_some_and(|host| settings.clone().normalise(Author::Host(host)).is_ok());
+    let is_of_owner = own_host.is_none() && !stays_of_host;
+    let author = own_host.as_deref().map_or(Author::Owner, Author::Host);
+    settings
+        .normalise(author)
+        .map_err(|it| OpsError::invalid(it.field, it.why))?;
+    if settings.reveals_texts() {
+        cx.actor.require_lasting()?;
+    }
+    check_groups(cx, &settings).await?;
+    if S::KIND == IntegrationKind::Feed && old.is_none() {
+        let (scope, tokens) = (
+            Scope::Events(name.clone()).to_string(),
+            cx.storage.api_tokens().list().await?,
+        );
+        if tokens.iter().any(|token| token.scopes.contains(&scope)) {
+            let why = text!("A token of a former feed has the scope {scope}. Revoke it first, or choose another name.");
+            return Err(OpsError::invalid("name", why));
+        }
+    }
+    let is_peer = |it: &&Integration| {
+        it.kind == S::KIND && it.name != name && it.is_of_owner == is_of_owner && (is_of_owner || it.host == host)
+    };
+    let max = if is_of_owner { S::MAX.0 } else { S::MAX.1 };
+    if all.iter().filter(is_peer).count() >= max {
+        return Err(OpsError::Refused(text!("there are {max} of them already; remove one")));
+    }
+    let json = serde_json::to_string(&settings).unwrap_or_default();
+    if json.len() > SETTINGS_BYTES_MAX {
+        return Err(OpsError::invalid(
+            "",
+            text!("The lists are too long. Divide them, or use a group."),
+        ));
+    }
+    let secret = (settings.url().is_some() && (wants_secret || old.is_none())).then(new_secret);
+    let sealed = match &secret {
+        Some((key, _)) => Some(cx.sealing.seal(&sealing_context(S::KIND, &name), key).await?),
+        None => old.and_then(|old| old.secret.clone()),
+    };
+    let new = NewIntegration {
+        kind: S::KIND,
+        name: &name,
+        host: host_id,
+        is_of_owner,
+        settings: &json,
+        secret: sealed.as_deref(),
+    };
+    apply(
+        cx,
+        cx.storage.integrations().put(&new, old.map(|old| old.version)).await?,
+    )
+    .await?;
+    Ok(SavedIntegration {
+        secret: secret.map(|(_, shown)| shown),
+    })
+}
+
+/// A rule for a group with a typing error would never match, and nobody would notice.
+async fn check_groups<S: Configuration>(cx: Call<'_>, settings: &S) -> Result<(), OpsError> {
+    for (host, name) in settings
+        .conditions()
+        .map(integrations::Conditions::groups)
+        .unwrap_or_default()
+    {
+        if cx.storage.groups().get(cx.host(&host).await?, &name).await?.is_none() {
+            return Err(OpsError::invalid("", text!("{host} has no group {name}.")));
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn remove(cx: Call<'_>, kind: IntegrationKind, name: &str) -> Result<(), OpsError> {
+    let stored = find_to_change(cx, kind, name).await?;
+    apply(cx, cx.storage.integrations().remove(&stored).await?).await
+}
+
+/// Lets a webhook or a feed continue with the events from a time on; by default with the oldest that is kept.
+pub(super) async fn resend(
+    cx: Call<'_>,
+    kind: IntegrationKind,
+    name: &str,
+    since: Option<Timestamp>,
+) -> Result<(), OpsError> {
+    let (stored, events) = (find_to_change(cx, kind, name).await?, cx.storage.events());
+    let wanted = since
+        .map_or(0, |since| since.as_microsecond() - 1)
+        .max(stored.start_position);
+    let position = wanted.min(events.last_position().await?);
+    let position = events.backlog(position).await?.expired.unwrap_or(position);
+    apply(cx, cx.storage.integrations().restart(&stored, position).await?).await
+}
+
+/// Applies a change on this server before the answer. The others follow within a moment.
+async fn apply(cx: Call<'_>, is_stored: bool) -> Result<(), OpsError> {
+    if !is_stored {
+        return Err(OpsError::TryLater(text!(
+            "somebody else has just changed it; try again"
+        )));
+    }
+    // The change is made, and the next attempt to read it comes by itself.
+    let _ = cx.integrations.load().await;
+    Ok(())
+}
+
+async fn find_to_change(cx: Call<'_>, kind: IntegrationKind, name: &str) -> Result<Integration, OpsError> {
+    let stored = cx.storage.integrations().get(kind, name).await?;
+    match stored.filter(|it| is_visible(cx.actor.role(), it)) {
+        Some(stored) if may_change(cx.actor.role(), &stored) => Ok(stored),
+        Some(_) => Err(cx.actor.denied(text!("what an owner has set"))),
+        None => Err(OpsError::NoIntegration(name.to_owned())),
+    }
+}
+
+pub(super) fn is_visible(role: &Role, stored: &Integration) -> bool {
+    match role {
+        Role::Host(own) => stored.host.as_ref() == Some(own),
+        role => matches!(role, Role::Owner | Role::ReadOnly),
+    }
+}
+
+pub(super) fn may_change(role: &Role, stored: &Integration) -> bool {
+    match role {
+        Role::Host(_) => is_visible(role, stored) && !stored.is_of_owner,
+        role => *role == Role::Owner,
+    }
+}
+
+/// Many services have a secret in the path or the query of their addresses.
+fn hide_path<S: Configuration>(settings: &mut S) {
+    if let Some(url) = settings.url() {
+        let start = url.find("://").map_or(0, |at| at + 3);
+        let path = url[start..]
+            .find(['/', '?', '#'])
+            .map(|at| start + at)
+            .filter(|at| at + 1 < url.len());
+        path.into_iter().for_each(|at| url.replace_range(at.., "/…"));
+    }
+}

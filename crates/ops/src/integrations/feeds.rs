@@ -1,0 +1,212 @@
+//! Reading the events of a feed: page by page, or as server-sent events.
+
+use std::{fmt::Write as _, time::Duration};
+
+use events::{Event, Filter};
+use futures_util::{StreamExt, stream};
+use integrations::Subscription;
+use limits::Permit;
+use serde_json::Value;
+use storage::{Integration, IntegrationKind};
+use tokio::time::Instant;
+
+use super::{Scope, change};
+use crate::{Role, operation::prelude::*};
+
+/// Longest wait for events, in seconds. Requests have 20.
+const WAIT_MAX_SECS: u32 = 15;
+/// Interval at which a stream shows that it is alive, if there are no events.
+const QUIET_MAX: Duration = Duration::from_secs(5);
+/// Time after which the events of a stream that is still open count as arrived.
+const CONFIRM_AFTER: Duration = Duration::from_secs(10);
+
+/// Read the next events of a feed.
+///
+/// It needs a token with the scope `events:NAME`. If events have expired unread, the status is 410.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ReadFeed {
+    /// Name of the feed.
+    pub name: String,
+    /// The last cursor that the program has handled. The server remembers it. Default: the remembered one.
+    #[arg(long)]
+    pub after: Option<String>,
+    /// Seconds to wait if there are no events, up to 15. Default: 0.
+    #[arg(long)]
+    pub wait: Option<u32>,
+}
+
+/// The next events of a feed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FeedPage {
+    /// The events, in order. There may be none.
+    #[schema(value_type = Vec<Event>)]
+    pub events: Vec<Value>,
+    /// Value of `after` for the next request.
+    pub cursor: String,
+}
+
+impl Operation for ReadFeed {
+    const NAME: &str = "feed.read";
+    const ROUTE: Route = Route::get("/feeds/{name}/events");
+    const NEEDS: Needs = Needs::Program;
+    type Output = FeedPage;
+
+    async fn run(self, cx: Call<'_>) -> Result<FeedPage, OpsError> {
+        let reader = Reader::open(cx, &self.name, self.after.as_deref()).await?;
+        let wait = Duration::from_secs(self.wait.unwrap_or_default().min(WAIT_MAX_SECS).into());
+        let page = cx.integrations.read(&reader.filter, reader.position, wait).await?;
+        if let Some(expired) = page.expired {
+            return Err(OpsError::EventsExpired(expired));
+        }
+        if !cx.is_still_valid(cx.actor).await? {
+            return Err(cx.actor.denied(Text::untranslated(self.name)));
+        }
+        Ok(FeedPage {
+            events: page
+                .events
+                .iter()
+                .filter_map(|it| serde_json::from_str(&it.json).ok())
+                .collect(),
+            cursor: page.end.to_string(),
+        })
+    }
+}
+
+impl Command for ReadFeed {
+    fn print(&self, page: &FeedPage) -> Printout {
+        let lines: Printout = page.events.iter().map(Value::to_string).collect();
+        lines.with_note(Some(format!("continue with --after {}", page.cursor)))
+    }
+}
+
+/// Read the events of a feed as they happen, as server-sent events.
+///
+/// Each `data` is an Event in JSON, and each `id` a cursor. Rights and errors are those of reading page by page.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct StreamFeed {
+    /// Name of the feed.
+    pub name: String,
+    /// The last cursor that the program has handled. Default: the one that the server remembers.
+    pub after: Option<String>,
+}
+
+impl Operation for StreamFeed {
+    const NAME: &str = "feed.stream";
+    const ROUTE: Route = Route::get("/feeds/{name}/stream").header("Last-Event-ID", "after");
+    const NEEDS: Needs = Needs::Program;
+    type Output = Download;
+
+    async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
+        let reader = Reader::open(cx, &self.name, self.after.as_deref()).await?;
+        if let Some(expired) = cx.storage.events().backlog(reader.position).await?.expired {
+            return Err(OpsError::EventsExpired(expired));
+        }
+        let first = format!("retry: 1000\nid: {}\n\n", reader.position);
+        let stream = Box::new(EventStream {
+            services: Services::clone(&cx),
+            actor: cx.actor.clone(),
+            unconfirmed: (reader.position, Instant::now()),
+            reader,
+        });
+        // After the end, the client connects again, and gets the reason.
+        let rest = stream::unfold(stream, |mut stream| async {
+            Some((stream.next().await.ok()??, stream))
+        });
+        Ok(stream::iter([first])
+            .chain(rest)
+            .map(|text| Ok(text.into_bytes()))
+            .boxed())
+    }
+}
+
+/// A program that reads a feed.
+struct Reader {
+    feed: Integration,
+    filter: Filter,
+    position: i64,
+    _permit: Permit<String>,
+}
+
+impl Reader {
+    /// Checks the rights, and notes that the events up to `after` have arrived.
+    async fn open(cx: Call<'_>, name: &str, after: Option<&str>) -> Result<Self, OpsError> {
+        let no_scope = || OpsError::NoScope(Scope::Events(name.to_owned()).to_string());
+        let (role, has_scope) = match cx.actor.role() {
+            Role::Program { within, scopes } if scopes.contains(&Scope::Events(name.to_owned())) => (&**within, true),
+            Role::Program { .. } => return Err(no_scope()),
+            role => (role, matches!(cx.actor, Actor::Local { .. })),
+        };
+        let feed = cx.storage.integrations().get(IntegrationKind::Feed, name).await?;
+        let missing = || OpsError::NoIntegration(name.to_owned());
+        let feed = feed.filter(|feed| change::is_visible(role, feed)).ok_or_else(missing)?;
+        let settings: Subscription = serde_json::from_str(&feed.settings).map_err(|_| missing())?;
+        if !has_scope && (settings.texts || !change::may_change(role, &feed)) {
+            return Err(no_scope());
+        }
+        let _permit = cx.integrations.admit_reader(name).ok_or(OpsError::TooFast)?;
+        let mut position = feed.position;
+        if let Some(after) = after.filter(|after| !after.is_empty()) {
+            // After a restore, the cursor may be ahead of the stream, but it is never ahead of the clock.
+            let last = cx.storage.events().last_position().await?;
+            let newest = last.max(storage::later(cx.now(), HOUR).as_microsecond());
+            let cursor = after.parse().ok().filter(|cursor| *cursor <= newest);
+            position = feed.start_position.max(cursor.ok_or_else(|| OpsError::Malformed {
+                field: "after",
+                why: text!("This is no cursor. Send that of an event or a page, or none."),
+            })?);
+            if position.min(last) > feed.position {
+                cx.storage.integrations().advance(&feed, position.min(last)).await?;
+            }
+        }
+        let filter = settings.filter(feed.host.as_deref());
+        Ok(Self {
+            feed,
+            filter,
+            position,
+            _permit,
+        })
+    }
+}
+
+struct EventStream {
+    services: Services,
+    actor: Actor,
+    reader: Reader,
+    /// A position that was sent, and the time of that.
+    unconfirmed: (i64, Instant),
+}
+
+impl EventStream {
+    /// The next part of the response. `None` at its end.
+    async fn next(&mut self) -> Result<Option<String>, OpsError> {
+        let (integrations, reader) = (&self.services.integrations, &self.reader);
+        let page = integrations.read(&reader.filter, reader.position, QUIET_MAX).await?;
+        if page.expired.is_some() || integrations.is_stopping() || !self.check().await? {
+            return Ok(None);
+        }
+        let mut text = String::new();
+        for event in &page.events {
+            let _ = write!(text, "id: {}\ndata: {}\n\n", event.position, event.json);
+        }
+        self.reader.position = page.end;
+        Ok(Some(if text.is_empty() {
+            format!("id: {}\n\n", page.end)
+        } else {
+            text
+        }))
+    }
+
+    /// Whether the feed and the token are as they were. Confirms what was sent a while ago.
+    async fn check(&mut self) -> Result<bool, OpsError> {
+        let (stored, feed) = (self.services.storage.integrations(), &self.reader.feed);
+        if self.unconfirmed.1.elapsed() >= CONFIRM_AFTER {
+            let (position, _) = std::mem::replace(&mut self.unconfirmed, (self.reader.position, Instant::now()));
+            stored.advance(feed, position).await?;
+        }
+        let is_same = stored
+            .get(feed.kind, &feed.name)
+            .await?
+            .is_some_and(|now| now.version == feed.version);
+        Ok(is_same && self.services.is_still_valid(&self.actor).await?)
+    }
+}

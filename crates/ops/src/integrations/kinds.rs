@@ -1,0 +1,351 @@
+//! The operations on webhooks, feeds, hooks and rules. They differ only in their settings.
+
+use integrations::{Conditions, Configuration, HookSettings, RuleSettings, Subscription, WebhookSettings};
+
+use super::change::{self, Change, IntegrationState, SavedIntegration};
+use crate::{operation::prelude::*, parse_time};
+
+macro_rules! kind {
+    (
+        $noun:literal, $settings:ident;
+        $(#[doc = $list_doc:tt])+ $list:ident -> $output:ident { $plural:ident: $entry:ident }
+        $(#[doc = $set_doc:tt])+ $set:ident $(with $new_secret:ident)?;
+        $(#[doc = $remove_doc:tt])+ $remove:ident;
+    ) => {
+        $(#[doc = $list_doc])+
+        #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+        pub struct $list {}
+
+        /// All of one kind that the caller may see.
+        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+        pub struct $output {
+            /// They are sorted by name.
+            pub $plural: Vec<$entry>,
+        }
+
+        /// Settings and state. Whoever may not change it does not see the path of its address.
+        #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+        pub struct $entry {
+            /// Its name.
+            pub name: String,
+            /// The only host that it is for. None: the whole server.
+            pub host: Option<String>,
+            /// Whether the caller may change it.
+            pub may_change: bool,
+            /// Its settings.
+            #[serde(flatten)]
+            pub settings: $settings,
+            /// Its state.
+            pub state: IntegrationState,
+        }
+
+        impl Operation for $list {
+            const NAME: &str = concat!($noun, ".list");
+            const ROUTE: Route = Route::get(concat!("/", $noun, "s"));
+            const NEEDS: Needs = Needs::Login;
+            type Output = $output;
+
+            async fn run(self, cx: Call<'_>) -> Result<$output, OpsError> {
+                let entry = |change::Listed { name, host, may_change, settings, state }| $entry { name, host, may_change, settings, state };
+                Ok($output { $plural: change::list(cx).await?.into_iter().map(entry).collect() })
+            }
+        }
+
+        $(#[doc = $set_doc])+
+        #[derive(Debug, Serialize, Deserialize, ToSchema, Args)]
+        pub struct $set {
+            /// Its name: letters, digits, `-`, `_` and `.`.
+            pub name: String,
+            /// The only host that it is for. Default: all that the administrator has.
+            #[arg(long)]
+            pub host: Option<String>,
+            /// Its settings.
+            #[serde(flatten)]
+            #[command(flatten)]
+            pub settings: $settings,
+            $(
+                /// Make a new key for the signatures. The old one ends at once.
+                #[serde(default)]
+                #[arg(long)]
+                pub $new_secret: bool,
+            )?
+        }
+
+        impl Operation for $set {
+            const NAME: &str = concat!($noun, ".set");
+            const ROUTE: Route = Route::put(concat!("/", $noun, "s/{name}")).body(concat!("New", stringify!($entry)));
+            const NEEDS: Needs = Needs::Change;
+            type Output = SavedIntegration;
+
+            async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+                Some(change::entry(&self.name, self.host.as_deref(), &self.settings))
+            }
+
+            async fn run(self, cx: Call<'_>) -> Result<SavedIntegration, OpsError> {
+                let new_secret = [$(self.$new_secret)?].contains(&true);
+                let Self { name, host, settings, .. } = self;
+                change::set(cx, Change { name, host, settings, new_secret }).await
+            }
+        }
+
+        impl Command for $set {
+            fn print(&self, saved: &SavedIntegration) -> Printout {
+                // Scripts keep the output as the key.
+                Printout::from(saved.secret.clone().unwrap_or_default()).with_note(Some(format!("{} is saved", self.name)))
+            }
+        }
+
+        $(#[doc = $remove_doc])+
+        #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+        pub struct $remove {
+            /// Name from the list.
+            pub name: String,
+        }
+
+        impl Operation for $remove {
+            const NAME: &str = concat!($noun, ".remove");
+            const ROUTE: Route = Route::delete(concat!("/", $noun, "s/{name}"));
+            const NEEDS: Needs = Needs::Change;
+            type Output = ();
+
+            async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+                Some(Entry::of(&self.name))
+            }
+
+            async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+                change::remove(cx, $settings::KIND, &self.name).await
+            }
+        }
+
+        impl Command for $remove {
+            fn print(&self, (): &()) -> Printout {
+                format!("{} is removed", self.name).into()
+            }
+        }
+    };
+}
+
+macro_rules! resend {
+    ($noun:literal, $settings:ident; $(#[doc = $doc:tt])+ $resend:ident) => {
+        $(#[doc = $doc])+
+        #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+        pub struct $resend {
+            /// Name from the list.
+            pub name: String,
+            /// Time of the first event. Earlier ones that still wait are left out. Default: the oldest that is kept.
+            #[serde(default, deserialize_with = "read_time")]
+            #[arg(long, value_parser = parse_time)]
+            pub since: Option<Timestamp>,
+        }
+
+        impl Operation for $resend {
+            const NAME: &str = concat!($noun, ".resend");
+            const ROUTE: Route = Route::post(concat!("/", $noun, "s/{name}/resend")).optional_body(stringify!($resend));
+            const NEEDS: Needs = Needs::Change;
+            type Output = ();
+
+            async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+                Some(Entry::of(&self.name).after(self.since.map(time_text)))
+            }
+
+            async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+                change::resend(cx, $settings::KIND, &self.name, self.since).await
+            }
+        }
+
+        impl Command for $resend {
+            fn print(&self, (): &()) -> Printout {
+                let since = self.since.map_or_else(|| "the oldest that is kept".to_owned(), time_text);
+                format!("{} continues with the events from {since}", self.name).into()
+            }
+        }
+    };
+}
+
+kind! {
+    "webhook", WebhookSettings;
+    /// List the webhooks, with their delays and failures.
+    ListWebhooks -> WebhookList { webhooks: Webhook }
+    /// Add a webhook and show the key for its signatures, or replace all settings of one.
+    SetWebhook with new_secret;
+    /// Remove a webhook. The events that wait for it are not sent.
+    RemoveWebhook;
+}
+
+resend! {
+    "webhook", WebhookSettings;
+    /// Send the events of a webhook again, or skip some.
+    ResendWebhook
+}
+
+kind! {
+    "feed", Subscription;
+    /// List the feeds, with their delays.
+    ListFeeds -> FeedList { feeds: Feed }
+    /// Add a feed, or replace all settings of one. It has the events from now on.
+    SetFeed;
+    /// Remove a feed.
+    RemoveFeed;
+}
+
+resend! {
+    "feed", Subscription;
+    /// Set the place at which a reader without a cursor continues.
+    ResendFeed
+}
+
+kind! {
+    "hook", HookSettings;
+    /// List the hooks, with their failures.
+    ListHooks -> HookList { hooks: Hook }
+    /// Add a hook and show the key for its signatures, or replace all settings of one.
+    SetHook with new_secret;
+    /// Remove a hook.
+    RemoveHook;
+}
+
+kind! {
+    "rule", RuleSettings;
+    /// List the rules, with their hits.
+    ListRules -> RuleList { rules: Rule }
+    /// Add a rule, or replace all settings of one.
+    SetRule;
+    /// Remove a rule.
+    RemoveRule;
+}
+
+impl Command for ListWebhooks {
+    fn print(&self, list: &WebhookList) -> Printout {
+        Printout::table(&list.webhooks, ["NAME", "HOST", "ADDRESS", "EVENTS", "STATE"], |it| {
+            let (settings, failure) = (
+                &it.settings,
+                it.state.failure.as_deref().filter(|_| it.state.failures > 0),
+            );
+            let cause = if settings.paused { Some("paused") } else { failure };
+            let state = cause.map_or_else(|| delay(&it.state), |cause| format!("{}; {cause}", delay(&it.state)));
+            [
+                it.name.clone(),
+                or_dash(it.host.as_ref()),
+                settings.url.clone(),
+                events(&settings.events),
+                state,
+            ]
+        })
+    }
+}
+
+impl Command for ListFeeds {
+    fn print(&self, list: &FeedList) -> Printout {
+        Printout::table(&list.feeds, ["NAME", "HOST", "EVENTS", "STATE"], |it| {
+            [
+                it.name.clone(),
+                or_dash(it.host.as_ref()),
+                events(&it.settings),
+                delay(&it.state),
+            ]
+        })
+    }
+}
+
+impl Command for ListHooks {
+    fn print(&self, list: &HookList) -> Printout {
+        let headings = [
+            "NAME",
+            "HOST",
+            "ADDRESS",
+            "CASES",
+            "PAUSED",
+            "ASKED",
+            "FAILED",
+            "LAST FAILURE",
+        ];
+        Printout::table(
+            &list.hooks,
+            headings,
+            |Hook {
+                 name,
+                 host,
+                 settings,
+                 state,
+                 ..
+             }| {
+                let failure = state.failed_at.zip(state.failure.as_ref());
+                [
+                    name.clone(),
+                    or_dash(host.as_ref()),
+                    settings.url.clone(),
+                    cases(&settings.conditions),
+                    yes_or_no(settings.paused),
+                    state.hits.to_string(),
+                    state.failures.to_string(),
+                    or_dash(failure.map(|(at, why)| format!("{}: {why}", time_text(at)))),
+                ]
+            },
+        )
+    }
+}
+
+impl Command for ListRules {
+    fn print(&self, list: &RuleList) -> Printout {
+        let mut rules = list.rules.clone();
+        rules.sort_by_key(|rule| rule.settings.order);
+        Printout::table(&rules, ["ORDER", "NAME", "HOST", "CASES", "EFFECT", "HITS"], |it| {
+            let effect = format!("{:?}", it.settings.effect).to_lowercase();
+            [
+                it.settings.order.to_string(),
+                it.name.clone(),
+                or_dash(it.host.as_ref()),
+                cases(&it.settings.conditions),
+                if it.settings.only_count {
+                    format!("count (would {effect})")
+                } else {
+                    effect
+                },
+                it.state.hits.to_string(),
+            ]
+        })
+    }
+}
+
+fn events(subscription: &Subscription) -> String {
+    let texts = if subscription.texts { " with texts" } else { "" };
+    format!(
+        "{}{}{texts}",
+        subscription.types.join(","),
+        part("of", &subscription.addresses)
+    )
+}
+
+fn cases(it: &Conditions) -> String {
+    let actions: Vec<_> = it.actions.iter().map(|action| action.name()).collect();
+    let words = (!it.words.is_empty()).then(|| counted(it.words.len(), "word", "words"));
+    let texts: Vec<_> = words.into_iter().chain(it.links.then(|| "links".to_owned())).collect();
+    [
+        actions.join(","),
+        part("from", &it.from),
+        part("to", &it.to),
+        part("in", &it.networks),
+        part("with", &texts),
+    ]
+    .concat()
+}
+
+fn part(word: &str, list: &[String]) -> String {
+    if list.is_empty() {
+        String::new()
+    } else {
+        format!(" {word} {}", list.join(","))
+    }
+}
+
+fn delay(state: &IntegrationState) -> String {
+    let delay = state
+        .waiting_since
+        .map(|since| format!("events wait since {}", time_text(since)));
+    let loss = if state.has_lost_events {
+        "; some have expired"
+    } else {
+        ""
+    };
+    format!("{}{loss}", delay.as_deref().unwrap_or("up to date"))
+}

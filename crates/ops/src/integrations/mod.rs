@@ -1,0 +1,55 @@
+//! Operations for other programs, and on their settings.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | listing, setting and removing webhooks, feeds, hooks and rules | `kinds`, `change` |
+//! | reading a feed | `feeds` |
+//! | sending a message; its idempotency key | `send` |
+//! | secret addresses of rooms | `room_webhooks` |
+//! | what a token with scopes may do | `scopes` |
+
+mod change;
+mod feeds;
+mod kinds;
+mod room_webhooks;
+mod scopes;
+mod send;
+
+pub use events::Event;
+pub use integrations::{
+    Action, Conditions, Decision, Effect, HookAnswer, HookQuestion, HookSettings, RuleSettings, Subscription,
+    WebhookSettings, default_batch, default_order, default_timeout,
+};
+
+pub use self::{
+    change::{IntegrationState, SavedIntegration},
+    feeds::*,
+    kinds::*,
+    room_webhooks::*,
+    scopes::Scope,
+    send::*,
+};
+use crate::Table;
+
+pub(crate) fn declare(table: &mut impl Table) {
+    table.add_with_command::<ListWebhooks>();
+    table.add_with_command::<SetWebhook>();
+    table.add_with_command::<ResendWebhook>();
+    table.add_with_command::<RemoveWebhook>();
+    table.add_with_command::<ListFeeds>();
+    table.add_with_command::<SetFeed>();
+    table.add_with_command::<ReadFeed>();
+    table.add_download::<StreamFeed>("text/event-stream");
+    table.add_with_command::<ResendFeed>();
+    table.add_with_command::<RemoveFeed>();
+    table.add_with_command::<ListHooks>();
+    table.add_with_command::<SetHook>();
+    table.add_with_command::<RemoveHook>();
+    table.add_with_command::<ListRules>();
+    table.add_with_command::<SetRule>();
+    table.add_with_command::<RemoveRule>();
+    table.add_with_command::<SendMessage>();
+    table.add_with_command::<ListRoomWebhooks>();
+    table.add_with_command::<AddRoomWebhook>();
+    table.add_with_command::<RemoveRoomWebhook>();
+}

@@ -1,0 +1,213 @@
+//! Webhooks of rooms: secret addresses at which monitoring and build tools post.
+
+use protocol::{Element, Jid, MessageType, Stanza, ns, stream::is_character};
+use router::Account;
+
+use super::send::{as_post, send};
+use crate::{
+    logins::Token,
+    operation::prelude::*,
+    rooms::{domains_of, find_room, room_change},
+};
+
+/// Path of the secret addresses on the listener for browsers. The secret follows.
+pub const ROOM_WEBHOOK_PATH: &str = "/room-webhooks/";
+const WEBHOOKS_MAX: usize = 20;
+const NAME_BYTES_MAX: usize = 64;
+/// Length at which a text is cut, in bytes. An alarm that is cut is better than none.
+const TEXT_BYTES_MAX: usize = 16 * 1024;
+
+/// List the webhooks of a room.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListRoomWebhooks {
+    /// Address of the room.
+    pub room: String,
+}
+
+/// The webhooks of a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomWebhookList {
+    /// The webhooks, by name.
+    pub webhooks: Vec<RoomWebhook>,
+}
+
+/// A secret address at which a program posts to a room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomWebhook {
+    /// Its name, which is the nickname of its messages.
+    pub name: String,
+    /// Time at which it got its address.
+    pub created_at: Timestamp,
+}
+
+impl Operation for ListRoomWebhooks {
+    const NAME: &str = "room.webhook.list";
+    const ROUTE: Route = Route::get("/rooms/{room}/webhooks");
+    const NEEDS: Needs = Needs::Login;
+    type Output = RoomWebhookList;
+
+    async fn run(self, cx: Call<'_>) -> Result<RoomWebhookList, OpsError> {
+        let stored = cx
+            .storage
+            .rooms()
+            .webhooks(find_room(cx, &self.room).await?.number())
+            .await?;
+        let webhooks = stored
+            .into_iter()
+            .map(|(name, created_at)| RoomWebhook { name, created_at });
+        Ok(RoomWebhookList {
+            webhooks: webhooks.collect(),
+        })
+    }
+}
+
+impl Command for ListRoomWebhooks {
+    fn print(&self, list: &RoomWebhookList) -> Printout {
+        Printout::table(&list.webhooks, ["NAME", "CREATED"], |it| {
+            [it.name.clone(), time_text(it.created_at)]
+        })
+    }
+}
+
+/// Give a room a secret address that takes messages in Slack's format, and show it. An existing one gets a new address.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct AddRoomWebhook {
+    /// Address of the room.
+    pub room: String,
+    /// Name of the webhook, which is the nickname of its messages.
+    pub name: String,
+}
+
+/// The address of a room's webhook.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RoomWebhookAddress {
+    /// The address. It is returned only this once.
+    pub url: String,
+}
+
+impl Operation for AddRoomWebhook {
+    const NAME: &str = "room.webhook.add";
+    const ROUTE: Route = Route::put("/rooms/{room}/webhooks/{name}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = RoomWebhookAddress;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(room_change(&self.room).after(self.name.clone()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<RoomWebhookAddress, OpsError> {
+        let (room, rooms) = (find_room(cx, &self.room).await?, cx.storage.rooms());
+        let occupant = room.jid.with_resource(self.name.trim()).ok();
+        let name = occupant
+            .as_ref()
+            .and_then(Jid::resource)
+            .filter(|name| name.len() <= NAME_BYTES_MAX);
+        let name =
+            name.ok_or_else(|| OpsError::invalid("name", text!("The name must be a nickname of at most 64 bytes.")))?;
+        let others = rooms
+            .webhooks(room.number())
+            .await?
+            .into_iter()
+            .filter(|(other, _)| other != name);
+        if others.count() >= WEBHOOKS_MAX {
+            return Err(OpsError::Refused(text!(
+                "there are {max} of them already; remove one",
+                max = WEBHOOKS_MAX
+            )));
+        }
+        let secret = Token::new();
+        rooms.put_webhook(room.number(), name, &secret.webhook_hash()).await?;
+        let host = room.jid.domain().split_once('.').map_or("", |(_, host)| host);
+        let url = format!(
+            "{}{ROOM_WEBHOOK_PATH}{}",
+            cx.invitations.public_url.of(host),
+            secret.reveal()
+        );
+        Ok(RoomWebhookAddress { url })
+    }
+}
+
+impl Command for AddRoomWebhook {
+    fn print(&self, address: &RoomWebhookAddress) -> Printout {
+        address.url.clone().into()
+    }
+}
+
+/// Remove a webhook of a room. Its address ends at once.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RemoveRoomWebhook {
+    /// Address of the room.
+    pub room: String,
+    /// Name from the list.
+    pub name: String,
+}
+
+impl Operation for RemoveRoomWebhook {
+    const NAME: &str = "room.webhook.remove";
+    const ROUTE: Route = Route::delete("/rooms/{room}/webhooks/{name}");
+    const NEEDS: Needs = Needs::Change;
+    type Output = ();
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(room_change(&self.room).before(self.name.clone()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
+        let room = find_room(cx, &self.room).await?;
+        let is_removed = cx.storage.rooms().remove_webhook(room.number(), &self.name).await?;
+        is_removed.then_some(()).ok_or(OpsError::NoIntegration(self.name))
+    }
+}
+
+impl Command for RemoveRoomWebhook {
+    fn print(&self, (): &()) -> Printout {
+        format!("{} is removed", self.name).into()
+    }
+}
+
+/// Post a text to the room whose webhook has this secret. The server runs it for whoever knows the secret.
+pub struct PostToRoom {
+    /// The last part of the webhook's address.
+    pub secret: String,
+    /// The text. Characters that XML cannot have are left out, such as those of a terminal's colours.
+    pub text: String,
+}
+
+impl Operation for PostToRoom {
+    const NAME: &str = "room.webhook.post";
+    const NEEDS: Needs = Needs::Owner;
+    type Output = ();
+
+    async fn run(mut self, cx: Call<'_>) -> Result<(), OpsError> {
+        let (unknown, router) = (
+            || OpsError::NoIntegration(String::new()),
+            cx.router.as_ref().ok_or(OpsError::NoServer)?,
+        );
+        let hash = Token::read(&self.secret).ok_or_else(unknown)?.webhook_hash();
+        let webhook = cx.storage.rooms().find_webhook(&hash).await?.ok_or_else(unknown)?;
+        let hosts = cx.storage.hosts().list().await?;
+        let host = hosts
+            .iter()
+            .find(|host| host.id == webhook.service.host && host.disabled_at.is_none());
+        let host = host.ok_or_else(unknown)?;
+        let (domain, _) = domains_of(cx, host)
+            .find(|(_, service)| *service == webhook.service)
+            .ok_or_else(unknown)?;
+        let room = Jid::from_parts(Some(&webhook.localpart), &domain, None).map_err(|_| unknown())?;
+        if !cx.integrations.admit_post(room.as_str(), &webhook.name) {
+            return Err(OpsError::TooFast);
+        }
+        self.text.retain(is_character);
+        if self.text.len() > TEXT_BYTES_MAX {
+            self.text
+                .replace_range(self.text.floor_char_boundary(TEXT_BYTES_MAX).., "…");
+        }
+        let message = Stanza::message(MessageType::Groupchat)
+            .to(room)
+            .id(&secure_random::hex_id());
+        let message = message.child(&Element::new("body", ns::CLIENT).text(&self.text));
+        // The host has no account, so nothing is stored for it.
+        let sender = Account::anonymous(host.domain.parse().map_err(|_| unknown())?);
+        send(router, &Arc::new(sender), as_post(message, Some(&webhook.name))).await
+    }
+}

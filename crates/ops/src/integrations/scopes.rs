@@ -1,0 +1,42 @@
+//! Scopes: the only things that the token of a program may do.
+
+use std::{fmt, str::FromStr};
+
+use protocol::Jid;
+
+use crate::{access::is_name, lookup::account_address, operation::prelude::*};
+
+/// One right of a program.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Scope {
+    /// `send:bot@example.org`: to send messages as this account.
+    Send(Jid),
+    /// `send:*`: to send messages for any account. Each one is in the audit log.
+    SendForAnybody,
+    /// `events:NAME`: to read this feed.
+    Events(String),
+}
+
+impl FromStr for Scope {
+    type Err = Text;
+
+    fn from_str(scope: &str) -> Result<Self, Text> {
+        let parsed = match scope.split_once(':') {
+            Some(("send", "*")) => Some(Self::SendForAnybody),
+            Some(("send", address)) => account_address(address).ok().map(|(jid, _)| Self::Send(jid)),
+            Some(("events", feed)) => is_name(feed).then(|| Self::Events(feed.to_owned())),
+            _ => None,
+        };
+        parsed.ok_or_else(|| text!("{scope} is no scope. Write send:ADDRESS, send:* or events:FEED."))
+    }
+}
+
+impl fmt::Display for Scope {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Send(account) => write!(f, "send:{account}"),
+            Self::SendForAnybody => f.write_str("send:*"),
+            Self::Events(feed) => write!(f, "events:{feed}"),
+        }
+    }
+}

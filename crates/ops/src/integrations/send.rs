@@ -1,0 +1,339 @@
+//! Messages that programs send. They take the way of a client's messages.
+
+use std::time::Duration;
+
+use protocol::{
+    Children, Condition, Element, ErrorType, Jid, MessageType, Stanza, StanzaError, ns, stream::is_character,
+};
+use router::{Account, Router};
+use sha2::{Digest, Sha256};
+use storage::{LogDirection, SendAttempt};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Scope;
+use crate::{
+    Role,
+    lookup::{account_address, logged_address},
+    operation::prelude::*,
+};
+
+/// Maximum size of a message. Other servers take no more than 128 KiB.
+const MESSAGE_BYTES_MAX: usize = 100 * 1024;
+const KEY_BYTES_MAX: usize = 255;
+/// Timeout for the database, or for a room, to take a message.
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for which a repeated request waits for the first one, and the interval at which it looks.
+const WAIT_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Time after which an attempt that has not ended counts as dead.
+const ATTEMPT_MAX: Duration = Duration::from_secs(30);
+
+/// Send a message to a user or to a chat room.
+///
+/// It needs a token with the scope `send:ADDRESS` or `send:*`. The answer comes when the message is stored.
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct SendMessage {
+    /// The account that sends it. Default: the only one in the scopes of the token.
+    #[arg(long, required = true)]
+    pub from: Option<String>,
+    /// Address of a user on any server, or of a room on this one.
+    pub to: String,
+    /// The text.
+    #[serde(default)]
+    pub text: String,
+    /// A subject. Not for rooms.
+    #[arg(long)]
+    pub subject: Option<String>,
+    /// Nickname in the room. Default: the one that the account has there, or its name.
+    #[arg(long)]
+    pub nickname: Option<String>,
+    /// Type of a message to a user. Default: `chat`.
+    #[arg(long)]
+    pub kind: Option<MessageKind>,
+    /// Further elements of the message, as XML.
+    #[arg(long)]
+    pub xml: Option<String>,
+    /// A request with the same key and sender within 24 hours sends nothing, and gets the same ID.
+    #[arg(long)]
+    pub idempotency_key: Option<String>,
+}
+
+/// Type of a message (RFC 6121 §5.2.2).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub enum MessageKind {
+    /// Part of a conversation.
+    Chat,
+    /// A single message.
+    Normal,
+    /// A notice for those who are online. It is not stored.
+    Headline,
+}
+
+/// A message that was sent.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SentMessage {
+    /// Its ID. Receipts, replies and corrections name it.
+    pub id: String,
+    /// Whether an earlier request with the same idempotency key has sent it.
+    pub is_repeated: bool,
+}
+
+impl Operation for SendMessage {
+    const NAME: &str = "message.send";
+    const ROUTE: Route = Route::post("/messages")
+        .body("NewMessage")
+        .header("Idempotency-Key", "idempotency_key");
+    const NEEDS: Needs = Needs::Program;
+    type Output = SentMessage;
+
+    /// The messages of a bot's own account are no operations of an administrator.
+    async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
+        let is_own = self
+            .sender(cx.actor)
+            .is_ok_and(|from| scopes(cx.actor).contains(&Scope::Send(from)));
+        let from = logged_address(self.from.as_deref().unwrap_or_default());
+        (!is_own).then(|| Entry::of(from).after(logged_address(&self.to)))
+    }
+
+    async fn run(mut self, cx: Call<'_>) -> Result<SentMessage, OpsError> {
+        let (from, router) = (self.sender(cx.actor)?, cx.router.as_ref().ok_or(OpsError::NoServer)?);
+        if matches!(cx.actor, Actor::Token { name, .. } if !cx.integrations.admit_message(name)) {
+            return Err(OpsError::TooFast);
+        }
+        let (key, message) = (self.idempotency_key.take(), self.message(router)?);
+        let account = router.account_to_act_for(&from).await.map_err(not_sent)?;
+        let to = message.to.clone().unwrap_or_else(|| from.clone());
+        if router.hosts().contains(to.domain()) && router.accounts().find(&to.to_bare()).await?.is_none() {
+            return Err(OpsError::invalid("to", OpsError::NoAccount(to.to_bare()).text()));
+        }
+        let Some(key) = key else {
+            let id = secure_random::hex_id();
+            return send(router, &account, message.id(&id))
+                .await
+                .map(|()| SentMessage { id, is_repeated: false });
+        };
+        if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
+            return Err(OpsError::invalid(
+                "idempotency_key",
+                text!("A key has from 1 to 255 bytes."),
+            ));
+        }
+        let first = SendAttempt {
+            key_hash: Sha256::digest(format!("{from} {key}")).to_vec(),
+            request_hash: Sha256::digest(message.to_xml()).to_vec(),
+            message_id: secure_random::hex_id(),
+            claimed_at: cx.now(),
+            is_sent: false,
+        };
+        let is_taken_here = router.hosts().contains(to.domain()) || router.is_relay(&to);
+        let row = if is_taken_here {
+            LogDirection::Received
+        } else {
+            LogDirection::Sent
+        };
+        let attempt = claim(router, first, row).await?;
+        if !attempt.is_sent {
+            let (sent, keys) = (
+                send(router, &account, message.id(&attempt.message_id)).await,
+                cx.storage.idempotency_keys(),
+            );
+            // If one of these fails, the next attempt looks for the message in the log.
+            match &sent {
+                Ok(()) => _ = keys.mark_sent(&attempt).await,
+                Err(OpsError::InDoubt) => {}
+                Err(_) => _ = keys.release(&attempt).await,
+            }
+            sent?;
+        }
+        Ok(SentMessage {
+            id: attempt.message_id,
+            is_repeated: attempt.is_sent,
+        })
+    }
+}
+
+impl Command for SendMessage {
+    const NEEDS_SERVER: bool = true;
+
+    fn print(&self, sent: &SentMessage) -> Printout {
+        sent.id.clone().into()
+    }
+}
+
+impl SendMessage {
+    /// The sender, if the actor may send for it.
+    fn sender(&self, actor: &Actor) -> Result<Jid, OpsError> {
+        let from = match (
+            &self.from,
+            scopes(actor)
+                .iter()
+                .filter(|it| matches!(it, Scope::Send(_)))
+                .collect::<Vec<_>>()
+                .as_slice(),
+        ) {
+            (Some(from), _) => {
+                account_address(from)
+                    .map_err(|error| OpsError::invalid("from", error.text()))?
+                    .0
+            }
+            (None, [Scope::Send(only)]) => only.clone(),
+            (None, _) => {
+                return Err(OpsError::invalid(
+                    "from",
+                    text!("Name the account that sends the message."),
+                ));
+            }
+        };
+        let allows = |scope: &Scope| *scope == Scope::SendForAnybody || *scope == Scope::Send(from.clone());
+        match actor.role() {
+            _ if matches!(actor, Actor::Local { .. }) => Ok(from),
+            Role::Program { within, scopes } if scopes.iter().any(allows) => match &**within {
+                Role::Host(own) if own != from.domain() => Err(actor.denied(Text::untranslated(from.domain()))),
+                _ => Ok(from),
+            },
+            _ => Err(OpsError::NoScope(Scope::Send(from).to_string())),
+        }
+    }
+
+    /// The stanza, without sender and ID.
+    fn message(&self, router: &Router) -> Result<Stanza, OpsError> {
+        let to = self.to.trim().parse::<Jid>().ok();
+        let to = to.filter(|to| to.local().is_some() || !router.hosts().contains(to.domain()));
+        let to = to.ok_or_else(|| OpsError::invalid("to", text!("This is no address of a user or a room.")))?;
+        let is_for_room = router.is_relay(&to);
+        let unfit = [
+            ("nickname", !is_for_room && self.nickname.is_some()),
+            ("subject", is_for_room && self.subject.is_some()),
+            ("kind", is_for_room && self.kind.is_some()),
+        ];
+        if let Some((field, _)) = unfit.into_iter().find(|(_, is_unfit)| *is_unfit) {
+            return Err(OpsError::invalid(
+                field,
+                text!("A message to this recipient cannot have that."),
+            ));
+        }
+        let kind = match self.kind {
+            _ if is_for_room => MessageType::Groupchat,
+            None | Some(MessageKind::Chat) => MessageType::Chat,
+            Some(MessageKind::Normal) => MessageType::Normal,
+            Some(MessageKind::Headline) => MessageType::Headline,
+        };
+        let mut message = Stanza::message(kind).to(to);
+        for (field, name, text) in [
+            ("subject", "subject", self.subject.as_deref()),
+            ("text", "body", Some(&*self.text)),
+        ] {
+            if let Some(text) = text.filter(|text| !text.is_empty()) {
+                message = message.child(&Element::new(name, ns::CLIENT).text(checked(field, text)?));
+            }
+        }
+        message
+            .children
+            .extend(self.xml.as_deref().map(parse_elements).transpose()?.unwrap_or_default());
+        if message.children.is_empty() || message.size() > MESSAGE_BYTES_MAX {
+            return Err(OpsError::invalid(
+                "text",
+                text!("A message needs a text, and has at most 100 KiB."),
+            ));
+        }
+        let nickname = self.nickname.as_deref().map(|it| checked("nickname", it)).transpose()?;
+        Ok(if is_for_room {
+            as_post(message, nickname)
+        } else {
+            message
+        })
+    }
+}
+
+fn scopes(actor: &Actor) -> &[Scope] {
+    match actor.role() {
+        Role::Program { scopes, .. } => scopes,
+        _ => &[],
+    }
+}
+
+fn checked<'a>(field: &'static str, text: &'a str) -> Result<&'a str, OpsError> {
+    let wrong = || {
+        OpsError::invalid(
+            field,
+            text!("the text has characters that are not allowed in a message"),
+        )
+    };
+    text.chars().all(is_character).then_some(text).ok_or_else(wrong)
+}
+
+fn parse_elements(xml: &str) -> Result<Children, OpsError> {
+    // The last element shows that the text has not closed the message itself.
+    let end = secure_random::hex_id();
+    let parsed = Stanza::parse(format!("<message>{xml}<end{end}/></message>").as_bytes()).ok();
+    let mut children = parsed.map(|message| message.children).unwrap_or_default();
+    match children.pop() {
+        Some(last) if last.name().ends_with(&end) => Ok(children),
+        _ => Err(OpsError::invalid("xml", text!("This is no well-formed XML."))),
+    }
+}
+
+/// Marks a message for a room as that of a program, which is not in the room.
+pub(super) fn as_post(message: Stanza, nickname: Option<&str>) -> Stanza {
+    message.child(&Element::new("post", ns::ROOM_POST).maybe_attr("nick", nickname))
+}
+
+/// Sends a message, and waits until it is stored.
+pub(super) async fn send(router: &Arc<Router>, account: &Arc<Account>, message: Stanza) -> Result<(), OpsError> {
+    // Several slow hooks must not keep an attempt alive until another one takes its key.
+    let sent = timeout(SEND_TIMEOUT + WAIT_MAX, router.send_as(account, message)).await;
+    let sent = sent.map_err(|_| OpsError::InDoubt)?.map_err(not_sent)?;
+    let answer = sent.answer(SEND_TIMEOUT).await.map_err(|_| OpsError::InDoubt)?;
+    answer
+        .as_ref()
+        .and_then(StanzaError::of)
+        .map_or(Ok(()), |error| Err(not_sent(error)))
+}
+
+fn not_sent(error: StanzaError) -> OpsError {
+    let (condition, why) = (
+        error.condition.as_str(),
+        error.text.unwrap_or_else(|| "no reason is given".into()),
+    );
+    let why = text!("the message was refused: {why} ({condition})");
+    match error.kind == ErrorType::Wait && error.condition != Condition::RemoteServerNotFound {
+        true => OpsError::TryLater(why),
+        false => OpsError::NotSent(why),
+    }
+}
+
+/// Gets an idempotency key for this request. If the attempt that is returned is sent, another request was first. `row` is
+/// the kind of row that the message has in the log once it is safe.
+async fn claim(router: &Router, first: SendAttempt, row: LogDirection) -> Result<SendAttempt, OpsError> {
+    let (keys, deadline) = (router.storage().idempotency_keys(), Instant::now() + WAIT_MAX);
+    loop {
+        let now = router.storage().now();
+        match keys.claim(&first).await? {
+            Some(other) if other.request_hash != first.request_hash => {
+                return Err(OpsError::invalid(
+                    "idempotency_key",
+                    text!("This key was used for another message."),
+                ));
+            }
+            Some(attempt) if attempt.is_sent || attempt.message_id == first.message_id => return Ok(attempt),
+            Some(other) if Instant::now() >= deadline || storage::later(other.claimed_at, ATTEMPT_MAX) < now => {
+                // Its server may have died, before or after the commit.
+                router.complete_log().await?;
+                if keys.is_logged(&other, row).await? {
+                    keys.mark_sent(&other).await?;
+                    return Ok(SendAttempt { is_sent: true, ..other });
+                }
+                let is_dead = storage::later(other.claimed_at, ATTEMPT_MAX) < now;
+                let is_taken = is_dead && keys.take_over(&other, now).await?;
+                return is_taken
+                    .then_some(SendAttempt {
+                        claimed_at: now,
+                        ..other
+                    })
+                    .ok_or(OpsError::InDoubt);
+            }
+            _ => sleep(POLL_INTERVAL).await,
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Events about messages, for other programs. An event is written in the commit of the message's row, if it has one.
+
+use events::{Content, EventData, EventType, MessageData};
+use protocol::{Child, Jid, Kind, MessageType, Stanza, StanzaError, ns, xep::retraction::is_retraction};
+use storage::{LogId, NewEvent};
+
+use crate::{
+    Context, Flow, Router, Session, Waiting,
+    message_rules::{is_invitation, is_readable},
+    message_store,
+};
+
+/// Whether a message is worth an event: it has readable content, a subject, an attachment, a reaction or a retraction. No
+/// further element makes it less so, because a sender could add that.
+#[must_use]
+pub fn is_news(message: &Stanza) -> bool {
+    let is_content = |child: &Child| {
+        is_readable(child)
+            || child.is("subject", ns::CLIENT)
+            || matches!(child.ns(), ns::REACTIONS | ns::OUT_OF_BAND | ns::XHTML_IM)
+            || is_retraction(child)
+            || is_invitation(child)
+    };
+    matches!(message.kind, Kind::Message(kind) if kind != MessageType::Error) && message.children.iter().any(is_content)
+}
+
+/// The texts of a message's elements with this name, in all languages, one after another.
+#[must_use]
+pub fn text_in_all_languages(message: &Stanza, name: &str) -> Option<String> {
+    let texts = message
+        .children
+        .iter()
+        .filter(|child| child.is(name, ns::CLIENT))
+        .map(Child::text);
+    texts.reduce(|all, next| all + "\n" + &next)
+}
+
+/// The contents of a message, as events and hooks show them.
+#[must_use]
+pub fn content_of(message: &Stanza) -> Content {
+    let text = |name| text_in_all_languages(message, name);
+    Content {
+        body: text("body"),
+        subject: text("subject"),
+        xml: String::from_utf8(message_store::stored_bytes(message)).unwrap_or_default(),
+    }
+}
+
+impl Router {
+    /// The host that an address belongs to: its own, or the one above its local service. Empty if there is none.
+    #[must_use]
+    pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
+        match address.domain() {
+            domain if self.hosts().contains(domain) => domain,
+            domain if self.services().is_local(domain) => self.hosts().above(domain).unwrap_or_default(),
+            _ => "",
+        }
+    }
+
+    /// Whether a message for a local account needs the event `message.sent`. Those of rooms have their own.
+    pub(crate) fn is_new_message(&self, flow: &Flow<'_>) -> bool {
+        self.storage().events().are_wanted(EventType::MessageSent)
+            && !flow.is_rerouted
+            && flow.hops == 0
+            && !flow.local_only
+            && flow.stanza.kind != Kind::Message(MessageType::Groupchat)
+    }
+
+    /// The event `message.sent`. `id` is that of the message; `stanza_id` is its row at a local recipient.
+    pub(crate) fn sent_event(&self, message: &Stanza, id: LogId, stanza_id: Option<LogId>) -> Option<NewEvent> {
+        let is_wanted = self.storage().events().are_wanted(EventType::MessageSent);
+        is_wanted.then(|| self.message_event(EventData::MessageSent, message, id, stanza_id))?
+    }
+
+    /// The event `message.offline`, for the message of a row.
+    pub(crate) fn offline_event(&self, message: &Stanza, row: LogId) -> Option<NewEvent> {
+        let is_wanted = self.storage().events().are_wanted(EventType::MessageOffline);
+        let id = is_wanted.then(|| self.storage().log().next_id())?;
+        self.message_event(EventData::MessageOffline, message, id, Some(row))
+    }
+
+    fn message_event(
+        &self,
+        event: fn(MessageData) -> EventData,
+        message: &Stanza,
+        id: LogId,
+        stanza_id: Option<LogId>,
+    ) -> Option<NewEvent> {
+        let from = message.from.as_ref().filter(|_| is_news(message))?;
+        let to = message.to.as_ref();
+        let data = event(MessageData {
+            from: from.as_str().to_owned(),
+            to: to.map_or(from.bare_str(), Jid::as_str).to_owned(),
+            kind: message.kind.type_str().unwrap_or("normal"),
+            id: message.id.as_deref().map(str::to_owned),
+            stanza_id: stanza_id.map(|id| id.to_string()),
+        });
+        let hosts = [from, to.unwrap_or(from)].map(|address| self.host_of(address));
+        let events = self.storage().events();
+        events.create_for_message(id, hosts, &data, || Some(content_of(message)))
+    }
+
+    /// Writes the event of a message that has no row. Its acknowledgement waits for that.
+    ///
+    /// # Errors
+    /// As [`message_store::append`].
+    pub(crate) fn publish_for(&self, flow: &Flow<'_>, event: Option<NewEvent>) -> Result<(), StanzaError> {
+        let Some(event) = event else { return Ok(()) };
+        let then = message_store::settling(flow.ack_guard());
+        let queued = self.storage().log().publish_then(event, then);
+        queued.map_err(|error| message_store::not_queued(self, &error))?;
+        flow.keep_commit();
+        Ok(())
+    }
+}
+
+impl Context {
+    /// The host that an address belongs to: [`Router::host_of`].
+    #[must_use]
+    pub fn host_of<'a>(&self, address: &'a Jid) -> &'a str {
+        self.router.host_of(address)
+    }
+
+    /// Writes `message.offline` for the new messages that the last session of an account leaves behind.
+    pub(crate) fn publish_left_behind<'a>(&self, session: &Session, waiting: impl IntoIterator<Item = &'a Waiting>) {
+        for waiting in waiting {
+            if let Waiting::Whole(delivery) = waiting
+                && let Some(row) = delivery.log_id
+                && !delivery.stanza.has("delay", ns::DELAY)
+                && self.is_only_session(session)
+            {
+                let event = self.router.offline_event(&delivery.stanza, row);
+                self.storage().log().publish(event);
+            }
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! The places at which the rules and hooks of administrators decide. They see a stanza once, where it enters the server.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use protocol::{Jid, Kind, MessageType, Stanza, StanzaError};
+
+use crate::{Context, Flow, Router, Session, is_news};
+
+/// Rules and hooks. An error is a refusal, for the sender.
+#[async_trait]
+pub trait Policy: Send + Sync {
+    /// Applies the rules to a stanza, which they may change. It never waits.
+    ///
+    /// # Errors
+    /// If a rule refuses the stanza.
+    fn apply_rules(&self, router: &Router, stanza: &mut Stanza) -> Result<(), StanzaError>;
+
+    /// Whether a hook may have to be asked about a stanza.
+    fn has_hooks(&self, router: &Router, stanza: &Stanza) -> bool;
+
+    /// Asks the hooks about a stanza, which they may change. `client` has sent it, if it is of a local account.
+    async fn ask_hooks(
+        &self,
+        router: &Router,
+        stanza: &mut Stanza,
+        client: Option<&Session>,
+    ) -> Result<(), StanzaError>;
+
+    /// Applies the rules to a stanza that a room passes on to the user `to`, whom only the room knows.
+    ///
+    /// # Errors
+    /// If a rule refuses it, or would change it.
+    fn check_passed_on(&self, router: &Router, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError>;
+
+    /// Applies the rules for entering to a user who gets the address `occupant` in another way: by a change of the
+    /// nickname, or by a post.
+    ///
+    /// # Errors
+    /// If a rule refuses it.
+    fn check_occupant(&self, router: &Router, user: &Jid, occupant: &Jid) -> Result<(), StanzaError>;
+
+    /// Asks the rules and hooks whether a user may create a room.
+    async fn check_new_room(&self, router: &Router, creator: &Jid, room: &Jid) -> Result<(), StanzaError>;
+}
+
+impl Router {
+    fn policy(&self) -> Option<&dyn Policy> {
+        self.features().ports().policy.as_deref()
+    }
+
+    /// Whether a stanza that enters the server may have to wait for a hook.
+    pub(crate) fn may_wait_for_hooks(&self, stanza: &Stanza) -> bool {
+        self.policy().is_some_and(|policy| policy.has_hooks(self, stanza))
+    }
+
+    /// Lets rules and hooks decide about a stanza. Returns false if it is dropped.
+    pub(crate) async fn screen(&self, flow: &mut Flow<'_>) -> Result<bool, StanzaError> {
+        let Some(policy) = self.policy() else { return Ok(true) };
+        let mut outcome = policy.apply_rules(self, &mut flow.stanza);
+        if outcome.is_ok() && policy.has_hooks(self, &flow.stanza) {
+            let client = flow.sender.map(AsRef::as_ref);
+            client.inspect(|client| client.continue_in_background());
+            outcome = policy.ask_hooks(self, &mut flow.stanza, client).await;
+            // A client that has resumed its stream meanwhile sends the stanza again.
+            if let (Some(client), Some(number)) = (client, flow.number)
+                && !client.pending_acks.is_current(number)
+            {
+                return Ok(false);
+            }
+        }
+        match outcome {
+            Err(error) if self.is_refused_silently(flow) => {
+                self.trace_refusal(&flow.stanza, &error);
+                Ok(false)
+            }
+            outcome => outcome.map(|()| true),
+        }
+    }
+
+    /// Routes a stanza of another server or of a component, if rules and hooks allow it. They are not asked about what
+    /// the block list refuses.
+    pub(crate) async fn screen_and_dispatch(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        match self.blocklist().refuses(&flow.stanza) || self.screen(flow).await? {
+            true => self.dispatch(flow).await,
+            false => Ok(()),
+        }
+    }
+
+    /// A client would show an error for each typing notification. A room elsewhere would remove its occupant.
+    fn is_refused_silently(&self, flow: &Flow<'_>) -> bool {
+        let is_for_room = || flow.stanza.to.as_ref().is_some_and(|to| self.is_relay(to));
+        match flow.stanza.kind {
+            Kind::Message(MessageType::Groupchat) if flow.sender.is_none() && !is_for_room() => true,
+            Kind::Message(_) => crate::is_transient(&flow.stanza) || !is_news(&flow.stanza) && !is_for_room(),
+            _ => false,
+        }
+    }
+}
+
+/// Rules and hooks, for rooms.
+impl Context {
+    /// See [`Policy::check_passed_on`].
+    ///
+    /// # Errors
+    /// If a rule refuses the stanza.
+    pub fn check_passed_on(&self, stanza: &Stanza, to: &Jid) -> Result<(), StanzaError> {
+        let policy = self.router.policy();
+        policy.map_or(Ok(()), |policy| policy.check_passed_on(&self.router, stanza, to))
+    }
+
+    /// See [`Policy::check_occupant`].
+    ///
+    /// # Errors
+    /// If a rule refuses it.
+    pub fn check_occupant(&self, user: &Jid, occupant: &Jid) -> Result<(), StanzaError> {
+        let policy = self.router.policy();
+        policy.map_or(Ok(()), |policy| policy.check_occupant(&self.router, user, occupant))
+    }
+
+    /// See [`Policy::check_new_room`].
+    ///
+    /// # Errors
+    /// If a rule or a hook refuses it.
+    pub async fn check_new_room(&self, creator: &Jid, room: &Jid) -> Result<(), StanzaError> {
+        match self.router.policy() {
+            Some(policy) => policy.check_new_room(&self.router, creator, room).await,
+            None => Ok(()),
+        }
+    }
+}

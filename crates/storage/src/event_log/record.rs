@@ -1,0 +1,84 @@
+//! The stored form of an event. Its data is JSON already, so a server passes on events of later versions, too.
+
+use std::fmt::Write as _;
+
+use events::{Content, EventData, EventType, Filter, Subject};
+use serde::{Deserialize, Serialize};
+
+use crate::LogId;
+
+/// An event in a block.
+// Stored: never change the fields.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct EventRecord<'a> {
+    id: i64,
+    kind: &'a str,
+    #[serde(borrow)]
+    hosts: [&'a str; 2],
+    #[serde(borrow)]
+    addresses: [&'a str; 2],
+    /// [`EventData`] as JSON.
+    data: &'a str,
+    /// [`Content`] as JSON. Empty if there is none.
+    content: &'a str,
+}
+
+impl<'a> EventRecord<'a> {
+    pub(super) fn encode(id: LogId, subject: &Subject<'_>, data: &EventData, content: Option<&Content>) -> Vec<u8> {
+        const PLAIN: &str = "events have only texts and numbers";
+        let data = serde_json::to_string(data).expect(PLAIN);
+        let content = content.map_or_else(String::new, |it| serde_json::to_string(it).expect(PLAIN));
+        let record = EventRecord {
+            id: id.raw(),
+            kind: subject.kind.name(),
+            hosts: subject.hosts,
+            addresses: subject.addresses,
+            data: &data,
+            content: &content,
+        };
+        postcard::to_extend(&record, Vec::with_capacity(data.len() + content.len() + 160)).expect(PLAIN)
+    }
+
+    /// The events of a block, each with its bytes.
+    pub(super) fn decode(mut block: &'a [u8]) -> impl Iterator<Item = (Self, &'a [u8])> {
+        std::iter::from_fn(move || match postcard::take_from_bytes::<Self>(block) {
+            Ok((record, rest)) => Some((record, block.split_off(..block.len() - rest.len())?)),
+            Err(_) if block.is_empty() => None,
+            Err(error) => {
+                tracing::error!(target: "events", %error, "stored events are damaged; they are left out");
+                None
+            }
+        })
+    }
+
+    /// ID of the event.
+    #[must_use]
+    pub fn id(&self) -> LogId {
+        LogId::from_raw(self.id)
+    }
+
+    /// The event as a subscriber gets it: an [`events::Event`] in JSON, on one line. `None` if the filter leaves it out.
+    #[must_use]
+    pub fn to_json(&self, position: i64, filter: &Filter) -> Option<String> {
+        let subject = Subject {
+            kind: EventType::named(self.kind)?,
+            hosts: self.hosts,
+            addresses: self.addresses,
+        };
+        if !filter.matches(&subject) {
+            return None;
+        }
+        let (id, members) = (self.id(), self.data.strip_prefix('{')?.strip_suffix('}')?);
+        let mut json = String::with_capacity(members.len() + self.content.len() + 120);
+        let time = id.time();
+        let _ = write!(
+            json,
+            r#"{{"id":"{id}","timestamp":"{time}","cursor":"{position}",{members}"#
+        );
+        if filter.with_texts && !self.content.is_empty() {
+            json.extend([r#","content":"#, self.content]);
+        }
+        json.push('}');
+        Some(json)
+    }
+}

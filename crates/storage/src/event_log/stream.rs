@@ -1,0 +1,195 @@
+//! The stream of all events, in one order for the whole cluster.
+//!
+//! A position is the time at which its event was numbered, in microseconds since 1970, or the one after the last. So
+//! cursors stay valid if the database goes back to a backup.
+
+use jiff::Timestamp;
+
+use super::{EventRecord, Events, blocks, length};
+use crate::db::{Row, Sql, args, many};
+use crate::{LogId, StorageError};
+
+/// Blocks, and bytes of them, that are numbered in one transaction.
+const NUMBERED_MAX: (i64, i64) = (1_000, 8 << 20);
+
+/// Blocks, and bytes of them, that a reader gets at once.
+const READ_MAX: (i64, i64) = (500, 512 << 10);
+
+/// Blocks that are deleted in one statement.
+const DELETED_MAX: i64 = 100;
+
+/// Consecutive events of the stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EventBlock {
+    /// Position of the event before the first one. A reader whose cursor is smaller has missed events.
+    pub after_position: i64,
+    first_position: i64,
+    bytes: Vec<u8>,
+}
+
+/// The events behind a cursor.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// Time at which the first one was numbered. `None` if there is none.
+    pub since: Option<Timestamp>,
+    /// Size of all, in bytes.
+    pub bytes: u64,
+    /// Position of the last event that has expired, if that is behind the cursor.
+    pub expired: Option<i64>,
+}
+
+impl EventBlock {
+    /// Its events, each with its position.
+    pub fn events(&self) -> impl Iterator<Item = (i64, EventRecord<'_>)> {
+        (self.first_position..).zip(EventRecord::decode(&self.bytes).map(|(record, _)| record))
+    }
+}
+
+impl Events {
+    /// The greatest ID of the events that are committed, and not in the stream yet.
+    #[crate::boxed]
+    pub async fn newest_unnumbered(&self) -> Result<Option<LogId>, StorageError> {
+        let row = self.db.row("SELECT MAX(last_id) FROM new_events", args![]).await?;
+        Ok(row.map_or(Ok(None), |row| row.maybe_int(0))?.map(LogId::from_raw))
+    }
+
+    /// Moves committed events up to this ID to the stream, in the order of their IDs. Returns `false` if they were too
+    /// many for one call. Several servers may call it at the same time.
+    #[crate::boxed]
+    pub async fn number(&self, up_to: LogId, now: Timestamp) -> Result<bool, StorageError> {
+        const SIZES: &str = "SELECT id, bytes FROM new_events WHERE id <= ? ORDER BY id LIMIT ?";
+        const LAST: Sql = Sql::locking("SELECT value FROM counters WHERE name = 'events'");
+        const TOTAL: &str = "SELECT value FROM counters WHERE name = 'event_bytes'";
+        const READ: &str = "SELECT id, events FROM new_events WHERE id <= ?";
+        const DELETE: &str = concat!("DELETE FROM new_events WHERE id IN (", many!("?"), ")");
+        const KEEP: &str = "INSERT INTO new_events (id, last_id, bytes, events) VALUES (?, ?, ?, ?)";
+        const ADD: &str = "INSERT INTO event_blocks (last_position, first_position, after_position, bytes_before, \
+                           bytes, events) VALUES (?, ?, ?, ?, ?, ?)";
+        const SET: &str = "UPDATE counters SET value = ? WHERE name = ?";
+        let sizes = self.db.rows(SIZES, args![up_to, NUMBERED_MAX.0 + 1]).await?;
+        let left_out = sizes
+            .get(fitting(&sizes, NUMBERED_MAX)?)
+            .map(|row| row.int(0))
+            .transpose()?;
+        let horizon = left_out.map_or(up_to, |id| LogId::from_raw(id - 1));
+
+        let mut tx = self.db.begin().await?;
+        let mut last = counter(tx.row(LAST, args![]).await?)?;
+        let mut total = counter(tx.row(TOTAL, args![]).await?)?;
+        let rows = tx.rows(READ, args![horizon]).await?;
+        let ids = rows.iter().map(|row| Ok([row.int(0)?.into()]));
+        let ids: Vec<_> = ids.collect::<Result<_, StorageError>>()?;
+        tx.execute_for_rows(DELETE.into(), &ids).await?;
+
+        let read: Vec<Vec<u8>> = rows.iter().map(|row| row.bytes(1)).collect::<Result<_, _>>()?;
+        let events = read.iter().flat_map(|block| EventRecord::decode(block));
+        let mut events: Vec<_> = events.map(|(record, bytes)| (record.id(), bytes)).collect();
+        events.sort_by_key(|(id, _)| *id);
+        events.dedup_by_key(|(id, _)| *id);
+        let (due, later) = events.split_at(events.partition_point(|(id, _)| *id <= horizon));
+        tx.add_new_events(KEEP.into(), later).await?;
+
+        for (block, bytes) in blocks(due) {
+            let first = now.as_microsecond().max(last + 1);
+            let (end, size) = (first + length(block.len()) - 1, length(bytes.len()));
+            tx.execute(ADD, args![end, first, last, total, size, bytes.as_slice()])
+                .await?;
+            (last, total) = (end, total + size);
+        }
+        tx.execute(SET, args![last, "events"]).await?;
+        tx.execute(SET, args![total, "event_bytes"]).await?;
+        tx.commit().await?;
+        Ok(left_out.is_none())
+    }
+
+    /// Position of the last event in the stream; 0 before the first.
+    #[crate::boxed]
+    pub async fn last_position(&self) -> Result<i64, StorageError> {
+        counter(
+            self.db
+                .row("SELECT value FROM counters WHERE name = 'events'", args![])
+                .await?,
+        )
+    }
+
+    /// Reads the next blocks behind a cursor. The first one may have earlier events, too.
+    #[crate::boxed]
+    pub async fn read(&self, after: i64) -> Result<Vec<EventBlock>, StorageError> {
+        const SIZES: &str =
+            "SELECT last_position, bytes FROM event_blocks WHERE last_position > ? ORDER BY last_position LIMIT ?";
+        const READ: &str = "SELECT after_position, first_position, events FROM event_blocks \
+                            WHERE last_position > ? AND last_position <= ? ORDER BY last_position";
+        let sizes = self.db.rows(SIZES, args![after, READ_MAX.0]).await?;
+        let Some(last) = sizes[..fitting(&sizes, READ_MAX)?].last() else {
+            return Ok(Vec::new());
+        };
+        let read = |row: &Row| {
+            Ok(EventBlock {
+                after_position: row.int(0)?,
+                first_position: row.int(1)?,
+                bytes: row.bytes(2)?,
+            })
+        };
+        self.db
+            .rows(READ, args![after, last.int(0)?])
+            .await?
+            .iter()
+            .map(read)
+            .collect()
+    }
+
+    /// Describes the events behind a cursor.
+    #[crate::boxed]
+    pub async fn backlog(&self, after: i64) -> Result<Backlog, StorageError> {
+        const NEXT: &str = "SELECT after_position, first_position, \
+                            (SELECT value FROM counters WHERE name = 'event_bytes') - bytes_before \
+                            FROM event_blocks WHERE last_position > ? ORDER BY last_position LIMIT 1";
+        // Read first: a block that comes in between must not look like an expired one.
+        let last = self.last_position().await?;
+        let row = self.db.row(NEXT, args![after]).await?;
+        let expired = row.as_ref().map_or(Ok(last), |row| row.int(0))?;
+        Ok(Backlog {
+            since: row.as_ref().map(|row| row.time(1)).transpose()?,
+            bytes: row.map_or(Ok(0), |row| row.int(2))?.unsigned_abs(),
+            expired: (expired > after).then_some(expired),
+        })
+    }
+
+    /// Deletes the events before a time, and the oldest ones while all have more than `max_bytes`. Returns the number of
+    /// deleted blocks.
+    #[crate::boxed]
+    pub async fn expire(&self, before: Timestamp, max_bytes: u64) -> Result<u64, StorageError> {
+        const OLDEST: &str = "SELECT last_position, \
+                              (SELECT value FROM counters WHERE name = 'event_bytes') - bytes_before \
+                              FROM event_blocks ORDER BY last_position LIMIT ?";
+        const DELETE: &str = "DELETE FROM event_blocks WHERE last_position <= ?";
+        let mut deleted = 0;
+        loop {
+            let mut last = None;
+            for row in self.db.rows(OLDEST, args![DELETED_MAX]).await? {
+                if row.time(0)? < before || row.int(1)?.unsigned_abs() > max_bytes {
+                    last = Some(row.int(0)?);
+                }
+            }
+            let Some(last) = last else { return Ok(deleted) };
+            deleted += self.db.execute(DELETE, args![last]).await?;
+        }
+    }
+}
+
+fn counter(row: Option<Row>) -> Result<i64, StorageError> {
+    row.ok_or_else(|| StorageError::corrupt("a counter of the events is missing"))?
+        .int(0)
+}
+
+/// Number of the first blocks that are within the limits; at least one. The second column of a row is its size.
+fn fitting(sizes: &[Row], (max_blocks, max_bytes): (i64, i64)) -> Result<usize, StorageError> {
+    let mut bytes = 0;
+    for (count, row) in sizes.iter().enumerate() {
+        if bytes >= max_bytes || length(count) >= max_blocks {
+            return Ok(count);
+        }
+        bytes += row.int(1)?;
+    }
+    Ok(sizes.len())
+}

@@ -1,0 +1,131 @@
+//! Idempotency keys of the messages that programs send. A key is claimed before its message is sent, so two servers never
+//! send it at the same time.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::db::{Db, Sql, args};
+use crate::{LogDirection, LogId, StorageError};
+
+/// Time around an attempt in which its message gets its ID. It includes the differences of clocks.
+const ATTEMPT_WINDOW: Duration = Duration::from_secs(60);
+
+/// The keys of all senders.
+#[derive(Clone)]
+pub struct IdempotencyKeys {
+    db: Db,
+}
+
+/// The last attempt with a key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SendAttempt {
+    /// SHA-256 of the sender and the key.
+    pub key_hash: Vec<u8>,
+    /// SHA-256 of the request.
+    pub request_hash: Vec<u8>,
+    /// The `id` of the message. It is random, and the same in all attempts.
+    pub message_id: String,
+    /// Start of the attempt.
+    pub claimed_at: Timestamp,
+    /// Whether the message is known to be sent.
+    pub is_sent: bool,
+}
+
+impl IdempotencyKeys {
+    pub(crate) fn new(db: Db) -> Self {
+        Self { db }
+    }
+
+    /// Claims a key for a first attempt. Returns the attempt that has the key now: this one, or an earlier one. `None`
+    /// if that one has just given it up.
+    #[crate::boxed]
+    pub async fn claim(&self, new: &SendAttempt) -> Result<Option<SendAttempt>, StorageError> {
+        macro_rules! add {
+            ($else:literal) => {
+                concat!(
+                    "INSERT INTO idempotency_keys (key_hash, request_hash, message_id, claimed_at, is_sent) \
+                     VALUES (?, ?, ?, ?, 0) ",
+                    $else
+                )
+            };
+        }
+        const ADD: Sql = Sql::differing(
+            add!("ON CONFLICT (key_hash) DO NOTHING"),
+            add!("ON DUPLICATE KEY UPDATE key_hash = key_hash"),
+        );
+        const GET: &str =
+            "SELECT request_hash, message_id, claimed_at, is_sent FROM idempotency_keys WHERE key_hash = ?";
+        let (key, request) = (new.key_hash.as_slice(), new.request_hash.as_slice());
+        self.db
+            .execute(ADD, args![key, request, new.message_id.as_str(), new.claimed_at])
+            .await?;
+        let Some(row) = self.db.row(GET, args![key]).await? else {
+            return Ok(None);
+        };
+        Ok(Some(SendAttempt {
+            key_hash: new.key_hash.clone(),
+            request_hash: row.bytes(0)?,
+            message_id: row.text(1)?,
+            claimed_at: row.time(2)?,
+            is_sent: row.flag(3)?,
+        }))
+    }
+
+    /// Takes the key of an attempt that has not come to its end. Returns `false` if somebody else was faster.
+    #[crate::boxed]
+    pub async fn take_over(&self, old: &SendAttempt, now: Timestamp) -> Result<bool, StorageError> {
+        const TAKE: &str =
+            "UPDATE idempotency_keys SET claimed_at = ? WHERE key_hash = ? AND claimed_at = ? AND is_sent = 0";
+        let values = args![now, old.key_hash.as_slice(), old.claimed_at];
+        Ok(self.db.execute(TAKE, values).await? > 0)
+    }
+
+    /// Whether the message log has the message of an attempt, in a row of this direction.
+    #[crate::boxed]
+    pub async fn is_logged(&self, attempt: &SendAttempt, direction: LogDirection) -> Result<bool, StorageError> {
+        macro_rules! find {
+            ($position:literal) => {
+                concat!(
+                    "SELECT id FROM message_log WHERE id >= ? AND id < ? AND owner_kind + 0 < 2 AND direction = ? AND ",
+                    $position,
+                    " > 0 LIMIT 1"
+                )
+            };
+        }
+        const FIND: Sql = Sql::of_each(
+            find!("instr(stanza, ?)"),
+            find!("POSITION(? IN stanza)"),
+            find!("INSTR(stanza, ?)"),
+        );
+        let [from, to] = [crate::earlier, crate::later]
+            .map(|shift| LogId::first_at(shift(attempt.claimed_at, ATTEMPT_WINDOW).as_microsecond()));
+        let values = args![from, to, direction.column(), attempt.message_id.as_bytes()];
+        Ok(self.db.row(FIND, values).await?.is_some())
+    }
+
+    /// Notes that the message of a key is sent.
+    #[crate::boxed]
+    pub async fn mark_sent(&self, attempt: &SendAttempt) -> Result<(), StorageError> {
+        const MARK: &str = "UPDATE idempotency_keys SET is_sent = 1 WHERE key_hash = ?";
+        self.db
+            .execute(MARK, args![attempt.key_hash.as_slice()])
+            .await
+            .map(drop)
+    }
+
+    /// Gives up the key of an attempt whose message was refused.
+    #[crate::boxed]
+    pub async fn release(&self, attempt: &SendAttempt) -> Result<(), StorageError> {
+        const RELEASE: &str = "DELETE FROM idempotency_keys WHERE key_hash = ? AND claimed_at = ? AND is_sent = 0";
+        let values = args![attempt.key_hash.as_slice(), attempt.claimed_at];
+        self.db.execute(RELEASE, values).await.map(drop)
+    }
+
+    /// Deletes the keys that were last used before this time. Returns their number.
+    #[crate::boxed]
+    pub async fn forget_before(&self, time: Timestamp) -> Result<u64, StorageError> {
+        const FORGET: &str = "DELETE FROM idempotency_keys WHERE claimed_at < ?";
+        self.db.execute(FORGET, args![time]).await
+    }
+}

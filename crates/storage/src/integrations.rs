@@ -1,0 +1,235 @@
+//! Webhooks, feeds, hooks and rules: their settings, and how they are doing.
+
+use jiff::Timestamp;
+
+use crate::db::{Db, Row, args};
+use crate::{HostId, StorageError};
+
+/// Kind of an integration. Each kind has names of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum IntegrationKind {
+    /// Events are pushed to an address.
+    Webhook,
+    /// A program reads events.
+    Feed,
+    /// A program is asked before a decision.
+    Hook,
+    /// A decision without a program.
+    Rule,
+}
+
+/// What an administrator sets of an integration.
+#[derive(Debug, Clone, Copy)]
+pub struct NewIntegration<'a> {
+    /// Its kind.
+    pub kind: IntegrationKind,
+    /// Its name, of at most 64 bytes.
+    pub name: &'a str,
+    /// Its host; `None` for the whole server.
+    pub host: Option<HostId>,
+    /// Whether an owner has set it.
+    pub is_of_owner: bool,
+    /// Its settings as JSON.
+    pub settings: &'a str,
+    /// The encrypted key for its signatures.
+    pub secret: Option<&'a [u8]>,
+}
+
+/// A stored integration.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Integration {
+    /// Its kind.
+    pub kind: IntegrationKind,
+    /// Its name.
+    pub name: String,
+    /// Domain of its host; `None` for the whole server.
+    pub host: Option<String>,
+    /// Whether an owner has set it.
+    pub is_of_owner: bool,
+    /// Its settings as JSON.
+    pub settings: String,
+    /// The encrypted key for its signatures.
+    pub secret: Option<Vec<u8>>,
+    /// Changes whenever an administrator changes it.
+    pub version: i64,
+    /// End of the stream of events at its creation. It gets no earlier ones.
+    pub start_position: i64,
+    /// Position of the last event that it has got.
+    pub position: i64,
+    /// Times that a rule has matched, or that a hook was asked.
+    pub hits: u64,
+    /// Failed requests: all of a hook, and those of a webhook since its last success.
+    pub failures: u64,
+    /// Time and reason of the last failure.
+    pub last_failure: Option<(Timestamp, String)>,
+    /// Time at which a webhook has found that events expired before it could send them.
+    pub lost_at: Option<Timestamp>,
+}
+
+/// The integrations of all hosts.
+#[derive(Clone)]
+pub struct Integrations {
+    db: Db,
+}
+
+macro_rules! select {
+    ($rest:literal) => {
+        concat!(
+            "SELECT i.kind, i.name, h.domain, i.is_of_owner, i.settings, i.secret, i.version, i.start_position, \
+             i.done_position, i.hits, i.failures, i.failed_at, i.failure, i.lost_at \
+             FROM integrations i LEFT JOIN hosts h ON h.id = i.host_id ",
+            $rest
+        )
+    };
+}
+
+impl IntegrationKind {
+    const ALL: [Self; 4] = [Self::Webhook, Self::Feed, Self::Hook, Self::Rule];
+
+    /// The name in the table, and in logs.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Webhook => "webhook",
+            Self::Feed => "feed",
+            Self::Hook => "hook",
+            Self::Rule => "rule",
+        }
+    }
+}
+
+impl Integrations {
+    pub(crate) fn new(db: Db) -> Self {
+        Self { db }
+    }
+
+    /// Reads all, sorted by name. Kinds of later versions are left out.
+    #[crate::boxed]
+    pub async fn list(&self) -> Result<Vec<Integration>, StorageError> {
+        let rows = self.db.rows(select!("ORDER BY i.name"), args![]).await?;
+        rows.iter()
+            .filter_map(|row| Integration::read(row).transpose())
+            .collect()
+    }
+
+    /// Finds one.
+    #[crate::boxed]
+    pub async fn get(&self, kind: IntegrationKind, name: &str) -> Result<Option<Integration>, StorageError> {
+        const GET: &str = select!("WHERE i.kind = ? AND i.name = ?");
+        let row = self.db.row(GET, args![kind.word(), name]).await?;
+        row.as_ref().map_or(Ok(None), Integration::read)
+    }
+
+    /// Adds one, or replaces the one with the version `replaced`. All nodes are notified. Returns `false` if somebody
+    /// else has added, changed or removed it meanwhile.
+    #[crate::boxed]
+    pub async fn put(&self, new: &NewIntegration<'_>, replaced: Option<i64>) -> Result<bool, StorageError> {
+        // The counter of the properties never has a value twice, so a removed one and its successor differ.
+        const ADD: &str = "INSERT INTO integrations (host_id, is_of_owner, settings, secret, kind, name, version, \
+                           start_position, done_position, hits, failures) SELECT ?, ?, ?, ?, ?, ?, p.value, e.value, \
+                           e.value, 0, 0 FROM counters p, counters e WHERE p.name = 'properties' AND e.name = 'events'";
+        const CHANGE: &str = "UPDATE integrations SET host_id = ?, is_of_owner = ?, settings = ?, secret = ?, \
+                              version = (SELECT value FROM counters WHERE name = 'properties') \
+                              WHERE kind = ? AND name = ? AND version = ?";
+        let (host, kind) = (new.host.map(HostId::get), new.kind.word());
+        let mut values = args![host, new.is_of_owner, new.settings, new.secret, kind, new.name].to_vec();
+        values.extend(replaced.map(crate::db::Value::from));
+        match self
+            .db
+            .change_host(replaced.map_or(ADD, |_| CHANGE).into(), &values)
+            .await
+        {
+            Err(StorageError::Conflict(_)) => Ok(false),
+            changed => Ok(changed? > 0),
+        }
+    }
+
+    /// Removes one, unless it was changed since it was read. All nodes are notified.
+    #[crate::boxed]
+    pub async fn remove(&self, it: &Integration) -> Result<bool, StorageError> {
+        const REMOVE: &str = "DELETE FROM integrations WHERE kind = ? AND name = ? AND version = ?";
+        let values = args![it.kind.word(), it.name.as_str(), it.version];
+        Ok(self.db.change_host(REMOVE.into(), values).await? > 0)
+    }
+
+    /// Lets a webhook continue after this position at once, and forgets its lost events. All nodes are notified.
+    #[crate::boxed]
+    pub async fn restart(&self, it: &Integration, position: i64) -> Result<bool, StorageError> {
+        const RESTART: &str = "UPDATE integrations SET done_position = ?, lost_at = NULL, \
+                               version = (SELECT value FROM counters WHERE name = 'properties') \
+                               WHERE kind = ? AND name = ? AND version = ?";
+        let values = args![position, it.kind.word(), it.name.as_str(), it.version];
+        Ok(self.db.change_host(RESTART.into(), values).await? > 0)
+    }
+
+    /// Notes that the events up to this position have arrived. Does nothing if the integration was changed meanwhile.
+    #[crate::boxed]
+    pub async fn advance(&self, it: &Integration, position: i64) -> Result<(), StorageError> {
+        const ADVANCE: &str = "UPDATE integrations SET done_position = ?, failures = 0 \
+                               WHERE kind = ? AND name = ? AND version = ? AND done_position < ?";
+        let values = args![position, it.kind.word(), it.name.as_str(), it.version, position];
+        self.db.execute(ADVANCE, values).await.map(drop)
+    }
+
+    /// Notes that events have expired before a webhook could send them.
+    #[crate::boxed]
+    pub async fn note_loss(&self, it: &Integration, at: Timestamp) -> Result<(), StorageError> {
+        const NOTE: &str = "UPDATE integrations SET lost_at = ? WHERE kind = ? AND name = ?";
+        self.db
+            .execute(NOTE, args![at, it.kind.word(), it.name.as_str()])
+            .await
+            .map(drop)
+    }
+
+    /// Adds to the counts of hits and failures. `last_failure` replaces the stored one.
+    #[crate::boxed]
+    pub async fn count(
+        &self,
+        (kind, name): (IntegrationKind, &str),
+        (hits, failures): (u32, u32),
+        last_failure: Option<&(Timestamp, String)>,
+    ) -> Result<(), StorageError> {
+        const COUNT: &str = "UPDATE integrations SET hits = hits + ?, failures = failures + ?, \
+                             failed_at = COALESCE(?, failed_at), failure = COALESCE(?, failure) \
+                             WHERE kind = ? AND name = ?";
+        let (at, why) = last_failure.map(|(at, why)| (*at, why.as_str())).unzip();
+        let values = args![i64::from(hits), i64::from(failures), at, why, kind.word(), name];
+        self.db.execute_once(COUNT, values).await.map(drop)
+    }
+
+    /// Bare JIDs of the members of a group.
+    #[crate::boxed]
+    pub async fn members(&self, host: &str, group: &str) -> Result<Vec<String>, StorageError> {
+        const MEMBERS: &str = "SELECT a.localpart, o.domain FROM roster_groups g JOIN hosts h ON h.id = g.host_id \
+                               JOIN roster_group_members m ON m.group_id = g.id JOIN accounts a ON a.id = m.account_id \
+                               JOIN hosts o ON o.id = a.host_id WHERE h.domain = ? AND g.name = ?";
+        let rows = self.db.rows(MEMBERS, args![host, group]).await?;
+        rows.iter()
+            .map(|row| Ok(format!("{}@{}", row.text(0)?, row.text(1)?)))
+            .collect()
+    }
+}
+
+impl Integration {
+    fn read(row: &Row) -> Result<Option<Self>, StorageError> {
+        let word = row.text(0)?;
+        let Some(kind) = IntegrationKind::ALL.into_iter().find(|kind| kind.word() == word) else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            kind,
+            name: row.text(1)?,
+            host: row.maybe_text(2)?,
+            is_of_owner: row.flag(3)?,
+            settings: row.text(4)?,
+            secret: row.maybe_bytes(5)?,
+            version: row.int(6)?,
+            start_position: row.int(7)?,
+            position: row.int(8)?,
+            hits: row.int(9)?.unsigned_abs(),
+            failures: row.int(10)?.unsigned_abs(),
+            last_failure: row.maybe_time(11)?.zip(row.maybe_text(12)?),
+            lost_at: row.maybe_time(13)?,
+        }))
+    }
+}

@@ -1,0 +1,69 @@
+//! Incoming webhooks: secret addresses at which programs post to a room. Only hashes of the secrets are stored.
+
+use jiff::Timestamp;
+
+use super::{RoomNumber, RoomService, Rooms};
+use crate::db::{Sql, args};
+use crate::{HostId, StorageError};
+
+/// The room of an incoming webhook.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WebhookRoom {
+    /// Name of the webhook.
+    pub name: String,
+    /// The service that has the room.
+    pub service: RoomService,
+    /// Localpart of the room.
+    pub localpart: String,
+}
+
+impl Rooms {
+    /// Names and creation times of the incoming webhooks of a room, sorted by name.
+    #[crate::boxed]
+    pub async fn webhooks(&self, room: RoomNumber) -> Result<Vec<(String, Timestamp)>, StorageError> {
+        const LIST: &str = "SELECT name, created_at FROM room_webhooks WHERE room_id = ? ORDER BY name";
+        let rows = self.db.rows(LIST, args![room.get()]).await?;
+        rows.iter().map(|row| Ok((row.text(0)?, row.time(1)?))).collect()
+    }
+
+    /// Adds an incoming webhook, or gives it another secret. Its name has at most 255 bytes.
+    #[crate::boxed]
+    pub async fn put_webhook(&self, room: RoomNumber, name: &str, secret_hash: &[u8]) -> Result<(), StorageError> {
+        const PUT: Sql = Sql::differing(
+            "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
+             ON CONFLICT (room_id, name) DO UPDATE SET secret_hash = excluded.secret_hash, \
+             created_at = excluded.created_at",
+            "INSERT INTO room_webhooks (room_id, name, secret_hash, created_at) VALUES (?, ?, ?, ?) \
+             ON DUPLICATE KEY UPDATE secret_hash = VALUES(secret_hash), created_at = VALUES(created_at)",
+        );
+        let values = args![room.get(), name, secret_hash, self.clock.now()];
+        self.db.execute(PUT, values).await.map(drop)
+    }
+
+    /// Removes an incoming webhook. Returns `false` if there is none.
+    #[crate::boxed]
+    pub async fn remove_webhook(&self, room: RoomNumber, name: &str) -> Result<bool, StorageError> {
+        const REMOVE: &str = "DELETE FROM room_webhooks WHERE room_id = ? AND name = ?";
+        Ok(self.db.execute(REMOVE, args![room.get(), name]).await? > 0)
+    }
+
+    /// Finds the room of a secret, unless that room is destroyed.
+    #[crate::boxed]
+    pub async fn find_webhook(&self, secret_hash: &[u8]) -> Result<Option<WebhookRoom>, StorageError> {
+        const FIND: &str = "SELECT w.name, r.host_id, r.name FROM room_webhooks w JOIN rooms r ON r.id = w.room_id \
+                            WHERE w.secret_hash = ? AND r.destroyed_at IS NULL";
+        let Some(row) = self.db.row(FIND, args![secret_hash]).await? else {
+            return Ok(None);
+        };
+        let key = row.text(2)?;
+        let (subdomain, localpart) = RoomService::split_key(&key);
+        Ok(Some(WebhookRoom {
+            name: row.text(0)?,
+            service: RoomService {
+                host: HostId::new(row.int(1)?),
+                subdomain: subdomain.to_owned(),
+            },
+            localpart: localpart.to_owned(),
+        }))
+    }
+}

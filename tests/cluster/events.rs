@@ -1,0 +1,231 @@
+//! Events and the messages of programs while servers die.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context as _, Result, ensure};
+use protocol::{Element, ns};
+use serde_json::{Value, json};
+use testkit::databases::Kind;
+use tests::support::{child, receiver::Receiver, tools};
+use tokio::time::{Instant, sleep};
+
+use crate::{
+    TIMEOUT,
+    acked_messages::AckClient,
+    fleet::Fleet,
+    person::{Mark, body},
+};
+
+const ROOM: &str = "garden@conference.localhost";
+const WRITERS: [&str; 3] = ["ann", "bob", "cyd"];
+/// Each server dies once, and then the first one again.
+const KILLS: usize = 4;
+
+const VERIFY: &str = "import json, sys, standardwebhooks
+webhook = standardwebhooks.Webhook(sys.argv[1])
+for headers, body in json.load(sys.stdin):
+    webhook.verify(body, headers)";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_event_is_lost_while_servers_die_and_the_receiver_fails() -> Result<()> {
+    let mut fleet = Fleet::start_cluster(Kind::Postgres, 3, &["ann", "bob", "cyd", "dan"]).await?;
+    let requests = Arc::new(AtomicUsize::new(0));
+    let receiver = Receiver::start(move |_| match requests.fetch_add(1, Ordering::SeqCst) % 12 {
+        3 => None,
+        7 => Some((500, String::new())),
+        turn => {
+            std::thread::sleep(Duration::from_millis(if turn == 10 { 700 } else { 0 }));
+            Some((204, String::new()))
+        }
+    })?;
+    let types = "message.sent,room.message,cluster.*";
+    let secret = fleet.run(
+        1,
+        &[
+            "webhook",
+            "set",
+            "all",
+            "--url",
+            &receiver.url,
+            "--types",
+            types,
+            "--texts",
+        ],
+    )?;
+    fleet.run(1, &["property", "set", "muc.user_rate_per_second", "1000"])?;
+    fleet.run(1, &["room", "create", ROOM, "--owner", "dan@localhost"])?;
+
+    // The texts that each writer has sent, in order, if the server has acknowledged them.
+    let mut acknowledged = BTreeMap::<_, Vec<String>>::new();
+    for round in 0..KILLS {
+        let (victim, mut writers) = (round % 3 + 1, Vec::new());
+        for (number, name) in WRITERS.into_iter().enumerate() {
+            writers.push(enter(&fleet, (number + round) % 3 + 1, name, round).await?);
+        }
+        for step in 0..120 {
+            for (writer, name) in writers.iter_mut().zip(WRITERS) {
+                if writer.person.has_ended() {
+                    continue;
+                }
+                match name {
+                    "cyd" => writer.send_to_room(&ROOM.parse()?).await,
+                    _ => writer.send_tracked(&"dan@localhost".parse()?).await,
+                }
+                // So there is something to check on a slow machine, too.
+                if step == 60 {
+                    writer.expect_acknowledged(TIMEOUT).await?;
+                }
+            }
+            if step == 80 {
+                fleet.kill(victim);
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+        fleet.wait_members(2, TIMEOUT).await?;
+        for (number, (mut writer, name)) in writers.into_iter().zip(WRITERS).enumerate() {
+            if (number + round) % 3 + 1 != victim {
+                writer.expect_acknowledged(TIMEOUT).await?;
+            }
+            let error = writer
+                .person
+                .since(Mark::START)
+                .find(|it| it.get("type") == Some("error"));
+            ensure!(error.is_none(), "{name} got {error:?}");
+            acknowledged
+                .entry(name)
+                .or_default()
+                .extend(writer.acknowledged_texts().map(str::to_owned));
+        }
+        fleet.restart(victim)?;
+        fleet.wait_members(3, TIMEOUT).await?;
+    }
+
+    let deadline = Instant::now() + TIMEOUT * 2;
+    while let Err(error) = check(&receiver.events(), &acknowledged) {
+        ensure!(Instant::now() < deadline, error);
+        sleep(Duration::from_millis(200)).await;
+    }
+    let signed: Vec<_> = receiver
+        .requests()
+        .into_iter()
+        .map(|it| (it.headers, it.body))
+        .collect();
+    let mut python = child::bounded(tools::installed("python/bin/python")?, TIMEOUT);
+    child::run(python.args(["-c", VERIFY, secret.trim()]), &json!(signed).to_string())?;
+    fleet.finish()
+}
+
+async fn enter(fleet: &Fleet, number: usize, name: &str, round: usize) -> Result<AckClient> {
+    let (mut person, _) = fleet.go_online_with_retries(number, name).await?;
+    let occupant = format!("{ROOM}/{name}{round}");
+    person
+        .send(format!(
+            "<presence to='{occupant}'><x xmlns='{}'><history maxstanzas='0'/></x></presence>",
+            ns::MUC
+        ))
+        .await;
+    person
+        .expect("the own presence", TIMEOUT, |it| it.get("from") == Some(&occupant))
+        .await?;
+    AckClient::over(person).await
+}
+
+/// Checks that a receiver which drops repetitions by their IDs has each message once, and those of a writer in order.
+fn check(events: &[Value], acknowledged: &BTreeMap<&str, Vec<String>>) -> Result<()> {
+    let mut seen = BTreeSet::new();
+    let events: Vec<_> = events
+        .iter()
+        .filter(|event| seen.insert(event["id"].to_string()))
+        .collect();
+    for (name, texts) in acknowledged {
+        let is_own = |event: &&&Value| {
+            event["data"]["from"]
+                .as_str()
+                .is_some_and(|from| from.starts_with(name))
+        };
+        let arrived = events
+            .iter()
+            .filter(is_own)
+            .filter_map(|event| event["content"]["body"].as_str());
+        let arrived: Vec<_> = arrived.filter(|text| texts.iter().any(|it| it == text)).collect();
+        ensure!(
+            texts.len() > 200,
+            "only {} messages of {name} were acknowledged",
+            texts.len()
+        );
+        ensure!(
+            arrived == *texts,
+            "{} events for {} messages of {name}, or another order",
+            arrived.len(),
+            texts.len()
+        );
+    }
+    for kind in ["cluster.left", "cluster.joined"] {
+        let count = events.iter().filter(|event| event["type"] == kind).count();
+        ensure!(count >= KILLS, "{count} events {kind}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_is_repeated_at_all_servers_sends_one_message() -> Result<()> {
+    let mut fleet = Fleet::start_cluster(Kind::Postgres, 3, &["ann", "bob"]).await?;
+    let mut bob = fleet.go_online(3, "bob").await?;
+    let send = |fleet: &Fleet, number, key: &str| -> Result<Value> {
+        let arguments = [
+            "message",
+            "send",
+            "--json",
+            "--from",
+            "ann@localhost",
+            "bob@localhost",
+            key,
+            "--idempotency-key",
+            key,
+        ];
+        Ok(serde_json::from_str(&fleet.run(number, &arguments)?)?)
+    };
+    let keys = ["one", "two", "three", "four"];
+    for key in keys {
+        let fleet = &fleet;
+        let answers = std::thread::scope(|scope| {
+            let requests = [1, 2, 3, 1, 2, 3].map(|number| scope.spawn(move || send(fleet, number, key)));
+            requests
+                .into_iter()
+                .map(|request| request.join().ok().context("a panic")?)
+                .collect::<Result<Vec<_>>>()
+        })?;
+        ensure!(
+            answers.iter().all(|answer| answer["id"] == answers[0]["id"]),
+            "{answers:?}"
+        );
+        ensure!(
+            answers.iter().filter(|answer| answer["is_repeated"] == false).count() == 1,
+            "{answers:?}"
+        );
+    }
+    send(&fleet, 1, "five")?;
+    bob.expect("the fifth message", TIMEOUT, |it| body(it).as_deref() == Some("five"))
+        .await?;
+    fleet.kill(1);
+    fleet.wait_members(2, TIMEOUT).await?;
+    ensure!(send(&fleet, 2, "five")?["is_repeated"] == true);
+    send(&fleet, 2, "six")?;
+    bob.expect("the last message", TIMEOUT, |it: &Element| {
+        body(it).as_deref() == Some("six")
+    })
+    .await?;
+    let received: Vec<_> = bob.since(Mark::START).filter_map(body).collect();
+    ensure!(
+        received == ["one", "two", "three", "four", "five", "six"],
+        "{received:?}"
+    );
+    fleet.finish()
+}

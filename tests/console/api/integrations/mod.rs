@@ -1,0 +1,134 @@
+//! Other programs listen, decide and speak, with a real server.
+
+mod events;
+mod hooks;
+mod rules;
+mod sending;
+
+use std::{
+    io::{BufRead, BufReader, Write},
+    net::TcpStream,
+};
+
+use protocol::{Element, Jid, ns, xep::component::handshake};
+use serde_json::{Value, json};
+use testkit::client::{Client, Connect};
+
+use super::program::Program;
+use crate::fixture::{Fixture, PASSWORD};
+
+const ROOM: &str = "garden@conference.localhost";
+
+impl Fixture {
+    fn owner(&self) -> Program {
+        self.program("owner", &["owner"])
+    }
+
+    /// Logs in. Returns the failure if that is refused.
+    async fn try_log_in(&self, address: &str) -> Result<Client, Element> {
+        let (connect, jid) = (
+            Connect::DirectTls(self.server.addresses().c2s_tls),
+            address.parse::<Jid>().unwrap(),
+        );
+        connect.log_in(&jid, PASSWORD).await?.bind("desk").await
+    }
+
+    async fn online(&self, address: &str) -> Client {
+        let mut client = self.try_log_in(address).await.unwrap();
+        client.available().await;
+        client
+    }
+
+    /// Connects as a component. Returns a function that sends.
+    fn component(&self, domain: &str, secret: &str) -> impl FnMut(&str) + use<> {
+        let mut stream = TcpStream::connect(self.server.addresses().components.unwrap()).unwrap();
+        write!(
+            stream,
+            "<stream:stream xmlns='{}' xmlns:stream='{}' to='{domain}'>",
+            ns::COMPONENT,
+            ns::STREAM
+        )
+        .unwrap();
+        let mut tags = BufReader::new(stream.try_clone().unwrap())
+            .split(b'>')
+            .map_while(|tag| String::from_utf8(tag.ok()?).ok());
+        let id = tags
+            .find_map(|tag| Some(tag.split_once(" id='")?.1.split_once('\'')?.0.to_owned()))
+            .unwrap();
+        write!(stream, "<handshake>{}</handshake>", handshake(&id, secret)).unwrap();
+        assert_eq!(tags.next().unwrap(), "<handshake/");
+        std::thread::spawn(move || tags.for_each(drop));
+        move |xml| stream.write_all(xml.as_bytes()).unwrap()
+    }
+
+    /// Tries to register an account. Returns the answer.
+    async fn register(&self, name: &str) -> String {
+        let (mut wire, _) = Connect::DirectTls(self.server.addresses().c2s_tls)
+            .open("localhost")
+            .await;
+        let fields = format!("<username>{name}</username><password>{PASSWORD}</password>");
+        wire.send(format!(
+            "<iq type='set' id='r'><query xmlns='jabber:iq:register'>{fields}</query></iq>"
+        ))
+        .await;
+        wire.element().await.to_xml()
+    }
+}
+
+fn create_room(owner: &Program) {
+    owner
+        .post("/rooms", &json!({ "jid": ROOM, "owner": "owner@localhost" }))
+        .is(201);
+}
+
+fn chat(to: &str, body: &str) -> String {
+    let kind = if to == ROOM { "groupchat" } else { "chat" };
+    format!("<message to='{to}' type='{kind}'><body>{body}</body></message>")
+}
+
+/// Asks to enter a room. Returns the answer.
+async fn enter(client: &mut Client, occupant: &str) -> String {
+    client
+        .send(format!("<presence to='{occupant}'><x xmlns='{}'/></presence>", ns::MUC))
+        .await;
+    client
+        .receive(|it| it.name == "presence" && it.get("from") == Some(occupant))
+        .await
+        .to_xml()
+}
+
+async fn ask_for_slot(client: &mut Client, name: &str) -> String {
+    let request = format!("<request xmlns='{}' filename='{name}' size='5'/>", ns::HTTP_UPLOAD);
+    client.ask("get", Some("upload.localhost"), &request).await.to_xml()
+}
+
+async fn with_body(client: &mut Client) -> Element {
+    client
+        .receive(|it| it.name == "message" && it.find("body", ns::CLIENT).is_some())
+        .await
+}
+
+async fn next_body(client: &mut Client) -> String {
+    with_body(client).await.find("body", ns::CLIENT).unwrap().own_text()
+}
+
+async fn next_error(client: &mut Client) -> String {
+    client.receive(|it| it.get("type") == Some("error")).await.to_xml()
+}
+
+/// The first entry of a list, such as `hooks`, with this name.
+fn listed(owner: &Program, list: &str, name: &str) -> Value {
+    let all = owner.get(&format!("/{list}")).is(200).json();
+    all[list]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["name"] == name)
+        .unwrap()
+        .clone()
+}
+
+#[track_caller]
+fn assert_has(text: &str, part: &str) {
+    assert!(text.contains(part), "{part:?} is not in {text}");
+}

@@ -1,0 +1,194 @@
+//! Rules.
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::{ROOM, ask_for_slot, assert_has, chat, create_room, enter, listed, next_body, next_error, with_body};
+use crate::fixture::{Fixture, eventually};
+
+#[tokio::test]
+async fn a_rule_keeps_a_group_apart_on_every_way_and_follows_its_members() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let owner = fixture.owner();
+    create_room(&owner);
+    let wall = json!({ "actions": ["message", "contact_request"], "from": ["group:traders@localhost"], "to": ["bob@localhost"], "text": "a wall" });
+    owner.put("/rules/wall", &wall).says(422, "has no group traders");
+    owner
+        .post("/groups", &json!({ "host": "localhost", "name": "traders" }))
+        .is(201);
+    owner.put("/rules/wall", &wall).is(200);
+    let (mut alice, mut bob) = (
+        fixture.online("alice@localhost").await,
+        fixture.online("bob@localhost").await,
+    );
+    enter(&mut bob, &format!("{ROOM}/Bob")).await;
+    enter(&mut alice, &format!("{ROOM}/Alice")).await;
+    alice.send(chat("bob@localhost", "before")).await;
+    assert_eq!(next_body(&mut bob).await, "before");
+
+    owner
+        .post(
+            "/groups/localhost/traders/members",
+            &json!({ "members": ["alice@localhost"] }),
+        )
+        .is(200);
+    let bot = fixture.bot("send:alice@localhost");
+    eventually(|| {
+        bot.post(
+            "/messages",
+            &json!({ "to": "bob@localhost", "xml": "<ping xmlns='urn:x'/>", "text": "x" }),
+        )
+        .status
+            == 422
+    })?;
+    bob.all().await;
+    let copy =
+        "<addresses xmlns='http://jabber.org/protocol/address'><address type='bcc' jid='bob@localhost'/></addresses>";
+    let invitation = "<x xmlns='http://jabber.org/protocol/muc#user'><invite to='bob@localhost'/></x>";
+    for stanza in [
+        chat("bob@localhost/desk", "direct"),
+        chat(&format!("{ROOM}/Bob"), "private"),
+        format!("<message to='localhost' type='chat'>{copy}<body>copy</body></message>"),
+        format!("<message to='{ROOM}'>{invitation}</message>"),
+        "<presence to='bob@localhost' type='subscribe'/>".to_owned(),
+        format!("<iq to='{ROOM}/Bob' type='set' id='o'><jingle xmlns='urn:xmpp:jingle:1' action='session-initiate'/></iq>"),
+        "<iq to='bob@localhost/desk' type='set' id='c'><jingle xmlns='urn:xmpp:jingle:1' action='session-initiate'/></iq>".to_owned(),
+    ] {
+        alice.send(&stanza).await;
+        assert_has(&next_error(&mut alice).await, "a wall");
+    }
+    alice.send("<message to='bob@localhost' type='chat'><composing xmlns='http://jabber.org/protocol/chatstates'/></message>").await;
+    assert!(alice.all().await.iter().all(|it| it.get("type") != Some("error")));
+    assert_eq!(bob.all().await, []);
+    bob.send(chat("alice@localhost", "the other way")).await;
+    assert_eq!(next_body(&mut alice).await, "the other way");
+    Ok(())
+}
+
+#[tokio::test]
+async fn words_are_masked_links_refused_and_hits_counted() -> Result<()> {
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__COMPONENTS__SECRETS", "gateway.localhost=swordfish")?;
+    let [(_, owner), (_, chief), _] = fixture.programs();
+    let mut browser = fixture.logged_in("owner");
+    let form = [
+        ("name", "words"),
+        ("actions", "message"),
+        ("words", "darn\r\nheck*"),
+        ("effect", "mask"),
+        ("order", "100"),
+    ];
+    browser
+        .post("/", "/integrations/rules", &form)
+        .confirms("/integrations/rules", "It was saved.");
+    owner
+        .put(
+            "/rules/links",
+            &json!({ "actions": ["message"], "links": true, "allowed_links": ["example.org"] }),
+        )
+        .is(200);
+    owner
+        .put(
+            "/rules/vip",
+            &json!({ "actions": ["message"], "from": ["carol@other.test"], "effect": "allow", "order": 1 }),
+        )
+        .is(200);
+    owner
+        .put(
+            "/rules/trial",
+            &json!({ "actions": ["message"], "words": ["what"], "only_count": true }),
+        )
+        .is(200);
+    chief
+        .put(
+            "/rules/open",
+            &json!({ "actions": ["message"], "effect": "allow", "order": 2 }),
+        )
+        .is(200);
+    chief
+        .put(
+            "/rules/closed",
+            &json!({ "actions": ["message"], "from": ["dave@other.test"], "order": 1 }),
+        )
+        .is(200);
+    let (mut alice, mut bob) = (
+        fixture.online("alice@localhost").await,
+        fixture.online("bob@localhost").await,
+    );
+    let (mut carol, mut dave) = (
+        fixture.online("carol@other.test").await,
+        fixture.online("dave@other.test").await,
+    );
+
+    let html = "<html xmlns='http://jabber.org/protocol/xhtml-im'><body xmlns='http://www.w3.org/1999/xhtml'>da<b>rn</b></body></html>";
+    let others = format!("<body xml:lang='de'>Darn</body>{html}</message>");
+    alice
+        .send(chat("bob@localhost", "What the HECKing https://example.org/").replace("</message>", &others))
+        .await;
+    let masked = with_body(&mut bob).await.to_xml();
+    assert_has(&masked, "What the ******* https://example.org/");
+    assert!(!masked.contains("Darn") && !masked.contains("xhtml"), "{masked}");
+    alice.send(chat("bob@localhost", "see https://evil.example/")).await;
+    assert_has(&next_error(&mut alice).await, "policy-violation");
+    let mut gateway = fixture.component("gateway.localhost", "swordfish");
+    gateway(&chat("bob@localhost", "darn"));
+    assert_eq!(next_body(&mut bob).await, "****");
+
+    dave.send(chat("bob@localhost", "closed") + &chat("carol@other.test", "open"))
+        .await;
+    assert_has(&next_error(&mut dave).await, "policy-violation");
+    carol.send(chat("bob@localhost", "darn")).await;
+    assert_eq!(
+        [next_body(&mut bob).await, next_body(&mut carol).await],
+        ["darn", "open"]
+    );
+    for (rule, hits) in [("words", 2), ("links", 1), ("trial", 1), ("vip", 1), ("closed", 1)] {
+        eventually(|| listed(&owner, "rules", rule)["state"]["hits"] == hits)?;
+    }
+    browser
+        .get("/integrations/rules?change=words")
+        .says(200, "Hits: 2")
+        .says(200, "darn\nheck*</textarea>");
+    Ok(())
+}
+
+#[tokio::test]
+async fn rules_decide_about_logins_names_rooms_and_files() -> Result<()> {
+    let fixture = Fixture::start_with("HEARTH_PROPERTIES__REGISTRATION__ENABLED", "true")?;
+    let owner = fixture.owner();
+    let names = json!({ "actions": ["registration", "room_creation", "room_entry", "upload"], "words": ["*staff*", "*.exe"], "text": "reserved" });
+    owner.put("/rules/names", &names).is(200);
+    for (name, from, network) in [
+        ("office", "bob@localhost", "!10.0.0.0/8"),
+        ("here", "alice@localhost", "!127.0.0.1"),
+    ] {
+        owner
+            .put(
+                &format!("/rules/{name}"),
+                &json!({ "actions": ["login"], "from": [from], "networks": [network] }),
+            )
+            .is(200);
+    }
+    assert_has(
+        &fixture.try_log_in("bob@localhost").await.err().unwrap().to_xml(),
+        "account-disabled",
+    );
+    assert_has(&fixture.register("thestaff").await, "reserved");
+    let mut alice = fixture.online("alice@localhost").await;
+    assert_has(
+        &enter(&mut alice, "staffroom@conference.localhost/Alice").await,
+        "reserved",
+    );
+    assert_has(&enter(&mut alice, &format!("{ROOM}/Staff")).await, "reserved");
+    assert_has(&ask_for_slot(&mut alice, "setup.EXE").await, "reserved");
+    enter(&mut alice, &format!("{ROOM}/Alice")).await;
+    alice.send(format!("<presence to='{ROOM}/Staff'/>")).await;
+    assert_has(&next_error(&mut alice).await, "reserved");
+    let post = json!({ "to": ROOM, "text": "hello", "nickname": "Staff" });
+    fixture
+        .bot("send:bob@localhost")
+        .post("/messages", &post)
+        .says(422, "reserved");
+    owner.delete("/rules/names").is(204);
+    assert_has(&ask_for_slot(&mut alice, "setup.EXE").await, "<put");
+    Ok(())
+}

@@ -1,0 +1,89 @@
+//! A program that gets webhooks and answers hooks.
+
+use std::{
+    collections::BTreeMap,
+    io::{BufRead, BufReader, Read, Write},
+    net::{Ipv4Addr, TcpListener, TcpStream},
+    sync::{Arc, Mutex, PoisonError, Weak},
+    thread,
+};
+
+use anyhow::Result;
+use serde_json::Value;
+
+/// An HTTP server on this machine.
+pub struct Receiver {
+    /// Its address.
+    pub url: String,
+    requests: Arc<Mutex<Vec<Request>>>,
+}
+
+/// A request.
+#[derive(Debug, Clone)]
+pub struct Request {
+    /// Its headers, by their names in lower case.
+    pub headers: BTreeMap<String, String>,
+    /// Its body.
+    pub body: String,
+    /// Status of the answer.
+    pub status: u16,
+}
+
+/// Status and body of an answer. Without one, the connection is closed.
+pub type Answer = Option<(u16, String)>;
+
+impl Receiver {
+    /// Starts it. `answer` gets the JSON of each request, in a thread of its own. A redirect leads back to the receiver.
+    pub fn start(answer: impl Fn(&Value) -> Answer + Send + Sync + 'static) -> Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let (url, requests) = (format!("http://{}/secret-path", listener.local_addr()?), Arc::default());
+        let (kept, answer) = (Arc::downgrade(&requests), Arc::new(answer));
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten().take_while(|_| kept.strong_count() > 0) {
+                let (kept, answer) = (kept.clone(), answer.clone());
+                thread::spawn(move || serve(&stream, &*answer, &kept));
+            }
+        });
+        Ok(Self { url, requests })
+    }
+
+    /// The requests that were answered so far.
+    #[must_use]
+    pub fn requests(&self) -> Vec<Request> {
+        self.requests.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The events in the requests that were answered with success.
+    #[must_use]
+    pub fn events(&self) -> Vec<Value> {
+        let taken = self.requests().into_iter().filter(|request| request.status < 300);
+        let bodies = taken.filter_map(|request| serde_json::from_str::<Value>(&request.body).ok());
+        bodies
+            .flat_map(|body| body["events"].as_array().cloned().unwrap_or(vec![body]))
+            .collect()
+    }
+}
+
+fn serve(mut stream: &TcpStream, answer: &dyn Fn(&Value) -> Answer, kept: &Weak<Mutex<Vec<Request>>>) -> Option<()> {
+    let mut reader = BufReader::new(stream);
+    loop {
+        let head = reader
+            .by_ref()
+            .lines()
+            .map_while(Result::ok)
+            .take_while(|line| !line.is_empty());
+        let field = |line: String| {
+            line.split_once(": ")
+                .map(|(name, value)| (name.to_lowercase(), value.to_owned()))
+        };
+        let headers: BTreeMap<_, _> = head.filter_map(field).collect();
+        let mut body = vec![0; headers.get("content-length")?.parse().ok()?];
+        reader.read_exact(&mut body).ok()?;
+        let (status, text) = answer(&serde_json::from_slice(&body).ok()?)?;
+        let body = String::from_utf8(body).ok()?;
+        kept.upgrade()?.lock().ok()?.push(Request { headers, body, status });
+        let length = text.len();
+        let response = format!("HTTP/1.1 {status} X\r\nLocation: /moved\r\nContent-Length: {length}\r\n\r\n{text}");
+        stream.write_all(response.as_bytes()).ok()?;
+    }
+}
