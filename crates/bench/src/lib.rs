@@ -11,6 +11,7 @@
 //! | the cost of phones that sleep | [`sleep`] |
 //! | the move from Openfire | [`import`] |
 //! | logins with tokens, and during a comparison with a source of accounts | [`sources`] |
+//! | the cost of a webhook and of rules | [`integrations`] |
 //! | response times of the console's pages | [`console`] |
 
 pub mod archive;
@@ -24,6 +25,7 @@ pub mod descriptors;
 mod hearth;
 pub mod histogram;
 pub mod import;
+pub mod integrations;
 mod machine;
 mod ports;
 mod postgres;

@@ -9,6 +9,7 @@ use crate::cluster::{Cluster, Growth};
 use crate::compare::Compare;
 use crate::console::Console;
 use crate::import::Import;
+use crate::integrations::Integrations;
 use crate::sleep::Sleep;
 use crate::sources::Sources;
 use clap::{Parser, Subcommand};
@@ -46,6 +47,8 @@ enum Subcommands {
     Sources(Sources),
     /// Measure the time and the memory of an import from Openfire.
     Import(Import),
+    /// Measure the cost of a message with a webhook for all messages, and with 100 rules.
+    Integrations(Integrations),
     #[command(hide = true)]
     Under(under::Under),
 }
@@ -64,6 +67,7 @@ impl Command {
             Subcommands::Sleep(sleep) => sleep.execute(),
             Subcommands::Import(import) => import.execute(),
             Subcommands::Sources(sources) => sources.execute(),
+            Subcommands::Integrations(integrations) => integrations.execute(),
             Subcommands::Under(under) => under.execute(),
         }
     }

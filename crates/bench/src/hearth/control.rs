@@ -86,6 +86,11 @@ impl Control {
         entries.context("there is no cache of sessions").map(Some)
     }
 
+    /// Sets something at a path of the API.
+    pub(crate) fn put(&mut self, path: &str, body: &Value) -> anyhow::Result<()> {
+        self.ask("PUT", path, &body.to_string()).map(drop)
+    }
+
     /// Adds a source of accounts, or changes it. A change starts a comparison.
     pub(crate) fn set_source(&mut self, kind: &str, settings: &Value) -> anyhow::Result<()> {
         let body = format!("{{\"settings\":{settings}}}");
