@@ -118,6 +118,8 @@ impl Diagnostics {
     /// Reads the current state.
     #[crate::boxed]
     pub async fn run(&self) -> Health {
+        // On a slow database, the many statements of this report would push all others out of the list.
+        let slow = self.db.stats.slow();
         let (version, bytes, tables, migrations, shared) = tokio::join!(
             with_timeout(self.version()),
             with_timeout(self.bytes()),
@@ -134,7 +136,7 @@ impl Diagnostics {
             tables,
             migrations,
             slow_millis: self.db.stats.slow_millis(),
-            slow: self.db.stats.slow(),
+            slow,
             shared,
         }
     }

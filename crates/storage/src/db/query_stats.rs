@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::{Clock, SystemClock};
 
-/// Maximum number of slow statements in the list. The program has few more statements.
+/// Maximum number of slow statements in the list. The oldest entry makes room.
 const SLOW_MAX: usize = 100;
 /// Default duration from which a statement counts as slow.
 const SLOW_MILLIS: u64 = 500;
