@@ -41,7 +41,7 @@ const SURPLUS_WIDTH: &str = "
 /// characters may.
 const BROKEN_WORDS: &str = r"
     const broken = [];
-    const places = 'th, td, dt, h1, h2, h3, label, legend, button, .topics a, .figures li';
+    const places = 'th, td, dt, h1, h2, h3, label, legend, button, .topics a, .tiles li';
     for (const element of document.querySelectorAll(places)) {
         const texts = document.createTreeWalker(element, NodeFilter.SHOW_TEXT);
         while (texts.nextNode()) {
@@ -96,6 +96,8 @@ const fn screen(name: &'static str, width: u32, height: u32, is_phone: bool, is_
 
 pub(crate) const DESKTOP: Screen = screen("desktop.light", 1280, 900, false, false);
 pub(crate) const DARK_DESKTOP: Screen = screen("desktop.dark", 1280, 900, false, true);
+/// What the browser leaves of a screen that is 800 pixels high.
+pub(crate) const LAPTOP: Screen = screen("laptop.light", 1280, 690, false, false);
 pub(crate) const PHONE: Screen = screen("phone.light", 390, 844, true, false);
 /// All screens. [`DESKTOP`] is the last one, so that a test continues on it after [`Chromium::check_layout`].
 pub(crate) const SCREENS: &[Screen] = &[PHONE, screen("phone.dark", 390, 844, true, true), DARK_DESKTOP, DESKTOP];
@@ -310,7 +312,7 @@ impl Chromium {
     }
 
     /// Sends a command of the Chrome DevTools Protocol.
-    async fn devtools(&self, command: &'static str, parameters: &Value) -> Result<()> {
+    pub(crate) async fn devtools(&self, command: &'static str, parameters: &Value) -> Result<()> {
         let body = json!({ "cmd": command, "params": parameters }).to_string();
         self.page.issue_cmd(DevtoolsCommand { body }).await.context(command)?;
         Ok(())

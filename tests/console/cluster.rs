@@ -57,14 +57,14 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
     browsers[1]
         .until_selector(".drawing .link.up ~ .link.up ~ .link.up")
         .await?;
-    let show = "document.querySelector('.links').scrollIntoView()";
+    let show = "document.querySelector('#drawing').scrollIntoView()";
     browsers[1].page.execute(show, Vec::new()).await?;
     browsers[1].check_layout(&[DESKTOP], "clustering.three").await?;
 
     // Caches and entries of one server, shown by another one.
     browsers[0].click_live(Locator::LinkText("n2")).await?;
-    browsers[0].until("The last 24 hours").await?;
-    browsers[0].until_selector("[data-live=now] polyline").await?;
+    browsers[0].until("Processor wait time").await?;
+    browsers[0].until_selector(".chart path[d^=M]").await?;
     browsers[0].check_layout(&[DESKTOP], "node").await?;
     browsers[0].click_live(Locator::LinkText("sessions")).await?;
     browsers[0].until("Entries").await?;
@@ -82,7 +82,8 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
     let is_there = browsers[1].page.execute(is_there, Vec::new()).await?;
     ensure!(is_there == json!(true), "the row of n1 was replaced");
     println!("a killed server is shown gone after {:.1?}", began.elapsed());
-    browsers[1].until("silent for").await?;
+    browsers[1].until("n3 is down").await?;
+    browsers[1].until_selector(".drawing .cross").await?;
     browsers[1].check_layout(&[DESKTOP], "clustering.killed").await?;
 
     // Clustering can be disabled on another server's page, which asks first.
@@ -153,14 +154,20 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
         let mut open_page = sessions::events(&first, "/cluster/nodes/n2/events")?;
         until_event(&mut open_page, "2 members, senior n", within)?;
         let home = fleet.servers.remove(1).kill();
-        let silent = "<span class=\"dot warn\"></span>1 of 2 members: n2 silent since";
+        let silent = "<span class=\"dot bad\"></span>1 of 2 members: n2 silent since";
         until_event(&mut open_page, silent, within)?;
-        until_event(&mut open_page, "silent for", within)?;
+        until_event(&mut open_page, "Silent for", within)?;
         until(&mut first, "/settings", silent, within)?;
-        until(&mut first, "/", "<a href=\"/cluster/nodes/n2\">Server n2</a>", within)?;
+        until(
+            &mut first,
+            "/",
+            "href=\"/cluster/nodes/n2\">Show the server</a>",
+            within,
+        )?;
         let list = first.get("/cluster").body;
         ensure!(
-            list.find(">n2</a>") < list.find(">n1</a>"),
+            list.find(">n2 is down</a>")
+                .is_some_and(|down| Some(down) < list.find(">n1</a>")),
             "the failed one is first: {list}"
         );
         until(
@@ -171,14 +178,23 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
         )?;
         first.get("/logs?level=warn").says(200, "server=&#34;n2&#34;");
         let page = first.get("/cluster/nodes/n2");
-        page.says(200, "silent for").says(200, "n2 does not answer");
+        page.says(200, "Silent for").says(200, "n2 does not answer");
         ensure!(!page.body.contains("/drain\""), "{}", page.body);
+
+        until(&mut first, "/cluster/outages", "n2 failed", within)?;
+        first.get("/cluster/outages").says(200, "not back yet");
 
         // The restarted server has another number. Its old address leads to the same page.
         fleet.servers.push(home.start()?);
         until(&mut first, "/settings", "2 members, senior n", within)?;
         first.get(&old).redirects_to("/cluster/nodes/n2");
         until(&mut first, "/cluster/nodes/n2", "/cluster/nodes/n2/drain\"", within)?;
+        first.get("/").says(200, "n2 failed").says(200, "back after ");
+        let outages = fleet.servers[1].home().hearth(&["cluster", "outages"], "")?;
+        ensure!(
+            outages.matches(" n2 ").count() == 1 && outages.contains("failed"),
+            "{outages}"
+        );
         first.get("/cluster/nodes/n9").says(404, "the number or name n9");
         Ok(())
     })
@@ -280,7 +296,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
         println!("the slowest page was {slowest:.1?}");
         let node = second.get(&page);
         node.says(200, "Its caches are unknown").says(200, "No metrics: ");
-        until(&mut second, "/cluster", "silent for", within)?;
+        until(&mut second, "/cluster", " is down", within)?;
         until(&mut second, "/cluster", "one of 2 members", within)?;
         fleet.signal(2, Signal::SIGCONT)?;
         until(&mut second, "/cluster", "one of 3 members", within)?;

@@ -9,7 +9,7 @@ use testkit::client::{Client, Connect};
 use tests::support::process::{DOMAIN, Server};
 
 use crate::{
-    chromium::{Chromium, DARK_DESKTOP, PHONE, SCREENS, Screen, https},
+    chromium::{Chromium, DARK_DESKTOP, LAPTOP, PHONE, SCREENS, Screen, https},
     fixture::PASSWORD,
     published::ask,
 };
@@ -63,6 +63,8 @@ const PAGES: &[(&str, &str)] = &[
     ("blocklist", "/blocklist"),
     ("statistics", "/statistics"),
     ("clustering", "/cluster"),
+    ("outages", "/cluster/outages"),
+    ("charts", "/cluster/charts"),
     ("clustering-off", "/cluster/off"),
     ("server", "/cluster/nodes/1"),
     ("cache", "/cluster/nodes/1/caches/failed%20logins%20by%20address"),
@@ -167,6 +169,7 @@ async fn english_pages_fit_every_screen() -> Result<()> {
     browser.check_layout(SCREENS, "login.en").await?;
     browser.log_in(console, "romeo").await?;
     check_pages(&browser, console, SCREENS, "en").await?;
+    check_local_time(&browser, console).await?;
     check_inspector(&browser, console, &mut server.juliet).await?;
     browser.open(&format!("{console}/cluster")).await?;
     browser.until("SQLite is for one server alone").await?;
@@ -187,6 +190,12 @@ async fn german_pages_fit_a_phone_and_a_desktop() -> Result<()> {
     browser.log_in(console, "romeo").await?;
     browser.click(".foot button[value=de]").await?;
     browser.until("Übersicht").await?;
+    // The window of a laptop with 1280 × 800 pixels.
+    browser.emulate(LAPTOP).await?;
+    let hidden = "const side = document.querySelector('.side'); \
+                  return [side.scrollHeight - side.clientHeight, side.scrollWidth - side.clientWidth]";
+    let hidden = browser.page.execute(hidden, Vec::new()).await?;
+    ensure!(hidden == json!([0, 0]), "the menu is too high and too wide by {hidden}");
     check_pages(&browser, console, &[PHONE, DARK_DESKTOP], "de").await?;
     browser.open(&format!("{console}/logs")).await?;
     for words in ["Weiter", "Anhalten"] {
@@ -206,6 +215,20 @@ async fn check_pages(browser: &Chromium, console: &str, screens: &[Screen], lang
             .await
             .with_context(|| format!("{name}.{language}"))?;
     }
+    Ok(())
+}
+
+/// The first page tells the server the time zone of the browser. From then on, times are shown in it.
+async fn check_local_time(browser: &Chromium, console: &str) -> Result<()> {
+    let zone = json!({ "timezoneId": "Asia/Shanghai" });
+    browser.devtools("Emulation.setTimezoneOverride", &zone).await?;
+    browser.open(console).await?;
+    browser.open(&format!("{console}/administrators")).await?;
+    browser.until("Time zone: Asia/Shanghai").await?;
+    let hours = "const time = document.querySelector('main time'); \
+                 return (Date.parse(`${time.title}Z`) - Date.parse(time.dateTime)) / 3600000";
+    let hours = browser.page.execute(hours, Vec::new()).await?;
+    ensure!(hours == json!(8), "the time is {hours} hours ahead of UTC");
     Ok(())
 }
 

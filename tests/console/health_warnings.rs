@@ -51,15 +51,15 @@ fn last_checks(program: &Program) -> Result<Value> {
 fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    until(&mut owner, "/", "were checked less than a minute ago", TIMEOUT)?;
+    until(&mut owner, "/", "Last checked: just now", TIMEOUT)?;
     let page = owner.get("/");
-    page.says(200, "self-signed certificate for")
-        .says(200, "What to do: clients warn of it: get one from an authority");
+    page.says(200, "Self-signed certificate for")
+        .says(200, "href=\"/certificates\">Get a certificate</a>");
     // DNS says nothing about private names, and nobody can change that.
     ensure!(!page.body.contains("is a private name"), "{}", page.body);
-    fixture.logged_in("reader").get("/").says(200, "<h2>Warnings</h2>");
+    fixture.logged_in("reader").get("/").says(200, "id=\"warnings\"");
     let host_only = fixture.logged_in("chief").get("/");
-    ensure!(!host_only.body.contains("<h2>Warnings</h2>"), "{}", host_only.body);
+    ensure!(!host_only.body.contains("id=\"warnings\""), "{}", host_only.body);
 
     // Checking a domain without a server takes seconds. The page must not wait for it.
     owner
@@ -69,7 +69,7 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
             "The host was added. All running servers serve it within seconds.",
         );
     let began = Instant::now();
-    owner.get("/").says(200, "<h2>Warnings</h2>");
+    owner.get("/").says(200, "id=\"warnings\"");
     ensure!(
         began.elapsed() < Duration::from_secs(2),
         "the page took {:.1?}",
@@ -77,7 +77,7 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
     );
     // Other parts of the page name the host too, so only the warnings are searched.
     let shown = until_warnings(&mut owner, |shown| shown.contains("chat.example.org"))?;
-    ensure!(shown.matches("What to do: ").count() > 2, "{shown}");
+    ensure!(shown.contains("Show the DNS records"), "{shown}");
     Ok(())
 }
 
@@ -85,7 +85,7 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
 fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
     let fixture = Fixture::start()?;
     let (mut owner, mut reader) = (fixture.logged_in("owner"), fixture.logged_in("reader"));
-    let message = format!("self-signed certificate for {DOMAIN}");
+    let message = format!("Self-signed certificate for {DOMAIN}");
     let shown = until_warnings(&mut owner, |shown| shown.contains(&message))?;
     let (_, rest) = shown.split_once("name=\"warning\" value=\"").context("a button")?;
     let id = rest.split('"').next().unwrap_or_default();
@@ -94,18 +94,18 @@ fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
         .post("/", "/warnings/dismiss", &dismiss)
         .confirms("/", "The warning is hidden from you until it changes.");
     let (open, dismissed) = warnings(&mut owner)
-        .split_once("<h3>Dismissed</h3>")
+        .split_once("id=\"dismissed\"")
         .map(|(open, dismissed)| (open.to_owned(), dismissed.to_owned()))
         .context("a list of dismissed warnings")?;
     ensure!(!open.contains(id) && dismissed.contains(id), "{open} {dismissed}");
     ensure!(
-        !warnings(&mut reader).contains("<h3>Dismissed</h3>"),
+        !warnings(&mut reader).contains("id=\"dismissed\""),
         "only for the owner"
     );
     owner
         .post("/", "/warnings/restore", &dismiss)
         .confirms("/", "The warning is shown again.");
-    ensure!(!warnings(&mut owner).contains("<h3>Dismissed</h3>"));
+    ensure!(!warnings(&mut owner).contains("id=\"dismissed\""));
     owner
         .post("/", "/warnings/dismiss", &[("warning", "x")])
         .says(422, "This warning has changed, or its cause is gone");
@@ -116,7 +116,7 @@ fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
 fn warnings_follow_a_changed_certificate_and_the_checks_can_be_repeated() -> Result<()> {
     let (fixture, authority) = (Fixture::start()?, Authority::new()?);
     let mut owner = fixture.logged_in("owner");
-    let message = format!("self-signed certificate for {DOMAIN}");
+    let message = format!("Self-signed certificate for {DOMAIN}");
     until_warnings(&mut owner, |shown| shown.contains(&message))?;
     let issued = authority.issue(&[DOMAIN])?;
     let fields = [("chain", issued.chain.as_str()), ("key", &issued.key)];
@@ -156,7 +156,7 @@ fn a_server_with_people_on_it_is_advised_to_make_backups() -> Result<()> {
     const ADVICE: &str = "this server makes no backups by itself";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    until_warnings(&mut owner, |shown| shown.contains("were checked"))?;
+    until_warnings(&mut owner, |shown| shown.contains("Last checked"))?;
     ensure!(!warnings(&mut owner).contains(ADVICE), "five accounts are a trial");
     let fields = [
         ("name", "sixth"),

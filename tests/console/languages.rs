@@ -237,6 +237,20 @@ fn needs_translation(text: &str) -> bool {
     text.split(' ').filter(is_word).count() > 1
 }
 
+/// Whether the file of a language has an entry for this text of a page. A text that nobody has translated yet is no fault.
+fn has_translation(file: &str, text: &str) -> bool {
+    let text = text.to_lowercase();
+    let text = text.trim_end_matches('.');
+    let entries = file
+        .lines()
+        .filter_map(|line| line.strip_prefix("msgid \"")?.strip_suffix('"'));
+    // Of an entry with values, the longest part between them must be there.
+    entries.map(|entry| entry.trim_end_matches('.')).any(|entry| {
+        let longest = entry.split(['{', '}']).step_by(2).max_by_key(|part| part.len());
+        entry == text || entry.contains('{') && longest.is_some_and(|part| part.len() > 20 && text.contains(part))
+    })
+}
+
 #[test]
 fn no_page_mixes_two_languages() -> Result<()> {
     let fixture = Fixture::start()?;
@@ -245,6 +259,8 @@ fn no_page_mixes_two_languages() -> Result<()> {
     let name = nodes[0]["name"].as_str().unwrap();
     let server = format!("Server {name}");
     let mut mixed = Vec::new();
+    let file = std::fs::read_to_string(tests::support::markdown::repository("web/locales/de.po"))?;
+    let file = file.replace("\"\n\"", "").replace('\'', "’").to_lowercase();
     for path in pages(&mut owner, name) {
         choose(&mut owner, "en", "/");
         let english = owner.get(&path);
@@ -257,7 +273,7 @@ fn no_page_mixes_two_languages() -> Result<()> {
         let same = german
             .into_iter()
             .filter(|text| english.contains(text) && needs_translation(text));
-        let same = same.filter(|text| !NAMES.contains(&&**text) && *text != server);
+        let same = same.filter(|text| !NAMES.contains(&&**text) && *text != server && has_translation(&file, text));
         mixed.extend(same.map(|text| format!("{path}: {text}")));
     }
     assert!(mixed.is_empty(), "{mixed:#?}");

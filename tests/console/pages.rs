@@ -59,16 +59,13 @@ fn the_overview_shows_the_state_of_the_server() -> Result<()> {
     for words in [
         "SQLite",
         "XMPP with direct TLS",
-        "self-signed",
-        "<strong>5</strong> accounts of localhost",
-        "ready for clients",
+        "Self-signed",
+        "<span>Accounts</span> <strong>5</strong>",
+        "1 of 1 up",
         "Clustering is off",
-        " %</strong> load of ",
-        "MiB</strong> of memory",
-        "/s</strong> stanzas from and to clients",
-        "<strong>0</strong> failed logins in the last hour",
-        "<h2>All servers, the last 24 hours</h2>",
-        "<figure class=\"chart\">",
+        "<span>Failed logins</span> <strong>0</strong>",
+        "No server has been down",
+        "<a href=\"?range=24h#charts\" aria-current",
     ] {
         page.says(200, words);
     }

@@ -1,3 +1,44 @@
+// The server shows times in the time zone of the browser.
+document.cookie = `hearth-time-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; Path=/; Max-Age=31536000; SameSite=Strict`;
+
+// Times such as "2 minutes ago" stay true. They follow the clock of the server, because that of the browser may be wrong.
+(() => {
+  const words = new Intl.RelativeTimeFormat(document.documentElement.lang);
+  const offset = Number(document.body.dataset.now) - Date.now();
+  setInterval(() => {
+    for (const time of document.querySelectorAll("time[data-ago]")) {
+      const minutes = (Date.parse(time.dateTime) - Date.now() - offset) / 60000;
+      const [unit, size] = [["day", 1440], ["hour", 60], ["minute", 1]].find(([, size]) => Math.abs(minutes) >= size) ?? [];
+      if (unit && Math.abs(minutes) < 31 * 1440) time.textContent = words.format(Math.trunc(minutes / size), unit);
+    }
+  }, 30000);
+})();
+
+// The values of a chart under the pointer. Each line of data-values has a position in percent, a time, and one value
+// for each line of the chart.
+(() => {
+  const add = (parent, tag, className, textContent) => parent.appendChild(Object.assign(document.createElement(tag), { className, textContent }));
+  const cursor = add(document.body, "div", "cursor");
+  const values = add(cursor, "div", "values");
+  cursor.hidden = true;
+  cursor.ariaHidden = "true";
+  addEventListener("pointermove", ({ target, clientX }) => {
+    const plot = target.closest?.("[data-values]");
+    cursor.hidden = !plot;
+    if (!plot) return;
+    const box = plot.getBoundingClientRect();
+    const away = ([place]) => Math.abs(box.left + box.width * place / 100 - clientX);
+    const [names, ...rows] = plot.dataset.values.split("\n").map((row) => row.split("\t"));
+    const [place, time, ...numbers] = rows.reduce((best, row) => away(row) < away(best) ? row : best);
+    values.replaceChildren();
+    add(values, "small", "", time);
+    numbers.forEach((number, index) => number && add(add(values, "p", `key color-${index % 8}`, names[index]), "b", "", number));
+    values.classList.toggle("left", place > 50);
+    const [left, top] = [scrollX + box.left + box.width * place / 100, scrollY + box.top];
+    Object.assign(cursor.style, { left: `${left}px`, top: `${top}px`, height: `${box.height}px` });
+  });
+})();
+
 // The menu of a phone closes with the Escape key, and when the focus leaves it.
 (() => {
   const menu = document.querySelector(".menu");
@@ -56,11 +97,11 @@ for (const button of document.querySelectorAll("[data-copy]")) {
       isNew = true;
       clearTimeout(staleTimer);
       staleTimer = undefined;
-      document.body.classList.remove("stale");
+      document.body.classList.remove("disconnected");
     });
     // After 3 seconds without a connection, the page is marked as old.
     source.addEventListener("error", () => {
-      staleTimer ??= setTimeout(() => document.body.classList.add("stale"), 3000);
+      staleTimer ??= setTimeout(() => document.body.classList.add("disconnected"), 3000);
     });
   }
 
@@ -115,6 +156,8 @@ for (const button of document.querySelectorAll("[data-copy]")) {
       if (old.data !== next.data) old.data = next.data;
       return;
     }
+    // What the user has unfolded stays so.
+    if (old.nodeName === "DETAILS") next.open = old.open;
     for (const { name } of [...old.attributes]) if (!next.hasAttribute(name)) old.removeAttribute(name);
     for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
     morph(old, next);

@@ -155,7 +155,7 @@ async fn run_change(console: &Console, user: CurrentUser, request: Request, next
     parts.extensions.insert(user);
     parts.extensions.insert(fields);
     let request = Request::from_parts(parts, Body::empty());
-    let change = language::with_language(language::current(), async move { next.run(request).await });
+    let change = language::Locale::current().scope(async move { next.run(request).await });
     console.changes.spawn(change).await.unwrap_or_else(|_| {
         error_page::bare(
             StatusCode::INTERNAL_SERVER_ERROR,

@@ -18,13 +18,14 @@ pub(crate) struct Drawing {
     pub(crate) lines: Vec<Line>,
 }
 
-/// A member of the cluster.
+/// A member of the cluster, or a server that has failed.
 pub(crate) struct Member<'a> {
     pub(crate) node: u64,
     pub(crate) name: &'a str,
     /// `good`, `warn` or `bad`.
     pub(crate) severity: &'static str,
     pub(crate) state: &'a str,
+    pub(crate) is_silent: bool,
     pub(crate) is_senior: bool,
     pub(crate) is_here: bool,
     pub(crate) report: Option<&'a NodeReport>,
@@ -33,10 +34,13 @@ pub(crate) struct Member<'a> {
 struct Dot {
     x: i32,
     y: i32,
+    /// Base line of its name, which is on the side that has no lines.
+    name_y: i32,
     name: String,
     full_name: String,
     severity: &'static str,
     state: String,
+    is_silent: bool,
     is_senior: bool,
 }
 
@@ -54,6 +58,8 @@ pub(crate) struct Line {
 }
 
 const WIDTH: i32 = 360;
+/// Center of the ring of servers.
+const CENTER: (i32, i32) = (180, 165);
 /// Up to this number of members, each line has a label. Beyond it, only lines of this server and broken ones have one.
 const LABELLED_MEMBERS: usize = 5;
 /// Maximum number of members in the diagram. A larger cluster has only the table.
@@ -71,10 +77,16 @@ impl Drawing {
         let dots = members.iter().zip(&positions).map(|(member, (x, y))| Dot {
             x: *x,
             y: *y,
+            name_y: if *y < CENTER.1 && members.len() > 2 {
+                y - 24
+            } else {
+                y + 34
+            },
             name: short(member.name),
             full_name: member.name.to_owned(),
             severity: member.severity,
             state: member.state.to_owned(),
+            is_silent: member.is_silent,
             is_senior: member.is_senior,
         });
         let pairs = (0..members.len()).flat_map(|one| (one + 1..members.len()).map(move |other| (one, other)));
@@ -103,7 +115,9 @@ impl Line {
             .into_iter()
             .filter_map(|(from, to)| end(from, to))
             .collect();
-        let state = if ends.is_empty() {
+        let state = if a.is_silent || b.is_silent {
+            "cut"
+        } else if ends.is_empty() {
             "unknown"
         } else if ends.iter().all(|end| end.is_up) {
             "up"
@@ -150,7 +164,7 @@ fn positions(count: usize) -> (Vec<(i32, i32)>, i32) {
     if count == 2 {
         return (vec![(70, 62), (290, 62)], 124);
     }
-    let (middle, radius) = ((180.0, 165.0), 128.0);
+    let (middle, radius) = ((f64::from(CENTER.0), f64::from(CENTER.1)), 122.0);
     let place = |position: usize| {
         let turn = std::f64::consts::TAU * position as f64 / count as f64;
         (
@@ -160,7 +174,7 @@ fn positions(count: usize) -> (Vec<(i32, i32)>, i32) {
     };
     let places: Vec<(i32, i32)> = (0..count).map(place).collect();
     let lowest = places.iter().map(|(_, y)| *y).max().unwrap_or_default();
-    (places, lowest + 57)
+    (places, lowest + 44)
 }
 
 /// Position of a line's label: in the middle, or nearer to one end if another line crosses there.
@@ -219,6 +233,7 @@ mod tests {
             name: "a name that is far too long to be drawn",
             severity: "good",
             state: "live",
+            is_silent: false,
             is_senior: node == 1,
             is_here: node == 1,
             report,
@@ -235,10 +250,25 @@ mod tests {
     #[test]
     fn a_link_is_up_only_if_no_end_reports_it_cut() {
         let (up, back, cut) = (report(&[(2, true)]), report(&[(1, true)]), report(&[(1, false)]));
-        check(Some(&up), Some(&back), ("up", "0.8\u{a0}ms", "1.0\u{a0}KiB/s"));
-        check(Some(&up), None, ("up", "0.8\u{a0}ms", "1.0\u{a0}KiB/s"));
+        check(Some(&up), Some(&back), ("up", "0.8\u{a0}ms", "1\u{a0}KiB/s"));
+        check(Some(&up), None, ("up", "0.8\u{a0}ms", "1\u{a0}KiB/s"));
         check(Some(&up), Some(&cut), ("cut", "cut", "no traffic"));
         check(None, None, ("unknown", "unknown", "unknown"));
+    }
+
+    #[test]
+    fn a_silent_server_stays_in_the_drawing_with_its_links_cut() {
+        let (up, back) = (report(&[(2, true)]), report(&[(1, true)]));
+        let silent = Member {
+            is_silent: true,
+            ..member(3, None)
+        };
+        let drawing = Drawing::of(&[member(1, Some(&up)), member(2, Some(&back)), silent]).unwrap();
+        assert_eq!(
+            drawing.lines.iter().map(|line| line.state).collect::<Vec<_>>(),
+            ["up", "cut", "cut"]
+        );
+        assert_eq!(drawing.render().unwrap().matches("class=\"cross\"").count(), 1);
     }
 
     #[test]

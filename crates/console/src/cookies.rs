@@ -26,6 +26,8 @@ pub(crate) enum Cookie {
     SetupDomain,
     /// The selected language.
     Language,
+    /// Name of the browser's time zone. The script of the pages sets it.
+    TimeZone,
     /// CSRF token for forms before login (double-submit cookie).
     Form,
     /// A login at a provider that is under way, encoded.
@@ -49,6 +51,7 @@ impl Cookie {
             (Self::SetupDomain, Channel::Plain) => "hearth-console-setup-domain",
             (Self::Language, Channel::Tls) => "__Host-hearth-language",
             (Self::Language, Channel::Plain) => "hearth-console-language",
+            (Self::TimeZone, _) => "hearth-time-zone",
             (Self::Form, Channel::Tls) => "__Host-hearth-form",
             (Self::Form, Channel::Plain) => "hearth-console-form",
             (Self::SignOn, Channel::Tls) => "__Host-hearth-sign-on",

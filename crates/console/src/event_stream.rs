@@ -20,7 +20,7 @@ use tokio::{
 use crate::{
     error_page::PlainError,
     frame::Banner,
-    language::{self, t},
+    language::{Locale, t},
     page_request::PageRequest,
 };
 
@@ -123,9 +123,9 @@ fn open_stream(request: PageRequest, source: impl Source, limit: &Arc<Semaphore>
         updates: SseUpdates(vec![Event::default().retry(RETRY_DELAY)]),
         _permit: permit,
     };
-    let language = language::current();
+    let locale = Locale::current();
     let events = stream::unfold(stream, move |mut stream| {
-        language::with_language(language, async move {
+        locale.clone().scope(async move {
             let event = stream.next().await?;
             Some((Ok::<_, Infallible>(event), stream))
         })

@@ -2,51 +2,107 @@
 
 use std::{fmt::Display, mem, time::Duration};
 
-use crate::language::{t, t1, t2};
-
 use jiff::{Span, Timestamp, civil::Date, tz::TimeZone};
 
-/// A time in UTC.
+use crate::language::{self, n, t, t1, t2};
+
+/// Distance from now, in days, beyond which [`ago`] gives the date.
+const AGO_DAYS_MAX: u64 = 30;
+
+/// The browser's time zone, or UTC while that is unknown. Pages show and read all times in it.
+pub(crate) fn zone() -> TimeZone {
+    language::time_zone().unwrap_or(TimeZone::UTC)
+}
+
+/// Name of [`zone`].
+pub(crate) fn zone_name() -> String {
+    zone().iana_name().unwrap_or("UTC").replace('_', " ")
+}
+
+fn local(time: &Timestamp, pattern: &str) -> String {
+    time.to_zoned(zone()).strftime(pattern).to_string()
+}
+
+/// A time that is not the browser's own says so.
+fn with_zone(text: String) -> String {
+    match language::time_zone() {
+        Some(_) => text,
+        None => text + " UTC",
+    }
+}
+
+/// A time, to the second.
 pub(crate) fn time(time: &Timestamp) -> String {
-    time.strftime("%Y-%m-%d %H:%M:%S UTC").to_string()
+    with_zone(local(time, "%Y-%m-%d %H:%M:%S"))
 }
 
-/// A time in UTC, to the minute.
+/// A time, to the minute.
 pub(crate) fn minute(time: &Timestamp) -> String {
-    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
+    with_zone(local(time, "%Y-%m-%d %H:%M"))
 }
 
-/// The date in UTC.
+/// The date.
 pub(crate) fn day(time: &Timestamp) -> String {
+    local(time, "%Y-%m-%d")
+}
+
+/// The date in UTC, for data that is counted by such days.
+pub(crate) fn utc_day(time: &Timestamp) -> String {
     time.strftime("%Y-%m-%d").to_string()
 }
 
-/// The time of day in UTC, with milliseconds.
+/// The time of day, with milliseconds.
 pub(crate) fn clock(time: &Timestamp) -> String {
-    time.strftime("%H:%M:%S%.3f").to_string()
+    local(time, "%H:%M:%S%.3f")
 }
 
-/// The time of day in UTC, to the second.
-pub(crate) fn clock_second(time: &Timestamp) -> String {
-    time.strftime("%H:%M:%S").to_string()
-}
-
-/// The time of day in UTC, to the minute.
-pub(crate) fn clock_minute(time: &Timestamp) -> String {
-    time.strftime("%H:%M").to_string()
-}
-
-/// Date and time of day in UTC, with milliseconds.
+/// Date and time of day, with milliseconds.
 pub(crate) fn moment(time: &Timestamp) -> String {
-    time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string()
+    local(time, "%Y-%m-%d %H:%M:%S%.3f")
 }
 
-/// Start of a day in UTC. `text` is a date such as 2026-11-28; `days_later` is added to it.
+/// The distance of a time from now, in its largest unit. The script of the pages keeps it up to date in the same way.
+pub(crate) fn ago(time: &Timestamp) -> String {
+    distance(*time, Timestamp::now())
+}
+
+fn distance(time: Timestamp, now: Timestamp) -> String {
+    let minutes = now.duration_since(time).as_secs().unsigned_abs() / 60;
+    match (time <= now, minutes / 1_440, minutes / 60, minutes) {
+        (.., 0) => t("just now").to_owned(),
+        (_, days, ..) if days > AGO_DAYS_MAX => day(&time),
+        (true, 0, 0, minutes) => n("{0} minute ago|{0} minutes ago", minutes),
+        (true, 0, hours, _) => n("{0} hour ago|{0} hours ago", hours),
+        (true, days, ..) => n("{0} day ago|{0} days ago", days),
+        (false, 0, 0, minutes) => n("in {0} minute|in {0} minutes", minutes),
+        (false, 0, hours, _) => n("in {0} hour|in {0} hours", hours),
+        (false, days, ..) => n("in {0} day|in {0} days", days),
+    }
+}
+
+/// Start of a day. `text` is a date such as 2026-11-28; `days_later` is added to it.
 pub(crate) fn day_start(text: &str, days_later: i64) -> Option<Timestamp> {
     let day: Date = text.parse().ok()?;
     let day = day.checked_add(Span::new().days(days_later)).ok()?;
-    let start = day.to_zoned(TimeZone::UTC).ok()?;
+    let start = day.to_zoned(zone()).ok()?;
     Some(start.timestamp())
+}
+
+/// Reads a date with a time of day, such as 2026-11-28T14:30.
+pub(crate) fn read_time(text: &str) -> Option<Timestamp> {
+    zone().to_timestamp(text.parse().ok()?).ok()
+}
+
+/// A number, with its digits in groups of three.
+pub(crate) fn count(count: u64) -> String {
+    match count {
+        0..1_000 => count.to_string(),
+        _ => t2(
+            "{0},{1}##thousands",
+            self::count(count / 1_000),
+            format_args!("{:03}", count % 1_000),
+        ),
+    }
 }
 
 /// A time in RFC 3339 format with microseconds, for other programs.
@@ -137,9 +193,12 @@ pub(crate) fn per_sec(tenths: u64) -> String {
     format!("{}/s", decimal(tenths))
 }
 
-/// Tenths as a number, with the decimal separator of the page's language.
+/// Tenths as a number, with the decimal separator of the page's language. A whole number has none.
 fn decimal(tenths: u64) -> String {
-    t2("{0}.{1}##decimal number", tenths / 10, tenths % 10)
+    match tenths % 10 {
+        0 => count(tenths / 10),
+        rest => t2("{0}.{1}##decimal number", count(tenths / 10), rest),
+    }
 }
 
 /// A size in bytes, rounded to KiB, MiB or GiB.
@@ -185,13 +244,13 @@ mod tests {
             (0, "0\u{a0}B"),
             (1023, "1023\u{a0}B"),
             (1536, "1.5\u{a0}KiB"),
-            (5 << 20, "5.0\u{a0}MiB"),
-            (3 << 30, "3.0\u{a0}GiB"),
+            (5 << 20, "5\u{a0}MiB"),
+            (3 << 30, "3\u{a0}GiB"),
         ] {
             assert_eq!(bytes(&count), expected);
         }
         for (count, expected) in [
-            (0, "0.0\u{a0}ms"),
+            (0, "0\u{a0}ms"),
             (450, "0.4\u{a0}ms"),
             (12_340, "12.3\u{a0}ms"),
             (250_000, "250\u{a0}ms"),
@@ -214,5 +273,38 @@ mod tests {
         assert_eq!(day_start("1970-01-02", 1), "1970-01-03T00:00:00Z".parse().ok());
         assert_eq!((day_start("1970-02-30", 0), day_start("", 0)), (None, None));
         assert_eq!(day_start("9999-12-31", 1), None);
+    }
+
+    #[test]
+    fn counts_and_distances_in_time_are_readable() {
+        assert_eq!([999, 1_000, 12_003_040].map(count), ["999", "1,000", "12,003,040"]);
+        for (secs, expected) in [
+            (-59, "just now"),
+            (-60, "1 minute ago"),
+            (-7_199, "1 hour ago"),
+            (-3 * 86_400, "3 days ago"),
+            (-31 * 86_400, "1969-12-01"),
+            (150, "in 2 minutes"),
+            (86_400, "in 1 day"),
+        ] {
+            assert_eq!(distance(ops::time(secs * 1_000_000), Timestamp::UNIX_EPOCH), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn times_are_shown_and_read_in_the_time_zone_of_the_browser() {
+        let at = |text: &str| text.parse::<Timestamp>().ok();
+        let berlin = language::Locale::of("en", "Europe/Berlin").scope(async {
+            let shown = ["2026-01-31T23:30Z", "2026-07-31T23:30Z"].map(|time| at(time).map(|time| minute(&time)));
+            assert_eq!(
+                shown.map(Option::unwrap_or_default),
+                ["2026-02-01 00:30", "2026-08-01 01:30"]
+            );
+            assert_eq!(day_start("2026-03-29", 1), at("2026-03-29T22:00Z"), "a day of 23 hours");
+            assert_eq!(read_time("2026-01-31T12:00"), at("2026-01-31T11:00Z"));
+        });
+        berlin.await;
+        let unknown = language::Locale::of("en", "../../etc/passwd").scope(async { minute(&Timestamp::UNIX_EPOCH) });
+        assert_eq!(unknown.await, "1970-01-01 00:00 UTC");
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     format,
     language::{t, t1, t2, translate_message},
     manual,
-    menu::{self, MenuGroup, MenuItem},
+    menu::{self, MenuGroup, Tab},
 };
 
 /// Data for the common parts of a page.
@@ -22,7 +22,7 @@ pub(crate) struct Frame {
     pub(crate) notice: Option<String>,
     pub(crate) menu: Vec<MenuGroup>,
     /// Pages under the same entry of the menu.
-    pub(crate) tabs: Vec<MenuItem>,
+    pub(crate) tabs: Vec<Tab>,
     /// Address of the chapter of the manual for this page.
     pub(crate) chapter: String,
     pub(crate) banner: Banner,
@@ -53,11 +53,12 @@ impl Frame {
     /// Data for this page and this user.
     pub(crate) fn new(title: &str, path: &str, user: &CurrentUser, headline: &ClusterSummary) -> Self {
         let role = user.actor.role();
+        let (menu, tabs) = menu::menu(role, path);
         Self {
             title: title.to_owned(),
             notice: None,
-            menu: menu::menu(role, path),
-            tabs: menu::tabs(role, path),
+            menu,
+            tabs,
             chapter: manual::chapter(path),
             banner: Banner::of(headline),
             who: user.actor.to_string(),
@@ -89,12 +90,11 @@ impl Banner {
             (NodeState::Alone, _, _) if headline.problem.is_some() => {
                 ("bad", because(t("This server is not in the cluster")))
             }
-            (NodeState::Alone, _, Some(failed)) => ("warn", format!("{}. {failed}", t("Clustering is off"))),
+            (NodeState::Alone, _, Some(failed)) => ("bad", format!("{}. {failed}", t("Clustering is off"))),
             (NodeState::Alone, _, None) => ("calm", t("Clustering is off").to_owned()),
-            (NodeState::Member, members, Some(failed)) => (
-                "warn",
-                format!("{}: {failed}", t2("{0} of {1} members", members, total)),
-            ),
+            (NodeState::Member, members, Some(failed)) => {
+                ("bad", format!("{}: {failed}", t2("{0} of {1} members", members, total)))
+            }
             (NodeState::Member, 0 | 1, None) => ("warn", t("Only member of its cluster: no failover").to_owned()),
             (NodeState::Member, members, None) => {
                 let senior = headline.senior.as_deref();
@@ -185,7 +185,7 @@ mod tests {
             failed: failed.iter().map(server).collect(),
             slow: Vec::new(),
         });
-        assert_eq!((banner.severity, banner.text.as_str()), ("warn", expected));
+        assert_eq!((banner.severity, banner.text.as_str()), ("bad", expected));
     }
 
     #[test]

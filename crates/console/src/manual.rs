@@ -44,6 +44,8 @@ const CHAPTERS: &[(&str, &str)] = &[
     ("/certificates/acme", "certificates.html#automatic-certificates-acme"),
     ("/certificates", "certificates.html"),
     ("/cluster/nodes", "cluster.html#look-after-the-servers"),
+    ("/cluster/outages", "monitoring.html#outages"),
+    ("/cluster/charts", "monitoring.html#charts"),
     ("/cluster", "cluster.html"),
     ("/compliance", "compliance.html"),
     ("/components", "federation.html#components"),

@@ -92,6 +92,7 @@ fn routes() -> Vec<Route> {
         pages::blocklist::routes(),
         pages::statistics::routes(),
         pages::cluster::routes(),
+        pages::cluster_history::routes(),
         pages::events::routes(),
         pages::node::routes(),
         pages::cache::routes(),

@@ -1,16 +1,16 @@
-//! Logs by name which other servers of the same database have failed, and which ones are back.
+//! Logs and records which other servers of the same database have failed, and which ones are back.
 
 use std::time::Duration;
 
-use ops::cluster::{Clustering, FailedServer};
+use ops::cluster::{Clustering, FailedServer, History};
 use tokio_util::sync::CancellationToken;
 
 /// Interval between two looks at the list of servers.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Logs failed servers until `stop`.
-pub(crate) async fn log_failed_servers(clustering: Clustering, stop: CancellationToken) {
-    let mut known = Vec::new();
+/// Logs and records failed servers until `stop`.
+pub(crate) async fn watch_failed_servers(clustering: Clustering, history: History, stop: CancellationToken) {
+    let (mut known, mut recorded) = (Vec::new(), Vec::new());
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
@@ -21,6 +21,13 @@ pub(crate) async fn log_failed_servers(clustering: Clustering, stop: Cancellatio
                 server = server.name,
                 "a failed server is back, or was removed from the list"
             );
+        }
+        if failed != recorded {
+            match stop.run_until_cancelled(history.record_outages(&failed)).await {
+                Some(Ok(())) => recorded.clone_from(&failed),
+                Some(Err(error)) => tracing::debug!(%error, "could not record an outage; retrying in 2 s"),
+                None => {}
+            }
         }
         known = failed;
     }

@@ -68,7 +68,8 @@ impl Slots {
         time(number.saturating_mul(self.micros()))
     }
 
-    fn micros(self) -> i64 {
+    /// The length of a slot.
+    pub(crate) fn micros(self) -> i64 {
         i64::try_from(self.0.as_micros()).unwrap_or(i64::MAX)
     }
 }

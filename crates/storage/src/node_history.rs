@@ -40,33 +40,21 @@ pub struct NodeSample {
 
 /// Maximum number of samples per query: two days.
 const SAMPLES_MAX: i64 = 2_880;
-/// Time slots of [`NodeHistory::totals`]. Servers take their samples at different moments, and
-/// a slot has several of each.
-const SLOTS: Slots = Slots(Duration::from_mins(5));
+/// Maximum number of averages per query: enough for the charts of 250 servers.
+const AVERAGES_MAX: i64 = 50_000;
 
-// Averages of each server in each slot, added up over all servers. The divisor is the length of `SLOTS`.
-macro_rules! totals {
+// Averages of each server in each slot. The columns are those of `NodeSample::read`, and the server's key.
+macro_rules! averages {
     ($divided_by:literal, $integer:literal) => {
+        averages!($divided_by, $integer, "memory_bytes" "cpu_permille" "tasks" "threads" "descriptors" "connections"
+            "sessions" "stanzas_in" "stanzas_out" "processor_wait_micros" "database_wait_micros")
+    };
+    ($divided_by:literal, $integer:literal, $($column:literal)+) => {
         concat!(
-            "SELECT slot, CAST(SUM(memory) AS ",
-            $integer,
-            "), CAST(SUM(cpu) AS ",
-            $integer,
-            "), CAST(SUM(clients) AS ",
-            $integer,
-            "), CAST(SUM(online) AS ",
-            $integer,
-            "), CAST(SUM(received) AS ",
-            $integer,
-            "), CAST(SUM(sent) AS ",
-            $integer,
-            ") FROM (SELECT at ",
-            $divided_by,
-            " 300000000 AS slot, AVG(memory_bytes) AS memory, AVG(cpu_permille) AS cpu, AVG(connections) AS clients, \
-             AVG(sessions) AS online, AVG(stanzas_in) AS received, AVG(stanzas_out) AS sent \
-             FROM node_history WHERE at >= ? AND at < ? GROUP BY server_key, at ",
-            $divided_by,
-            " 300000000) AS averages GROUP BY slot ORDER BY slot"
+            "SELECT at ", $divided_by, " ? AS slot, ",
+            $("CAST(ROUND(AVG(", $column, ")) AS ", $integer, "), ",)+
+            "server_key FROM node_history WHERE at >= ? AND at < ? GROUP BY slot, server_key \
+             ORDER BY slot, server_key LIMIT ?"
         )
     };
 }
@@ -74,7 +62,7 @@ macro_rules! totals {
 /// The samples of all servers that share the database.
 #[derive(Clone)]
 pub struct NodeHistory {
-    db: Db,
+    pub(crate) db: Db,
 }
 
 impl NodeHistory {
@@ -123,20 +111,51 @@ impl NodeHistory {
         rows.iter().rev().map(NodeSample::read).collect()
     }
 
-    /// Adds up the samples of all servers from `from` to `until`: one sample
-    /// for every five minutes, the oldest first. The last five minutes are left out until they are complete. Tasks,
-    /// threads, descriptors and waits are 0.
+    /// Reads the averages of all servers from `from` to `until`, each with the key of its server: one for each `step`
+    /// in which the server has samples, with the time at which the step begins. The oldest is first.
     #[crate::boxed]
-    pub async fn totals(&self, from: Timestamp, until: Timestamp) -> Result<Vec<NodeSample>, StorageError> {
-        const TOTALS: Sql = Sql::differing(totals!("/", "bigint"), totals!("DIV", "SIGNED"));
-        let until = SLOTS.start_of(SLOTS.number_at(until));
-        let rows = self.db.rows(TOTALS, args![from, until]).await?;
-        rows.iter().map(NodeSample::read_total).collect()
+    pub async fn averages(
+        &self,
+        from: Timestamp,
+        until: Timestamp,
+        step: Duration,
+    ) -> Result<Vec<(String, NodeSample)>, StorageError> {
+        const AVERAGES: Sql = Sql::differing(averages!("/", "bigint"), averages!("DIV", "SIGNED"));
+        let slots = Slots(step);
+        let rows = self
+            .db
+            .rows(AVERAGES, args![slots.micros(), from, until, AVERAGES_MAX])
+            .await?;
+        let read = |row: &Row| {
+            let at = slots.start_of(row.int(0)?);
+            Ok((
+                row.text(12)?,
+                NodeSample {
+                    at,
+                    ..NodeSample::read(row)?
+                },
+            ))
+        };
+        rows.iter().map(read).collect()
     }
 
-    /// Deletes the samples of all servers from before `before`. Returns their number.
+    /// Reads the time of the first sample of any server since `from`.
+    #[crate::boxed]
+    pub async fn first_since(&self, from: Timestamp) -> Result<Option<Timestamp>, StorageError> {
+        let first = "SELECT at FROM node_history WHERE at >= ? ORDER BY at LIMIT 1";
+        self.db
+            .row(first, args![from])
+            .await?
+            .map(|row| row.time(0))
+            .transpose()
+    }
+
+    /// Deletes the samples of all servers from before `before`, and the outages that began before it. Returns the
+    /// number of samples.
     #[crate::boxed]
     pub async fn prune(&self, before: Timestamp) -> Result<u64, StorageError> {
+        let prune = "DELETE FROM cluster_outages WHERE began_at < ?";
+        self.db.execute(prune, args![before.as_millisecond()]).await?;
         let prune = "DELETE FROM node_history WHERE at < ?";
         self.db.execute(prune, args![before]).await
     }
@@ -157,19 +176,6 @@ impl NodeSample {
             stanzas_out: row.int(9)?,
             processor_wait_micros: row.int(10)?,
             database_wait_micros: row.int(11)?,
-        })
-    }
-
-    fn read_total(row: &Row) -> Result<Self, StorageError> {
-        Ok(Self {
-            at: SLOTS.start_of(row.int(0)?),
-            memory_bytes: row.int(1)?,
-            cpu_permille: row.int(2)?,
-            connections: row.int(3)?,
-            sessions: row.int(4)?,
-            stanzas_in: row.int(5)?,
-            stanzas_out: row.int(6)?,
-            ..Self::default()
         })
     }
 }

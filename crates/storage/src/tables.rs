@@ -109,6 +109,7 @@ pub(crate) const TABLES: &[Table] = tables![
     "counters": Lasting,
     "cluster": Volatile,
     "cluster_node": Volatile,
+    "cluster_outages": Volatile,
     "server_ids": Volatile,
     "node_history": Volatile,
     "trace_blocks": Volatile,

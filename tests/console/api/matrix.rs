@@ -154,6 +154,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/cluster", SERVER),
     ("PUT", "/cluster", OWNER),
     ("GET", "/cluster/nodes", SERVER),
+    ("GET", "/cluster/outages", SERVER),
     ("GET", "/cluster/nodes/{node}/caches", SERVER),
     ("POST", "/cluster/nodes/{node}/drain", OWNER),
     ("POST", "/cluster/nodes/{node}/restart", OWNER),

@@ -66,7 +66,7 @@ async fn a_server_with_a_slow_database_connection_is_named_as_slow_also_without_
 /// Checks all places where an operator at server n1 learns that n2 is slow.
 fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> {
     until(owner, "/accounts", "n2 is slow", TIMEOUT)?;
-    until(owner, "/", "<a href=\"/cluster/nodes/n2\">Server n2</a>", TIMEOUT)?;
+    until(owner, "/", "href=\"/cluster/nodes/n2\">Show the server</a>", TIMEOUT)?;
     until(owner, "/", &format!("it waits for the {waits_for}"), TIMEOUT)?;
     let state = format!("<span class=\"dot warn\"></span>slow: waits for the {waits_for}");
     until(owner, "/cluster/nodes/n2", &state, TIMEOUT)?;

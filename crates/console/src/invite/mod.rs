@@ -152,7 +152,7 @@ async fn submit(State(pages): State<InvitePages>, Path(token): Path<String>, req
     let form = Fields::parse(&bytes.unwrap_or_default());
     let changes = pages.changes.clone();
     let change = async move { pages.accept(&token, &form, client, device).await };
-    let change = language::with_language(language::current(), change);
+    let change = language::Locale::current().scope(change);
     changes
         .spawn(change)
         .await

@@ -7,9 +7,11 @@ use askama::{
     Result, Values,
     filters::{Html, Safe, escape},
 };
+use jiff::Timestamp;
 use text::Translatable;
 
 use super::{filled, form};
+use crate::format;
 
 /// Translates a text.
 #[askama::filter_fn]
@@ -52,14 +54,14 @@ pub(crate) fn t3<A: Display, B: Display, C: Display>(
 #[askama::filter_fn]
 pub(crate) fn n<C: Count>(text: &'static str, _: &dyn Values, count: C) -> Result<Safe<String>> {
     let count = count.count();
-    Ok(Safe(filled(form(text, count), &[&count])))
+    Ok(Safe(filled(form(text, count), &[&format::count(count)])))
 }
 
 /// Like `n`, with an additional value for `{1}`.
 #[askama::filter_fn]
 pub(crate) fn n1<C: Count, A: Display>(text: &'static str, _: &dyn Values, count: C, value: A) -> Result<Safe<String>> {
     let count = count.count();
-    let values: [&dyn Display; 2] = [&count, &escape(value, Html)?];
+    let values: [&dyn Display; 2] = [&format::count(count), &escape(value, Html)?];
     Ok(Safe(filled(form(text, count), &values)))
 }
 
@@ -92,12 +94,39 @@ impl<C: Count + ?Sized> Count for &C {
     }
 }
 
+/// A time, or a reference to one.
+pub(crate) trait Time {
+    fn time(&self) -> Timestamp;
+}
+
+impl Time for Timestamp {
+    fn time(&self) -> Timestamp {
+        *self
+    }
+}
+
+impl<T: Time + ?Sized> Time for &T {
+    fn time(&self) -> Timestamp {
+        (**self).time()
+    }
+}
+
 /// Addresses that break before an @, and after slashes and commas, where they are too long for one line.
 #[askama::filter_fn]
 pub(crate) fn address<A: Display>(address: A, _: &dyn Values) -> Result<Safe<String>> {
     let address = escape(address, Html)?.to_string();
     let address = address.replace('@', "<wbr>@").replace('/', "/<wbr>");
     Ok(Safe(address.replace(',', ",<wbr>")))
+}
+
+/// A time as its distance from now, such as "2 minutes ago". The exact time is under the pointer.
+#[askama::filter_fn]
+pub(crate) fn ago<A: Time>(time: A, _: &dyn Values) -> Result<Safe<String>> {
+    let time = &time.time();
+    let (exact, text) = (format::time(time), format::ago(time));
+    Ok(Safe(format!(
+        "<time datetime=\"{time:.0}\" title=\"{exact}\" data-ago>{text}</time>"
+    )))
 }
 
 /// Writes a label of another crate with a capital letter.

@@ -11,7 +11,7 @@
 //! - A text in a constant is a [`Label`].
 //! - Messages of other crates are created by `text!`, and translated by `translate_message`.
 //!
-//! Tests read all templates and source files. They fail if a language lacks a text, or has one that is not used.
+//! A text without a translation is shown in English.
 
 mod catalog;
 pub(crate) mod filters;
@@ -26,7 +26,7 @@ use std::{
     sync::OnceLock,
 };
 
-pub(crate) use request::{choose, current, return_path, set_language, set_language_of_form, with_language};
+pub(crate) use request::{Locale, choose, current, return_path, set_language, set_language_of_form, time_zone};
 use text::Translatable;
 
 /// A language.
@@ -84,7 +84,7 @@ pub(crate) fn t3(text: &'static str, first: impl Display, second: impl Display, 
 
 /// Translates a text with singular and plural. `{0}` is the number.
 pub(crate) fn n(text: &'static str, count: u64) -> String {
-    filled(form(text, count), &[&count])
+    filled(form(text, count), &[&crate::format::count(count)])
 }
 
 /// Translates a message of another crate.

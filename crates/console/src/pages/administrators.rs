@@ -15,7 +15,6 @@ use super::{account::path, roles};
 use crate::{
     error_page::{self, rendered},
     fields::Choice,
-    format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
     page_request::{Answer, PageRequest, Refusal},

@@ -69,10 +69,8 @@ struct Row {
     share: Option<u64>,
     /// Metrics, or the reason why they are unknown.
     report: Result<NodeReport, String>,
-    /// Uptime of its process, and time since it was first seen. Both in minutes, because with seconds the page would
-    /// change every second.
+    /// Uptime of its process, in minutes. With seconds, the page would change every second.
     up: Option<String>,
-    known: String,
     /// Whether it has failed and may be removed.
     is_dead: bool,
 }
@@ -161,8 +159,11 @@ impl View {
         let now = Timestamp::now();
         let rows = nodes.into_iter().map(|node| Row::of(node, snapshot, total, now));
         let (members, others): (Vec<_>, Vec<_>) = rows.partition(|row| row.info.voter.is_some());
-        let (silent, others) = others.into_iter().partition(|row| is_silent(&row.info));
-        let drawn: Vec<Member<'_>> = members.iter().map(Row::member).collect();
+        let (silent, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|row| is_silent(&row.info));
+        let failed = if members.is_empty() { &[] } else { silent.as_slice() };
+        let mut drawn: Vec<Member<'_>> = members.iter().chain(failed).map(Row::member).collect();
+        // A server keeps its place when it fails.
+        drawn.sort_by_key(|member| (member.name, member.node));
         Self {
             database: format::database(&status.database),
             node_status: node_status(&status),
@@ -205,7 +206,6 @@ impl Row {
                 .as_ref()
                 .ok()
                 .map(|report| format::minutes(format::secs_between(report.started_at, now))),
-            known: format::minutes(info.up_secs),
             share: info.sessions.and_then(|sessions| format::share(sessions, total)),
             is_dead: info.is_removable(),
             report,
@@ -219,6 +219,7 @@ impl Row {
             name: &self.info.name,
             severity: self.severity,
             state: &self.state,
+            is_silent: is_silent(&self.info),
             is_senior: self.info.senior,
             is_here: self.is_here,
             report: self.report.as_ref().ok(),

@@ -9,7 +9,6 @@ use ops::{
 use crate::{
     error_page::rendered_with,
     fields::address,
-    format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
     page_request::{Answer, PageRequest},

@@ -187,10 +187,9 @@ async fn remove(request: &PageRequest, kind: Kind, name: String) -> Result<(), O
 
 async fn resend(request: &PageRequest, kind: Kind, name: String) -> Result<(), OpsError> {
     let typed = request.form.get("since");
-    let since = (!typed.is_empty())
-        .then(|| format!("{typed}Z").parse::<Timestamp>())
-        .transpose();
-    let since = since.map_err(|_| OpsError::Field(text!("write a time such as 2027-01-31T12:00")))?;
+    let wrong = || OpsError::Field(text!("write a time such as 2027-01-31T12:00"));
+    let since = (!typed.is_empty()).then(|| format::read_time(&typed).ok_or_else(wrong));
+    let since = since.transpose()?;
     match kind {
         Kind::Feed => request.call(ResendFeed { name, since }).await,
         _ => request.call(ResendWebhook { name, since }).await,

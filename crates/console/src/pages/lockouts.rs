@@ -9,7 +9,6 @@ use ops::{
 
 use crate::{
     error_page::{self, rendered},
-    format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
     page_request::{Answer, PageRequest},

@@ -17,6 +17,7 @@ pub(crate) mod certificate;
 pub(crate) mod certificate_import;
 pub(crate) mod certificates;
 pub(crate) mod cluster;
+pub(crate) mod cluster_history;
 pub(crate) mod code;
 pub(crate) mod compliance;
 pub(crate) mod components;

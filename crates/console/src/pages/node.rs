@@ -7,18 +7,18 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect},
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
     cluster::{
-        CacheInfo, DrainNode, FindNode, HISTORY_RETENTION, ListCaches, Node, NodeMetrics, NodeReport, ReadNodeReport,
-        RemoveNode, RestartNode, ShowCluster, ShowNodeHistory,
+        CacheInfo, DrainNode, FindNode, ListCaches, Node, NodeReport, ReadNodeReport, RemoveNode, RestartNode,
+        ShowCluster,
     },
 };
 
-use super::server_state;
+use super::{cluster_history, server_state};
 use crate::{
-    chart::{self, Chart, TimeRange},
+    chart::{Charts, METRICS, RANGES, Range, TimeAxis},
     error_page::{self, rendered},
     event_stream::{self, Source, SseUpdates},
     fields::{address, segment},
@@ -46,8 +46,9 @@ struct Page {
     path: String,
     facts: Facts,
     actions: Actions,
-    now: Charts,
-    day: Charts,
+    ranges: Vec<Range>,
+    range: Range,
+    charts: Charts,
     caches: Vec<CacheRow>,
     /// Reason why the caches are unknown.
     unknown: Option<String>,
@@ -81,17 +82,6 @@ struct Actions {
     csrf: String,
 }
 
-/// Charts of its metrics.
-#[derive(Template)]
-#[template(path = "node_metrics.html")]
-pub(super) struct Charts {
-    pub(super) charts: Vec<Chart>,
-    /// Time of the first sample, if the charts begin with it.
-    pub(super) began: Option<String>,
-    /// Reason why the metrics are unknown.
-    pub(super) silent: Option<String>,
-}
-
 pub(super) struct CacheRow {
     pub(super) info: CacheInfo,
     /// Path of the page with its entries.
@@ -110,10 +100,14 @@ struct Snapshot {
 
 /// Interval between two updates of a page.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// Updates between two of the 24-hour charts: one minute.
-const REFRESHES_PER_DAY_CHART: u32 = 30;
-/// Time range of the current charts.
-const RECENT: SignedDuration = SignedDuration::from_mins(3);
+/// Updates between two of the charts of stored metrics: one minute.
+const REFRESHES_PER_STORED_CHART: u32 = 30;
+/// The range of the metrics that a server has in its memory.
+const LIVE: Range = Range {
+    key: "live",
+    label: Label("Live##charts"),
+    span: Duration::from_mins(3),
+};
 
 /// An address with a number leads to the one with the name, which stays the same when the server restarts.
 async fn page(request: PageRequest) -> Answer {
@@ -189,12 +183,17 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
             node: request.param("node").to_owned(),
         })
         .await?;
-    let (snapshot, day, caches) = tokio::join!(
+    let (snapshot, caches) = tokio::join!(
         Snapshot::of(request, node.clone()),
-        day(request, &node),
-        request.call(ListCaches { node: node.id }),
+        request.call(ListCaches { node: node.id })
     );
     let Snapshot { facts, actions, now } = snapshot?;
+    let range = range(request, &node);
+    let charts = if range == LIVE {
+        now
+    } else {
+        cluster_history::charts(request, METRICS, range, Some(&node.name)).await
+    };
     let (caches, unknown) = match caches {
         Ok(list) => (list.caches, None),
         Err(error) => (Vec::new(), Some(server_state::explain(&node, &error))),
@@ -205,8 +204,9 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         path: server_state::path(&node),
         facts,
         actions,
-        now,
-        day,
+        ranges: [&[LIVE], RANGES].concat(),
+        range,
+        charts,
         caches: caches.into_iter().map(|info| CacheRow::of(info, &node)).collect(),
         unknown,
         error,
@@ -221,18 +221,19 @@ impl Snapshot {
             request.call(ShowCluster {})
         );
         let status = status?;
-        let (report, silent) = match report {
-            Ok(report) => (Some(report), None),
-            Err(error) => (None, Some(server_state::explain(&node, &error))),
+        let now = Timestamp::now();
+        let charts = match &report {
+            Ok(report) => recent(&node.name, report, now),
+            Err(error) => Charts::unknown(server_state::explain(&node, error)),
         };
+        let report = report.ok();
         // A standalone server is not in the cluster's tables; all its sessions are its own.
         node.sessions = node
             .sessions
             .or_else(|| report.as_ref().map(|report| report.now.sessions));
-        let now = Timestamp::now();
         let (severity, state) = server_state::describe(&node, status.enabled, now);
         Ok(Self {
-            now: recent(report.as_ref(), silent, now),
+            now: charts,
             actions: Actions {
                 name: node.name.clone(),
                 path: server_state::path(&node),
@@ -247,7 +248,7 @@ impl Snapshot {
                 severity,
                 up: match &report {
                     Some(report) => format::minutes(format::secs_between(report.started_at, now)),
-                    None => t1("unknown; known for {0}", format::minutes(node.up_secs)),
+                    None => t("unknown").to_owned(),
                 },
                 log: address("/logs", &[("node", &node.link_name)]),
                 node,
@@ -257,76 +258,21 @@ impl Snapshot {
     }
 }
 
-/// Charts of the last minutes. Without a report there are none.
-fn recent(report: Option<&NodeReport>, silent: Option<String>, now: Timestamp) -> Charts {
-    let time = TimeRange {
-        id: "now",
-        span: Label("the last 3 minutes"),
-        from: now - RECENT,
-        to: now,
-        gap: SignedDuration::from_secs(10),
-        clock: format::clock_second,
-    };
-    let charts = report.map(|report| chart::all(&report.recent, time.since_first(&report.recent)));
-    Charts {
-        charts: charts.unwrap_or_default(),
-        began: None,
-        silent,
-    }
+/// The time range that the user has chosen. A silent server has no live metrics, so its page begins with the last day.
+fn range(request: &PageRequest, node: &Node) -> Range {
+    let is_live = request.query.raw("range") == LIVE.key || !server_state::is_silent(node);
+    Range::chosen(&request.query).unwrap_or(if is_live { LIVE } else { Range::DAY })
 }
 
-/// Charts of the last 24 hours. Those of a silent server end with its last report.
-async fn day(request: &PageRequest, node: &Node) -> Charts {
-    let now = Timestamp::now();
-    let samples = match request
-        .call(ShowNodeHistory { node: node.id })
-        .await
-        .map(|it| it.metrics)
-    {
-        Ok(samples) => samples,
-        Err(error) => {
-            return Charts {
-                charts: Vec::new(),
-                began: None,
-                silent: Some(translate_message(&error)),
-            };
-        }
+/// Charts of the last minutes.
+fn recent(name: &str, report: &NodeReport, now: Timestamp) -> Charts {
+    let axis = TimeAxis {
+        from: now - LIVE.span,
+        until: now,
+        step: 2 * REFRESH_INTERVAL,
+        zone: format::zone(),
     };
-    let end = if server_state::is_silent(node) {
-        now.checked_sub(Duration::from_secs(node.silent_secs)).unwrap_or(now)
-    } else {
-        now
-    };
-    let time = last_day("day", end, SignedDuration::from_secs(150));
-    Charts::since_first(&samples, time, chart::all)
-}
-
-/// The 24 hours before `end`. `gap` is the maximum distance of two samples that a line connects.
-pub(super) fn last_day(id: &'static str, end: Timestamp, gap: SignedDuration) -> TimeRange {
-    TimeRange {
-        id,
-        span: Label("the last 24 hours"),
-        from: end - HISTORY_RETENTION,
-        to: end,
-        gap,
-        clock: format::clock_minute,
-    }
-}
-
-impl Charts {
-    /// Draws charts that begin with the first sample, and says when that was.
-    pub(super) fn since_first(
-        samples: &[NodeMetrics],
-        time: TimeRange,
-        draw: fn(&[NodeMetrics], TimeRange) -> Vec<Chart>,
-    ) -> Self {
-        let shown = time.since_first(samples);
-        Self {
-            charts: draw(samples, shown),
-            began: (shown.from > time.from + time.gap).then(|| format::minute(&shown.from)),
-            silent: None,
-        }
-    }
+    Charts::of(METRICS, &[(name, &report.recent)], &axis)
 }
 
 impl CacheRow {
@@ -360,8 +306,7 @@ struct Live {
     refreshes: u32,
     facts: String,
     actions: String,
-    now: String,
-    day: String,
+    charts: String,
 }
 
 async fn events(request: PageRequest) -> Answer {
@@ -396,14 +341,18 @@ impl Source for Live {
         else {
             return;
         };
-        if self.refreshes.is_multiple_of(REFRESHES_PER_DAY_CHART) {
-            updates.put("day", &day(request, &node).await, &mut self.day);
+        let range = range(request, &node);
+        if range != LIVE && self.refreshes.is_multiple_of(REFRESHES_PER_STORED_CHART) {
+            let charts = cluster_history::charts(request, METRICS, range, Some(&node.name)).await;
+            updates.put("charts", &charts, &mut self.charts);
         }
         self.refreshes += 1;
         if let Ok(Snapshot { facts, actions, now }) = Snapshot::of(request, node).await {
             updates.put("facts", &facts, &mut self.facts);
             updates.put("actions", &actions, &mut self.actions);
-            updates.put("now", &now, &mut self.now);
+            if range == LIVE {
+                updates.put("charts", &now, &mut self.charts);
+            }
         }
     }
 }

@@ -10,7 +10,6 @@ use ops::{
 use super::sessions::{name, node_names};
 use crate::{
     error_page::rendered_with,
-    format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
     page_request::{Answer, PageRequest},

@@ -1,29 +1,26 @@
-//! `/`: state of the servers at a glance: warnings, load, and basic data.
+//! `/`: the state of the servers at a glance. Trouble comes first.
 
 use std::time::Duration;
 
 use askama::Template;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use ops::{
     Operation as _,
     accounts::{CountAccounts, CountFailedLogins},
     certificates::Severity,
-    cluster::{ClusterSnapshot, NodeReport, ShowTotalHistory, TakeSnapshot},
+    cluster::{ClusterSnapshot, ListOutages, Outage, ReadHistory, TakeSnapshot},
     server::{Certificate, NotReady, Server, ShowServer},
     sessions::{FilterSessions, SessionFilter},
 };
 
-use super::{
-    node::{Charts, last_day},
-    warnings::WarningsView,
-};
+use super::{cluster_history, server_state, warnings::WarningsView};
 use crate::{
-    chart,
+    chart::{Charts, MAIN_METRICS, RANGES, Range},
     error_page::rendered,
     event_stream::{self, Source, SseUpdates},
     format,
     frame::Frame,
-    language::{filters, t, t1},
+    language::{Label, filters, n, t, t1, t2},
     page_request::{Answer, PageRequest},
     routes::Route,
 };
@@ -40,52 +37,59 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     server: Server,
-    up: String,
+    now: Now,
+    ranges: &'static [Range],
+    range: Range,
+    /// `None` if the user may not see the whole server.
+    charts: Option<Charts>,
+}
+
+/// The parts of the page that change within seconds.
+struct Now {
     figures: Figures,
     /// `None` if the user may not see the whole server.
     warnings: Option<WarningsView>,
-    day: Option<Charts>,
-    certificates: Vec<CertificateRow>,
+    servers: Option<Servers>,
 }
 
-/// The numbers at the top of the page.
+/// The tiles at the top of the page.
 #[derive(Template)]
 #[template(path = "overview_figures.html")]
 struct Figures {
-    /// Reasons why this server is not ready for clients: part and reason.
+    /// Reasons why this server is not ready for clients.
     not_ready: Vec<NotReady>,
-    sessions: u64,
-    /// Number of servers that did not answer.
-    silent: usize,
-    failed_logins: Option<u64>,
-    hosts: Vec<HostRow>,
-    /// `None` if the user may not see the whole server.
-    load: Option<Load>,
+    /// The parts that must work, and the use of the service.
+    rows: [Vec<Tile>; 2],
 }
 
-struct HostRow {
-    domain: String,
-    accounts: u64,
+/// A figure or a state, with a link to its page.
+struct Tile {
+    label: Label,
+    path: &'static str,
+    value: String,
+    detail: String,
+    /// `good`, `warn`, `bad` or `calm`. A figure has none.
+    severity: Option<&'static str>,
 }
 
-/// Load of all servers together.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Load {
-    /// Number of servers that work: members, or this server alone.
-    working: usize,
-    /// Number of servers that should work.
-    expected: usize,
-    cores: u64,
-    /// Thousandths of all cores.
-    cpu_permille: u64,
-    memory_bytes: u64,
-    /// Stanzas from and to clients, in tenths per second.
-    stanzas: u64,
+/// All servers, and their latest outages.
+#[derive(Template)]
+#[template(path = "overview_servers.html")]
+struct Servers {
+    rows: Vec<ServerRow>,
+    outages: Vec<Outage>,
+}
+
+struct ServerRow {
+    name: String,
+    path: String,
+    severity: &'static str,
+    state: String,
+    sessions: Option<u64>,
 }
 
 /// A certificate with its state.
 pub(super) struct CertificateRow {
-    info: Certificate,
     /// `good`, `warn` or `bad`.
     pub(super) severity: &'static str,
     pub(super) text: String,
@@ -93,106 +97,165 @@ pub(super) struct CertificateRow {
 
 /// Interval between two updates of a page.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// Updates between two of the charts: five minutes, as between two of their samples.
-const REFRESHES_PER_CHART: u32 = 60;
-/// Maximum distance of two samples that a line connects: two samples may be missing.
-const GAP: SignedDuration = SignedDuration::from_mins(15);
+/// Updates between two of the charts: one minute, as between two of their samples.
+const REFRESHES_PER_CHART: u32 = 12;
+/// Number of outages on the page.
+const OUTAGES_SHOWN: u32 = 3;
 
 async fn page(request: PageRequest) -> Answer {
     let server = request.call(ShowServer {}).await?;
-    let (figures, warnings, day) = tokio::join!(
-        Figures::of(&request, &server),
-        WarningsView::of(&request),
-        day(&request)
-    );
-    let now = Timestamp::now();
-    let certificates = server.certificates.iter().map(|info| CertificateRow::of(info, now));
+    let (now, charts) = tokio::join!(Now::of(&request, &server), charts(&request));
     Ok(rendered(&Page {
         frame: request.frame(t("Overview")).await,
-        up: format::minutes(format::secs_between(server.started_at, now)),
-        certificates: certificates.collect(),
-        figures,
-        warnings,
-        day,
         server,
+        now,
+        ranges: RANGES,
+        range: cluster_history::range(&request),
+        charts,
     }))
 }
 
-impl Figures {
+async fn charts(request: &PageRequest) -> Option<Charts> {
+    if !request.may::<ReadHistory>() {
+        return None;
+    }
+    Some(cluster_history::charts(request, MAIN_METRICS, cluster_history::range(request), None).await)
+}
+
+impl Now {
     async fn of(request: &PageRequest, server: &Server) -> Self {
-        let filter = SessionFilter {
-            limit: 1,
-            ..SessionFilter::default()
-        };
-        let (sessions, failed_logins, snapshot) = tokio::join!(
-            request.call(FilterSessions { node: None, filter }),
-            request.call(CountFailedLogins),
+        let limit = Some(OUTAGES_SHOWN);
+        let (snapshot, outages, warnings, usage) = tokio::join!(
             request.call(TakeSnapshot),
+            request.call(ListOutages { limit }),
+            WarningsView::of(request),
+            usage(request, server),
         );
-        let sessions = sessions.unwrap_or_default();
-        let mut hosts = Vec::new();
-        for domain in &server.hosts {
-            // A host that was deleted meanwhile is left out.
-            if let Ok(accounts) = request
-                .call(CountAccounts {
-                    host: domain.to_owned(),
-                })
-                .await
-            {
-                hosts.push(HostRow {
-                    domain: domain.clone(),
-                    accounts,
-                });
-            }
-        }
+        let snapshot = snapshot.ok();
+        let health = [
+            snapshot.as_ref().map(servers_tile),
+            certificate_tile(&server.certificates),
+        ];
         Self {
-            not_ready: server.not_ready.clone(),
-            sessions: sessions.total,
-            silent: sessions.silent.len(),
-            failed_logins: failed_logins.ok(),
-            hosts,
-            load: snapshot.ok().map(|snapshot| Load::of(&snapshot)),
+            figures: Figures {
+                not_ready: server.not_ready.clone(),
+                rows: [health.into_iter().flatten().collect(), usage],
+            },
+            warnings,
+            servers: snapshot.map(|snapshot| Servers {
+                rows: server_rows(&snapshot),
+                outages: outages.map(|list| list.outages).unwrap_or_default(),
+            }),
         }
     }
 }
 
-impl Load {
-    fn of(snapshot: &ClusterSnapshot) -> Self {
-        let summary = &snapshot.summary;
-        // Alone, this server is no member, but works.
-        let working = summary.members.max(1);
-        Self {
-            working,
-            expected: working + summary.failed.len(),
-            ..Self::sum(snapshot.reports.values().flatten())
-        }
-    }
-
-    fn sum<'a>(reports: impl Iterator<Item = &'a NodeReport>) -> Self {
-        let mut load = Self::default();
-        let mut cpu = 0;
-        for report in reports {
-            let now = &report.now;
-            load.cores += u64::from(report.cores);
-            cpu += now.cpu_permille;
-            load.memory_bytes += now.memory_bytes;
-            load.stanzas += now.tenths_per_sec(now.stanzas_in.saturating_add(now.stanzas_out));
-        }
-        load.cpu_permille = cpu / load.cores.max(1);
-        load
-    }
-
-    fn traffic(&self) -> String {
-        format::per_sec(self.stanzas)
+fn servers_tile(snapshot: &ClusterSnapshot) -> Tile {
+    let summary = &snapshot.summary;
+    // Alone, this server is no member, but works.
+    let working = summary.members.max(1);
+    let (severity, detail) = match (summary.failed.len(), summary.slow.len(), working) {
+        (0, 0, 1) => ("good", t("one server, no failover").to_owned()),
+        (0, 0, _) => ("good", t("all are working").to_owned()),
+        (0, slow, _) => ("warn", n("{0} is slow|{0} are slow##number of servers", slow as u64)),
+        (failed, ..) => ("bad", n("{0} is down|{0} are down##number of servers", failed as u64)),
+    };
+    Tile {
+        label: Label("Servers"),
+        path: "/cluster",
+        value: t2("{0} of {1} up##servers", working, working + summary.failed.len()),
+        detail,
+        severity: Some(severity),
     }
 }
 
-/// Charts of the last 24 hours, over all servers. `None` if the user may not see the whole server.
-async fn day(request: &PageRequest) -> Option<Charts> {
+/// The state of the certificate that needs attention first.
+fn certificate_tile(certificates: &[Certificate]) -> Option<Tile> {
     let now = Timestamp::now();
-    let samples = request.call(ShowTotalHistory).await;
-    let time = last_day("total", now, GAP);
-    Some(Charts::since_first(&samples.ok()?, time, chart::totals))
+    let rows = certificates.iter().map(|info| (CertificateRow::of(info, now), info));
+    let (row, info) = rows.min_by_key(|(row, info)| (row.severity != "bad", row.severity != "warn", info.not_after))?;
+    Some(Tile {
+        label: Label("Certificate"),
+        path: "/certificates",
+        value: match row.severity {
+            _ if info.not_after <= now => t("Expired").to_owned(),
+            "warn" if info.is_self_signed => t("Self-signed").to_owned(),
+            _ => n(
+                "{0} day left|{0} days left",
+                format::secs_between(now, info.not_after) / 86_400,
+            ),
+        },
+        detail: info.names.first().cloned().unwrap_or_default(),
+        severity: Some(row.severity),
+    })
+}
+
+async fn usage(request: &PageRequest, server: &Server) -> Vec<Tile> {
+    let filter = SessionFilter {
+        limit: 1,
+        ..SessionFilter::default()
+    };
+    let (sessions, failed_logins) = tokio::join!(
+        request.call(FilterSessions { node: None, filter }),
+        request.call(CountFailedLogins),
+    );
+    let sessions = sessions.unwrap_or_default();
+    let mut accounts = Some(0);
+    for host in server.hosts.iter().cloned() {
+        let count = request.call(CountAccounts { host }).await;
+        accounts = accounts.zip(count.ok()).map(|(sum, count)| sum + count);
+    }
+    let tile = |label, path, count: Option<u64>, detail: &str| Tile {
+        label,
+        path,
+        value: count.map_or_else(|| "–".to_owned(), format::count),
+        detail: detail.to_owned(),
+        severity: None,
+    };
+    let reach = if sessions.silent.is_empty() {
+        t("connected now")
+    } else {
+        t("on the servers that answered")
+    };
+    let hosts = match server.hosts.as_slice() {
+        [host] => host.clone(),
+        hosts => t1("on {0} hosts", hosts.len()),
+    };
+    let lockouts = if request.may::<TakeSnapshot>() {
+        "/lockouts"
+    } else {
+        "/accounts"
+    };
+    vec![
+        tile(Label("Sessions"), "/sessions", Some(sessions.total), reach),
+        tile(Label("Accounts"), "/accounts", accounts, &hosts),
+        tile(
+            Label("Failed logins"),
+            lockouts,
+            failed_logins.ok(),
+            t("in the last hour"),
+        ),
+    ]
+}
+
+/// The servers, those with trouble first.
+fn server_rows(snapshot: &ClusterSnapshot) -> Vec<ServerRow> {
+    let now = Timestamp::now();
+    let nodes = snapshot.nodes.as_deref().unwrap_or_default().iter();
+    let rows = nodes.map(|node| {
+        let (severity, state) = server_state::describe(node, snapshot.status.enabled, now);
+        let report = snapshot.reports.get(&node.id).and_then(|report| report.as_ref().ok());
+        ServerRow {
+            name: node.name.clone(),
+            path: server_state::path(node),
+            severity,
+            state,
+            sessions: report.map(|report| report.now.sessions),
+        }
+    });
+    let mut rows: Vec<ServerRow> = rows.collect();
+    rows.sort_by_cached_key(|row| (row.severity != "bad", row.name.clone()));
+    rows
 }
 
 impl CertificateRow {
@@ -213,11 +276,7 @@ impl CertificateRow {
         } else {
             ("good", t("valid").to_owned())
         };
-        Self {
-            info: info.clone(),
-            severity,
-            text,
-        }
+        Self { severity, text }
     }
 }
 
@@ -227,7 +286,8 @@ struct Live {
     refreshes: u32,
     figures: String,
     warnings: String,
-    day: String,
+    servers: String,
+    charts: String,
 }
 
 async fn events(request: PageRequest) -> Answer {
@@ -244,15 +304,18 @@ impl Source for Live {
         let Ok(server) = request.call(ShowServer {}).await else {
             return;
         };
-        let (figures, warnings) = tokio::join!(Figures::of(request, &server), WarningsView::of(request));
-        updates.put("figures", &figures, &mut self.figures);
-        if let Some(warnings) = warnings {
+        let now = Now::of(request, &server).await;
+        updates.put("figures", &now.figures, &mut self.figures);
+        if let Some(warnings) = now.warnings {
             updates.put("warnings", &warnings, &mut self.warnings);
         }
+        if let Some(servers) = now.servers {
+            updates.put("servers", &servers, &mut self.servers);
+        }
         if self.refreshes.is_multiple_of(REFRESHES_PER_CHART)
-            && let Some(day) = day(request).await
+            && let Some(charts) = charts(request).await
         {
-            updates.put("day", &day, &mut self.day);
+            updates.put("charts", &charts, &mut self.charts);
         }
         self.refreshes += 1;
     }
@@ -260,7 +323,7 @@ impl Source for Live {
 
 #[cfg(test)]
 mod tests {
-    use ops::{cluster::NodeMetrics, time};
+    use ops::time;
 
     use super::*;
 
@@ -292,25 +355,5 @@ mod tests {
             true,
             ("warn", "self-signed: clients ask whether to trust it"),
         );
-    }
-
-    #[test]
-    fn the_load_of_all_servers_is_added_up() {
-        let report = |cores, cpu_permille, stanzas_in| NodeReport {
-            cores,
-            now: NodeMetrics {
-                cpu_permille,
-                memory_bytes: 100,
-                stanzas_in,
-                stanzas_out: 10,
-                span_millis: 1_000,
-                ..NodeMetrics::default()
-            },
-            ..NodeReport::default()
-        };
-        let load = Load::sum([report(2, 1_500, 5), report(6, 2_500, 0)].iter());
-        assert_eq!((load.cores, load.cpu_permille), (8, 500), "4 of 8 cores are busy");
-        assert_eq!((load.memory_bytes, load.stanzas), (200, 250));
-        assert_eq!(Load::sum([].iter()), Load::default());
     }
 }

@@ -12,7 +12,6 @@ use ops::{
 use crate::{
     error_page::{self, rendered},
     fields::address,
-    format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
     page_request::{Answer, PageRequest},

@@ -9,7 +9,6 @@ use ops::{
 use super::room_nav::RoomNav;
 use crate::{
     error_page::rendered_with,
-    format,
     frame::Frame,
     language::{Label, filters, translate_message},
     page_request::{Answer, PageRequest},

@@ -15,7 +15,6 @@ use super::{
 use crate::{
     error_page::{self, rendered},
     fields::address,
-    format,
     frame::Frame,
     language::{Label, filters, t, translate_message},
     page_request::{Answer, PageRequest},

@@ -1,18 +1,20 @@
 //! `/statistics`: people, sessions and messages of a host over months, as charts and as a file.
 
+use std::time::Duration;
+
 use askama::Template;
 use axum::{
     http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
     response::IntoResponse,
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use ops::{
     Operation as _, OpsError,
     hosts::{HostDay, ShowStatistics},
 };
 
 use crate::{
-    chart::{self, Chart, TimeRange},
+    chart::{Charts, DAY_METRICS, TimeAxis},
     error_page::rendered,
     fields::address,
     format,
@@ -36,14 +38,14 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     days: u32,
-    charts: Vec<Chart>,
+    charts: Charts,
     /// Address of the file with the same days.
     file: String,
 }
 
 /// Time ranges to choose from, in days.
 const RANGES: [(u32, Label); 3] = [(30, Label("30 days")), (90, Label("90 days")), (365, Label("one year"))];
-const DAY: SignedDuration = SignedDuration::from_hours(24);
+const DAY: Duration = Duration::from_hours(24);
 const CSV_HEAD: &str = "day,active_accounts,new_accounts,messages,sessions\r\n";
 
 /// Selection in the query string.
@@ -56,19 +58,18 @@ struct Shown {
 
 async fn page(request: PageRequest) -> Answer {
     let shown = Shown::read(&request).await?;
-    let today = format::day_start(&format::day(&Timestamp::now()), 0).unwrap_or_default();
-    let time = TimeRange {
-        id: "days",
-        span: Label("these days"),
-        from: today - DAY * (shown.days.cast_signed() - 1),
-        to: today,
-        gap: DAY,
-        clock: format::day,
+    let now = Timestamp::now();
+    let today = now - SignedDuration::from_micros(now.as_microsecond() % 86_400_000_000);
+    let axis = TimeAxis {
+        from: today - DAY * (shown.days - 1),
+        until: today,
+        step: DAY,
+        zone: TimeZone::UTC,
     };
     let days = shown.days.to_string();
     let page = Page {
         frame: request.frame(t("Statistics")).await,
-        charts: chart::days(&shown.statistics, time),
+        charts: Charts::of(DAY_METRICS, &[(&shown.host, &shown.statistics)], &axis),
         file: address("/statistics/export", &[("host", &shown.host), ("days", &days)]),
         hosts: shown.hosts,
         host: shown.host,
@@ -96,7 +97,7 @@ fn csv(day: &HostDay) -> String {
         messages,
         sessions,
     } = day;
-    let at = format::day(at);
+    let at = format::utc_day(at);
     format!("{at},{active_accounts},{new_accounts},{messages},{sessions}\r\n")
 }
 

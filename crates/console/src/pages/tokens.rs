@@ -13,7 +13,6 @@ use super::roles;
 use crate::{
     error_page::{self, rendered},
     fields::Choice,
-    format,
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
     page_request::{Answer, PageRequest, Refusal},

@@ -1,7 +1,7 @@
 //! `/trace`: "Where is my message?" The way of each message between two addresses, without its text.
 
 use askama::Template;
-use jiff::{Timestamp, civil::DateTime, tz::TimeZone};
+use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
     certificates::Severity,
@@ -64,10 +64,8 @@ fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
     let at = if time.is_empty() && (day.is_empty() || day == format::day(&Timestamp::now())) {
         None
     } else {
-        let at = format!("{day}T{time}").parse::<DateTime>();
-        let at = at.and_then(|at| at.to_zoned(TimeZone::UTC));
-        let at = at.map_err(|_| OpsError::Field(text!("enter a day and a time, such as 2026-11-28 and 14:30")))?;
-        Some(at.timestamp())
+        let at = format::read_time(&format!("{day}T{time}"));
+        Some(at.ok_or_else(|| OpsError::Field(text!("enter a day and a time, such as 2026-11-28 and 14:30")))?)
     };
     Ok(TraceMessages {
         from: form.get("from"),

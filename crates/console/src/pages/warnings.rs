@@ -29,8 +29,8 @@ pub(crate) fn routes() -> Vec<Route> {
 pub(super) struct WarningsView {
     shown: Vec<Row>,
     dismissed: Vec<Row>,
-    /// Time since the last checks. `None`: no checks yet.
-    checked: Option<String>,
+    /// Time of the last checks. `None`: no checks yet.
+    checked: Option<Timestamp>,
     is_checking: bool,
     csrf: String,
 }
@@ -41,20 +41,36 @@ struct Row {
     subject: String,
     message: String,
     advice: Option<String>,
-    /// Page of the server or the sender that the warning is about.
-    link: Option<String>,
+    /// Address and text of the button that leads to its cure.
+    cure: (String, Label),
 }
+
+const SOURCES: &str = "source of accounts";
+
+/// Pages that help with the warnings of a topic, each with the text of its button.
+const CURES: &[(&str, &str, Label)] = &[
+    ("abuse", "/abuse", Label("Show the senders")),
+    ("backup", "/database", Label("Go to backups")),
+    ("certificate", "/certificates", Label("Get a certificate")),
+    ("cluster", "/cluster", Label("Go to clustering")),
+    ("connections", "/settings/connections", Label("Change the limits")),
+    ("database", "/database", Label("Go to the database")),
+    ("dns", "/manual/domain.html", Label("Show the DNS records")),
+    ("failover", "/manual/failover.html", Label("Read about failover")),
+    ("integration", "/integrations", Label("Go to integrations")),
+    ("logins", "/lockouts", Label("Show blocked logins")),
+    (SOURCES, "/sources", Label("Go to the sources")),
+];
 
 impl WarningsView {
     /// Lists the warnings. `None` if the user may not see the whole server, or the database does not answer.
     pub(super) async fn of(request: &PageRequest) -> Option<Self> {
         let list = request.call(ReadWarnings).await.ok()?;
-        let now = Timestamp::now();
         let (dismissed, shown): (Vec<_>, Vec<_>) = list.warnings.iter().partition(|warning| warning.is_dismissed);
         Some(Self {
             shown: shown.into_iter().map(Row::of).collect(),
             dismissed: dismissed.into_iter().map(Row::of).collect(),
-            checked: list.checked_at.map(|at| format::minutes(format::secs_between(at, now))),
+            checked: list.checked_at,
             is_checking: list.is_checking,
             csrf: request.user.token.csrf(),
         })
@@ -70,11 +86,17 @@ impl Row {
             subject: translate_message(finding.subject),
             message: translate_message(finding.message),
             advice: finding.advice.map(translate_message),
-            link: match warning.server() {
-                Some(name) => Some(format!("/cluster/nodes/{}", segment(name))),
-                None => warning.is_about_sender().then(|| "/abuse".to_owned()),
-            },
+            cure: cure(warning),
         }
+    }
+}
+
+fn cure(warning: &Warning) -> (String, Label) {
+    let topic = warning.topic();
+    match (warning.server(), CURES.iter().find(|(known, ..)| *known == topic)) {
+        (Some(name), _) => (format!("/cluster/nodes/{}", segment(name)), Label("Show the server")),
+        (None, Some((_, path, label))) => ((*path).to_owned(), *label),
+        (None, None) => ("/manual/troubleshooting.html".to_owned(), Label("Read the manual")),
     }
 }
 

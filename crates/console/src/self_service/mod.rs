@@ -167,7 +167,7 @@ impl Pages {
             host,
             fields,
         });
-        match changes.spawn(language::with_language(language::current(), work)).await {
+        match changes.spawn(language::Locale::current().scope(work)).await {
             Ok(Ok(response)) => response,
             Ok(Err(error)) => error_page::bare(error_page::status(&error), &error_text(&error)),
             Err(_) => error_page::bare(StatusCode::INTERNAL_SERVER_ERROR, t("The request failed. Try again.")),

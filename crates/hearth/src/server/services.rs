@@ -19,7 +19,7 @@ use super::{node::Node, store::Store, xmpp::Xmpp};
 use crate::{
     cluster::LocalCluster,
     console::{self, LocalServer},
-    failed_servers::log_failed_servers,
+    failed_servers::watch_failed_servers,
     host_services::HostServices,
     install::{self, Installation, Restart},
     links::Links,
@@ -418,7 +418,7 @@ impl Startup<'_> {
         background.spawn(|stop| maintenance::watch_cluster(node.cluster.watch(), readiness(), stop));
         if store.storage.kind().is_shared() {
             background.spawn_until_stopped(crate::lost_commits::follow(Arc::clone(&xmpp.router)));
-            background.spawn(|stop| log_failed_servers(services.clustering.clone(), stop));
+            background.spawn(|stop| watch_failed_servers(services.clustering.clone(), node.history.clone(), stop));
         }
         background.spawn(systemd::feed_watchdog);
     }

@@ -1,17 +1,21 @@
-//! Metrics of each server for the last 24 hours, one sample a minute. They are in the database, so that they survive a
+//! Metrics of each server for the last 30 days, one sample a minute. They are in the database, so that they survive a
 //! restart and every server can show them. The same holds for the mark that a server is slow.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use jobs::{Done, HOUR, Job};
-use storage::{Slowness, Storage};
+use storage::{OutageCause, Slowness, Storage};
 use text::StaticText;
 
-use super::NodeMetrics;
+use super::{FailedServer, NodeMetrics, OutageTime, info::SILENT_MILLIS};
 use crate::{cluster::Clustering, operation::prelude::*};
 
-/// Retention time of the metrics.
-pub const HISTORY_RETENTION: Duration = Duration::from_secs(24 * 60 * 60);
+/// Retention time of the metrics and outages.
+pub const HISTORY_RETENTION: Duration = Duration::from_hours(30 * 24);
+/// Time between two samples of a server.
+const SAMPLE_INTERVAL: Duration = Duration::from_mins(1);
+/// Number of values that a chart needs of one server.
+const CHART_POINTS: u32 = 150;
 
 /// Show a server's metrics of the last 24 hours.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -44,31 +48,66 @@ impl Operation for ShowNodeHistory {
         let key = server
             .ok_or_else(|| OpsError::NoNode(self.node.to_string()))?
             .server_key;
-        let samples = cx
-            .storage
-            .node_history()
-            .since(&key, day_before(cx.storage.now()))
-            .await?;
+        let samples = cx.storage.node_history().since(&key, cx.storage.days_ago(1)).await?;
         Ok(NodeHistory {
             metrics: samples.iter().map(NodeMetrics::of).collect(),
         })
     }
 }
 
-/// Show the last 24 hours of all servers that share the database, added up: one sample for every five minutes, oldest
-/// first. Tasks, threads, open files and waits are 0.
-#[derive(Debug, Default)]
-pub struct ShowTotalHistory;
+/// Read the metrics of all servers that share the database, for charts.
+#[derive(Debug)]
+pub struct ReadHistory {
+    /// Length of the time range, which ends now.
+    pub span: Duration,
+}
 
-impl Operation for ShowTotalHistory {
+/// Metrics of all servers in a time range.
+#[derive(Debug, Clone)]
+pub struct ClusterHistory {
+    /// Start of the range. It is later than requested if there is no earlier sample.
+    pub from: Timestamp,
+    /// End of the range.
+    pub until: Timestamp,
+    /// Time of which each value is the average.
+    pub step: Duration,
+    /// Metrics by the name of their server, oldest first. Servers with one name, such as a replaced one and its
+    /// successor, share an entry.
+    pub servers: BTreeMap<String, Vec<NodeMetrics>>,
+    /// Outages in the range, newest first.
+    pub outages: Vec<OutageTime>,
+}
+
+impl Operation for ReadHistory {
     const NAME: &str = "cluster.history";
     const NEEDS: Needs = ShowNodeHistory::NEEDS;
-    type Output = Vec<NodeMetrics>;
+    type Output = ClusterHistory;
 
-    async fn run(self, cx: Call<'_>) -> Result<Vec<NodeMetrics>, OpsError> {
-        let now = cx.storage.now();
-        let samples = cx.storage.node_history().totals(day_before(now), now).await?;
-        Ok(samples.iter().map(NodeMetrics::of).collect())
+    async fn run(self, cx: Call<'_>) -> Result<ClusterHistory, OpsError> {
+        let (history, until) = (cx.storage.node_history(), cx.storage.now());
+        let first = history.first_since(until - self.span.min(HISTORY_RETENTION)).await?;
+        let from = first.unwrap_or(until).min(until - 10 * SAMPLE_INTERVAL);
+        let minutes = (until.duration_since(from).unsigned_abs() / CHART_POINTS)
+            .as_secs()
+            .div_ceil(60);
+        let step = Duration::from_mins(minutes.max(1));
+        let (outages, registered) = (history.outages(from).await?, cx.storage.cluster().servers().await?);
+        // A server that was stopped is no longer registered.
+        let former = outages.iter().rev().map(|outage| (&outage.server_key, &outage.name));
+        let present = registered.iter().map(|server| (&server.server_key, &server.name));
+        let names: BTreeMap<&String, &String> = former.chain(present).collect();
+        let mut servers = BTreeMap::<String, Vec<NodeMetrics>>::new();
+        for (key, sample) in history.averages(from, until, step).await? {
+            let name = names.get(&key).map_or_else(|| key.clone(), |name| (*name).clone());
+            servers.entry(name).or_default().push(NodeMetrics::of(&sample));
+        }
+        Ok(ClusterHistory {
+            from,
+            until,
+            step,
+            servers,
+            outages: outages.into_iter().map(OutageTime::from).collect(),
+        })
     }
 }
 
@@ -96,6 +135,24 @@ impl History {
         Ok(history.add(&self.server_key, &node_metrics.sample()).await?)
     }
 
+    /// Records that these other servers have failed, and that all others are back.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn record_outages(&self, failed: &[FailedServer]) -> Result<(), OpsError> {
+        let cause = |server: &FailedServer| match server.silent_since {
+            Some(_) => (server.node, OutageCause::Failed),
+            None => (server.node, OutageCause::CutOff),
+        };
+        let failed: Vec<_> = failed.iter().map(cause).collect();
+        Ok(self
+            .storage
+            .node_history()
+            .record_outages(&failed, SILENT_MILLIS)
+            .await?)
+    }
+
     /// Tells the other servers whether this one is slow.
     ///
     /// # Errors
@@ -107,20 +164,16 @@ impl History {
 }
 
 impl Clustering {
-    /// Deletes the samples of all servers that are older than 24 hours.
+    /// Deletes old samples and outages of all servers.
     pub(crate) fn history_job(&self) -> Job {
         Job::new(
             StaticText("Delete old metrics of servers"),
             HOUR,
             self.storage.clone(),
             |storage| async move {
-                storage.node_history().prune(day_before(storage.now())).await?;
+                storage.node_history().prune(storage.now() - HISTORY_RETENTION).await?;
                 Ok(Done::quietly())
             },
         )
     }
-}
-
-fn day_before(now: Timestamp) -> Timestamp {
-    now - HISTORY_RETENTION
 }

@@ -78,7 +78,7 @@ pub enum NodeState {
 
 /// Time without a heartbeat after which a server is silent: it has failed, or is without its database. Heartbeats come
 /// every two seconds.
-const SILENT_MILLIS: i64 = 4_000;
+pub(super) const SILENT_MILLIS: i64 = 4_000;
 
 /// Whether a server does not report any more.
 #[must_use]

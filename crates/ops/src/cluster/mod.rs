@@ -8,7 +8,8 @@
 //! | interface to the running cluster | `live` |
 //! | data for operators | `info`, `report`; all of it together, with updates: `snapshot` |
 //! | names of servers, failed ones and slow ones | `names`, `failed`, `slow` |
-//! | metrics of the last 24 hours | `history` |
+//! | metrics of the last 30 days | `history` |
+//! | times in which a server was down | `outages` |
 //! | caches and their entries | `caches` |
 //! | short summary for all pages, with updates | `summary` |
 
@@ -19,6 +20,7 @@ mod info;
 mod live;
 mod names;
 mod nodes;
+mod outages;
 mod report;
 mod slow;
 mod snapshot;
@@ -35,7 +37,8 @@ use storage::{NodeStatus, Server, Storage, StorageError};
 use text::Translatable;
 
 pub use self::{
-    caches::*, failed::*, history::*, info::*, live::*, names::*, nodes::*, report::*, slow::*, snapshot::*, switch::*,
+    caches::*, failed::*, history::*, info::*, live::*, names::*, nodes::*, outages::*, report::*, slow::*,
+    snapshot::*, switch::*,
 };
 use crate::{OpsError, Table, properties::Properties};
 
@@ -48,6 +51,7 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<DrainNode>();
     table.add_with_command::<RestartNode>();
     table.add_with_command::<RemoveNode>();
+    table.add_with_command::<ListOutages>();
     table.add::<ListCaches>();
     table.add::<ListCacheEntries>();
     table.add::<ClearCache>();

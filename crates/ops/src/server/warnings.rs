@@ -364,8 +364,7 @@ impl Warning {
     }
 
     /// Whether it names a sender that floods. Such a warning is about the whole cluster.
-    #[must_use]
-    pub fn is_about_sender(&self) -> bool {
+    fn is_about_sender(&self) -> bool {
         self.topic() == "abuse"
     }
 

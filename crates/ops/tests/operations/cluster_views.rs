@@ -5,8 +5,8 @@ use std::{sync::atomic::Ordering, time::Duration};
 use ops::{
     OpsError, Page, Services,
     cluster::{
-        ClearCache, ClusterMember, HISTORY_RETENTION, History, ListCacheEntries, ListNodes, LocalClusterState,
-        NodeMetrics, RemoveNode, ShowNodeHistory, WatchCluster,
+        ClearCache, ClusterMember, History, ListCacheEntries, ListNodes, LocalClusterState, NodeMetrics, RemoveNode,
+        ShowNodeHistory, WatchCluster,
     },
 };
 use storage::NodeStatus;
@@ -242,7 +242,7 @@ async fn cache_entries_are_listed_in_pages() {
 async fn metrics_history_covers_a_day_and_survives_a_restart() {
     let fixture = fixture(Kind::Sqlite).await;
     let history = History::new(fixture.storage.clone(), "one".into());
-    let day = i64::try_from(HISTORY_RETENTION.as_micros()).unwrap();
+    let day = 24 * 3_600_000_000;
     let (now, hour) = (fixture.storage.now_micros(), day / 24);
     let at = |at| NodeMetrics {
         at: ops::time(at),

@@ -3,8 +3,8 @@
 use text::StaticText;
 
 use super::{Cluster, column, number, with_timeout};
-use crate::StorageError;
 use crate::db::{Row, Sql, Transaction, args, key, timed};
+use crate::{OutageCause, StorageError, node_outages};
 
 /// Data for the registration of a server process.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,7 +139,8 @@ impl Cluster {
         const ADD: Sql = timed!("INSERT INTO cluster_node (id, server_key, name, addresses, version, protocol_min, \
                                  protocol_max, link_key, status, registered_at, heartbeat_at) \
                                  VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, " now " - ?, " now ")");
-        const KNOWN: Sql = timed!("SELECT " now " - registered_at FROM cluster_node WHERE server_key = ?");
+        const KNOWN: Sql =
+            timed!("SELECT " now " - registered_at, id, link_key FROM cluster_node WHERE server_key = ?");
         let server_key = key(
             StaticText("the server's key, in bytes,"),
             &server.server_key,
@@ -154,7 +155,14 @@ impl Cluster {
         let addresses = server.state.text()?;
         let (mut tx, _) = self.begin().await?;
         let before = tx.row(KNOWN, args![server_key]).await?;
-        let known_millis = before.map_or(Ok(0), |row| row.int(0))?;
+        let known_millis = before.as_ref().map_or(Ok(0), |row| row.int(0))?;
+        // A process that joins again keeps its link key.
+        if let Some(row) = before
+            && link_key(&row, 2)? != server.link_key
+        {
+            node_outages::begin(&mut tx, row.int(1)?, OutageCause::Failed).await?;
+        }
+        node_outages::end(&mut tx, server_key).await?;
         tx.execute("DELETE FROM cluster_node WHERE server_key = ?", args![server_key])
             .await?;
         let registered = tx.row("SELECT COUNT(*) FROM cluster_node", args![]).await?;
@@ -263,20 +271,21 @@ impl Cluster {
     /// Removes a server that shuts down normally.
     #[crate::boxed]
     pub async fn leave(&self, id: u64) -> Result<(), StorageError> {
-        self.remove(id, 0).await.map(|_| ())
+        self.remove(id, 0, OutageCause::Stopped).await.map(|_| ())
     }
 
     /// Removes a server that will not come back. Returns `false` if it sent a heartbeat within the last
     /// `silent_millis`. While the database is unavailable, a cluster needs an answer from every registered server.
     #[crate::boxed]
     pub async fn remove_server(&self, id: u64, silent_millis: u32) -> Result<bool, StorageError> {
-        self.remove(id, i64::from(silent_millis)).await
+        self.remove(id, i64::from(silent_millis), OutageCause::Failed).await
     }
 
-    async fn remove(&self, id: u64, silent_millis: i64) -> Result<bool, StorageError> {
+    async fn remove(&self, id: u64, silent_millis: i64, cause: OutageCause) -> Result<bool, StorageError> {
         const REMOVE: Sql = timed!("DELETE FROM cluster_node WHERE id = ? AND heartbeat_at <= " now " - ?");
         with_timeout(&self.db, async {
             let (mut tx, _) = self.begin().await?;
+            node_outages::begin(&mut tx, column(id), cause).await?;
             if tx.execute(REMOVE, args![column(id), silent_millis]).await? == 0 {
                 return Ok(false);
             }

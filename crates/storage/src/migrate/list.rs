@@ -65,6 +65,7 @@ pub(super) const MIGRATIONS: &[Migration] = &[
     migration!(16, "compliance archive", "0016_compliance_archive.sql", needs HEARTH_0_1_0),
     migration!(17, "openfire", "0017_openfire.sql", needs HEARTH_0_1_0),
     migration!(18, "integrations", "0018_integrations.sql", needs HEARTH_0_1_0),
+    migration!(19, "outages", "0019_outages.sql", needs HEARTH_0_1_0),
 ];
 
 impl Migration {

@@ -38,8 +38,7 @@ async fn a_text_is_translated_to_the_language_of_its_task() {
         (t("Accounts"), n("{0} session|{0} sessions", 1)),
         ("Accounts", "1 session".to_owned())
     );
-    let german = Language::with_tag("de").expect("it exists");
-    let german = with_language(german, async {
+    let german = Locale::of("de", "").scope(async {
         tokio::task::yield_now().await;
         (
             t("Accounts"),
@@ -64,7 +63,6 @@ fn pages_replace_the_apostrophe_in_messages_but_not_in_their_values() {
 async fn a_message_is_translated_with_the_messages_in_it() {
     let message = text!("lists of {what}", what = text!("IP addresses"));
     assert_eq!(translate_message(&message), "lists of IP addresses");
-    let german = Language::with_tag("de").expect("it exists");
-    let german = with_language(german, async { translate_message(&message) });
+    let german = Locale::of("de", "").scope(async { translate_message(&message) });
     assert_eq!(german.await, "Listen (IP-Adressen)");
 }

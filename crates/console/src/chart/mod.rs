@@ -1,0 +1,327 @@
+//! Line charts as SVG. They are drawn on the server, so they need no script, and live updates change them like any text.
+
+mod metrics;
+mod scale;
+
+use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+
+use askama::Template;
+use jiff::{Timestamp, tz::TimeZone};
+use ops::cluster::{ClusterHistory, NodeMetrics, OutageCause};
+
+pub(crate) use self::metrics::{DAY_METRICS, MAIN_METRICS, METRICS, Metric, Sample};
+use crate::{
+    fields::Fields,
+    format,
+    language::{Label, filters, t3, translate_message},
+};
+
+/// Charts of several metrics, with the same lines and the same time range.
+#[derive(Template, Default)]
+#[template(path = "charts.html")]
+pub(crate) struct Charts {
+    charts: Vec<Chart>,
+    /// Names of the lines, in the order of their colours.
+    names: Vec<String>,
+    ticks: Vec<Tick>,
+    marks: Vec<Mark>,
+    /// Reason why the metrics are unknown.
+    problem: Option<String>,
+}
+
+/// A chart of one metric.
+struct Chart {
+    label: Label,
+    /// The latest value: the sum of all lines, or their maximum.
+    now: String,
+    /// Text alternative for screen readers.
+    description: String,
+    /// Labels of the scale, from the top.
+    scale: [String; 3],
+    /// SVG path data for each name.
+    lines: Vec<String>,
+    /// The table for the script that shows the values under the pointer.
+    values: String,
+}
+
+/// A label of the time axis.
+struct Tick {
+    /// Position in percent.
+    x: f64,
+    text: String,
+}
+
+/// An outage of a server.
+struct Mark {
+    /// Position and width in percent.
+    x: f64,
+    width: f64,
+    is_failure: bool,
+    text: String,
+}
+
+/// The time axis of charts.
+pub(crate) struct TimeAxis {
+    pub(crate) from: Timestamp,
+    pub(crate) until: Timestamp,
+    /// Time between two samples. A line has a gap where more than one is missing.
+    pub(crate) step: Duration,
+    pub(crate) zone: TimeZone,
+}
+
+/// A time range that the user can choose.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Range {
+    /// Its value in the query.
+    pub(crate) key: &'static str,
+    pub(crate) label: Label,
+    pub(crate) span: Duration,
+}
+
+/// The ranges of the stored metrics of servers.
+pub(crate) const RANGES: &[Range] = &[
+    Range::hours("1h", Label("1 hour"), 1),
+    Range::hours("6h", Label("6 hours"), 6),
+    Range::DAY,
+    Range::hours("7d", Label("7 days"), 7 * 24),
+    Range::hours("30d", Label("30 days"), 30 * 24),
+];
+
+/// Number of colours in the style sheet.
+const COLORS: usize = 8;
+
+impl Range {
+    pub(crate) const DAY: Self = Self::hours("24h", Label("24 hours"), 24);
+
+    const fn hours(key: &'static str, label: Label, hours: u64) -> Self {
+        let span = Duration::from_hours(hours);
+        Self { key, label, span }
+    }
+
+    /// The range that a query names.
+    pub(crate) fn chosen(query: &Fields) -> Option<Self> {
+        RANGES.iter().find(|range| range.key == query.raw("range")).copied()
+    }
+}
+
+impl Charts {
+    /// Draws these metrics. Each series has a name and its samples, oldest first.
+    pub(crate) fn of<T: Sample>(metrics: &[Metric<T>], series: &[(&str, &[T])], axis: &TimeAxis) -> Self {
+        if series.iter().all(|(_, samples)| samples.is_empty()) {
+            return Self::default();
+        }
+        Self {
+            charts: metrics.iter().map(|metric| Chart::of(metric, series, axis)).collect(),
+            names: series.iter().map(|(name, _)| (*name).to_owned()).collect(),
+            ticks: scale::ticks(axis),
+            ..Self::default()
+        }
+    }
+
+    /// Draws a line for each server, or only for the one with this name, and marks their outages.
+    pub(crate) fn of_servers(metrics: &[Metric<NodeMetrics>], history: &ClusterHistory, only: Option<&str>) -> Self {
+        let is_shown = |name: &str| only.is_none_or(|only| only == name);
+        let servers = history.servers.iter().filter(|(name, _)| is_shown(name));
+        let series: Vec<_> = servers
+            .map(|(name, samples)| (name.as_str(), samples.as_slice()))
+            .collect();
+        let axis = TimeAxis {
+            from: history.from,
+            until: history.until,
+            step: history.step,
+            zone: format::zone(),
+        };
+        let outages = history.outages.iter().filter(|outage| is_shown(&outage.server));
+        let marks = outages.map(|outage| {
+            let x = axis.place(outage.began_at);
+            Mark {
+                x,
+                width: ((axis.place(outage.ended_at.unwrap_or(axis.until)) - x) * 10.0).round() / 10.0,
+                is_failure: outage.cause != OutageCause::Stopped,
+                text: t3(
+                    "{0}: {1}, {2}##server, cause and time",
+                    &outage.server,
+                    translate_message(outage.cause),
+                    format::minute(&outage.began_at),
+                ),
+            }
+        });
+        Self {
+            marks: marks.collect(),
+            ..Self::of(metrics, &series, &axis)
+        }
+    }
+
+    /// No charts, for this reason.
+    pub(crate) fn unknown(problem: String) -> Self {
+        Self {
+            problem: Some(problem),
+            ..Self::default()
+        }
+    }
+
+    fn has_marks(&self, is_failure: bool) -> bool {
+        self.marks.iter().any(|mark| mark.is_failure == is_failure)
+    }
+}
+
+impl TimeAxis {
+    /// The position of a time, in percent of the width, with one decimal.
+    fn place(&self, time: Timestamp) -> f64 {
+        let whole = self.until.duration_since(self.from).as_secs_f64().max(1.0);
+        let permille = time.duration_since(self.from).as_secs_f64() / whole * 1_000.0;
+        permille.round().clamp(0.0, 1_000.0) / 10.0
+    }
+
+    /// Whether a line connects samples with these times.
+    fn connects(&self, earlier: Timestamp, later: Timestamp) -> bool {
+        later.duration_since(earlier).unsigned_abs() < self.step * 3
+    }
+
+    /// A time, as exact as the samples are.
+    fn text(&self, time: Timestamp) -> String {
+        let pattern = match self.step.as_secs() {
+            0..60 => "%H:%M:%S",
+            60..86_400 => "%Y-%m-%d %H:%M",
+            _ => "%Y-%m-%d",
+        };
+        time.to_zoned(self.zone.clone()).strftime(pattern).to_string()
+    }
+}
+
+impl Chart {
+    fn of<T: Sample>(metric: &Metric<T>, series: &[(&str, &[T])], axis: &TimeAxis) -> Self {
+        let points = |samples: &[T]| samples.iter().map(|it| (it.at(), (metric.value)(it))).collect();
+        let lines: Vec<Vec<(Timestamp, u64)>> = series.iter().map(|(_, samples)| points(samples)).collect();
+        let peak = lines.iter().flatten().map(|(_, value)| *value).max().unwrap_or(0);
+        let half = scale::half(peak, metric.unit);
+        let latest = lines.iter().filter_map(|line| line.last());
+        let latest = latest
+            .filter(|(at, _)| axis.connects(*at, axis.until))
+            .map(|(_, value)| *value);
+        let now = if metric.is_summed {
+            latest.reduce(u64::saturating_add)
+        } else {
+            latest.max()
+        };
+        let now = now.map_or_else(|| "–".to_owned(), |now| metric.unit.text(now));
+        let top = half.saturating_mul(2);
+        Self {
+            label: metric.label,
+            description: t3("{0}: now {1}, peak {2}", metric.label, &now, metric.unit.text(peak)),
+            now,
+            scale: [top, half, 0].map(|value| metric.unit.text(value)),
+            lines: lines.iter().map(|line| path(line, top, axis)).collect(),
+            values: values(series.iter().map(|(name, _)| *name), &lines, metric, axis),
+        }
+    }
+}
+
+/// Path data in a box of 100 by 100. Each part begins with a line of no length, so that a single sample is a dot.
+fn path(line: &[(Timestamp, u64)], top: u64, axis: &TimeAxis) -> String {
+    let mut path = String::new();
+    for part in line.chunk_by(|(earlier, _), (later, _)| axis.connects(*earlier, *later)) {
+        for (index, (at, value)) in part.iter().enumerate() {
+            let (x, y) = (axis.place(*at), 100.0 - *value as f64 / top as f64 * 100.0);
+            // Writing to a string does not fail.
+            let _ = match index {
+                0 => write!(path, "M{x:.1} {y:.1}h0"),
+                _ => write!(path, "L{x:.1} {y:.1}"),
+            };
+        }
+    }
+    path
+}
+
+/// A row with the names, and one for each time: position, time, and the value of each line. Tabs separate them.
+fn values<'a, T>(
+    names: impl Iterator<Item = &'a str>,
+    lines: &[Vec<(Timestamp, u64)>],
+    metric: &Metric<T>,
+    axis: &TimeAxis,
+) -> String {
+    let mut rows = BTreeMap::<Timestamp, Vec<String>>::new();
+    for (index, line) in lines.iter().enumerate() {
+        for (at, value) in line {
+            rows.entry(*at).or_insert_with(|| vec![String::new(); lines.len()])[index] = metric.unit.text(*value);
+        }
+    }
+    let row = |(at, values): (Timestamp, Vec<String>)| {
+        format!("{:.1}\t{}\t{}", axis.place(at), axis.text(at), values.join("\t"))
+    };
+    let names = names.collect::<Vec<_>>().join("\t");
+    std::iter::once(names)
+        .chain(rows.into_iter().map(row))
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use ops::cluster::OutageTime;
+
+    use super::*;
+
+    fn minute(minute: i64) -> Timestamp {
+        ops::time(minute * 60_000_000)
+    }
+
+    /// The first 100 minutes of 1970. A sample is a minute and a number of sessions.
+    fn history(servers: &[(&str, &[(i64, u64)])]) -> ClusterHistory {
+        let sample = |&(at, sessions): &(i64, u64)| NodeMetrics {
+            at: minute(at),
+            sessions,
+            ..NodeMetrics::default()
+        };
+        let server =
+            |(name, samples): &(&str, &[(i64, u64)])| ((*name).to_owned(), samples.iter().map(sample).collect());
+        ClusterHistory {
+            from: minute(0),
+            until: minute(100),
+            step: Duration::from_mins(1),
+            servers: servers.iter().map(server).collect(),
+            outages: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn each_server_has_a_line_that_breaks_where_data_is_missing() {
+        let history = history(&[
+            ("a", &[(0, 0), (1, 20), (50, 37)]),
+            ("b", &[(1, 10), (99, 4)]),
+            ("c", &[(99, 1)]),
+        ]);
+        let charts = Charts::of_servers(MAIN_METRICS, &history, None);
+        let sessions = &charts.charts[0];
+        assert_eq!(sessions.scale, ["40", "20", "0"]);
+        assert_eq!(sessions.lines[0], "M0.0 100.0h0L1.0 50.0M50.0 7.5h0");
+        assert_eq!(sessions.description, "Sessions: now 5, peak 37", "a is gone");
+        let rows: Vec<&str> = sessions.values.lines().collect();
+        assert_eq!((rows[0], rows[2]), ("a\tb\tc", "1.0\t1970-01-01 00:01\t20\t10\t"));
+        assert_eq!(Charts::of_servers(MAIN_METRICS, &history, Some("b")).names, ["b"]);
+        assert!(Charts::of_servers(MAIN_METRICS, &history, Some("d")).charts.is_empty());
+    }
+
+    #[test]
+    fn an_outage_is_marked_from_its_start_to_its_end() {
+        let outage = |cause, began, ended: Option<i64>| OutageTime {
+            server: "a".to_owned(),
+            cause,
+            began_at: minute(began),
+            ended_at: ended.map(minute),
+        };
+        let history = ClusterHistory {
+            outages: vec![
+                outage(OutageCause::Failed, 75, None),
+                outage(OutageCause::Stopped, -5, Some(25)),
+            ],
+            ..history(&[("a", &[(30, u64::MAX)])])
+        };
+        let marks = Charts::of_servers(MAIN_METRICS, &history, None).marks;
+        let marks: Vec<_> = marks
+            .iter()
+            .map(|it| format!("{} {} {}", it.x, it.width, it.is_failure))
+            .collect();
+        assert_eq!(marks, ["75 25 true", "0 25 false"]);
+    }
+}

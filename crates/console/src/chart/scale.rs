@@ -1,0 +1,131 @@
+//! Round values and round times for the axes of charts.
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::{Tick, TimeAxis, metrics::Unit};
+
+const DAY_SECS: i64 = 86_400;
+/// Distances of two labels on the time axis, in seconds.
+const TICK_SECS: [i64; 17] = [
+    10,
+    30,
+    60,
+    120,
+    300,
+    900,
+    1_800,
+    3_600,
+    7_200,
+    21_600,
+    43_200,
+    DAY_SECS,
+    2 * DAY_SECS,
+    7 * DAY_SECS,
+    14 * DAY_SECS,
+    28 * DAY_SECS,
+    91 * DAY_SECS,
+];
+/// Maximum number of labels on the time axis. More do not fit on a phone.
+const TICKS_MAX: i64 = 5;
+
+/// The middle of a scale that begins at 0 and has room for `peak`. It is a round number in its unit.
+pub(super) fn half(peak: u64, unit: Unit) -> u64 {
+    // Without a minimum, the noise of an idle server would fill the chart.
+    let minimum = match unit {
+        Unit::Count => 1,
+        Unit::TenthsPerSecond => 10,
+        Unit::Permille => 50,
+        Unit::Microseconds => 1_000,
+        Unit::Bytes => 1_024,
+    };
+    let needed = peak.div_ceil(2).max(minimum);
+    let size = if unit == Unit::Bytes {
+        1 << (needed.ilog2() / 10 * 10)
+    } else {
+        1
+    };
+    let power = 10_u64.pow((needed / size).ilog10());
+    let round = [10, 15, 20, 25, 30, 40, 50, 60, 80, 100].into_iter();
+    let mut round = round.map(|tenths| (power.saturating_mul(tenths) / 10).saturating_mul(size));
+    round.find(|half| *half >= needed).unwrap_or(needed)
+}
+
+/// Labels at round times of the axis's time zone.
+pub(super) fn ticks(axis: &TimeAxis) -> Vec<Tick> {
+    let span = axis.until.duration_since(axis.from).as_secs();
+    let step = TICK_SECS
+        .into_iter()
+        .find(|step| span / step < TICKS_MAX)
+        .unwrap_or(span);
+    let offset = |time: Timestamp| i64::from(axis.zone.to_offset(time).seconds());
+    let local = axis.from.as_second() + offset(axis.from);
+    let first = axis.from + SignedDuration::from_secs((-local).rem_euclid(step));
+    let times = (0..TICKS_MAX).map(|index| {
+        let time = first + SignedDuration::from_secs(index * step);
+        // A day stays at midnight when summer time begins or ends.
+        let shift = if step < DAY_SECS {
+            0
+        } else {
+            offset(axis.from) - offset(time)
+        };
+        time + SignedDuration::from_secs(shift)
+    });
+    let tick = |time: Timestamp| {
+        let local = time.to_zoned(axis.zone.clone());
+        let is_midnight = (local.hour(), local.minute()) == (0, 0);
+        let pattern = match step {
+            ..60 => "%H:%M:%S",
+            _ if is_midnight => "%m-%d",
+            _ => "%H:%M",
+        };
+        Tick {
+            x: axis.place(time),
+            text: local.strftime(pattern).to_string(),
+        }
+    };
+    times.filter(|time| *time <= axis.until).map(tick).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use jiff::tz::{self, TimeZone};
+
+    use super::*;
+
+    #[test]
+    fn the_middle_of_a_scale_is_round_in_its_unit() {
+        for (peak, unit, expected) in [
+            (0, Unit::Count, "1"),
+            (3, Unit::Count, "2"),
+            (2_002, Unit::Count, "1,500"),
+            (170 << 20, Unit::Bytes, "100\u{a0}MiB"),
+            (3 << 30, Unit::Bytes, "2\u{a0}GiB"),
+            (4, Unit::Permille, "5\u{a0}%"),
+            (7_300, Unit::Microseconds, "4\u{a0}ms"),
+        ] {
+            assert_eq!(unit.text(half(peak, unit)), expected, "{peak}");
+        }
+        assert!(half(u64::MAX, Unit::Bytes) >= u64::MAX / 2);
+    }
+
+    #[test]
+    fn times_are_round_in_the_time_zone_of_the_page() {
+        for (from, hours, expected) in [
+            ("2026-12-01T08:10Z", 1, "13:45 14:00 14:15 14:30"),
+            ("2026-12-01T08:10Z", 24, "18:00 12-02 06:00 12:00"),
+            ("2026-12-01T08:10Z", 7 * 24, "12-03 12-05 12-07"),
+        ] {
+            let from: Timestamp = from.parse().expect("a time");
+            let axis = TimeAxis {
+                from,
+                until: from + SignedDuration::from_hours(hours),
+                step: Duration::from_mins(1),
+                zone: TimeZone::fixed(tz::offset(5).saturating_add(SignedDuration::from_mins(30))),
+            };
+            let texts: Vec<String> = ticks(&axis).into_iter().map(|tick| tick.text).collect();
+            assert_eq!(texts.join(" "), expected);
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! `/cluster/charts` and `/cluster/outages`: the last days of all servers.
+
+use std::time::Duration;
+
+use askama::Template;
+use ops::{
+    Operation as _,
+    cluster::{ListOutages, NodeMetrics, Outage, OutageCause, OutageTime, ReadHistory},
+};
+
+use crate::{
+    chart::{Charts, METRICS, Metric, RANGES, Range},
+    error_page::rendered,
+    event_stream::{self, Source, SseUpdates},
+    format,
+    frame::Frame,
+    language::{filters, t, t1, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/cluster/charts", ReadHistory::NEEDS, charts_page),
+        Route::get("/cluster/charts/events", ReadHistory::NEEDS, events),
+        Route::get("/cluster/outages", ListOutages::NEEDS, outages_page),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "cluster_charts.html")]
+struct ChartsPage {
+    frame: Frame,
+    ranges: &'static [Range],
+    range: Range,
+    charts: Charts,
+}
+
+#[derive(Template)]
+#[template(path = "cluster_outages.html")]
+struct OutagesPage {
+    frame: Frame,
+    outages: Vec<Outage>,
+}
+
+/// Interval between two updates of the charts, as between two samples.
+const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
+
+async fn charts_page(request: PageRequest) -> Answer {
+    Ok(rendered(&ChartsPage {
+        frame: request.frame(t("Charts")).await,
+        ranges: RANGES,
+        range: range(&request),
+        charts: charts(&request, METRICS, range(&request), None).await,
+    }))
+}
+
+async fn outages_page(request: PageRequest) -> Answer {
+    Ok(rendered(&OutagesPage {
+        outages: request.call(ListOutages::default()).await?.outages,
+        frame: request.frame(t("Outages")).await,
+    }))
+}
+
+/// The time range that the user has chosen, or the last day.
+pub(super) fn range(request: &PageRequest) -> Range {
+    Range::chosen(&request.query).unwrap_or(Range::DAY)
+}
+
+/// Charts of all servers, or only of the one with this name.
+pub(super) async fn charts(
+    request: &PageRequest,
+    metrics: &[Metric<NodeMetrics>],
+    range: Range,
+    only: Option<&str>,
+) -> Charts {
+    match request.call(ReadHistory { span: range.span }).await {
+        Ok(history) => Charts::of_servers(metrics, &history, only),
+        Err(error) => Charts::unknown(translate_message(&error)),
+    }
+}
+
+/// Class of the dot before an outage.
+pub(super) fn severity(outage: &OutageTime) -> &'static str {
+    match outage.cause {
+        OutageCause::Stopped => "calm",
+        OutageCause::Failed | OutageCause::CutOff => "bad",
+    }
+}
+
+/// What has happened to the server, as a sentence without its full stop.
+pub(super) fn headline(outage: &OutageTime) -> String {
+    match (outage.cause, outage.ended_at) {
+        (OutageCause::Stopped, None) => t1("{0} was stopped", &outage.server),
+        (OutageCause::Stopped, Some(_)) => t1("{0} was restarted", &outage.server),
+        (OutageCause::Failed, _) => t1("{0} failed", &outage.server),
+        (OutageCause::CutOff, _) => t1("{0} was cut off from the cluster", &outage.server),
+    }
+}
+
+/// The end of an outage.
+pub(super) fn ending(outage: &OutageTime) -> String {
+    match outage.ended_at {
+        Some(end) => t1(
+            "back after {0}",
+            format::span(format::secs_between(outage.began_at, end)),
+        ),
+        None => t("not back yet").to_owned(),
+    }
+}
+
+/// One browser's charts as last sent.
+#[derive(Default)]
+struct Live(String);
+
+async fn events(request: PageRequest) -> Answer {
+    Ok(event_stream::stream(request, Live::default()))
+}
+
+impl Source for Live {
+    async fn changed(&mut self) -> bool {
+        tokio::time::sleep(REFRESH_INTERVAL).await;
+        true
+    }
+
+    async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
+        updates.put(
+            "charts",
+            &charts(request, METRICS, range(request), None).await,
+            &mut self.0,
+        );
+    }
+}

@@ -1,0 +1,237 @@
+//! Times in which a server was down, and what they meant for its users.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use storage::{NodeOutage, NodeSample};
+
+use super::HISTORY_RETENTION;
+use crate::operation::prelude::*;
+
+/// Number of outages in a list, unless the request has another one.
+const DEFAULT_LIMIT: u32 = 50;
+/// A sample shows the state before an outage if it is at most this much older. Servers take one each minute.
+const BEFORE: Duration = Duration::from_secs(90);
+/// Time after the start of an outage in which clients have connected again.
+const AFTER: Duration = Duration::from_mins(4);
+
+/// List the times of the last 30 days in which a server was down, and what users noticed.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ListOutages {
+    /// Number of outages, at most 200. Default: 50.
+    #[arg(long)]
+    pub limit: Option<u32>,
+}
+
+/// Outages of servers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OutageList {
+    /// The outages, newest first.
+    pub outages: Vec<Outage>,
+}
+
+/// A time in which a server did not serve clients.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OutageTime {
+    /// Name of the server.
+    pub server: String,
+    /// The cause.
+    pub cause: OutageCause,
+    /// Its last sign of life before the outage.
+    pub began_at: Timestamp,
+    /// None until the server is back.
+    pub ended_at: Option<Timestamp>,
+}
+
+/// An outage with its effect.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Outage {
+    /// The server, the cause and the time.
+    #[serde(flatten)]
+    pub time: OutageTime,
+    /// Its sessions in the minute before. None if it had run for less than a minute.
+    pub sessions: Option<u64>,
+    /// Number of other servers that ran in the minute before.
+    pub other_servers: usize,
+    /// Sessions of all servers in the minute before.
+    pub all_sessions_before: u64,
+    /// Sessions of all servers four minutes later. None until then, and if no server ran.
+    pub all_sessions_after: Option<u64>,
+}
+
+/// Cause of an outage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum OutageCause {
+    /// The server was stopped or restarted.
+    Stopped,
+    /// It crashed, was killed, hung, or lost its machine or its database.
+    Failed,
+    /// It ran, but had no contact with the other servers.
+    CutOff,
+}
+
+impl Operation for ListOutages {
+    const NAME: &str = "cluster.outages";
+    const ROUTE: Route = Route::get("/cluster/outages");
+    const NEEDS: Needs = Needs::Server;
+    type Output = OutageList;
+
+    async fn run(self, cx: Call<'_>) -> Result<OutageList, OpsError> {
+        let (history, now) = (cx.storage.node_history(), cx.storage.now());
+        let stored = history.outages(now - HISTORY_RETENTION).await?;
+        let mut outages = Vec::new();
+        for outage in stored.into_iter().take(self.limit.unwrap_or(DEFAULT_LIMIT) as usize) {
+            let (from, until) = (outage.began_at - BEFORE, outage.began_at + AFTER);
+            let samples = history.averages(from, until, Duration::from_secs(1)).await?;
+            outages.push(Outage::of(outage, &samples, now));
+        }
+        Ok(OutageList { outages })
+    }
+}
+
+impl Command for ListOutages {
+    fn print(&self, list: &OutageList) -> Printout {
+        Printout::table(
+            &list.outages,
+            ["BEGAN", "SERVER", "CAUSE", "BACK", "EFFECT"],
+            |outage| {
+                let effect: Vec<String> = outage.effect().iter().map(ToString::to_string).collect();
+                [
+                    time_text(outage.time.began_at),
+                    outage.time.server.clone(),
+                    outage.time.cause.text().to_string(),
+                    outage.time.ended_at.map_or_else(|| "-".to_owned(), time_text),
+                    effect.join("; "),
+                ]
+            },
+        )
+    }
+}
+
+impl Outage {
+    /// `samples` are those of all servers around the start of the outage, oldest first.
+    fn of(outage: NodeOutage, samples: &[(String, NodeSample)], now: Timestamp) -> Self {
+        let sessions_at = |time: Timestamp| -> BTreeMap<&str, u64> {
+            let recent = samples.iter().filter(|(_, it)| (time - BEFORE..=time).contains(&it.at));
+            recent
+                .map(|(key, it)| (key.as_str(), it.sessions.unsigned_abs()))
+                .collect()
+        };
+        let (before, after) = (sessions_at(outage.began_at), sessions_at(outage.began_at + AFTER));
+        let sessions = before.get(outage.server_key.as_str()).copied();
+        Self {
+            sessions,
+            other_servers: before.len() - usize::from(sessions.is_some()),
+            all_sessions_before: before.values().sum(),
+            all_sessions_after: (outage.began_at + AFTER <= now && !after.is_empty()).then(|| after.values().sum()),
+            time: outage.into(),
+        }
+    }
+
+    /// What users noticed, as clauses.
+    #[must_use]
+    pub fn effect(&self) -> Vec<Text> {
+        let Some(count) = self.sessions else {
+            return vec![text!("unknown: the server had run for less than a minute")];
+        };
+        let is_alone = self.other_servers == 0;
+        let lost = match (count, self.time.cause) {
+            (0, _) => text!("nobody was connected to it"),
+            (_, OutageCause::Stopped) if !is_alone => text!("sessions that had to move to another server: {count}"),
+            _ => text!("sessions that lost their connection: {count}"),
+        };
+        let down = is_alone.then_some(text!("no other server was running, so nobody could chat"));
+        let before = self.all_sessions_before;
+        let recovery = self
+            .all_sessions_after
+            .filter(|_| count > 0)
+            .map(|after| text!("sessions on all servers: {before} before, {after} four minutes later"));
+        [Some(lost), down, recovery].into_iter().flatten().collect()
+    }
+}
+
+impl From<NodeOutage> for OutageTime {
+    fn from(outage: NodeOutage) -> Self {
+        Self {
+            server: outage.name,
+            cause: match outage.cause {
+                storage::OutageCause::Stopped => OutageCause::Stopped,
+                storage::OutageCause::Failed => OutageCause::Failed,
+                storage::OutageCause::CutOff => OutageCause::CutOff,
+            },
+            began_at: outage.began_at,
+            ended_at: outage.ended_at,
+        }
+    }
+}
+
+impl Translatable for OutageCause {
+    fn text(&self) -> Text {
+        match self {
+            Self::Stopped => text!("stopped"),
+            Self::Failed => text!("failed"),
+            Self::CutOff => text!("cut off"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::OutageCause::{Failed, Stopped};
+
+    use super::*;
+
+    /// The server `a` goes down at second 1,000. A sample is a server, a second, and its sessions.
+    fn effect(cause: storage::OutageCause, now: i64, samples: &[(&str, i64, i64)]) -> String {
+        let second = |second: i64| time(second * 1_000_000);
+        let sample = |&(key, at, sessions): &(&str, i64, i64)| {
+            let at = second(at);
+            (
+                key.to_owned(),
+                NodeSample {
+                    at,
+                    sessions,
+                    ..NodeSample::default()
+                },
+            )
+        };
+        let outage = NodeOutage {
+            server_key: "a".to_owned(),
+            name: "chat1".to_owned(),
+            cause,
+            began_at: second(1_000),
+            ended_at: None,
+        };
+        let samples: Vec<_> = samples.iter().map(sample).collect();
+        let effect = Outage::of(outage, &samples, second(now)).effect();
+        effect.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+    }
+
+    #[test]
+    fn the_effect_of_an_outage_comes_from_the_sessions_before_and_after() {
+        let pair = [
+            ("a", 920, 5),
+            ("b", 950, 20),
+            ("a", 980, 30),
+            ("b", 1_010, 40),
+            ("b", 1_190, 48),
+        ];
+        assert_eq!(
+            effect(Failed, 2_000, &pair),
+            "sessions that lost their connection: 30; sessions on all servers: 50 before, 48 four minutes later"
+        );
+        assert_eq!(
+            effect(Stopped, 1_200, &pair),
+            "sessions that had to move to another server: 30"
+        );
+        assert_eq!(
+            effect(Stopped, 2_000, &[("a", 980, 3)]),
+            "sessions that lost their connection: 3; no other server was running, so nobody could chat"
+        );
+        assert_eq!(
+            effect(Failed, 2_000, &[("a", 980, 0), ("b", 990, 9), ("b", 1_200, 9)]),
+            "nobody was connected to it"
+        );
+        assert!(effect(Failed, 2_000, &[("a", 1_100, 3)]).starts_with("unknown"));
+    }
+}
