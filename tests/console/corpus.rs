@@ -88,6 +88,8 @@ const FIELDS: &[(&str, &str)] = &[
     ("/sessions/announce?reached=1", "silent"),
     ("/cluster/nodes/1/caches/sessions", "text"),
     ("/cluster/nodes/1/caches/sessions", "after"),
+    ("/backups/restore", "address"),
+    ("/backups/restore?address=alice@localhost", "backup"),
     ("/logs", "node"),
     ("/logs", "level"),
     ("/logs", "target"),

@@ -28,24 +28,6 @@ async fn the_database_page_describes_mariadb() -> Result<()> {
     expect_page(Kind::Mysql, &["MariaDB", "Writable", "so there is room for", "about "]).await
 }
 
-#[test]
-fn an_owner_downloads_a_backup() -> Result<()> {
-    let fixture = Fixture::start()?;
-    let mut owner = fixture.logged_in("owner");
-    owner.get("/database").says(200, "Download a backup");
-    let backup = owner.post("/database", "/database/backup", &[("files", "yes")]);
-    ensure!(backup.status == 200 && backup.header("content-type") == "application/gzip");
-    let disposition = backup.header("content-disposition");
-    ensure!(
-        disposition.starts_with("attachment; filename=\"hearth-2"),
-        "{disposition}"
-    );
-    owner.get("/audit").says(200, "backup.create");
-    let page = fixture.logged_in("reader").get("/database");
-    ensure!(!page.body.contains("Download a backup"), "{}", page.body);
-    Ok(())
-}
-
 async fn expect_page(kind: Kind, words: &[&str]) -> Result<()> {
     let fixture = Fixture::start_on(kind).await?;
     tokio::task::block_in_place(|| {

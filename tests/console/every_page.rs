@@ -96,6 +96,9 @@ const PAGES: &[(&str, &str)] = &[
     ("tokens", "/tokens"),
     ("lockouts", "/lockouts"),
     ("database", "/database"),
+    ("backups", "/backups"),
+    ("backups-restore", "/backups/restore"),
+    ("backups-restore-plan", "/backups/restore?address=juliet@localhost"),
     ("jobs", "/jobs"),
     ("logs", "/logs"),
     ("logs-older", "/logs?before=5"),
@@ -131,6 +134,7 @@ impl TestServer {
         )?;
         home.hearth(&["group", "add", "staff"], "")?;
         home.hearth(&["group", "member", "add", "staff", "juliet"], "")?;
+        home.hearth(&["backup", "now"], "")?;
         let mut juliet = online(&server, "juliet", "balcony").await?;
         let note = "<publish node='notes'><item id='1'><note xmlns='urn:example:notes'/></item></publish>";
         ask(&mut juliet, None, note).await;

@@ -22,11 +22,11 @@ fn jobs_are_listed_with_their_last_results_and_failures_come_first() -> Result<(
     }
     // Jobs run at the start.
     fixture.server = fixture.server.stop()?.0.start()?;
-    eventually(|| line(&fixture, "Make backups").contains("FAILED: /dev/null/backups cannot be read"))?;
+    eventually(|| line(&fixture, "Make backups").contains("FAILED: /dev/null/backups cannot be created"))?;
     let page = fixture.logged_in("owner").get("/jobs");
     let first = page.body.split("<tr>").nth(2).unwrap_or_default();
     assert!(
-        first.contains("Make backups") && first.contains("/dev/null/backups cannot be read"),
+        first.contains("Make backups") && first.contains("/dev/null/backups cannot be created"),
         "{first}"
     );
     Ok(())

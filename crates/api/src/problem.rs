@@ -149,6 +149,7 @@ fn classify(error: &OpsError) -> (&'static str, StatusCode, Option<&'static str>
         OpsError::NoFile => ("no-file", Status::NOT_FOUND, Some("id")),
         OpsError::NoMessage => ("no-message", Status::NOT_FOUND, Some("message")),
         OpsError::NoPublished(_) => ("no-published-node", Status::NOT_FOUND, Some("node")),
+        OpsError::NoBackup(_) => ("no-backup", Status::NOT_FOUND, Some("backup")),
         OpsError::NoReport => ("no-report", Status::NOT_FOUND, Some("report")),
         OpsError::NoDevice => ("no-device", Status::NOT_FOUND, Some("device")),
         OpsError::NoChange(_) => ("no-change", Status::NOT_FOUND, Some("change")),

@@ -6,11 +6,18 @@
 use std::{
     fs::File,
     io::{self, Read, Write},
+    time::Duration,
 };
 
 use data_encoding::HEXLOWER;
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
+use futures_util::StreamExt;
+use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
+use text::{Text, Translatable, text};
+use tokio::{sync::mpsc, time::timeout};
+
+use crate::{BackupInfo, INFO, Parts};
 
 /// Size of a header. Contents are padded to a multiple of it.
 const BLOCK: usize = 512;
@@ -18,6 +25,8 @@ const BLOCK: usize = 512;
 const END: &str = "sha256";
 /// Largest content of an entry. A part of a table has about 1 MiB, and at most one long row more.
 const CONTENT_BYTES_MAX: u64 = 64 * 1024 * 1024;
+/// Time in which the next part of an archive must arrive.
+const PART_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Writes an archive.
 pub(super) struct ArchiveWriter {
@@ -27,8 +36,8 @@ pub(super) struct ArchiveWriter {
 }
 
 /// Reads an archive.
-pub(super) struct ArchiveReader {
-    source: MultiGzDecoder<File>,
+pub(super) struct ArchiveReader<R = File> {
+    source: MultiGzDecoder<R>,
     hash: Sha256,
 }
 
@@ -43,16 +52,12 @@ pub(super) struct Entry {
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// The file cannot be read.
-    #[error("{0}")]
     Io(io::Error),
     /// The file is something else.
-    #[error("this is not a backup of Hearth")]
     Other,
     /// The file ends too early.
-    #[error("the backup is not complete: it ends too early")]
     Incomplete,
     /// The contents have changed.
-    #[error("the backup is damaged")]
     Damaged,
 }
 
@@ -115,10 +120,16 @@ impl ArchiveReader {
     pub(super) fn new(file: &File) -> Result<Self, ArchiveError> {
         let mut file = file.try_clone().map_err(ArchiveError::Io)?;
         io::Seek::rewind(&mut file).map_err(ArchiveError::Io)?;
-        Ok(Self {
-            source: MultiGzDecoder::new(file),
+        Ok(Self::of(file))
+    }
+}
+
+impl<R: Read> ArchiveReader<R> {
+    fn of(source: R) -> Self {
+        Self {
+            source: MultiGzDecoder::new(source),
             hash: Sha256::new(),
-        })
+        }
     }
 
     /// Returns the next entry; `None` at the end of an archive that is complete and undamaged.
@@ -143,6 +154,92 @@ impl ArchiveReader {
         Ok(Some(Entry { name, content }))
     }
 }
+
+/// The entries of an archive that arrives in parts. Another thread decompresses it, one entry ahead.
+pub(super) struct Entries(mpsc::Receiver<Result<Option<Entry>, ArchiveError>>);
+
+/// The parts of an archive, for a thread that may block.
+struct Arriving {
+    parts: mpsc::Receiver<io::Result<Vec<u8>>>,
+    part: io::Cursor<Vec<u8>>,
+}
+
+impl Entries {
+    /// Begins to read. Returns the facts in the first entry, too.
+    pub(super) async fn open(mut parts: Parts) -> Result<(BackupInfo, Self), ArchiveError> {
+        let ((to_thread, arriving), (from_thread, entries)) = (mpsc::channel(1), mpsc::channel(1));
+        tokio::spawn(async move {
+            loop {
+                let part = match timeout(PART_TIMEOUT, parts.next()).await {
+                    Ok(Some(part)) => part.map_err(|why| io::Error::other(why.to_string())),
+                    Ok(None) => break,
+                    Err(_) => Err(io::ErrorKind::TimedOut.into()),
+                };
+                let is_last = part.is_err();
+                if to_thread.send(part).await.is_err() || is_last {
+                    break;
+                }
+            }
+        });
+        tokio::task::spawn_blocking(move || {
+            let mut reader = ArchiveReader::of(Arriving {
+                parts: arriving,
+                part: io::Cursor::default(),
+            });
+            loop {
+                let entry = reader.next_entry();
+                let is_last = !matches!(entry, Ok(Some(_)));
+                if from_thread.blocking_send(entry).is_err() || is_last {
+                    break;
+                }
+            }
+        });
+        let mut entries = Self(entries);
+        let first = entries.next().await?.filter(|entry| entry.name == INFO);
+        Ok((first.ok_or(ArchiveError::Other)?.parse()?, entries))
+    }
+
+    /// Like [`ArchiveReader::next_entry`].
+    pub(super) async fn next(&mut self) -> Result<Option<Entry>, ArchiveError> {
+        self.0.recv().await.unwrap_or(Err(ArchiveError::Incomplete))
+    }
+}
+
+impl Read for Arriving {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while self.part.position() == self.part.get_ref().len() as u64 {
+            let Some(part) = self.parts.blocking_recv() else {
+                return Ok(0);
+            };
+            self.part = io::Cursor::new(part?);
+        }
+        self.part.read(buffer)
+    }
+}
+
+impl Entry {
+    pub(super) fn parse<T: DeserializeOwned>(&self) -> Result<T, ArchiveError> {
+        serde_json::from_slice(&self.content).map_err(|_| ArchiveError::Damaged)
+    }
+
+    /// The table or file of which this is a part, if its name has this beginning.
+    pub(super) fn part_of(&self, folder: &str) -> Option<&str> {
+        Some(self.name.strip_prefix(folder)?.split_once('/')?.0)
+    }
+}
+
+impl Translatable for ArchiveError {
+    fn text(&self) -> Text {
+        match self {
+            Self::Io(error) => Text::untranslated(error),
+            Self::Other => text!("this is not a backup of Hearth"),
+            Self::Incomplete => text!("the backup is not complete: it ends too early"),
+            Self::Damaged => text!("the backup is damaged"),
+        }
+    }
+}
+
+text::impl_display!(ArchiveError);
 
 fn describe(error: io::Error) -> ArchiveError {
     match error.kind() {

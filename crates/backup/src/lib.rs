@@ -3,16 +3,24 @@
 //! | to find | look in |
 //! |---|---|
 //! | making a backup while servers run | `write`; saving it under its name: `file` |
-//! | backups that the server makes by itself | `schedule` |
+//! | backups that the servers keep: making and checking one | `keeper`; in a directory or a bucket: `place` |
+//! | their states, the next one, and those that are no longer kept | `list` |
+//! | the job that makes and deletes them; its settings | `schedule`; `settings` |
+//! | one account or room of a backup | `extract` |
 //! | reading a backup; the restore | `restore` |
 //! | the key for secrets and the certificates of this server | `local_files` |
 //! | format of the file | here, and `archive` |
 
 mod archive;
+mod extract;
 mod file;
+mod keeper;
+mod list;
 mod local_files;
+mod place;
 mod restore;
 mod schedule;
+mod settings;
 mod write;
 
 use std::collections::BTreeMap;
@@ -25,10 +33,15 @@ use storage::{SnapshotInfo, StorageError};
 use text::Text;
 
 pub use archive::ArchiveError;
+pub use extract::Extracted;
 pub use file::{copy_download, save_backup};
+pub use keeper::{Keeper, KeeperParts, Parts, Source, busy_until, while_renewing};
+pub use list::{BackupList, State};
 pub use local_files::{LocalFiles, key_conflict};
+pub use place::{PART_BYTES, read_part};
 pub use restore::{BackupError, BackupFile};
-pub use schedule::{BackupJob, BackupSettings, LastBackup, Parts, Source};
+pub use schedule::{BackupJob, LastBackup};
+pub use settings::{BackupSettings, BucketSettings};
 pub use write::Contents;
 
 /// Reason why data was not copied into a backup, or out of it.

@@ -8,7 +8,7 @@ use text::Text;
 
 use super::{
     BackupInfo, FILES, INFO, SERVER, TABLES,
-    archive::{ArchiveError, ArchiveReader, Entry},
+    archive::{ArchiveError, ArchiveReader},
 };
 use crate::CopyError;
 
@@ -44,11 +44,11 @@ impl BackupFile {
             error => error,
         })?;
         let first = first.filter(|entry| entry.name == INFO).ok_or(ArchiveError::Other)?;
-        let info = parse(&first)?;
+        let info = first.parse()?;
         let mut server = BTreeMap::new();
         while let Some(entry) = reader.next_entry()? {
             if entry.name == SERVER {
-                server = parse(&entry)?;
+                server = entry.parse()?;
             }
         }
         Ok(Self { file, info, server })
@@ -75,17 +75,13 @@ impl BackupFile {
     pub async fn restore_tables(&self, options: &Options, replace: bool) -> Result<(), BackupError> {
         let mut restore = Restore::begin(options, &self.info.tables, replace).await?;
         let mut reader = ArchiveReader::new(&self.file)?;
-        while let Some(Entry { name, content }) = reader.next_entry()? {
-            if let Some((table, _)) = name.strip_prefix(TABLES).and_then(|rest| rest.split_once('/')) {
-                restore.add(table, &content).await?;
+        while let Some(entry) = reader.next_entry()? {
+            if let Some(table) = entry.part_of(TABLES) {
+                restore.add(table, &entry.content).await?;
             }
         }
         Ok(restore.finish().await?)
     }
-}
-
-fn parse<T: serde::de::DeserializeOwned>(entry: &Entry) -> Result<T, ArchiveError> {
-    serde_json::from_slice(&entry.content).map_err(|_| ArchiveError::Damaged)
 }
 
 impl BackupFile {
@@ -99,8 +95,8 @@ impl BackupFile {
         files.clear_directory().map_err(refused)?;
         let mut reader = ArchiveReader::new(&self.file).map_err(refused)?;
         let mut open: Option<RestoredContent> = None;
-        while let Some(Entry { name, content }) = reader.next_entry().map_err(refused)? {
-            let Some((id, _)) = name.strip_prefix(FILES).and_then(|rest| rest.split_once('/')) else {
+        while let Some(entry) = reader.next_entry().map_err(refused)? {
+            let Some(id) = entry.part_of(FILES) else {
                 continue;
             };
             if open.as_ref().is_none_or(|open| open.id() != id) {
@@ -111,7 +107,7 @@ impl BackupFile {
                 }
             }
             if let Some(open) = &mut open {
-                open.put(content).await.map_err(refused)?;
+                open.put(entry.content).await.map_err(refused)?;
             }
         }
         finish(open).await

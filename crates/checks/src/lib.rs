@@ -173,7 +173,7 @@ pub(crate) fn failed_backup(why: &str) -> Finding {
     Finding::error(
         StaticText("backup"),
         text!("the last backup failed: {why}"),
-        text!("free some space, or change backup.directory or backup.keep; the server tries again every hour"),
+        text!("free some space, or change the place of backups or backup.keep; the server tries again every hour"),
     )
 }
 

@@ -65,6 +65,7 @@ pub(crate) fn status(error: &OpsError) -> StatusCode {
         | OpsError::NoInvitation
         | OpsError::NoFile
         | OpsError::NoPublished(_)
+        | OpsError::NoBackup(_)
         | OpsError::NoReport
         | OpsError::NoDevice
         | OpsError::NoSource(_)

@@ -132,6 +132,7 @@ const ADMINISTRATION: &[Section] = &[
 
 /// Pages that only the search box finds.
 const OTHERS: &[Page] = &[
+    ("/backups", Label("Backups")),
     ("/sessions/announce", Label("Announcement")),
     ("/me", Label("Your account")),
 ];
@@ -192,9 +193,10 @@ const SEARCH_WORDS: &[Page] = &[
             "cluster clustering slow server load memory nodes caches restart stop shut down a server monitoring##search",
         ),
     ),
+    ("/database", Label("state slow##search")),
     (
-        "/database",
-        Label("backup restore export go back to yesterday state slow##search"),
+        "/backups",
+        Label("restore deleted account room export go back to yesterday state##search"),
     ),
     (
         "/cluster/outages",
@@ -388,13 +390,13 @@ mod tests {
             ("phone did not ring", "/trace"),
             ("slow server", "/cluster"),
             ("invite colleague", "/invitations"),
-            ("backup", "/database"),
+            ("backup", "/backups"),
             ("who was in a room yesterday", "/rooms"),
             ("which server is slow", "/cluster"),
             ("let a colleague in", "/invitations"),
-            ("go back to yesterday's state", "/database"),
+            ("go back to yesterday's state", "/backups"),
             ("import openfire", "/import"),
-            ("export", "/database"),
+            ("export", "/backups"),
             ("migrate", "/accounts"),
             ("search messages", "/rooms"),
             ("add user", "/accounts"),

@@ -115,6 +115,7 @@ fn routes() -> Vec<Route> {
         pages::trace::routes(),
         pages::lockouts::routes(),
         pages::database::routes(),
+        pages::backups::routes(),
         pages::jobs::routes(),
         pages::logs::routes(),
         pages::log_download::routes(),

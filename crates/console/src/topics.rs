@@ -172,7 +172,7 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "backup",
         title: Label("Backups"),
-        about: Label("Backups that the server makes by itself. The database page has a button for one at once."),
+        about: Label("Schedule and place of the backups."),
         prefixes: &["backup."],
     },
     Topic {

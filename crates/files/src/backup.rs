@@ -1,7 +1,8 @@
 //! Contents in backups. Those in the database are part of its tables. Those on a server with the protocol of S3 stay
 //! there. So only contents in the directory are read and written here.
 
-use storage::{FilePlace, StoredFile};
+use futures_util::TryStreamExt;
+use storage::{AccountId, FilePlace, StoredFile};
 
 use crate::{Content, Files, StoreChoice, StoreError, store::Writer};
 
@@ -48,6 +49,41 @@ impl Files {
             place,
             writer: self.inner.stores.write(place, id, None)?,
         })
+    }
+}
+
+impl Files {
+    /// Gives an account one file of a backup again, at its old address, in the store for new files.
+    ///
+    /// # Errors
+    /// [`StoreError::Incomplete`] if the content is shorter than the file. Otherwise if the store fails.
+    #[crate::boxed]
+    pub async fn put_back(
+        &self,
+        account: AccountId,
+        file: &StoredFile,
+        mut content: Content,
+    ) -> Result<(), StoreError> {
+        let (storage, stores) = (&self.inner.storage, &self.inner.stores);
+        let place = stores.place(self.settings().store);
+        storage.backups().begin_file(account, file, place).await?;
+        let mut writer = stores.write(place, &file.id, None)?;
+        let copied = async {
+            let mut length = 0;
+            while let Some(bytes) = content.try_next().await? {
+                length += bytes.len() as u64;
+                writer.put(&bytes).await?;
+            }
+            (length == file.bytes).then_some(()).ok_or(StoreError::Incomplete)
+        };
+        if let Err(error) = copied.await {
+            writer.abort().await;
+            self.delete_content(&file.id, place).await?;
+            return Err(error);
+        }
+        writer.finish().await?;
+        storage.files().complete(&file.id, file.expires_at).await?;
+        Ok(())
     }
 }
 

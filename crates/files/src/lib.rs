@@ -43,7 +43,7 @@ pub use name::percent_encoded;
 pub use settings::{S3Settings, Settings, StoreChoice};
 pub use slot::{Slot, SlotError, SlotRequest};
 pub use storage::StoredFile;
-pub use store::StoreError;
+pub use store::{Bucket, BucketWriter, StoreError};
 pub use upload::{UploadError, UploadRequest};
 
 use store::Stores;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use auth::{Authenticator, SystemRandom, TokenPepper};
-use backup::ServerFiles;
+use backup::{Keeper, KeeperParts, ServerFiles};
 use integrations::Integrations;
 use ops::{
     Services,
@@ -159,6 +159,13 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
         account_counts: AccountCounts::default(),
         acme: Acme::new(storage.clone(), properties.clone(), Arc::new(acme)),
         authenticator: authenticator.clone(),
+        backups: Keeper::new(KeeperParts {
+            storage: storage.clone(),
+            files: links.files.clone(),
+            settings: settings.live(),
+            data_dir: config.data_dir.clone(),
+            server: config.node_name.clone(),
+        }),
         certificates: Arc::new(certificates.clone()),
         chat_page: links.chat_page.clone(),
         clustering: Clustering::new(storage.clone(), properties.clone(), cluster),

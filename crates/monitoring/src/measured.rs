@@ -100,7 +100,7 @@ declare! {
     /// 1 if the last automatic backup on this server has failed; otherwise 0. In a cluster the senior makes the
     /// backups.
     BACKUP_FAILED: Measured<0> = Gauge "hearth_backup_failed";
-    /// Time of the newest automatic backup that this server has made or found, in seconds since 1970. 0 if there is
+    /// Time of the newest good backup of the cluster, in seconds since 1970. 0 if there is
     /// none.
     BACKUP_LAST_SUCCESS: Measured<0> = Gauge "hearth_backup_last_success_timestamp_seconds";
 }

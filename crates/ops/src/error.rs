@@ -84,6 +84,8 @@ pub enum OpsError {
     Refused(Text),
     /// Unknown offline message.
     NoMessage,
+    /// Unknown backup.
+    NoBackup(String),
     /// Unknown report.
     NoReport,
     /// Unknown device.

@@ -57,6 +57,7 @@ impl Translatable for OpsError {
             }
             Self::NoMessage => text!("there is no offline message with this number"),
             Self::NoPublished(name) => text!("nothing is published as {name}"),
+            Self::NoBackup(name) => text!("there is no backup {name}; it may have been deleted"),
             Self::NoReport => text!("there is no such report; somebody may have dismissed it"),
             Self::NoDevice => text!("the account has no such device; it may be logged out already"),
             Self::NoAdministrator(account) => text!("{account} is not an administrator"),

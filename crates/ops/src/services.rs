@@ -39,6 +39,8 @@ pub struct Services {
     pub audit: Audit,
     /// Passwords, and failed logins.
     pub authenticator: Authenticator,
+    /// Backups that the servers keep.
+    pub backups: backup::Keeper,
     /// Certificate files of this server.
     pub certificates: Arc<dyn LocalCertificates>,
     /// The chat page.

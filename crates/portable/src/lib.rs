@@ -38,7 +38,7 @@ pub use archive::{ArchivedMessage, id_at, read_archive, store_archive};
 pub use keys::Keys;
 pub use left_out::Omissions;
 pub use lenient::{LenientXml, parse_leniently};
-pub use nodes::{NodeData, items_element, published_items, store_node};
+pub use nodes::{NodeData, items_element, load as load_nodes, published_items, store_node};
 pub use read::{ParsedAccounts, document as read};
 
 /// Upper limit for a document in bytes, without the message archive of an exported one. More than the default quotas for

@@ -40,7 +40,11 @@ pub struct NodeData {
 }
 
 /// Reads all nodes of an account. `bytes` grows by the size of their items.
-pub(super) async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<Vec<NodeData>, StorageError> {
+///
+/// # Errors
+/// If they are larger than [`PORTABLE_MAX_BYTES`], or the database fails.
+#[crate::boxed]
+pub async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<Vec<NodeData>, StorageError> {
     let (mut nodes, mut after) = (Vec::new(), String::new());
     loop {
         let found = storage.pubsub().nodes(owner, "", &after, NODES_AT_ONCE).await?;
@@ -67,7 +71,7 @@ async fn load_node(storage: &Storage, node: PubsubNode, bytes: &mut usize) -> Re
     })
 }
 
-/// Stores a node of a new account.
+/// Stores a node of an account, unless it has one of this name.
 ///
 /// # Errors
 /// If the database fails.

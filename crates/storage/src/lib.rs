@@ -123,7 +123,10 @@ pub use administrators::{Administrator, Administrators, Role, RoleChange};
 pub use api_tokens::{ApiToken, ApiTokenAdded, ApiTokens, NewApiToken};
 pub use archives::{ArchiveLimits, ArchivePreferences, ArchiveRule, Archives, OwnArchiveLimits};
 pub use audit::{AuditEntry, AuditFilter, AuditLog, NewAuditEntry};
-pub use backup::{Backups, Restore, RestoreError, Snapshot, SnapshotInfo, TablePart};
+pub use backup::{
+    BackupRecord, Backups, Extract, ExtractOf, Restore, RestoreError, RestoreRecord, RestoreReport, Snapshot,
+    SnapshotInfo, TablePart,
+};
 pub use blocking::Blocking;
 pub use blocklist::{Blocklist, BlocklistEntry};
 pub use certificates::{CertificateOrigin, StoredCertificate, StoredCertificates};

@@ -18,7 +18,7 @@ pub(crate) enum Content {
     Lasting,
     /// Uploaded files, which a backup can leave out.
     Files,
-    /// State of running servers, traces of messages, and logins that end soon. No backup contains them.
+    /// State of running servers, traces of messages, logins that end soon, and the list of backups. No backup contains them.
     Volatile,
     /// Index of other tables. No backup contains it: the servers make it again.
     Index,
@@ -133,6 +133,8 @@ pub(crate) const TABLES: &[Table] = tables![
     "acme_accounts": Lasting,
     "acme_orders": Lasting,
     "acme_challenges": Volatile,
+    "backups": Volatile,
+    "backup_restores": Volatile,
 ];
 
 #[cfg(test)]

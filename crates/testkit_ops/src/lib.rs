@@ -117,6 +117,7 @@ impl Parts {
             "node1",
         );
         let sources = sources::Sources::new(storage.clone(), sealing.clone(), no_tls, "node1".into());
+        let files = testkit::uploads::Uploads::new(&storage).files;
         Services {
             import: ops::imports::RunningImport::default(),
             account_counts: Default::default(),
@@ -132,7 +133,14 @@ impl Parts {
             components: Arc::new(NoComponents),
             database_address: String::new(),
             federation: Arc::new(NoRemoteServers),
-            files: testkit::uploads::Uploads::new(&storage).files,
+            backups: backup::Keeper::new(backup::KeeperParts {
+                storage: storage.clone(),
+                files: files.clone(),
+                settings: Arc::default(),
+                data_dir: "/dev/null".into(),
+                server: "node1".into(),
+            }),
+            files,
             invitations: Invitations {
                 storage: storage.clone(),
                 sessions: Arc::clone(&sessions),

@@ -25,6 +25,15 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/export", LOCAL),
     ("GET", "/export/{jid}", LOCAL),
     ("GET", "/backup", LOCAL),
+    ("GET", "/backups", SERVER),
+    ("POST", "/backups", OWNER),
+    ("GET", "/last-backup", SERVER),
+    ("GET", "/backups/{backup}", SERVER),
+    ("POST", "/backups/{backup}/check", OWNER),
+    ("GET", "/backups/{backup}/file", LOCAL),
+    ("GET", "/restore-plan", OWNER),
+    ("GET", "/restores", SERVER),
+    ("POST", "/restores", OWNER),
     ("POST", "/import", OWNER),
     ("POST", "/import/records", LOCAL),
     ("POST", "/import/{jid}/archive", LOCAL),
@@ -448,6 +457,7 @@ fn fill_path(path: &str, jid: &str, host: &str) -> String {
         .replace("/hosts/{host}", &format!("/hosts/{OTHER}"))
         .replace("{host}", host)
         .replace("{group}", "staff")
+        .replace("{backup}", "hearth-20270101-020000.tar.gz")
         .replace("{owner}", &percent(jid))
         .replace("{room}", &percent(&format!("garden@conference.{host}")))
         .replace("{subdomain}", "private")

@@ -1,15 +1,9 @@
-//! `/database`: state of the database, as this server sees it, and backups.
+//! `/database`: state of the database, as this server sees it.
 
 use askama::Template;
-use axum::{
-    body::Body,
-    http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
-    response::IntoResponse,
-};
 use jiff::Timestamp;
 use ops::{
     COUNTED_ROWS_MAX, Known, Operation as _,
-    backup::CreateBackup,
     server::{DatabaseInfo, ShowDatabase},
 };
 
@@ -23,10 +17,7 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![
-        Route::get("/database", ShowDatabase::NEEDS, page),
-        Route::post("/database/backup", CreateBackup::NEEDS, backup),
-    ]
+    vec![Route::get("/database", ShowDatabase::NEEDS, page)]
 }
 
 #[derive(Template)]
@@ -90,25 +81,6 @@ async fn page(request: PageRequest) -> Answer {
         needs: health.shared.as_ref().map(needs),
         info,
     }))
-}
-
-/// Sends a backup as a file.
-async fn backup(request: PageRequest) -> Answer {
-    let with_files = request.form.is_set("files");
-    let backup = request
-        .call(CreateBackup {
-            files: Some(with_files),
-        })
-        .await?;
-    let name = format!(
-        "attachment; filename=\"hearth-{}.tar.gz\"",
-        format::day(&Timestamp::now())
-    );
-    let head = [
-        (CONTENT_TYPE, "application/gzip".to_owned()),
-        (CONTENT_DISPOSITION, name),
-    ];
-    Ok((head, Body::from_stream(backup)).into_response())
 }
 
 fn needs(shared: &ops::Shared) -> Vec<Need> {

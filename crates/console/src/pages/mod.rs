@@ -9,6 +9,7 @@ pub(crate) mod administrators;
 pub(crate) mod announce;
 pub(crate) mod archive;
 pub(crate) mod audit;
+pub(crate) mod backups;
 pub(crate) mod banner;
 pub(crate) mod blocked;
 pub(crate) mod blocklist;

@@ -6,7 +6,9 @@
 //! | a directory | `directory`, `file_writer` |
 //! | the database | `pieces` |
 //! | a server with the protocol of S3, by `object_store` | here, `object_writer`; its HTTP client is in `http` |
+//! | another bucket, for backups | `bucket` |
 
+mod bucket;
 mod directory;
 mod file_writer;
 mod http;
@@ -16,14 +18,12 @@ mod pieces;
 use std::{io, ops::Range, path::PathBuf, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use futures_util::StreamExt;
-use object_store::{
-    BackoffConfig, GetOptions, ObjectStore, ObjectStoreExt, RetryConfig, aws::AmazonS3Builder, path::Path,
-};
+use object_store::{BackoffConfig, RetryConfig, aws::AmazonS3Builder};
 use parking_lot::Mutex;
 use storage::{AccountId, DatabaseKind, FilePlace, Storage, StorageError};
 
 use crate::{Content, S3Settings, Settings, StoreChoice, TlsSource};
+pub use bucket::{Bucket, BucketWriter};
 use directory::Directory;
 use file_writer::FileWriter;
 pub(crate) use object_writer::PARTS;
@@ -82,7 +82,7 @@ pub(crate) struct Stores {
     part_permits: PartPermits,
     tls: TlsSource,
     /// The client for S3, with the settings that it was made from.
-    s3: Mutex<Option<(S3Settings, Arc<dyn ObjectStore>)>>,
+    s3: Mutex<Option<(S3Settings, Bucket)>>,
 }
 
 /// Writes one content.
@@ -125,12 +125,13 @@ impl Stores {
         Ok(match place {
             FilePlace::Directory => Writer::File(self.directory.write(id)?),
             FilePlace::Database => Writer::Pieces(PieceWriter::new(self.storage.files().clone(), id)),
-            FilePlace::S3 => {
-                let (store, permits) = (self.s3()?, self.part_permits.clone());
-                let writer = ObjectWriter::new(store, id, permits, account, self.directory.temporary_file()?);
-                Writer::Object(Box::new(writer))
-            }
+            FilePlace::S3 => Writer::Object(Box::new(self.write_object(self.s3()?, id, account)?)),
         })
+    }
+
+    fn write_object(&self, bucket: Bucket, name: &str, account: Option<AccountId>) -> Result<ObjectWriter, StoreError> {
+        let (permits, temporary) = (self.part_permits.clone(), self.directory.temporary_file()?);
+        Ok(ObjectWriter::new(bucket.0, name, permits, account, temporary))
     }
 
     /// Reads a part of a content.
@@ -138,11 +139,7 @@ impl Stores {
         Ok(match place {
             FilePlace::Directory => self.directory.read(id, range).await?,
             FilePlace::Database => self.piece_reader.read(id, range),
-            FilePlace::S3 => {
-                let options = GetOptions::new().with_range(Some(range));
-                let found = self.s3()?.get_opts(&Path::from(id), options).await?;
-                found.into_stream().map(|bytes| bytes.map_err(StoreError::from)).boxed()
-            }
+            FilePlace::S3 => self.s3()?.read(id, range).await?,
         })
     }
 
@@ -151,15 +148,12 @@ impl Stores {
         match place {
             FilePlace::Directory => self.directory.delete(id).await?,
             FilePlace::Database => self.storage.files().remove_pieces(id).await?,
-            FilePlace::S3 => match self.s3()?.delete(&Path::from(id)).await {
-                Ok(()) | Err(object_store::Error::NotFound { .. }) => {}
-                Err(error) => return Err(error.into()),
-            },
+            FilePlace::S3 => self.s3()?.delete(id).await?,
         }
         Ok(())
     }
 
-    fn s3(&self) -> Result<Arc<dyn ObjectStore>, StoreError> {
+    fn s3(&self) -> Result<Bucket, StoreError> {
         let settings = self.settings.load().s3.clone();
         if settings.bucket.is_empty() {
             return Err(StoreError::NotSet("files.s3_bucket"));
@@ -168,10 +162,10 @@ impl Stores {
         if let Some((from, client)) = &*kept
             && *from == settings
         {
-            return Ok(Arc::clone(client));
+            return Ok(client.clone());
         }
-        let client: Arc<dyn ObjectStore> = Arc::new(s3_client(&settings, &self.tls)?);
-        *kept = Some((settings, Arc::clone(&client)));
+        let client = Bucket(Arc::new(s3_client(&settings, &self.tls)?));
+        *kept = Some((settings, client.clone()));
         Ok(client)
     }
 }

@@ -28,7 +28,7 @@ pub(crate) use failed_logins::FailedLogins;
 pub(crate) use host::{ClusterHost, set_standalone};
 pub(crate) use operations::LocalCluster;
 pub(crate) use options::options;
-pub(crate) use tasks::register_jobs;
+pub(crate) use tasks::{register_backups, register_jobs};
 
 use std::sync::Arc;
 

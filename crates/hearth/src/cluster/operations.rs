@@ -4,6 +4,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use cluster::{Caches, Cluster, MemberStatus, NodeId, Task, TaskError, TaskTargets};
 use ops::{
+    backup::BackupPart,
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{
         AfterDrain, CacheInfo, ClusterLive, ClusterMember, EntriesFilter, EntriesPage, LocalClusterState, NodeReplies,
@@ -21,8 +22,8 @@ use super::{
     failed_logins::{FailedLogins, ForgetFailures},
     host::ClusterHost,
     tasks::{
-        Announce, AskCaches, AskEntries, AskJobs, AskLog, AskReport, AskSessions, Certify, Inspect, SwitchLevel,
-        cache_infos,
+        Announce, AskBackupPart, AskCaches, AskEntries, AskJobs, AskLog, AskReport, AskSessions, Certify, Inspect,
+        SwitchLevel, cache_infos,
     },
 };
 use crate::waits::Waits;
@@ -180,6 +181,11 @@ impl ClusterLive for LocalCluster {
 
     fn jobs(&self) -> NodeReplies<'_, Vec<JobInfo>> {
         Box::pin(self.ask(None, &AskJobs, PAGE_TIMEOUT))
+    }
+
+    fn backup_part(&self, node: Option<u64>, part: BackupPart) -> NodeReplies<'_, Option<Vec<u8>>> {
+        let timeout = if part.bytes == 0 { PAGE_TIMEOUT } else { TIMEOUT };
+        Box::pin(async move { self.ask(node, &AskBackupPart(part), timeout).await })
     }
 
     fn changed(&self) -> NodeReply<'_, ()> {

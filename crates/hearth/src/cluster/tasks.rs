@@ -6,6 +6,7 @@ use std::sync::Arc;
 use cluster::{Caches, FoundEntries, Search, Task, Tasks};
 use jobs::Runner;
 use ops::{
+    backup::BackupPart,
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     cluster::{CacheInfo, EntriesFilter, EntriesPage, EntryInfo, NodeReport},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
@@ -123,6 +124,23 @@ impl Task for AskJobs {
 /// Registers the task for jobs.
 pub(crate) fn register_jobs(tasks: &Tasks, jobs: Runner) {
     tasks.register(move |_, _: AskJobs| std::future::ready(Ok(jobs.reports().into_iter().map(Into::into).collect())));
+}
+
+/// Returns a part of a backup; `None` if the node does not have its file.
+#[derive(Serialize, Deserialize)]
+pub(super) struct AskBackupPart(pub(super) BackupPart);
+
+impl Task for AskBackupPart {
+    const NAME: &'static str = "hearth.backup-part";
+    type Answer = Option<Vec<u8>>;
+}
+
+/// Registers the task for backups.
+pub(crate) fn register_backups(tasks: &Tasks, storage: storage::Storage) {
+    tasks.register(move |_, AskBackupPart(part)| {
+        let storage = storage.clone();
+        async move { part.read_here(&storage).await }
+    });
 }
 
 /// Error of a node whose router is gone already.

@@ -61,6 +61,7 @@ impl Node {
         checks::members::register(&services.tasks, health.clone());
         let jobs = jobs::Runner::default();
         cluster::register_jobs(&services.tasks, jobs.clone());
+        cluster::register_backups(&services.tasks, store.storage.clone());
         let bosh = BoshForwarding::register(&services.tasks, &xmpp.bosh);
         cluster::outage_logins::register(&services.tasks, store.storage.accounts());
         let registry = store.storage.cluster().clone();

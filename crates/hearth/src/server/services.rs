@@ -334,8 +334,7 @@ impl Startup<'_> {
         };
         let backups = BackupJob {
             source: services.clone(),
-            settings: Arc::clone(&self.backup_settings),
-            data_dir: config.data_dir.clone(),
+            keeper: services.backups.clone(),
             last: Arc::clone(&self.last_backup),
         };
         let statistics = Statistics::new(&xmpp.message_counts, &xmpp.router, &services.clustering);

@@ -10,6 +10,7 @@ use utoipa::ToSchema;
 
 use super::{EntriesFilter, EntriesPage, NodeReport};
 use crate::{
+    backup::BackupPart,
     certificates::{CertificateAction, CertificateAnswer, CertificateRefusal},
     server::{JobInfo, LogFilter, LogLevelChange, LogPage},
     sessions::{Announcement, Inspected, Inspection, SessionFilter, SessionList},
@@ -69,6 +70,12 @@ pub trait ClusterLive: Send + Sync {
 
     /// The jobs of all nodes including this one. By default, there are none.
     fn jobs(&self) -> NodeReplies<'_, Vec<JobInfo>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
+
+    /// Reads a part of a backup at all nodes, or at the node with this ID; none at those that do not have its file. By
+    /// default, there are no nodes.
+    fn backup_part(&self, _node: Option<u64>, _part: BackupPart) -> NodeReplies<'_, Option<Vec<u8>>> {
         Box::pin(std::future::ready(Vec::new()))
     }
 

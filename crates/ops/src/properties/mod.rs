@@ -277,6 +277,10 @@ impl Properties {
         if definition.name == CERTIFICATE_ACCOUNTS || sources::Settings::PROPERTIES.contains(&definition.name) {
             actor.require_lasting()?;
         }
+        // A token cannot download a backup, so it must not have one sent to it either.
+        if definition.name.starts_with(backup::BucketSettings::PREFIX) && matches!(actor, Actor::Token { .. }) {
+            return Err(actor.denied(text!("the place of backups")));
+        }
         match address_blocked(actor, definition.name, &value) {
             Some(address) => Err(OpsError::WouldLockOut(address)),
             None => Ok((definition, value)),

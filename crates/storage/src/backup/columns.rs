@@ -88,6 +88,11 @@ impl NumberColumn {
 }
 
 impl TableColumns {
+    /// Position of a column in the rows.
+    pub(super) fn position(&self, column: &str) -> Option<usize> {
+        self.names.split(", ").position(|name| name == column)
+    }
+
     /// Adds a row to `lines`.
     pub(super) fn write(&self, row: &Row, lines: &mut Vec<u8>) -> Result<(), StorageError> {
         let values = self

@@ -7,9 +7,14 @@
 //! |---|---|
 //! | copy of the tables at one moment, while servers run | `snapshot` |
 //! | filling a database with such a copy | `restore` |
+//! | the part of a copy that concerns one account or room | `extract`; its way back into the database: `put_back` |
+//! | list of backups, and of restores | `records` |
 //! | columns, and the form of their values | `columns` |
 
 mod columns;
+mod extract;
+mod put_back;
+mod records;
 mod restore;
 mod snapshot;
 
@@ -17,6 +22,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use extract::{Extract, ExtractOf};
+pub use records::{BackupRecord, RestoreRecord, RestoreReport};
 pub use restore::{Restore, RestoreError};
 pub use snapshot::{Backups, Snapshot, TablePart};
 

@@ -128,6 +128,16 @@ impl Restore {
     /// Adds rows of a table, one in each line. The tables must come in the order of the copy.
     #[crate::boxed]
     pub async fn add(&mut self, table: &str, lines: &[u8]) -> Result<(), RestoreError> {
+        self.add_some(table, lines, |_, _| true).await
+    }
+
+    /// Like [`Restore::add`], for the rows that `is_wanted` accepts.
+    pub(super) async fn add_some(
+        &mut self,
+        table: &str,
+        lines: &[u8],
+        mut is_wanted: impl FnMut(&TableColumns, &[ColumnValue]) -> bool + Send,
+    ) -> Result<(), RestoreError> {
         let bad_row = || RestoreError::BadRow(table.to_owned());
         let mut known = self.tables.iter();
         let table = known.find(|known| known.table.name == table && known.table.content != Content::Volatile);
@@ -136,6 +146,9 @@ impl Restore {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             let mut row = table.read(line).ok_or_else(bad_row)?;
+            if !is_wanted(table, &row) {
+                continue;
+            }
             if let Some(reference) = table.take_reference(&mut row) {
                 self.references.entry(table.table.name).or_default().push(reference);
             }
@@ -284,7 +297,11 @@ async fn set_references(
 }
 
 /// Inserts rows with one statement.
-async fn insert(tx: &mut LongTransaction, table: &TableColumns, rows: &[Vec<ColumnValue>]) -> Result<(), StorageError> {
+pub(super) async fn insert(
+    tx: &mut LongTransaction,
+    table: &TableColumns,
+    rows: &[Vec<ColumnValue>],
+) -> Result<(), StorageError> {
     let row = format!("({})", vec!["?"; table.kinds.len()].join(", "));
     let sql = format!(
         "INSERT INTO {} ({}) VALUES {}",

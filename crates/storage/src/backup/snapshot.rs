@@ -24,8 +24,8 @@ const READER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Copies of the database.
 #[derive(Clone)]
 pub struct Backups {
-    db: Db,
-    options: Options,
+    pub(super) db: Db,
+    pub(super) options: Options,
 }
 
 /// A copy of all tables, read part by part. Dropping it ends the copy.

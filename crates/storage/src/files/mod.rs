@@ -332,7 +332,7 @@ impl StoredFile {
 }
 
 impl FilePlace {
-    fn word(self) -> &'static str {
+    pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Directory => "directory",
             Self::Database => "database",

@@ -1,4 +1,18 @@
-//! The operation that makes a backup. The crate `backup` does the work.
+//! Backups. The crate `backup` does the work.
+//!
+//! | to find | look in |
+//! |---|---|
+//! | a backup that goes straight to whoever asks for it | here |
+//! | backups that the servers keep: list, start, check, download | `kept`; reading one that another server has: `content` |
+//! | the restore of one account or room: its plan and its progress | `restore` |
+//! | the data that comes back | `account`, `room`, `messages` |
+
+mod account;
+mod content;
+mod kept;
+mod messages;
+mod restore;
+mod room;
 
 use backup::{Contents, CopyError, Parts, Source};
 use futures_util::{
@@ -8,10 +22,20 @@ use futures_util::{
 };
 use tokio::sync::mpsc;
 
+pub use self::{content::*, kept::*, restore::*};
 use crate::{audit::Audit, operation::prelude::*};
 
 pub(crate) fn declare(table: &mut impl Table) {
     table.add_download::<CreateBackup>("application/gzip");
+    table.add_with_command::<ListBackups>();
+    table.add_with_command::<ReadLastBackup>();
+    table.add::<ShowBackup>();
+    table.add::<StartBackup>();
+    table.add::<CheckBackup>();
+    table.add_download::<DownloadBackup>("application/gzip");
+    table.add::<PlanRestore>();
+    table.add::<StartRestore>();
+    table.add::<ListRestores>();
 }
 
 /// Parts that wait for the reader of a backup.

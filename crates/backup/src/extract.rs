@@ -1,0 +1,139 @@
+//! One account or room of a backup, in a temporary SQLite database. The backup is read once, entry by entry.
+
+use std::{
+    fs::DirBuilder,
+    io,
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use files::{Content, StoreError};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use sha2::{Digest, Sha256};
+use storage::{Extract, ExtractOf, FilePlace, Options, PIECE_BYTES, Storage, StorageError, StoredFile};
+use tempfile::TempDir;
+use text::{Text, Translatable};
+use tokio::{fs, io::AsyncWriteExt};
+use tokio_util::io::ReaderStream;
+
+use crate::{
+    BackupInfo, FILES, Keeper, Parts, TABLES,
+    archive::{Entries, Entry},
+};
+
+/// The data of one account or room in a backup that is complete and undamaged. Dropping it deletes its files.
+pub struct Extracted {
+    /// A database with the tables of this version. It may lack the account or room.
+    pub storage: Storage,
+    /// Facts about the backup.
+    pub info: BackupInfo,
+    directory: TempDir,
+}
+
+impl Keeper {
+    /// Reads a backup to its end, and keeps the data of one account or room.
+    ///
+    /// # Errors
+    /// If the backup is damaged or from a newer version, or the data directory has no room.
+    #[crate::boxed]
+    pub async fn extract(&self, parts: Parts, subject: ExtractOf) -> Result<Extracted, Text> {
+        let work = self.work_directory();
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(&work);
+        let directory = created
+            .and_then(|()| TempDir::new_in(&work))
+            .map_err(Text::untranslated)?;
+        let options = Options::new(format!("sqlite:{}", directory.path().join("extract.db").display()));
+        let (info, mut entries) = Entries::open(parts).await.map_err(|error| error.text())?;
+        let mut extract = Extract::begin(&options, &info.tables, subject)
+            .await
+            .map_err(Text::untranslated)?;
+        // The tables come before the contents of files.
+        let mut next = entries.next().await.map_err(|error| error.text())?;
+        while let Some(entry) = next.as_ref().filter(|entry| entry.part_of(FILES).is_none()) {
+            if let Some(table) = entry.part_of(TABLES) {
+                extract.add(table, &entry.content).await.map_err(Text::untranslated)?;
+            }
+            next = entries.next().await.map_err(|error| error.text())?;
+        }
+        extract.finish().await.map_err(Text::untranslated)?;
+        let storage = Storage::open(&options).await.map_err(Text::untranslated)?;
+        let extracted = Extracted {
+            storage,
+            info,
+            directory,
+        };
+        while let Some(entry) = next {
+            extracted.keep_content(&entry).await.map_err(Text::untranslated)?;
+            next = entries.next().await.map_err(|error| error.text())?;
+        }
+        Ok(extracted)
+    }
+
+    fn work_directory(&self) -> PathBuf {
+        self.parts.data_dir.join("restore.tmp")
+    }
+
+    /// Deletes what a restore has left that was interrupted.
+    pub(crate) async fn delete_work_files(&self) -> Result<(), StorageError> {
+        let (storage, work) = (&self.parts.storage, self.work_directory());
+        if !work.exists() {
+            return Ok(());
+        }
+        let (restores, now) = (storage.backups().restores().await?, storage.now());
+        if restores.iter().all(|restore| restore.busy_until < now)
+            && let Err(error) = fs::remove_dir_all(&work).await
+        {
+            tracing::warn!(%error, directory = %work.display(), "could not delete the temporary files of a restore");
+        }
+        Ok(())
+    }
+}
+
+impl Extracted {
+    /// Keeps a part of a file, if that belongs to the account.
+    async fn keep_content(&self, entry: &Entry) -> Result<(), StoreError> {
+        if let Some(id) = entry.part_of(FILES)
+            && self.storage.files().get(id).await?.is_some()
+        {
+            let path = content_path(self.directory.path(), id);
+            let mut file = fs::OpenOptions::new().create(true).append(true).open(path).await?;
+            file.write_all(&entry.content).await?;
+            file.flush().await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the content of an uploaded file; `None` if the backup does not have it.
+    ///
+    /// # Errors
+    /// If a temporary file cannot be read.
+    #[crate::boxed]
+    pub async fn content(&self, file: &StoredFile) -> Result<Option<Content>, StoreError> {
+        match file.place {
+            _ if file.bytes == 0 => Ok(Some(stream::empty().boxed())),
+            FilePlace::S3 => Ok(None),
+            FilePlace::Directory => match fs::File::open(content_path(self.directory.path(), &file.id)).await {
+                Ok(content) => Ok(Some(
+                    ReaderStream::with_capacity(content, PIECE_BYTES).err_into().boxed(),
+                )),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+                Err(error) => Err(error.into()),
+            },
+            FilePlace::Database => {
+                let start = (self.storage.clone(), file.id.clone(), 0);
+                let pieces = stream::try_unfold(start, |(storage, id, number)| async move {
+                    let piece = storage.files().piece(&id, number, 0..PIECE_BYTES).await?;
+                    Ok(piece.map(|piece| (Bytes::from(piece), (storage, id, number + 1))))
+                });
+                Ok(Some(pieces.boxed()))
+            }
+        }
+    }
+}
+
+/// An id from a backup never becomes a path.
+fn content_path(directory: &Path, id: &str) -> PathBuf {
+    directory.join(HEXLOWER.encode(&Sha256::digest(id)))
+}

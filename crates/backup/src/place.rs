@@ -1,0 +1,206 @@
+//! The place of backups: a directory, or a bucket on a server with the protocol of S3.
+
+use std::{
+    fs::{self, DirBuilder},
+    io::{self, SeekFrom},
+    os::unix::fs::DirBuilderExt,
+    path::{Path, PathBuf},
+};
+
+use files::{Bucket, BucketWriter, StoreError};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use jiff::{Timestamp, civil::DateTime, tz::Offset};
+use storage::BackupRecord;
+use text::{Text, text};
+use tokio::io::{AsyncReadExt, AsyncSeekExt};
+
+use crate::{
+    Keeper, Parts,
+    file::{DRAFT_END, save_backup},
+};
+
+/// Size of the parts in which a file is read, in bytes. One fits into a message between servers.
+pub const PART_BYTES: u32 = 256 * 1024;
+
+/// Beginning of a place that is a bucket.
+const S3: &str = "s3://";
+/// Name of a backup, with its time in UTC. Later ones sort after earlier ones.
+const NAME: &str = "hearth-%Y%m%d-%H%M%S.tar.gz";
+
+impl Keeper {
+    /// The place for new backups: a directory, or `s3://` and a bucket.
+    #[must_use]
+    pub fn place(&self) -> String {
+        match self.settings().bucket.name.as_str() {
+            "" => self.directory().display().to_string(),
+            bucket => format!("{S3}{bucket}"),
+        }
+    }
+
+    /// The directory of the settings, as an absolute path.
+    pub(crate) fn directory(&self) -> PathBuf {
+        let directory = self.settings().directory.clone();
+        let directory = directory.unwrap_or_else(|| self.parts.data_dir.join("backups"));
+        std::path::absolute(&directory).unwrap_or(directory)
+    }
+
+    /// The bucket that has a backup.
+    fn bucket(&self, record: &BackupRecord) -> Result<Bucket, Text> {
+        if record.place != self.place() {
+            return Err(text!(
+                "the settings no longer name the bucket {place}",
+                place = record.place
+            ));
+        }
+        let bucket = self.parts.files.bucket(&self.settings().bucket.to_s3());
+        bucket.map_err(Text::untranslated)
+    }
+
+    /// Creates the directory of a new backup, and deletes the drafts that killed servers have left there.
+    pub(crate) fn prepare(record: &BackupRecord) -> Result<(), Text> {
+        if path(record).is_none() {
+            return Ok(());
+        }
+        let directory = Path::new(&record.place);
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        created.map_err(|error| text!("{directory} cannot be created: {error}", directory = record.place))?;
+        for (name, _) in files_in(directory).unwrap_or_default() {
+            if name.strip_suffix(DRAFT_END).and_then(time_in).is_some() {
+                // It only takes space.
+                let _ = fs::remove_file(directory.join(name));
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores a backup. Returns its size in bytes.
+    pub(crate) async fn store(&self, record: &BackupRecord, parts: Parts) -> Result<u64, Text> {
+        if let Some(path) = path(record) {
+            return save_backup(parts, &path).await.map_err(Text::untranslated);
+        }
+        let writer = self.parts.files.write_to_bucket(self.bucket(record)?, &record.name);
+        let mut writer = writer.map_err(Text::untranslated)?;
+        match send(parts, &mut writer).await {
+            Ok(bytes) => writer.finish().await.map(|()| bytes).map_err(refused),
+            Err(why) => {
+                writer.abort().await;
+                Err(why)
+            }
+        }
+    }
+
+    /// Reads a backup; `None` if it is in a directory, and this server does not have the file.
+    ///
+    /// # Errors
+    /// If the directory or the bucket cannot be read.
+    #[crate::boxed]
+    pub async fn read(&self, record: &BackupRecord) -> Result<Option<Parts>, Text> {
+        if path(record).is_none() {
+            let content = self
+                .bucket(record)?
+                .read(&record.name, 0..record.bytes.unwrap_or(0))
+                .await;
+            return Ok(Some(
+                content.map_err(refused)?.map_ok(Vec::from).map_err(refused).boxed(),
+            ));
+        }
+        if read_part(record, 0, 0).await?.is_none() {
+            return Ok(None);
+        }
+        let parts = stream::try_unfold((record.clone(), 0), |(record, offset)| async move {
+            let part = read_part(&record, offset, PART_BYTES).await?.ok_or_else(missing)?;
+            let next = offset + part.len() as u64;
+            Ok((next > offset).then_some((part, (record, next))))
+        });
+        Ok(Some(parts.boxed()))
+    }
+
+    /// Deletes the file of a backup. Returns `false` if it is in a directory, and this server does not have it.
+    pub(crate) async fn delete(&self, record: &BackupRecord) -> Result<bool, Text> {
+        let Some(path) = path(record) else {
+            if record.place == self.place() {
+                self.bucket(record)?.delete(&record.name).await.map_err(refused)?;
+            } else if record.bytes.is_some() {
+                tracing::warn!(
+                    backup = record.name,
+                    place = record.place,
+                    "an old backup stays in a bucket that is no longer used"
+                );
+            }
+            return Ok(true);
+        };
+        match tokio::fs::remove_file(&path).await {
+            Ok(()) => Ok(true),
+            Err(error) if is_absent(&error) => Ok(false),
+            Err(error) => Err(text!("{file} cannot be deleted: {error}", file = path.display())),
+        }
+    }
+}
+
+/// Reads bytes of a backup in a directory, at most [`PART_BYTES`]. At its end there are none. `None` if this server does
+/// not have the file.
+///
+/// # Errors
+/// If the file cannot be read.
+#[crate::boxed]
+pub async fn read_part(record: &BackupRecord, offset: u64, bytes: u32) -> Result<Option<Vec<u8>>, Text> {
+    let Some(path) = path(record) else { return Ok(None) };
+    let read = async {
+        let (mut file, mut part) = (
+            tokio::fs::File::open(&path).await?,
+            Vec::with_capacity(PART_BYTES as usize),
+        );
+        file.seek(SeekFrom::Start(offset)).await?;
+        file.take(bytes.min(PART_BYTES).into()).read_to_end(&mut part).await?;
+        io::Result::Ok(part)
+    };
+    match read.await {
+        Ok(part) => Ok(Some(part)),
+        Err(error) if is_absent(&error) => Ok(None),
+        Err(error) => Err(text!("{file} cannot be read: {error}", file = path.display())),
+    }
+}
+
+async fn send(mut parts: Parts, writer: &mut BucketWriter) -> Result<u64, Text> {
+    let mut bytes = 0;
+    while let Some(part) = parts.try_next().await? {
+        writer.put(&part).await.map_err(refused)?;
+        bytes += part.len() as u64;
+    }
+    Ok(bytes)
+}
+
+/// The file of a backup; `None` if it is in a bucket.
+pub(crate) fn path(record: &BackupRecord) -> Option<PathBuf> {
+    (!record.place.starts_with(S3)).then(|| Path::new(&record.place).join(&record.name))
+}
+
+pub(crate) fn file_name(time: Timestamp) -> String {
+    time.strftime(NAME).to_string()
+}
+
+/// The time in the name of a backup; `None` for the names of other files.
+pub(crate) fn time_in(name: &str) -> Option<Timestamp> {
+    let time = Offset::UTC.to_timestamp(DateTime::strptime(NAME, name).ok()?).ok()?;
+    (file_name(time) == name).then_some(time)
+}
+
+/// Names and sizes of the files in a directory.
+pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<(String, u64)>> {
+    let describe = |entry: fs::DirEntry| Some((entry.file_name().into_string().ok()?, entry.metadata().ok()?.len()));
+    Ok(fs::read_dir(directory)?.flatten().filter_map(describe).collect())
+}
+
+/// The failure of a backup whose file was deleted or moved.
+pub(crate) fn missing() -> Text {
+    text!("the file is missing")
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
+fn refused(error: StoreError) -> Text {
+    text!("the S3 server failed: {error}")
+}

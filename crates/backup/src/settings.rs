@@ -1,0 +1,127 @@
+//! Settings of the backups that the servers keep.
+
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+};
+
+use files::S3Settings;
+use setting::{Check, Properties, SHORT};
+use text::StaticText;
+use url::{Host, Url};
+
+/// Schedule and place of the backups.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct BackupSettings {
+    /// Days between two automatic backups. 0: none. In a cluster, only its senior server makes them.
+    #[property("backup.every_days", "Time between two backups", range = 0..=365)]
+    pub every_days: u32,
+    /// Hour of the day for automatic backups, in UTC.
+    #[property("backup.hour", "Hour of the day for backups, in UTC", range = 0..=23)]
+    #[default(2)]
+    pub hour: u32,
+    /// Directory for backups. Empty: the folder backups in the data directory. The user of the server must be
+    /// able to write there. In a cluster, all servers should share it.
+    #[property("backup.directory", "Directory for backups", text = DIRECTORY)]
+    pub directory: Option<PathBuf>,
+    /// Number of automatic backups to keep. Older ones are deleted. Those that administrators have started are counted
+    /// separately.
+    #[property("backup.keep", "Number of backups that are kept", range = 1..=1000)]
+    #[default(7)]
+    pub keep: usize,
+    /// Whether backups contain the uploaded files.
+    #[property("backup.files", "Backups have the uploaded files")]
+    #[default(true)]
+    pub with_files: bool,
+    /// A bucket in place of the directory.
+    #[properties]
+    pub bucket: BucketSettings,
+}
+
+/// A bucket for backups, on a server with the protocol of Amazon S3.
+#[derive(Clone, PartialEq, Eq, Properties)]
+pub struct BucketSettings {
+    /// Bucket for backups, in place of the directory. It must exist. Whoever can read it can read all messages, and
+    /// imitate this server. Empty: backups go to the directory.
+    #[property("backup.s3_bucket", "S3 bucket", text = SHORT)]
+    pub name: String,
+    /// Address of the server that has the bucket. Empty: Amazon.
+    #[property("backup.s3_endpoint", "Address of the S3 server", text = ENDPOINT)]
+    pub endpoint: String,
+    /// Region of the bucket. Most servers other than Amazon ignore it.
+    #[property("backup.s3_region", "S3 region", text = SHORT)]
+    #[default("us-east-1".to_owned())]
+    pub region: String,
+    /// ID of the access key for the bucket.
+    #[property("backup.s3_access_key", "S3 access key", text = SHORT)]
+    pub access_key: String,
+    /// Secret of the access key for the bucket.
+    #[property("backup.s3_secret", "S3 secret", text = SHORT)]
+    pub secret: String,
+}
+
+impl BucketSettings {
+    /// Beginning of the names of these properties.
+    pub const PREFIX: &str = "backup.s3_";
+
+    pub(crate) fn to_s3(&self) -> S3Settings {
+        S3Settings {
+            endpoint: self.endpoint.clone(),
+            region: self.region.clone(),
+            bucket: self.name.clone(),
+            access_key: self.access_key.clone(),
+            secret: self.secret.clone(),
+        }
+    }
+}
+
+impl fmt::Debug for BucketSettings {
+    /// Leaves out the secret.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_s3().fmt(f)
+    }
+}
+
+const DIRECTORY: Check = Check {
+    allowed: StaticText("an absolute path, or nothing"),
+    is_allowed: |text| {
+        let is_path = Path::new(text).is_absolute() && text.len() <= 1000 && !text.contains(char::is_control);
+        text.is_empty() || is_path
+    },
+};
+
+/// A backup has all keys, so it never leaves the machine without encryption.
+const ENDPOINT: Check = Check {
+    allowed: StaticText("an address that begins with https:, one with http: on this machine, or nothing"),
+    is_allowed: |text| {
+        let is_safe = |url: Url| match (url.scheme(), url.host()) {
+            ("https", _) | ("http", Some(Host::Domain("localhost"))) => true,
+            ("http", Some(Host::Ipv4(address))) => address.is_loopback(),
+            ("http", Some(Host::Ipv6(address))) => address.is_loopback(),
+            _ => false,
+        };
+        let is_plain = text.len() <= 1000 && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'@');
+        text.is_empty() || (is_plain && Url::parse(text).is_ok_and(is_safe))
+    },
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backups_leave_the_machine_only_with_encryption() {
+        for (endpoint, expected) in [
+            ("", true),
+            ("https://s3.example", true),
+            ("http://127.0.0.1:9000", true),
+            ("http://[::1]:9000", true),
+            ("http://s3.example", false),
+            ("http://localhost.example", false),
+            ("http://localhost\\@s3.example", false),
+            ("http://10.0.0.1", false),
+        ] {
+            assert_eq!((ENDPOINT.is_allowed)(endpoint), expected, "{endpoint}");
+        }
+    }
+}

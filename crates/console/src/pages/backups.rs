@@ -1,0 +1,240 @@
+//! `/backups`: the last good backup and all others, with live updates; `/backups/restore`: one account or room.
+
+use std::time::Duration;
+
+use askama::Template;
+use axum::{
+    body::Body,
+    http::header::{CONTENT_DISPOSITION, CONTENT_TYPE},
+    response::{IntoResponse, Response},
+};
+use jiff::Timestamp;
+use ops::{
+    Download, Operation as _, OpsError,
+    backup::{
+        Backup, BackupState, CheckBackup, CreateBackup, DownloadBackup, KeptBackups, ListBackups, ListRestores,
+        PlanRestore, Restore, RestorePlan, StartBackup, StartRestore,
+    },
+};
+
+use crate::{
+    error_page::rendered_with,
+    event_stream::{self, Source, SseUpdates},
+    fields::Fields,
+    format,
+    frame::Frame,
+    language::{Label, filters, t, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/backups", ListBackups::NEEDS, page),
+        Route::get("/backups/events", ListBackups::NEEDS, events),
+        Route::post("/backups/start", StartBackup::NEEDS, start),
+        Route::post("/backups/check", CheckBackup::NEEDS, check),
+        Route::post("/backups/download", DownloadBackup::NEEDS, download),
+        Route::post("/backups/download-new", CreateBackup::NEEDS, download_new),
+        Route::get("/backups/restore", PlanRestore::NEEDS, restore_page),
+        Route::post("/backups/restore", StartRestore::NEEDS, restore),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "backups.html")]
+struct Page {
+    frame: Frame,
+    list: List,
+    error: Option<String>,
+}
+
+/// The part of the page that changes by itself.
+#[derive(Template)]
+#[template(path = "backup_list.html")]
+struct List {
+    kept: KeptBackups,
+    restores: Vec<Restore>,
+    now: Timestamp,
+    may_change: bool,
+    csrf: String,
+}
+
+#[derive(Template)]
+#[template(path = "backup_restore.html")]
+struct RestorePage {
+    frame: Frame,
+    /// Backups that have a file.
+    backups: Vec<Backup>,
+    backup: String,
+    address: String,
+    /// Set when the page asks for the confirmation.
+    plan: Option<RestorePlan>,
+    error: Option<String>,
+}
+
+/// One browser's list as last sent.
+#[derive(Default)]
+struct Live {
+    is_busy: bool,
+    sent: String,
+}
+
+const PATH: &str = "/backups";
+/// Interval between two updates while a server works on a backup, and otherwise.
+const BUSY_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_INTERVAL: Duration = Duration::from_secs(10);
+
+async fn page(request: PageRequest) -> Answer {
+    show(&request, None).await
+}
+
+async fn start(request: PageRequest) -> Answer {
+    match request.call(StartBackup {}).await {
+        Ok(_) => Ok(request.done(PATH, Label("The backup was started."))),
+        Err(error) => show(&request, Some(error)).await,
+    }
+}
+
+async fn check(request: PageRequest) -> Answer {
+    let backup = request.form.get("backup");
+    match request.call(CheckBackup { backup }).await {
+        Ok(_) => Ok(request.done(PATH, Label("The check was started."))),
+        Err(error) => show(&request, Some(error)).await,
+    }
+}
+
+async fn download(request: PageRequest) -> Answer {
+    let name = request.form.get("backup");
+    match request.call(DownloadBackup { backup: name.clone() }).await {
+        Ok(content) => Ok(attachment(&name, content)),
+        Err(error) => show(&request, Some(error)).await,
+    }
+}
+
+/// Sends a new backup that the server does not keep.
+async fn download_new(request: PageRequest) -> Answer {
+    let files = Some(request.form.is_set("files"));
+    let content = request.call(CreateBackup { files }).await?;
+    Ok(attachment(
+        &format!("hearth-{}.tar.gz", Timestamp::now().strftime("%F")),
+        content,
+    ))
+}
+
+fn attachment(name: &str, content: Download) -> Response {
+    let head = [
+        (CONTENT_TYPE, "application/gzip".to_owned()),
+        (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")),
+    ];
+    (head, Body::from_stream(content)).into_response()
+}
+
+async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+    let page = Page {
+        list: List::read(request).await?,
+        frame: request.frame(t("Backups")).await,
+        error: wrong.as_ref().map(translate_message),
+    };
+    Ok(rendered_with(&page, wrong.as_ref()))
+}
+
+/// Asks for the address, and with one for the confirmation.
+async fn restore_page(request: PageRequest) -> Answer {
+    let (query, address) = (&request.query, request.query.get("address"));
+    if address.is_empty() {
+        return show_restore(&request, query, Ok(None)).await;
+    }
+    let backup = chosen(query);
+    show_restore(
+        &request,
+        query,
+        request.call(PlanRestore { address, backup }).await.map(Some),
+    )
+    .await
+}
+
+async fn restore(request: PageRequest) -> Answer {
+    let form = &request.form;
+    let start = StartRestore {
+        address: form.get("address"),
+        backup: chosen(form),
+        merge: form.is_set("merge"),
+    };
+    match request.call(start).await {
+        Ok(_) => Ok(request.done(PATH, Label("The restore was started."))),
+        Err(error) => show_restore(&request, form, Err(error)).await,
+    }
+}
+
+fn chosen(fields: &Fields) -> Option<String> {
+    Some(fields.get("backup")).filter(|name| !name.is_empty())
+}
+
+async fn show_restore(request: &PageRequest, fields: &Fields, plan: Result<Option<RestorePlan>, OpsError>) -> Answer {
+    let KeptBackups { mut backups, last, .. } = request.call(ListBackups {}).await?;
+    backups.retain(|backup| matches!(backup.state, BackupState::Good | BackupState::Unchecked));
+    let (plan, wrong) = plan.map_or_else(|error| (None, Some(error)), |plan| (plan, None));
+    let page = RestorePage {
+        frame: request.frame(t("Restore an account or a room")).await,
+        backups,
+        backup: chosen(fields).or(last.good.map(|good| good.name)).unwrap_or_default(),
+        address: fields.get("address"),
+        plan,
+        error: wrong.as_ref().map(translate_message),
+    };
+    Ok(rendered_with(&page, wrong.as_ref()))
+}
+
+async fn events(request: PageRequest) -> Answer {
+    Ok(event_stream::stream(request, Live::default()))
+}
+
+impl Source for Live {
+    async fn changed(&mut self) -> bool {
+        tokio::time::sleep(if self.is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL }).await;
+        true
+    }
+
+    async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
+        // The banner tells of a database that does not answer.
+        if let Ok(list) = List::read(request).await {
+            self.is_busy = list.is_busy();
+            updates.put("backups", &list, &mut self.sent);
+        }
+    }
+}
+
+impl List {
+    async fn read(request: &PageRequest) -> Result<Self, OpsError> {
+        Ok(Self {
+            kept: request.call(ListBackups {}).await?,
+            restores: request.call(ListRestores {}).await?.restores,
+            now: Timestamp::now(),
+            may_change: request.may::<StartBackup>(),
+            csrf: request.user.token.csrf(),
+        })
+    }
+
+    fn is_busy(&self) -> bool {
+        self.kept.backups.iter().any(|backup| backup.is_busy) || self.restores.iter().any(Restore::is_running)
+    }
+
+    /// The answer to "Is the last backup good?", with its severity.
+    fn verdict(&self) -> (&'static str, &'static str) {
+        let last = &self.kept.last;
+        match (&last.failed, &last.good) {
+            (Some(failed), _) if failed.state == BackupState::Damaged => ("bad", t("The last backup cannot be used")),
+            (Some(_), _) => ("bad", t("The last backup failed")),
+            (None, None) if last.is_running => ("warn", t("The first backup is being made")),
+            (None, None) => ("warn", t("There is no good backup yet")),
+            (None, Some(_)) if last.is_overdue => ("bad", t("The next backup is overdue")),
+            (None, Some(_)) => ("good", t("The last backup is good")),
+        }
+    }
+
+    /// Time of the next automatic backup, unless that has passed.
+    fn upcoming(&self) -> Option<Timestamp> {
+        self.kept.last.next_at.filter(|next| *next > self.now)
+    }
+}

@@ -1,0 +1,350 @@
+//! The data of an account that comes back from a backup.
+//!
+//! The deletion of an account ends its ties to others: subscriptions, groups and rooms. They come back only for an account
+//! that was deleted since. If it has existed all the time, somebody has ended them on purpose.
+
+use backup::Extracted;
+use files::StoreError;
+use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
+use storage::{
+    Account, AccountId, Creation, FileFilter, HostId, ListQuota, NewAccount, OriginKind, RestoreReport, RoomService,
+    RosterEdit, RosterItem, Storage, StorageError, StoredFile, Subscription,
+};
+
+use super::{messages, room};
+use crate::{lookup::find_account, operation::prelude::*, rooms::domains_of, sessions::CloseReason};
+
+/// The data was within the quotas when it was stored.
+const NO_QUOTA: ListQuota = ListQuota {
+    items: usize::MAX,
+    bytes: usize::MAX,
+};
+/// Uploaded files read from the database at a time.
+const FILES_AT_ONCE: u32 = 200;
+
+/// What a restore does, for the confirmation.
+pub(super) fn effects(exists: bool) -> Vec<Text> {
+    if exists {
+        return vec![
+            text!("The account exists. Its password and all its present data stay."),
+            text!(
+                "Missing contacts, blocked addresses, profile data, messages and files are added, also if the user has deleted them."
+            ),
+            text!("Its devices have to connect again."),
+        ];
+    }
+    vec![
+        text!("The account is created with its old password, contacts, groups, rooms, profile, messages and files."),
+        text!(
+            "Its devices have to log in again. A role as administrator, a second factor and API tokens do not come back."
+        ),
+    ]
+}
+
+/// One restore.
+struct Restoring<'a> {
+    cx: Call<'a>,
+    extracted: &'a Extracted,
+    jid: &'a Jid,
+    /// The account in the backup.
+    old: Account,
+    host: HostId,
+    id: AccountId,
+    notes: Vec<Text>,
+}
+
+/// Restores an account; `None` if the backup does not have it. The hosts are that of the backup, and the present one.
+pub(super) async fn restore(
+    cx: Call<'_>,
+    extracted: &Extracted,
+    jid: &Jid,
+    (old_host, host): (HostId, HostId),
+) -> Result<Option<RestoreReport>, OpsError> {
+    let (backup, localpart) = (&extracted.storage, jid.local().unwrap_or_default());
+    let Some(old) = backup.accounts().find(old_host, localpart).await? else {
+        return Ok(None);
+    };
+    let (id, was_deleted) = match cx.storage.accounts().find(host, localpart).await? {
+        Some(present) => (present.id, present.created_at != old.created_at),
+        None => (create(cx, backup, jid, &old, host).await?, true),
+    };
+    let mut restoring = Restoring {
+        cx,
+        extracted,
+        jid,
+        old,
+        host,
+        id,
+        notes: Vec::new(),
+    };
+    let summary = Box::pin(restoring.all_data(was_deleted)).await;
+    // Sessions and caches have the old roster and block list, also after a failure.
+    cx.sessions.close(
+        jid,
+        &CloseReason::Operator("The account was restored from a backup.".to_owned()),
+    );
+    cx.sessions.forget(jid);
+    Ok(Some(RestoreReport {
+        summary: summary?,
+        notes: restoring.notes,
+    }))
+}
+
+async fn create(cx: Call<'_>, backup: &Storage, jid: &Jid, old: &Account, host: HostId) -> Result<AccountId, OpsError> {
+    let credentials = backup.accounts().credentials(old.id).await?.unwrap_or_default();
+    let new = NewAccount {
+        lock: old.lock.as_ref(),
+        link: Some(&old.link),
+        source: OriginKind::Import,
+        ..NewAccount::open(host, &old.localpart, &credentials)
+    };
+    let id = match cx.storage.accounts().add(&new).await? {
+        Creation::Made(id) => id,
+        Creation::Taken => return Err(OpsError::Exists(jid.clone())),
+        _ => return Err(OpsError::Reserved(jid.clone())),
+    };
+    cx.storage
+        .backups()
+        .put_back_preferences(id, backup.backups(), old)
+        .await?;
+    cx.sessions.forget(jid);
+    Ok(id)
+}
+
+impl Restoring<'_> {
+    async fn all_data(&mut self, was_deleted: bool) -> Result<Text, OpsError> {
+        let (backup, storage) = (&self.extracted.storage, &self.cx.storage.clone());
+        let blocked = backup.blocking().list(self.old.id).await?;
+        storage.blocking().add(self.id, &blocked, NO_QUOTA).await?;
+        let contacts = self.contacts(was_deleted).await?;
+        if was_deleted {
+            self.groups().await?;
+            self.rooms().await?;
+        }
+        self.profile().await?;
+        let messages = messages::copy((backup, self.old.id.into()), (storage, self.id.into())).await?;
+        let files = self.files().await?;
+        Ok(text!("contacts: {contacts}, messages: {messages}, files: {files}"))
+    }
+
+    /// Adds the missing contacts, and returns their number. The other side has ended its subscriptions, so they come back
+    /// only if they were mutual, with a user of this server who has kept the contact.
+    async fn contacts(&mut self, was_deleted: bool) -> Result<usize, OpsError> {
+        let (items, _) = self.extracted.storage.roster().load(self.old.id).await?;
+        let (cx, mut added, mut unconfirmed) = (self.cx, 0, 0);
+        for item in items.into_iter().filter(|item| item.listed) {
+            let plain = RosterItem {
+                subscription: Subscription::None,
+                ask: false,
+                pending_in: None,
+                approved: false,
+                ..item.clone()
+            };
+            let add = |present: Option<&RosterItem>| present.map_or(RosterEdit::Put(plain), |_| RosterEdit::Keep);
+            if cx
+                .storage
+                .roster()
+                .edit(self.id, &item.jid, NO_QUOTA, add)
+                .await?
+                .before
+                .is_some()
+            {
+                continue;
+            }
+            added += 1;
+            let is_renewed = was_deleted && item.subscription == Subscription::Both && self.renew(&item.jid).await?;
+            unconfirmed += usize::from(!is_renewed && item.subscription != Subscription::None);
+        }
+        if unconfirmed > 0 {
+            self.notes.push(text!(
+                "Contacts that have to share their presence again: {unconfirmed}."
+            ));
+        }
+        Ok(added)
+    }
+
+    async fn renew(&self, contact: &str) -> Result<bool, OpsError> {
+        let (cx, Ok(contact)) = (self.cx, contact.parse::<Jid>()) else {
+            return Ok(false);
+        };
+        let Some(other) = same_account(&cx.storage, &self.extracted.storage, &contact).await? else {
+            return Ok(false);
+        };
+        let is_kept = cx
+            .storage
+            .roster()
+            .get(other.id, self.jid.as_str())
+            .await?
+            .is_some_and(|item| item.listed);
+        if is_kept {
+            cx.sessions
+                .make_contacts((self.id, self.jid), (other.id, &contact))
+                .await;
+        }
+        Ok(is_kept)
+    }
+
+    async fn groups(&mut self) -> Result<(), OpsError> {
+        let (cx, backup) = (self.cx, self.extracted.storage.groups());
+        for membership in backup.of_account(self.old.id).await? {
+            let old = backup.get(self.old.host, &membership.group).await?;
+            let group = cx.storage.groups().get(self.host, &membership.group).await?;
+            match group.filter(|group| old.is_some_and(|old| old.created_at == group.created_at)) {
+                // Its source decides about the members.
+                Some(group) if group.source.is_some() => {}
+                Some(group) => _ = cx.storage.groups().add_members(group.number, &[self.id]).await?,
+                None => self
+                    .notes
+                    .push(text!("The group {group} no longer exists.", group = membership.group)),
+            }
+        }
+        cx.sessions.sharing_changed().await;
+        Ok(())
+    }
+
+    /// Gives the account its affiliations with rooms again, bans included.
+    async fn rooms(&mut self) -> Result<(), OpsError> {
+        let mut gone = 0;
+        for (domain, key) in self
+            .extracted
+            .storage
+            .backups()
+            .affiliated_rooms(self.jid.as_str())
+            .await?
+        {
+            gone += usize::from(!self.affiliate(&domain, &key).await?);
+        }
+        if gone > 0 {
+            self.notes
+                .push(text!("Rooms of the account that no longer exist: {gone}."));
+        }
+        Ok(())
+    }
+
+    /// Returns `false` if the room is gone, or another one has its address.
+    async fn affiliate(&self, domain: &str, key: &str) -> Result<bool, OpsError> {
+        let (cx, backup) = (self.cx, &self.extracted.storage);
+        let (subdomain, name) = RoomService::split_key(key);
+        let hosts = cx.storage.hosts().list().await?;
+        let host = hosts.iter().find(|host| host.domain == domain);
+        let service = host.and_then(|host| domains_of(cx, host).find(|(_, service)| service.subdomain == subdomain));
+        let Some(((room_domain, service), old_host)) = service.zip(backup.hosts().find(domain).await?) else {
+            return Ok(false);
+        };
+        let old_service = RoomService {
+            host: old_host,
+            ..service.clone()
+        };
+        let rooms = room::find(backup, &old_service, name)
+            .await?
+            .zip(room::find(&cx.storage, &service, name).await?);
+        let Some((old, present)) = rooms.filter(|(old, present)| old.created_at == present.created_at) else {
+            return Ok(false);
+        };
+        let is_own = |jid: &str| jid == self.jid.as_str();
+        if cx
+            .storage
+            .rooms()
+            .affiliations(present.number)
+            .await?
+            .iter()
+            .any(|entry| is_own(&entry.jid))
+        {
+            return Ok(true);
+        }
+        let mut entries = backup.rooms().affiliations(old.number).await?;
+        entries.retain(|entry| is_own(&entry.jid));
+        cx.storage
+            .rooms()
+            .set_affiliations(present.number, &entries, &[])
+            .await?;
+        if let Ok(address) = Jid::from_parts(Some(name), &room_domain, None) {
+            room::reload(cx, &address).await;
+        }
+        Ok(true)
+    }
+
+    /// Adds the vCard, the private XML and the PEP nodes that are missing.
+    async fn profile(&mut self) -> Result<(), OpsError> {
+        let (cx, backup) = (self.cx, &self.extracted.storage);
+        let (vcards, private) = (cx.storage.vcards(), cx.storage.private());
+        if let Some(card) = backup.vcards().get(self.old.id).await?
+            && vcards.get(self.id).await?.is_none()
+        {
+            vcards.set(self.id, &card, usize::MAX).await?;
+            let names = tree::parse(&card, "").map(|card| names_in_vcard(&card));
+            vcards.set_names(self.id, &names.unwrap_or_default()).await?;
+        }
+        for (name, namespace, xml) in backup.private().all(self.old.id).await? {
+            if private.get(self.id, &name, &namespace).await?.is_none() {
+                private.set(self.id, &name, &namespace, &xml, usize::MAX).await?;
+            }
+        }
+        match portable::load_nodes(backup, self.jid.as_str(), &mut 0).await {
+            Err(StorageError::TooLarge { .. }) => self
+                .notes
+                .push(text!("The published data was left out: it is too large.")),
+            nodes => {
+                for node in nodes? {
+                    portable::store_node(&cx.storage, self.id, self.jid, &node).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the missing files that have not expired, and returns their number.
+    async fn files(&mut self) -> Result<usize, OpsError> {
+        if !self.extracted.info.has_files {
+            self.notes.push(text!("This backup has no uploaded files."));
+        }
+        let mut filter = FileFilter {
+            account: Some(self.old.id),
+            after: None,
+        };
+        let (mut added, mut lost) = (0, 0);
+        loop {
+            let files = self
+                .extracted
+                .storage
+                .files()
+                .list(self.old.host, &filter, FILES_AT_ONCE)
+                .await?;
+            let Some(last) = files.last() else { break };
+            filter.after = Some((last.bytes, last.id.clone()));
+            for file in &files {
+                if self.cx.storage.files().get(&file.id).await?.is_some() {
+                    continue;
+                }
+                match self.file(file).await {
+                    Ok(()) => added += 1,
+                    Err(StoreError::Incomplete) => lost += 1,
+                    Err(error) => return Err(OpsError::Refused(text!("an uploaded file cannot be stored: {error}"))),
+                }
+            }
+        }
+        if lost > 0 {
+            self.notes
+                .push(text!("Files whose contents are not in the backup: {lost}."));
+        }
+        Ok(added)
+    }
+
+    async fn file(&self, file: &StoredFile) -> Result<(), StoreError> {
+        if self.cx.storage.backups().reclaim_file(self.id, &file.id).await? {
+            return Ok(());
+        }
+        let content = self.extracted.content(file).await?.ok_or(StoreError::Incomplete)?;
+        self.cx.files.put_back(self.id, file, content).await
+    }
+}
+
+/// Finds the account that has an address, if it is the one that had it in the backup.
+pub(super) async fn same_account(
+    storage: &Storage,
+    backup: &Storage,
+    jid: &Jid,
+) -> Result<Option<Account>, StorageError> {
+    let (present, old) = (find_account(storage, jid).await?, find_account(backup, jid).await?);
+    Ok(present.filter(|present| old.is_some_and(|old| old.created_at == present.created_at)))
+}

@@ -1,0 +1,335 @@
+//! The restore of one account or room from a backup, while the servers run.
+//!
+//! It only adds what is missing, and changes nothing that exists. So it loses nothing, and a restore that was interrupted
+//! is completed by the next one.
+
+use backup::{BackupList, Extracted, State, busy_until, while_renewing};
+use protocol::Jid;
+use storage::{BackupRecord, ExtractOf, HostId, RestoreRecord, RestoreReport, RoomService};
+
+use super::{Backup, account, content, kept::find_file, room};
+use crate::{Success, lookup::account_address, operation::prelude::*, rooms::locate_room};
+
+/// Say what the restore of an account or a room would do. Nothing changes.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct PlanRestore {
+    /// Address of the account or room.
+    pub address: String,
+    /// Name of the backup. Default: the newest good one.
+    pub backup: Option<String>,
+}
+
+/// What a restore would do, if the backup has the account or room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestorePlan {
+    /// Address of the account or room.
+    pub address: String,
+    /// The backup.
+    pub backup: Backup,
+    /// Whether the account or room exists. The restore then needs `merge`.
+    pub exists: bool,
+    /// Set if it was created after the backup, so that it may belong to somebody else.
+    #[schema(value_type = Option<String>)]
+    pub warning: Option<Text>,
+    /// The effects, as sentences.
+    #[schema(value_type = Vec<String>)]
+    pub effects: Vec<Text>,
+}
+
+impl Operation for PlanRestore {
+    const NAME: &str = "backup.restore.plan";
+    const ROUTE: Route = Route::get("/restore-plan");
+    const NEEDS: Needs = StartRestore::NEEDS;
+    type Output = RestorePlan;
+
+    async fn run(self, cx: Call<'_>) -> Result<RestorePlan, OpsError> {
+        let (backup, target) = (choose(cx, self.backup).await?, Target::find(cx, &self.address).await?);
+        let is_newer = target
+            .created_at
+            .is_some_and(|created_at| created_at > backup.started_at);
+        let exists = target.created_at.is_some();
+        Ok(RestorePlan {
+            address: target.jid.to_string(),
+            backup: Backup::of(&backup, cx.now()),
+            exists,
+            warning: is_newer.then(|| {
+                text!(
+                    "{address} was created after this backup. If it belongs to other people now, they get the old messages.",
+                    address = target.jid
+                )
+            }),
+            effects: match target.kind {
+                Kind::Account(_) => account::effects(exists),
+                Kind::Room(_) => room::effects(exists),
+            },
+        })
+    }
+}
+
+/// Begin to restore one account or room from a backup. Only what is missing is added.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct StartRestore {
+    /// Address of the account or room.
+    pub address: String,
+    /// Name of the backup. Default: the newest good one.
+    pub backup: Option<String>,
+    /// Add to the account or room if it exists. Without this, the restore is refused then.
+    #[serde(default)]
+    pub merge: bool,
+}
+
+/// A restore of one account or room.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Restore {
+    /// Its start, which also identifies it.
+    pub started_at: Timestamp,
+    /// Address of the account or room.
+    pub address: String,
+    /// Name of the backup.
+    pub backup: String,
+    /// What came back. None while it runs, and after a failure.
+    #[schema(value_type = Option<String>)]
+    pub summary: Option<Text>,
+    /// What was left out, or is different now.
+    #[schema(value_type = Vec<String>)]
+    pub notes: Vec<Text>,
+    /// Reason why it has failed.
+    #[schema(value_type = Option<String>)]
+    pub failure: Option<Text>,
+}
+
+impl Operation for StartRestore {
+    const NAME: &str = "backup.restore.start";
+    const ROUTE: Route = Route::post("/restores").body("NewRestore").success(Success::Accepted);
+    const NEEDS: Needs = Needs::Owner;
+    type Output = Restore;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        Some(Entry::of(&self.address).after(self.backup.clone()))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<Restore, OpsError> {
+        let (backup, target) = (choose(cx, self.backup).await?, Target::find(cx, &self.address).await?);
+        target.require_free(self.merge)?;
+        if cx.call(ListRestores {}).await?.restores.iter().any(Restore::is_running) {
+            return Err(OpsError::Refused(text!("another restore is running: wait for it")));
+        }
+        let record = RestoreRecord {
+            started_at: cx.now(),
+            backup: backup.name.clone(),
+            address: target.jid.to_string(),
+            outcome: None,
+            busy_until: busy_until(&cx.storage),
+        };
+        cx.storage.backups().add_restore(&record).await?;
+        let (services, actor, started_at) = (Services::clone(&cx), cx.actor.clone(), record.started_at);
+        tokio::spawn(async move {
+            let list = services.storage.backups();
+            let work = restore(&services, &actor, &backup, target, self.merge);
+            let outcome = while_renewing(work, || list.renew_restore(started_at, busy_until(&services.storage))).await;
+            if let Err(why) = &outcome {
+                tracing::warn!(backup = backup.name, "a restore has failed: {why}");
+            }
+            if let Err(error) = list.end_restore(started_at, &outcome).await {
+                tracing::error!(%error, "could not store the outcome of a restore");
+            }
+        });
+        Ok(Restore::of(record, cx.now()))
+    }
+}
+
+/// List the last ten restores of single accounts and rooms.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListRestores {}
+
+/// The last restores of single accounts and rooms.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestoreList {
+    /// The restores, the newest first.
+    pub restores: Vec<Restore>,
+}
+
+impl Operation for ListRestores {
+    const NAME: &str = "backup.restore.list";
+    const ROUTE: Route = Route::get("/restores");
+    const NEEDS: Needs = Needs::Server;
+    type Output = RestoreList;
+
+    async fn run(self, cx: Call<'_>) -> Result<RestoreList, OpsError> {
+        let records = cx.storage.backups().restores().await?.into_iter();
+        let restores = records.map(|record| Restore::of(record, cx.now())).collect();
+        Ok(RestoreList { restores })
+    }
+}
+
+impl Restore {
+    /// Whether it has not ended yet.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.summary.is_none() && self.failure.is_none()
+    }
+
+    fn of(record: RestoreRecord, now: Timestamp) -> Self {
+        let (summary, notes, failure) = match record.outcome {
+            Some(Ok(report)) => (Some(report.summary), report.notes, None),
+            Some(Err(why)) => (None, Vec::new(), Some(why)),
+            None if now < record.busy_until => (None, Vec::new(), None),
+            None => (
+                None,
+                Vec::new(),
+                Some(text!("the server stopped meanwhile: restore it again")),
+            ),
+        };
+        Self {
+            started_at: record.started_at,
+            address: record.address,
+            backup: record.backup,
+            summary,
+            notes,
+            failure,
+        }
+    }
+}
+
+/// The backup with this name, or the newest good one.
+async fn choose(cx: Call<'_>, name: Option<String>) -> Result<BackupRecord, OpsError> {
+    if let Some(name) = name {
+        return find_file(cx, &name).await;
+    }
+    let good = BackupList::read(&cx.storage).await?.newest(&State::Good).cloned();
+    good.ok_or_else(|| OpsError::Refused(text!("there is no good backup")))
+}
+
+/// An address at which an account or a room can be restored.
+struct Target {
+    jid: Jid,
+    kind: Kind,
+    subject: ExtractOf,
+    /// Creation time of the account or room that has the address now.
+    created_at: Option<Timestamp>,
+}
+
+enum Kind {
+    Account(HostId),
+    Room(RoomService),
+}
+
+impl Target {
+    async fn find(cx: Call<'_>, address: &str) -> Result<Self, OpsError> {
+        let unknown = || {
+            OpsError::Field(text!(
+                "write the whole address of an account or a room at a domain of this server, such as alice@example.org"
+            ))
+        };
+        let (jid, localpart) = account_address(address).map_err(|_| unknown())?;
+        let hosts = cx.storage.hosts().list().await?;
+        if let Some(host) = hosts.iter().find(|host| host.domain == jid.domain()) {
+            let account = cx.storage.accounts().find(host.id, &localpart).await?;
+            return Ok(Self {
+                jid,
+                kind: Kind::Account(host.id),
+                subject: ExtractOf::Account {
+                    host: host.domain.clone(),
+                    localpart,
+                },
+                created_at: account.map(|account| account.created_at),
+            });
+        }
+        let service = match locate_room(cx, address).await {
+            Err(OpsError::NoRoom(_)) => return Err(unknown()),
+            located => located?.1,
+        };
+        let host = hosts
+            .into_iter()
+            .find(|host| host.id == service.host)
+            .ok_or_else(unknown)?;
+        let room = room::find(&cx.storage, &service, &localpart).await?;
+        Ok(Self {
+            jid,
+            subject: ExtractOf::Room {
+                host: host.domain,
+                subdomain: service.subdomain.clone(),
+                localpart,
+            },
+            kind: Kind::Room(service),
+            created_at: room.map(|room| room.created_at),
+        })
+    }
+
+    fn require_free(&self, may_merge: bool) -> Result<(), OpsError> {
+        match self.created_at {
+            Some(_) if !may_merge => Err(OpsError::Refused(text!(
+                "{address} exists: confirm that the data of the backup is added to it",
+                address = self.jid
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Reads the whole backup, and only then changes something.
+async fn restore(
+    services: &Services,
+    actor: &Actor,
+    backup: &BackupRecord,
+    target: Target,
+    may_merge: bool,
+) -> Result<RestoreReport, Text> {
+    let parts = content::read(services, backup).await?;
+    let request = PutBack {
+        extracted: services.backups.extract(parts, target.subject).await?,
+        address: target.jid.to_string(),
+        backup: backup.name.clone(),
+        may_merge,
+    };
+    services.call(actor, request).await.map_err(|error| error.text())
+}
+
+/// Store the data of an account or a room that was read from a backup.
+struct PutBack {
+    extracted: Extracted,
+    address: String,
+    backup: String,
+    may_merge: bool,
+}
+
+impl Operation for PutBack {
+    const NAME: &str = "backup.restore.apply";
+    const NEEDS: Needs = StartRestore::NEEDS;
+    type Output = RestoreReport;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        let entry = Entry::of(&self.address).after(self.backup.clone());
+        Some(entry.logged(|actor, _, address| tracing::info!(%actor, address, "restored from a backup")))
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<RestoreReport, OpsError> {
+        let report = self.store(cx).await;
+        self.extracted.storage.close().await?;
+        report
+    }
+}
+
+impl PutBack {
+    async fn store(&self, cx: Call<'_>) -> Result<RestoreReport, OpsError> {
+        // Somebody may have taken the address while the backup was read.
+        let target = Target::find(cx, &self.address).await?;
+        target.require_free(self.may_merge)?;
+        let (ExtractOf::Account { host, .. } | ExtractOf::Room { host, .. }) = &target.subject;
+        let report = match (self.extracted.storage.hosts().find(host).await?, &target.kind) {
+            (None, _) => None,
+            (Some(old), Kind::Account(host)) => {
+                Box::pin(account::restore(cx, &self.extracted, &target.jid, (old, *host))).await?
+            }
+            (Some(old), Kind::Room(service)) => {
+                Box::pin(room::restore(cx, &self.extracted.storage, &target.jid, (old, service))).await?
+            }
+        };
+        report.ok_or_else(|| {
+            OpsError::Refused(text!(
+                "this backup does not have {address}: check the address, or choose another backup",
+                address = target.jid
+            ))
+        })
+    }
+}

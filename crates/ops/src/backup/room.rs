@@ -1,0 +1,205 @@
+//! The data of a room that comes back from a backup. It is written to the database; a running room then reads itself
+//! again.
+
+use std::collections::HashSet;
+
+use protocol::{
+    Jid,
+    stream::tree,
+    xep::data_forms::{Field, FieldKind, Form},
+};
+use storage::{HostId, RestoreReport, RoomConfig, RoomNumber, RoomService, Storage, StorageError, StoredRoom};
+
+use super::{account::same_account, messages};
+use crate::operation::prelude::*;
+
+/// What a restore does, for the confirmation.
+pub(super) fn effects(exists: bool) -> Vec<Text> {
+    if exists {
+        return vec![
+            text!("The room exists. Its configuration, its subject, and its present members and messages stay."),
+            text!(
+                "Missing owners, administrators, members, bans and messages are added, also if somebody has removed them."
+            ),
+        ];
+    }
+    vec![
+        text!("The room is created with its old configuration, subject, owners, members, bans and messages."),
+        text!("Its webhooks and the list of its visits do not come back."),
+    ]
+}
+
+/// Restores a room; `None` if the backup does not have it. The host is that of the backup.
+pub(super) async fn restore(
+    cx: Call<'_>,
+    backup: &Storage,
+    jid: &Jid,
+    (old_host, service): (HostId, &RoomService),
+) -> Result<Option<RestoreReport>, OpsError> {
+    let (name, mut notes) = (jid.local().unwrap_or_default(), Vec::new());
+    let old_service = RoomService {
+        host: old_host,
+        ..service.clone()
+    };
+    let Some(old) = find(backup, &old_service, name).await? else {
+        return Ok(None);
+    };
+    let room = match find(&cx.storage, service, name).await? {
+        Some(present) => present.number,
+        None => create(cx, jid, service, &old, &mut notes).await?,
+    };
+    let affiliations = affiliations(cx, backup, (old.number, room), &mut notes).await?;
+    groups(cx, backup, (old_host, old.number), (service.host, room), &mut notes).await?;
+    // Bans apply before the messages are there.
+    reload(cx, jid).await;
+    let messages = messages::copy((backup, old.number.into()), (&cx.storage, room.into())).await?;
+    reload(cx, jid).await;
+    let summary = text!("affiliations: {affiliations}, messages: {messages}");
+    Ok(Some(RestoreReport { summary, notes }))
+}
+
+async fn create(
+    cx: Call<'_>,
+    jid: &Jid,
+    service: &RoomService,
+    old: &StoredRoom,
+    notes: &mut Vec<Text>,
+) -> Result<RoomNumber, OpsError> {
+    let rooms = cx.storage.rooms();
+    if !old.config.is_persistent {
+        notes.push(text!(
+            "The room was temporary. It is permanent now, or it would end at once."
+        ));
+    }
+    // Without a creator, it counts for nobody's quota.
+    let created = rooms
+        .create(
+            service.clone(),
+            jid.local().unwrap_or_default(),
+            "",
+            &permanent(&old.config),
+        )
+        .await?;
+    let room = created.ok_or_else(|| OpsError::Refused(text!("somebody has just created a room at this address")))?;
+    rooms.set_affiliations(room, &[], &[String::new()]).await?;
+    cx.storage
+        .backups()
+        .put_back_room_creation(room, old.created_at)
+        .await?;
+    rooms.set_avatar(room, old.avatar.as_deref()).await?;
+    if let Some(subject) = &old.subject {
+        rooms.set_subject(room, subject).await?;
+    }
+    Ok(room)
+}
+
+/// The configuration of a room that is open, and stays without people.
+fn permanent(config: &RoomConfig) -> RoomConfig {
+    const PERSISTENT: &str = "muc#roomconfig_persistentroom";
+    let form = tree::parse(&config.settings, "")
+        .ok()
+        .and_then(|form| Form::parse(&form));
+    let form = form.filter(|_| !config.is_persistent).map(|mut form| {
+        form.fields.retain(|field| field.var.as_deref() != Some(PERSISTENT));
+        form.field(Field::new(PERSISTENT, FieldKind::Boolean).value("1"))
+    });
+    RoomConfig {
+        is_persistent: true,
+        is_locked: false,
+        settings: form.map_or_else(
+            || config.settings.clone(),
+            |form| form.to_element().to_xml().into_bytes(),
+        ),
+        ..config.clone()
+    }
+}
+
+/// Adds the missing affiliations with the titles of their users, and returns their number.
+async fn affiliations(
+    cx: Call<'_>,
+    backup: &Storage,
+    (old, room): (RoomNumber, RoomNumber),
+    notes: &mut Vec<Text>,
+) -> Result<usize, OpsError> {
+    let rooms = cx.storage.rooms();
+    let present: HashSet<String> = rooms
+        .affiliations(room)
+        .await?
+        .into_iter()
+        .map(|entry| entry.jid)
+        .collect();
+    let (mut added, mut gone) = (Vec::new(), 0);
+    for entry in backup.rooms().affiliations(old).await? {
+        match present.contains(&entry.jid) {
+            true => {}
+            false if is_deleted_account(&cx.storage, backup, &entry.jid).await? => gone += 1,
+            false => added.push(entry),
+        }
+    }
+    rooms.set_affiliations(room, &added, &[]).await?;
+    let users: HashSet<&str> = added.iter().map(|entry| entry.jid.as_str()).collect();
+    let mut hats = backup.rooms().hats(old).await?;
+    hats.retain(|hat| users.contains(hat.jid.as_str()));
+    let mut wearers: Vec<String> = hats.iter().map(|hat| hat.jid.clone()).collect();
+    wearers.dedup();
+    rooms.set_hats(room, &wearers, &hats).await?;
+    if gone > 0 {
+        notes.push(text!("Affiliations of deleted accounts that were left out: {gone}."));
+    }
+    Ok(added.len())
+}
+
+/// Whether an address had an account here that was deleted since. Whoever gets its name must not get its rights.
+async fn is_deleted_account(storage: &Storage, backup: &Storage, address: &str) -> Result<bool, StorageError> {
+    let Some(jid) = address.parse::<Jid>().ok().filter(|jid| jid.local().is_some()) else {
+        return Ok(false);
+    };
+    Ok(backup.hosts().find(jid.domain()).await?.is_some() && same_account(storage, backup, &jid).await?.is_none())
+}
+
+/// Adds the missing affiliations of groups.
+async fn groups(
+    cx: Call<'_>,
+    backup: &Storage,
+    (old_host, old): (HostId, RoomNumber),
+    (host, room): (HostId, RoomNumber),
+    notes: &mut Vec<Text>,
+) -> Result<(), OpsError> {
+    let present = cx.storage.rooms().groups(room).await?;
+    let mut entries = backup.rooms().groups(old).await?;
+    entries.retain(|entry| present.iter().all(|known| known.name != entry.name));
+    for entry in &entries {
+        let old = backup.groups().get(old_host, &entry.name).await?;
+        let group = cx.storage.groups().get(host, &entry.name).await?;
+        match group.filter(|group| old.is_some_and(|old| old.created_at == group.created_at)) {
+            Some(group) => {
+                _ = cx
+                    .storage
+                    .rooms()
+                    .set_group(room, group.number, Some(&entry.affiliation))
+                    .await?
+            }
+            None => notes.push(text!("The group {group} no longer exists.", group = entry.name)),
+        }
+    }
+    if !entries.is_empty() {
+        cx.sessions.sharing_changed().await;
+    }
+    Ok(())
+}
+
+/// Finds a room that is not destroyed.
+pub(super) async fn find(
+    storage: &Storage,
+    service: &RoomService,
+    name: &str,
+) -> Result<Option<StoredRoom>, StorageError> {
+    let room = storage.rooms().find(service.clone(), name).await?;
+    Ok(room.filter(|room| room.destroyed.is_none()))
+}
+
+pub(super) async fn reload(cx: Call<'_>, room: &Jid) {
+    if let Err(error) = cx.rooms.reload(room).await {
+        tracing::debug!(%room, %error, "a restored room was not reloaded; it is read when it is used");
+    }
+}

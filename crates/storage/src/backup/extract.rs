@@ -1,0 +1,149 @@
+//! The part of a copy that concerns one account or room, in a database of its own. That database is upgraded like any
+//! other, so the copy may be of an earlier version. It stays small, because the messages of others are left out.
+
+use std::collections::HashSet;
+
+use super::columns::{ColumnValue, TableColumns};
+use super::put_back::ACCOUNT_TABLES;
+use super::{Restore, RestoreError, SnapshotInfo};
+use crate::{AccountId, LogOwner, Options};
+
+/// The subject of an [`Extract`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ExtractOf {
+    /// An account.
+    Account {
+        /// Domain of its host.
+        host: String,
+        /// Its localpart.
+        localpart: String,
+    },
+    /// A room.
+    Room {
+        /// Domain of its host.
+        host: String,
+        /// As [`RoomService::subdomain`](crate::RoomService::subdomain).
+        subdomain: String,
+        /// Its localpart.
+        localpart: String,
+    },
+}
+
+/// Fills a new database with the rows that the restore of one account or room needs.
+pub struct Extract {
+    restore: Restore,
+    found: Found,
+}
+
+/// IDs that earlier tables have shown. A table comes after those that it refers to.
+struct Found {
+    subject: ExtractOf,
+    host: Option<i64>,
+    account: Option<i64>,
+    room: Option<i64>,
+    nodes: HashSet<i64>,
+    files: HashSet<String>,
+}
+
+/// A row whose values are found by the names of their columns.
+#[derive(Clone, Copy)]
+struct Named<'a>(&'a TableColumns, &'a [ColumnValue]);
+
+impl Extract {
+    /// Prepares a new database.
+    ///
+    /// # Errors
+    /// [`RestoreError::TooNew`] if the copy is from a newer program.
+    #[crate::boxed]
+    pub async fn begin(options: &Options, info: &SnapshotInfo, subject: ExtractOf) -> Result<Self, RestoreError> {
+        Ok(Self {
+            restore: Restore::begin(options, info, false).await?,
+            found: Found {
+                subject,
+                host: None,
+                account: None,
+                room: None,
+                nodes: HashSet::new(),
+                files: HashSet::new(),
+            },
+        })
+    }
+
+    /// Adds those of these rows that are needed. The tables must come in the order of the copy.
+    #[crate::boxed]
+    pub async fn add(&mut self, table: &str, lines: &[u8]) -> Result<(), RestoreError> {
+        let Self { restore, found } = self;
+        restore
+            .add_some(table, lines, |table, row| found.take(Named(table, row)))
+            .await
+    }
+
+    /// Commits all rows, and upgrades older tables.
+    #[crate::boxed]
+    pub async fn finish(self) -> Result<(), RestoreError> {
+        self.restore.finish().await
+    }
+}
+
+impl Found {
+    /// Notes the IDs in a row. Returns whether it is needed.
+    fn take(&mut self, row: Named<'_>) -> bool {
+        let is_of = |column: &str, id: Option<i64>| id.is_some() && row.number(column) == id;
+        let is_own = is_of("account_id", self.account);
+        match row.0.table.name {
+            "hosts" | "accounts" | "rooms" => {
+                self.find_subject(row);
+                true
+            }
+            "roster_groups" | "room_affiliations" => true,
+            "rosters" | "roster_items" | "blocked" | "vcards" | "private_xml" | "roster_group_members" => is_own,
+            "room_hats" | "room_groups" => is_of("room_id", self.room),
+            "pubsub_nodes" => is_own && row.number("id").is_some_and(|id| self.nodes.insert(id)),
+            "pubsub_items" | "pubsub_affiliations" | "pubsub_subscriptions" => {
+                row.number("node_id").is_some_and(|id| self.nodes.contains(&id))
+            }
+            "files" => is_own && row.text("id").is_some_and(|id| self.files.insert(id.to_owned())),
+            "file_pieces" => row.text("file_id").is_some_and(|id| self.files.contains(id)),
+            "message_log" => {
+                let account = self.account.map(|id| LogOwner::Account(AccountId::new(id)));
+                let owner = account.or(self.room.map(LogOwner::Room)).map(LogOwner::columns);
+                owner.is_some() && row.number("owner_kind").zip(row.number("owner_id")) == owner
+            }
+            other => is_own && ACCOUNT_TABLES.contains(&other),
+        }
+    }
+
+    fn find_subject(&mut self, row: Named<'_>) {
+        let (ExtractOf::Account { host, localpart } | ExtractOf::Room { host, localpart, .. }) = &self.subject;
+        let is_at_host = self.host.is_some() && row.number("host_id") == self.host;
+        match (row.0.table.name, &self.subject) {
+            ("hosts", _) if row.text("domain") == Some(host) => self.host = row.number("id"),
+            ("accounts", ExtractOf::Account { .. }) if is_at_host && row.text("localpart") == Some(localpart) => {
+                self.account = row.number("id");
+            }
+            ("rooms", ExtractOf::Room { subdomain, .. })
+                if is_at_host
+                    && row.text("name").map(crate::RoomService::split_key) == Some((subdomain, localpart)) =>
+            {
+                self.room = row.number("id");
+            }
+            _ => {}
+        }
+    }
+}
+
+impl<'a> Named<'a> {
+    fn number(self, column: &str) -> Option<i64> {
+        match self.1[self.0.position(column)?] {
+            ColumnValue::Number(number) => number,
+            _ => None,
+        }
+    }
+
+    fn text(self, column: &str) -> Option<&'a str> {
+        match &self.1[self.0.position(column)?] {
+            ColumnValue::Text(text) => text.as_deref(),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! The list of backups, and of restores of single accounts and rooms. All servers see the same.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use text::Text;
+
+use super::Backups;
+use crate::StorageError;
+use crate::db::{Row, args};
+
+/// A backup, or an attempt to make one.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BackupRecord {
+    /// Name of the file, at most 64 bytes.
+    pub name: String,
+    /// Time of its data.
+    pub started_at: Timestamp,
+    /// Name of the server that made it.
+    pub server: String,
+    /// A directory, or `s3://` and a bucket.
+    pub place: String,
+    /// Whether the schedule has started it, and not an administrator.
+    pub is_scheduled: bool,
+    /// Whether it has the uploaded files.
+    pub has_files: bool,
+    /// Size; `None` until the file is complete.
+    pub bytes: Option<u64>,
+    /// Last time at which it was read back and found undamaged.
+    pub checked_at: Option<Timestamp>,
+    /// Reason why it was not made, or cannot be read.
+    pub failure: Option<Text>,
+    /// A server works on it until this time, unless it renews that.
+    pub busy_until: Option<Timestamp>,
+}
+
+/// A restore of one account or room.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestoreRecord {
+    /// Its start, which also identifies it.
+    pub started_at: Timestamp,
+    /// Name of the backup.
+    pub backup: String,
+    /// Address of the account or room.
+    pub address: String,
+    /// `None` until its end.
+    pub outcome: Option<Result<RestoreReport, Text>>,
+    /// Without an outcome, it was interrupted after this time.
+    pub busy_until: Timestamp,
+}
+
+/// Result of a restore. Stored: append, never reorder.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreReport {
+    /// What came back.
+    pub summary: Text,
+    /// What was left out, or is different now.
+    pub notes: Vec<Text>,
+}
+
+macro_rules! select {
+    ($rest:literal) => {
+        concat!(
+            "SELECT name, started_at, server, place, is_scheduled, has_files, bytes, checked_at, failure, busy_until \
+             FROM backups ",
+            $rest
+        )
+    };
+}
+
+impl Backups {
+    /// Number of restores that stay in their list.
+    pub const RESTORES_KEPT: i64 = 10;
+
+    /// Reads the backups, the newest first. The limit is above all that the settings can keep.
+    #[crate::boxed]
+    pub async fn list(&self) -> Result<Vec<BackupRecord>, StorageError> {
+        const LIST: &str = select!("ORDER BY started_at DESC, name DESC LIMIT 5000");
+        let rows = self.db.rows(LIST, args![]).await?;
+        rows.iter().map(BackupRecord::read).collect()
+    }
+
+    /// Finds a backup.
+    #[crate::boxed]
+    pub async fn get(&self, name: &str) -> Result<Option<BackupRecord>, StorageError> {
+        let row = self.db.row(select!("WHERE name = ?"), args![name]).await?;
+        row.as_ref().map(BackupRecord::read).transpose()
+    }
+
+    /// Adds a backup. Returns `false` if its name is taken.
+    #[crate::boxed]
+    pub async fn add(&self, record: &BackupRecord) -> Result<bool, StorageError> {
+        const ADD: &str = "INSERT INTO backups (started_at, server, place, is_scheduled, has_files, bytes, checked_at, \
+                           failure, busy_until, name) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
+        match self.write(ADD, record).await {
+            Err(StorageError::Conflict(_)) => Ok(false),
+            added => added.map(|()| true),
+        }
+    }
+
+    /// Replaces the backup of the same name, if it is still in the list.
+    #[crate::boxed]
+    pub async fn update(&self, record: &BackupRecord) -> Result<(), StorageError> {
+        const UPDATE: &str = "UPDATE backups SET started_at = ?, server = ?, place = ?, is_scheduled = ?, has_files = ?, \
+                              bytes = ?, checked_at = ?, failure = ?, busy_until = ? WHERE name = ?";
+        self.write(UPDATE, record).await
+    }
+
+    async fn write(&self, sql: &'static str, record: &BackupRecord) -> Result<(), StorageError> {
+        let failure = record.failure.as_ref().map(encode);
+        let values = args![
+            record.started_at,
+            record.server.as_str(),
+            record.place.as_str(),
+            record.is_scheduled,
+            record.has_files,
+            record.bytes.map(u64::cast_signed),
+            record.checked_at,
+            failure.as_deref(),
+            record.busy_until,
+            record.name.as_str(),
+        ];
+        self.db.execute(sql, values).await.map(drop)
+    }
+
+    /// Renews [`BackupRecord::busy_until`], unless the work has ended.
+    #[crate::boxed]
+    pub async fn renew(&self, name: &str, until: Timestamp) -> Result<(), StorageError> {
+        const RENEW: &str = "UPDATE backups SET busy_until = ? WHERE name = ? AND busy_until IS NOT NULL";
+        self.db.execute(RENEW, args![until, name]).await.map(drop)
+    }
+
+    /// Removes a backup from the list.
+    #[crate::boxed]
+    pub async fn remove(&self, name: &str) -> Result<(), StorageError> {
+        const REMOVE: &str = "DELETE FROM backups WHERE name = ?";
+        self.db.execute(REMOVE, args![name]).await.map(drop)
+    }
+
+    /// Reads the last restores, the newest first.
+    #[crate::boxed]
+    pub async fn restores(&self) -> Result<Vec<RestoreRecord>, StorageError> {
+        const LIST: &str = "SELECT started_at, backup_name, address, outcome, busy_until FROM backup_restores \
+                            ORDER BY started_at DESC LIMIT ?";
+        let read = |row: &Row| {
+            Ok(RestoreRecord {
+                started_at: row.time(0)?,
+                backup: row.text(1)?,
+                address: row.text(2)?,
+                outcome: decode(row, 3)?,
+                busy_until: row.time(4)?,
+            })
+        };
+        let rows = self.db.rows(LIST, args![Self::RESTORES_KEPT]).await?;
+        rows.iter().map(read).collect()
+    }
+
+    /// Adds a restore that has no outcome yet, and forgets the oldest ones.
+    #[crate::boxed]
+    pub async fn add_restore(&self, record: &RestoreRecord) -> Result<(), StorageError> {
+        const ADD: &str =
+            "INSERT INTO backup_restores (started_at, backup_name, address, busy_until) VALUES (?, ?, ?, ?)";
+        const SURPLUS: &str = "SELECT started_at FROM backup_restores ORDER BY started_at DESC LIMIT 1 OFFSET ?";
+        const FORGET: &str = "DELETE FROM backup_restores WHERE started_at <= ?";
+        let (backup, address) = (record.backup.as_str(), record.address.as_str());
+        let mut tx = self.db.begin().await?;
+        tx.execute(ADD, args![record.started_at, backup, address, record.busy_until])
+            .await?;
+        if let Some(row) = tx.row(SURPLUS, args![Self::RESTORES_KEPT]).await? {
+            tx.execute(FORGET, args![row.int(0)?]).await?;
+        }
+        tx.commit().await
+    }
+
+    /// Renews [`RestoreRecord::busy_until`].
+    #[crate::boxed]
+    pub async fn renew_restore(&self, started_at: Timestamp, until: Timestamp) -> Result<(), StorageError> {
+        const RENEW: &str = "UPDATE backup_restores SET busy_until = ? WHERE started_at = ?";
+        self.db.execute(RENEW, args![until, started_at]).await.map(drop)
+    }
+
+    /// Stores the outcome of a restore.
+    #[crate::boxed]
+    pub async fn end_restore(
+        &self,
+        started_at: Timestamp,
+        outcome: &Result<RestoreReport, Text>,
+    ) -> Result<(), StorageError> {
+        const END: &str = "UPDATE backup_restores SET outcome = ? WHERE started_at = ?";
+        let outcome = encode(outcome);
+        self.db
+            .execute(END, args![outcome.as_slice(), started_at])
+            .await
+            .map(drop)
+    }
+}
+
+impl BackupRecord {
+    fn read(row: &Row) -> Result<Self, StorageError> {
+        Ok(Self {
+            name: row.text(0)?,
+            started_at: row.time(1)?,
+            server: row.text(2)?,
+            place: row.text(3)?,
+            is_scheduled: row.flag(4)?,
+            has_files: row.flag(5)?,
+            bytes: row.maybe_int(6)?.map(i64::cast_unsigned),
+            checked_at: row.maybe_time(7)?,
+            failure: decode(row, 8)?,
+            busy_until: row.maybe_time(9)?,
+        })
+    }
+}
+
+/// Unlike JSON, this form of a message can be translated later.
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(value).expect("memory takes every message")
+}
+
+fn decode<T: DeserializeOwned>(row: &Row, column: usize) -> Result<Option<T>, StorageError> {
+    let decoded = row.maybe_bytes(column)?.map(|bytes| postcard::from_bytes(&bytes));
+    decoded
+        .transpose()
+        .map_err(|_| StorageError::corrupt("a note in the list of backups cannot be read"))
+}
