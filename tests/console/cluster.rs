@@ -176,7 +176,9 @@ async fn a_failed_server_is_named_everywhere_until_it_is_back() -> Result<()> {
             "a server does not report any more",
             within,
         )?;
-        first.get("/logs?level=warn").says(200, "server=&#34;n2&#34;");
+        let log = first.get("/logs?level=warn");
+        log.says(200, "server=&#34;n2&#34;")
+            .says(200, "The lines of n2 are missing");
         let page = first.get("/cluster/nodes/n2");
         page.says(200, "Silent for").says(200, "n2 does not answer");
         ensure!(!page.body.contains("/drain\""), "{}", page.body);

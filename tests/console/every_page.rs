@@ -101,7 +101,7 @@ const PAGES: &[(&str, &str)] = &[
     ("backups-restore-plan", "/backups/restore?address=juliet@localhost"),
     ("jobs", "/jobs"),
     ("logs", "/logs"),
-    ("logs-older", "/logs?before=5"),
+    ("logs-older", "/logs?before=1:5"),
     ("audit", "/audit"),
 ];
 

@@ -5,9 +5,10 @@ use std::time::Duration;
 use clap::Args;
 use ops::{
     Printout,
-    server::{LOG_PAGE_MAX, ListLogLines, LogLine},
+    server::{LOG_PAGE_MAX, ListLogLines, MissingLog, ServerLine},
     time_text,
 };
+use text::Translatable;
 
 use crate::{Client, Commands, Failure, tree::Handmade};
 
@@ -18,7 +19,7 @@ pub(crate) fn declare(commands: &mut Commands) {
 /// Interval between two requests for new lines.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Print the latest log lines of the server.
+/// Print the latest log lines of all servers, ordered by time.
 #[derive(Debug, Args)]
 pub(crate) struct Log {
     /// Number of lines, the latest ones.
@@ -33,9 +34,9 @@ pub(crate) struct Log {
     /// Only lines with this text.
     #[arg(long, default_value = "")]
     text: String,
-    /// Number of another server of the cluster, as in `cluster nodes`.
-    #[arg(long)]
-    node: Option<u64>,
+    /// Only lines of the server with this name.
+    #[arg(long, value_name = "SERVER")]
+    node: Option<String>,
     /// Wait for new lines, and print them.
     #[arg(long)]
     follow: bool,
@@ -47,35 +48,41 @@ impl Handmade for Log {
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         client.require_running()?;
         let mut request = ListLogLines {
-            node: self.node,
-            after: 0,
+            node: self.node.unwrap_or_default(),
+            after: String::new(),
             level: self.level,
             part: self.part,
             text: self.text,
             limit: Some(self.lines),
         };
-        let mut page = client.call(&request).await?;
-        print(&page.lines, client)?;
-        if !self.follow {
-            return Ok(());
-        }
+        let mut reported = Vec::new();
         loop {
-            tokio::time::sleep(INTERVAL).await;
-            (request.after, request.limit) = (page.last, Some(LOG_PAGE_MAX));
-            page = client.call(&request).await?;
-            if !page.lines.is_empty() {
-                print(&page.lines, client)?;
+            let page = client.call(&request).await?;
+            if page.last.is_empty() && !self.follow {
+                return Err(Failure::Operation(describe(&page.missing)));
             }
+            let is_first = request.after.is_empty();
+            // While it follows the log, it says only once that a server is silent.
+            let note = (page.missing != reported && !page.missing.is_empty()).then(|| describe(&page.missing));
+            if is_first || note.is_some() || !page.lines.is_empty() {
+                let lines: Printout = page.lines.iter().map(line).collect();
+                client.output.print(&page.lines, lines.with_note(note))?;
+            }
+            if !self.follow {
+                return Ok(());
+            }
+            (request.after, request.limit, reported) = (page.last, Some(LOG_PAGE_MAX), page.missing);
+            tokio::time::sleep(INTERVAL).await;
         }
     }
 }
 
-fn print(lines: &[LogLine], client: &Client) -> Result<(), Failure> {
-    let line = |line: &LogLine| {
-        let (at, level) = (time_text(line.at), line.level.name().to_uppercase());
-        format!("{at} {level:5} {}: {}", line.target, line.text)
-    };
-    client
-        .output
-        .print(&lines, lines.iter().map(line).collect::<Printout>())
+fn line(ServerLine { server, line }: &ServerLine) -> String {
+    let (at, level) = (time_text(line.at), line.level.name().to_uppercase());
+    format!("{at} {server} {level:5} {}: {}", line.target, line.text)
+}
+
+fn describe(missing: &[MissingLog]) -> String {
+    let each: Vec<_> = missing.iter().map(|missing| missing.text().to_string()).collect();
+    each.join("; ")
 }

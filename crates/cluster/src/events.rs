@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use storage::server_name;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
@@ -240,26 +241,13 @@ async fn call_listener(listener: &Listener, event: Event) {
 
 impl Event {
     fn log(self) {
-        match self {
-            Self::JoinedCluster { node, is_self: true } => {
-                tracing::info!(target: "cluster", %node, "this server has joined the cluster");
-            }
-            Self::JoinedCluster { node, is_self: false } => {
-                tracing::info!(target: "cluster", %node, "another server has joined the cluster");
-            }
-            Self::LeftCluster { node, is_self: true } => {
-                tracing::info!(target: "cluster", %node, "this server has left the cluster");
-            }
-            Self::LeftCluster { node, is_self: false } => {
-                tracing::info!(target: "cluster", %node, "another server has left the cluster");
-            }
-            Self::MarkedSenior { node, is_self: true } => {
-                tracing::info!(target: "cluster", %node, "this server is now the cluster's senior member (leader)");
-            }
-            Self::MarkedSenior { node, is_self: false } => {
-                tracing::info!(target: "cluster", %node, "another server is now the cluster's senior member (leader)");
-            }
-        }
+        let (node, is_self, change) = match self {
+            Self::JoinedCluster { node, is_self } => (node, is_self, "has joined the cluster"),
+            Self::LeftCluster { node, is_self } => (node, is_self, "has left the cluster"),
+            Self::MarkedSenior { node, is_self } => (node, is_self, "is now the cluster's senior member (leader)"),
+        };
+        let subject = if is_self { "this server" } else { "another server" };
+        tracing::info!(target: "cluster", server = server_name(node.0), %node, "{subject} {change}");
     }
 }
 

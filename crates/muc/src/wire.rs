@@ -167,7 +167,7 @@ impl Message {
         postcard::from_bytes(bytes)
             .inspect_err(|error| {
                 tracing::warn!(
-                    target: "muc", node, %error,
+                    target: "muc", server = storage::server_name(node), %error,
                     "could not decode a message about rooms; check that all nodes run the same version"
                 );
             })

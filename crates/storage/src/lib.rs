@@ -133,7 +133,7 @@ pub use certificates::{CertificateOrigin, StoredCertificate, StoredCertificates}
 pub use clock::{Clock, SystemClock, days, earlier, later, time};
 pub use cluster::{
     Changes, Cluster, ClusterRow, GroupId, Listed, NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness,
-    Takeover, TakeoverReason, Versions,
+    Takeover, TakeoverReason, Versions, server_name,
 };
 pub use compliance::{Compliance, ComplianceCopy, LegalHold};
 pub use console_sessions::{ConsoleLogin, ConsoleSession, ConsoleSessions, SessionLimits};

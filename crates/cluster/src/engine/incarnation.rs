@@ -166,7 +166,7 @@ impl Driver {
         );
         let discovery = discovery.map_err(|error| error.to_string())?;
         let finder = find(Arc::clone(&links), discovery.candidates(), self.inbox.clone());
-        tracing::info!(target: "cluster", node = %me, addresses = ?links.addresses(), "listening for other nodes");
+        tracing::info!(target: "cluster", server = self.options.name, node = %me, addresses = ?links.addresses(), "listening for other nodes");
         Ok(Incarnation {
             me,
             advertised: self.advertised(links.addresses()),
@@ -224,7 +224,7 @@ impl Driver {
         let Some(next) = next else {
             return self.release_group(number, group);
         };
-        tracing::info!(target: "cluster", node = %number, %group, "this node founds a new group");
+        tracing::info!(target: "cluster", server = self.options.name, node = %number, %group, "this node founds a new group");
         self.end_incarnation();
         self.lease = next;
         self.number = Some(number);

@@ -32,6 +32,7 @@ impl Driver {
                 if self.was_active && !is_active {
                     tracing::warn!(
                         target: "cluster",
+                        server = self.options.name,
                         node = %incarnation.me,
                         "this node is fenced: it has lost contact with its cluster",
                     );

@@ -53,7 +53,7 @@ pub enum HandshakeError {
     #[error("connection refused")]
     ConnectionRefused,
     /// Another node answered.
-    #[error("node {} answers there", .0.node)]
+    #[error("{} answers there", storage::server_name(.0.node.0))]
     OtherNode(Box<Hello>),
     /// A node of the cluster refused the connection.
     #[error("refused by the node: {0}")]

@@ -143,7 +143,7 @@ impl Links {
     pub fn set_peers<S: BuildHasher>(&self, peers: &HashMap<NodeId, Vec<SocketAddr>, S>) {
         for node in peers.keys().filter(|node| **node != self.node()) {
             if let Err(refusal) = self.core.get_or_add_peer(*node) {
-                tracing::warn!(target: "cluster", %node, "could not add a peer: {refusal}");
+                tracing::warn!(target: "cluster", server = storage::server_name(node.0), %node, "could not add a peer: {refusal}");
             }
         }
         for peer in self.core.peers() {

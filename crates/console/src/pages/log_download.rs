@@ -1,4 +1,4 @@
-//! `/logs/download`: a server's log as a text file, with the same search as the page.
+//! `/logs/download`: the logs as a text file, with the same search as the page.
 
 use std::time::{Duration, Instant};
 
@@ -11,20 +11,20 @@ use axum::{
 };
 use jiff::Timestamp;
 use ops::{
-    Operation as _, OpsError,
-    server::{LogFilter, LogLine, ReadLog},
+    Operation as _,
+    server::{LogLine, ReadLogs, ServerLine},
 };
 
-use super::logs::{Server, parse_search};
+use super::logs::parse_search;
 use crate::{
-    error_page, format,
-    language::t1,
+    format,
+    language::{t1, translate_message},
     page_request::{Answer, PageRequest, Refusal},
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![Route::get("/logs/download", ReadLog::NEEDS, file)]
+    vec![Route::get("/logs/download", ReadLogs::NEEDS, file)]
 }
 
 /// Maximum size of the file. It has the latest lines.
@@ -33,40 +33,36 @@ const BYTES_MAX: usize = 8 * 1024 * 1024;
 const READING_TIME_MAX: Duration = Duration::from_secs(10);
 
 async fn file(request: PageRequest) -> Answer {
-    let server = Server::selected(&request, &request.query).await?;
     let (search, filter_error) = parse_search(&request.query);
     if let Some(why) = filter_error {
         return Err(Refusal::new(StatusCode::BAD_REQUEST, &why));
     }
-    match read(&request, server.id, search).await {
-        Ok(text) => {
-            let head = [
-                (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
-                (CONTENT_DISPOSITION, disposition(&server.link_name)),
-            ];
-            Ok((head, text).into_response())
-        }
-        Err(error) => {
-            let why = server.explain(&error);
-            Err(Refusal::new(error_page::status(&error), &why))
-        }
-    }
+    let name = disposition(if search.node.is_empty() { "all" } else { &search.node });
+    let head = [
+        (CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
+        (CONTENT_DISPOSITION, name),
+    ];
+    Ok((head, read(&request, search).await?).into_response())
 }
 
-/// Reads the log backwards, page by page. Returns the lines in their order.
-async fn read(request: &PageRequest, node: u64, mut search: LogFilter) -> Result<String, OpsError> {
+/// Reads the logs backwards, page by page. Returns the lines in their order, after notes about those that are missing.
+async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Refusal> {
     let (began, mut pages, mut bytes) = (Instant::now(), Vec::new(), 0);
+    let mut missing: Vec<String> = Vec::new();
     loop {
-        let page = request
-            .call(ReadLog {
-                node,
-                filter: search.clone(),
-            })
-            .await?;
-        let text: String = page.lines.iter().map(written).collect();
+        let log = request.call(search.clone()).await?;
+        for note in log.missing().iter().map(translate_message) {
+            if !missing.contains(&note) {
+                missing.push(note);
+            }
+        }
+        if pages.is_empty() && !missing.is_empty() && log.answers().next().is_none() {
+            return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, &missing.join("; ")));
+        }
+        let text: String = log.lines.iter().map(written).collect();
         bytes += text.len();
         pages.push(text);
-        let Some(before) = page.older else { break };
+        let Some(before) = log.older else { break };
         search.before = before;
         if bytes >= BYTES_MAX || began.elapsed() >= READING_TIME_MAX {
             let size = format::bytes(&(bytes as u64));
@@ -74,12 +70,13 @@ async fn read(request: &PageRequest, node: u64, mut search: LogFilter) -> Result
             break;
         }
     }
+    pages.extend(missing.into_iter().map(|note| note + "\n"));
     pages.reverse();
     Ok(pages.concat())
 }
 
-/// A line as the server writes it.
-fn written(line: &LogLine) -> String {
+/// A line as the server writes it, with the server's name after the time.
+fn written(ServerLine { server, line }: &ServerLine) -> String {
     let LogLine {
         at,
         level,
@@ -89,10 +86,10 @@ fn written(line: &LogLine) -> String {
     } = line;
     // A line without a time is no event, but for example the message of a panic.
     if *at == Timestamp::UNIX_EPOCH {
-        return format!("{text}\n");
+        return format!("{server} {text}\n");
     }
     let level = level.name().to_uppercase();
-    format!("{} {level:>5} {target}: {text}\n", format::exact_time(*at))
+    format!("{} {server} {level:>5} {target}: {text}\n", format::exact_time(*at))
 }
 
 /// Header for a file name with the name of the server. Other characters than letters, digits and `.-_` are replaced.
@@ -110,15 +107,21 @@ mod tests {
 
     #[test]
     fn lines_look_like_those_of_the_server() {
-        let line = |at| LogLine {
-            number: 1,
-            at: ops::time(at),
-            level: LogLevel::Warn,
-            target: "c2s".to_owned(),
-            text: "words".to_owned(),
+        let line = |at| ServerLine {
+            server: "chat1".to_owned(),
+            line: LogLine {
+                number: 1,
+                at: ops::time(at),
+                level: LogLevel::Warn,
+                target: "c2s".to_owned(),
+                text: "words".to_owned(),
+            },
         };
-        assert_eq!(written(&line(1)), "1970-01-01T00:00:00.000001Z  WARN c2s: words\n");
-        assert_eq!(written(&line(0)), "words\n");
+        assert_eq!(
+            written(&line(1)),
+            "1970-01-01T00:00:00.000001Z chat1  WARN c2s: words\n"
+        );
+        assert_eq!(written(&line(0)), "chat1 words\n");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! `/logs`: a server's log and its log levels. The latest lines have live updates; older ones are on their own pages.
+//! `/logs`: the logs of all servers or of one, and their log levels. The latest lines have live updates; older ones are on
+//! their own pages.
 
 use std::time::Duration;
 
@@ -6,10 +7,10 @@ use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
 use ops::{
     Operation as _, OpsError,
-    cluster::{FindNode, Node},
+    cluster::FindNode,
     server::{
-        LEVEL_MINUTES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogLine, LogPage, ReadLog, SetLogLevel,
-        SwitchedLevel,
+        LEVEL_MINUTES_MAX, LOG_PAGE_MAX, LOG_TARGETS, LogFilter, LogLevel, LogPositions, MergedLog, MissingLog,
+        ReadLogs, ServerLine, ServerLog, SetLogLevel, SwitchedLevel,
     },
 };
 
@@ -27,8 +28,8 @@ use crate::{
 
 pub(crate) fn routes() -> Vec<Route> {
     vec![
-        Route::get("/logs", ReadLog::NEEDS, page),
-        Route::get("/logs/events", ReadLog::NEEDS, events),
+        Route::get("/logs", ReadLogs::NEEDS, page),
+        Route::get("/logs/events", ReadLogs::NEEDS, events),
         Route::post("/logs/level", SetLogLevel::NEEDS, switch),
     ]
 }
@@ -37,18 +38,24 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "logs.html")]
 struct Page {
     frame: Frame,
-    server: Server,
+    /// All servers that can be selected.
+    servers: Vec<ServerLog>,
+    /// Link name of the selected server; empty: all.
+    selected: String,
+    /// Link name of the server in the form for changing a level.
+    switched: String,
     search: LogFilter,
     /// Whether the page shows the latest lines, which are updated.
     is_live: bool,
     levels: [LogLevel; 5],
     targets: &'static [&'static str],
     lines: Lines,
+    missing: Missing,
     levels_view: Levels,
     /// Maximum number of lines shown.
     shown: u32,
     remembers: u64,
-    /// Size of the log file; `None` if there is none.
+    /// Size of the log files; `None` if there is none.
     file_bytes: Option<u64>,
     links: Links,
     minutes_max: u32,
@@ -58,17 +65,6 @@ struct Page {
     part: String,
     minutes: String,
     error: Option<String>,
-    /// Reason why the log is not available.
-    unknown: Option<String>,
-}
-
-/// The server whose log is shown.
-pub(super) struct Server {
-    pub(super) id: u64,
-    /// Name for links, as [`Node::link_name`].
-    pub(super) link_name: String,
-    /// All servers that can be selected.
-    nodes: Vec<Node>,
 }
 
 /// Links to other views of the same search.
@@ -84,26 +80,37 @@ struct Links {
 #[derive(Template)]
 #[template(path = "log_lines.html")]
 struct Lines {
-    lines: Vec<LogLine>,
+    lines: Vec<ServerLine>,
     /// Whether to show the date of each line, too.
     has_dates: bool,
+    /// Whether to show the server of each line: there are several.
+    has_servers: bool,
     /// Number of lines skipped before these.
     missed: u64,
 }
 
-/// The log levels of a server.
+/// The servers that did not answer.
+#[derive(Template)]
+#[template(path = "log_missing.html")]
+struct Missing {
+    servers: Vec<MissingLog>,
+}
+
+/// The log levels of the servers.
 #[derive(Template)]
 #[template(path = "log_levels.html")]
 struct Levels {
-    /// Name of the server for links.
-    node: String,
-    configured: String,
+    /// Each configured filter, with the names of the servers that have it.
+    configured: Vec<(String, Vec<String>)>,
     switched: Vec<LevelRow>,
+    has_servers: bool,
     may_switch: bool,
     csrf: String,
 }
 
 struct LevelRow {
+    server: String,
+    link_name: String,
     info: SwitchedLevel,
     left: String,
 }
@@ -118,24 +125,30 @@ async fn page(request: PageRequest) -> Answer {
 /// Changes the log level of a part of a server for a limited time.
 async fn switch(request: PageRequest) -> Answer {
     let form = &request.form;
-    let server = Server::selected(&request, form).await?;
+    let node = match form.raw("node") {
+        "" => request
+            .services()
+            .clustering
+            .node()
+            .ok_or(OpsError::NoServer)?
+            .to_string(),
+        name => name.to_owned(),
+    };
+    let server = request.call(FindNode { node }).await?;
     let level = match form.raw("level") {
         "as-configured" => Ok(None),
         name => name.parse().map(Some),
     };
     let switched = match level {
         Ok(level) => {
-            let minutes = form.raw("minutes").trim().parse().unwrap_or(0);
-            let target = form.raw("target").trim();
-            request
-                .call(SetLogLevel {
-                    node: server.id,
-                    name: server.link_name.clone(),
-                    target: target.to_owned(),
-                    level,
-                    minutes,
-                })
-                .await
+            let change = SetLogLevel {
+                node: server.id,
+                name: server.link_name.clone(),
+                target: form.raw("target").trim().to_owned(),
+                level,
+                minutes: form.raw("minutes").trim().parse().unwrap_or(0),
+            };
+            request.call(change).await
         }
         Err(error) => Err(error),
     };
@@ -144,42 +157,51 @@ async fn switch(request: PageRequest) -> Answer {
             let page = address("/logs", &[("node", &server.link_name)]);
             Ok(request.done(&page, Label("The log level was changed.")))
         }
-        Err(error) => show(&request, Some(error)).await,
+        Err(error) => {
+            show(
+                &request,
+                Some((error_page::status(&error), server_state::explain(&server, &error))),
+            )
+            .await
+        }
     }
 }
 
-async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
+async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Answer {
+    let (mut search, filter_error) = parse_search(&request.query);
     // After an error in the form, the server of the form is shown.
-    let fields = match wrong {
-        Some(_) => &request.form,
-        None => &request.query,
-    };
-    let server = Server::selected(request, fields).await?;
-    let (search, filter_error) = parse_search(&request.query);
-    let (found, unknown) = match request
-        .call(ReadLog {
-            node: server.id,
-            filter: search.clone(),
-        })
-        .await
-    {
-        Ok(page) => (page, None),
-        Err(error @ OpsError::Denied { .. }) => return Err(error.into()),
-        Err(error) => (LogPage::default(), Some(server.explain(&error))),
-    };
+    if wrong.is_some() {
+        request.form.raw("node").clone_into(&mut search.node);
+    }
+    let log = request.call(search.clone()).await?;
     let status = match (&wrong, &filter_error) {
-        (Some(error), _) => error_page::status(error),
+        (Some((status, _)), _) => *status,
         (None, Some(_)) => StatusCode::BAD_REQUEST,
         (None, None) => StatusCode::OK,
     };
-    let is_live = search.before == 0 && !search.is_file;
+    let is_live = search.before.is_empty() && !search.filter.is_file;
+    let asked = log
+        .servers
+        .iter()
+        .find(|server| server.page.is_some() && !search.node.is_empty());
+    let here = log
+        .servers
+        .iter()
+        .find(|server| Some(server.node) == request.services().clustering.node());
+    let link_name = |server: Option<&ServerLog>| server.map(|server| server.link_name.clone()).unwrap_or_default();
+    let (selected, switched) = (link_name(asked), link_name(asked.or(here)));
     let page = Page {
         frame: request.frame(t("Logs")).await,
-        levels_view: Levels::of(request, &server, &found),
-        remembers: found.remembers,
-        file_bytes: found.file_bytes,
-        links: Links::of(&server, &request.query, &search, &found),
-        lines: Lines::of(found, !is_live),
+        levels_view: Levels::of(request, &log),
+        remembers: log.answers().map(|(_, page)| page.remembers).max().unwrap_or(0),
+        file_bytes: log
+            .answers()
+            .filter_map(|(_, page)| page.file_bytes)
+            .reduce(u64::saturating_add),
+        links: Links::of(&selected, &request.query, &search.filter, &log),
+        missing: Missing { servers: log.missing() },
+        servers: log.servers.clone(),
+        lines: Lines::of(log, !is_live),
         is_live,
         levels: LogLevel::ALL,
         targets: &LOG_TARGETS,
@@ -190,66 +212,39 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             "" => "15".to_owned(),
             minutes => minutes.to_owned(),
         },
-        server,
-        search,
+        selected,
+        switched,
+        search: search.filter,
         filter_error,
-        error: wrong.as_ref().map(translate_message),
-        unknown,
+        error: wrong.map(|(_, why)| why),
     };
     Ok((status, rendered(&page)).into_response())
 }
 
-impl Server {
-    /// The selected server, by default this one.
-    pub(super) async fn selected(request: &PageRequest, fields: &Fields) -> Result<Self, OpsError> {
-        let here = request.services().clustering.node().ok_or(OpsError::NoServer)?;
-        let mut nodes = super::sessions::node_names(request).await;
-        let node = match fields.raw("node") {
-            "" => nodes.iter().find(|node| node.id == here).cloned(),
-            text => Some(request.call(FindNode { node: text.to_owned() }).await?),
-        };
-        // Without the database, the log of this server can still be read.
-        let (id, link_name) = node.map_or_else(|| (here, here.to_string()), |node| (node.id, node.link_name));
-        // A standalone server has no links to others on the same database.
-        nodes.retain(|node| node.id == id || node.id == here || node.voter.is_some());
-        Ok(Self { id, link_name, nodes })
-    }
-
-    /// Message of an error, with the name of the server.
-    pub(super) fn explain(&self, error: &OpsError) -> String {
-        match self.nodes.iter().find(|node| node.id == self.id) {
-            Some(node) => server_state::explain(node, error),
-            None => translate_message(error),
-        }
-    }
-}
-
 impl Links {
-    fn of(server: &Server, query: &Fields, search: &LogFilter, found: &LogPage) -> Self {
+    fn of(server: &str, query: &Fields, search: &LogFilter, log: &MergedLog) -> Self {
         let fields = ["level", "target", "text"].map(|name| (name, query.get(name)));
         let link = |path: &str, more: &[(&str, &str)]| {
-            let mut all = vec![("node", server.link_name.as_str())];
+            let mut all = vec![("node", server)];
             all.extend(fields.iter().map(|(name, value)| (*name, value.as_str())));
             all.extend(more);
             address(path, &all)
         };
         let source = if search.is_file { "yes" } else { "" };
-        let older = found.older.map(|before| before.to_string());
+        let have_files = log.answers().all(|(_, page)| page.file_bytes.is_some());
+        let older = log.older.as_ref().map(ToString::to_string);
         Self {
             events: link("/logs/events", &[]),
             latest: link("/logs", &[]),
             older: older.map(|before| link("/logs", &[("file", source), ("before", &before)])),
             file: link("/logs", &[("file", "yes")]),
-            download: link(
-                "/logs/download",
-                &[("file", if found.file_bytes.is_some() { "yes" } else { "" })],
-            ),
+            download: link("/logs/download", &[("file", if have_files { "yes" } else { "" })]),
         }
     }
 }
 
 /// Parses the search fields, with an error for an unknown level.
-pub(super) fn parse_search(query: &Fields) -> (LogFilter, Option<String>) {
+pub(super) fn parse_search(query: &Fields) -> (ReadLogs, Option<String>) {
     let (level, error) = match query.raw("level") {
         "" => (None, None),
         name => match name.parse() {
@@ -257,36 +252,36 @@ pub(super) fn parse_search(query: &Fields) -> (LogFilter, Option<String>) {
             Err(error) => (None, Some(translate_message(&error))),
         },
     };
-    let search = LogFilter {
-        after: 0,
-        level,
-        target: query.get("target"),
-        text: query.get("text"),
-        limit: LOG_PAGE_MAX,
-        before: query.raw("before").parse().unwrap_or(0),
-        is_file: query.is_set("file"),
+    let search = ReadLogs {
+        node: query.raw("node").to_owned(),
+        filter: LogFilter {
+            level,
+            target: query.get("target"),
+            text: query.get("text"),
+            limit: LOG_PAGE_MAX,
+            is_file: query.is_set("file"),
+            ..LogFilter::default()
+        },
+        after: LogPositions::default(),
+        before: query.raw("before").parse().unwrap_or_default(),
     };
     (search, error)
 }
 
 /// One browser's page as last sent.
 struct Live {
-    server: Server,
-    search: LogFilter,
-    state: String,
+    search: ReadLogs,
+    levels: String,
+    missing: String,
 }
 
 async fn events(request: PageRequest) -> Answer {
-    let server = Server::selected(&request, &request.query).await?;
-    let search = LogFilter {
-        before: 0,
-        is_file: false,
-        ..parse_search(&request.query).0
-    };
+    let mut search = parse_search(&request.query).0;
+    (search.before, search.filter.is_file) = (LogPositions::default(), false);
     let source = Live {
-        server,
         search,
-        state: String::new(),
+        levels: String::new(),
+        missing: String::new(),
     };
     Ok(event_stream::stream(request, source))
 }
@@ -298,60 +293,54 @@ impl Source for Live {
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
-        let found = request.call(ReadLog {
-            node: self.server.id,
-            filter: self.search.clone(),
-        });
-        let Ok(found) = found.await else {
-            return self.find_restarted(request).await;
+        let log = match request.call(self.search.clone()).await {
+            Ok(log) => log,
+            // The selected server has stopped. Its name finds it again after a restart.
+            Err(error) => {
+                let servers = vec![MissingLog::of(&self.search.node, &error)];
+                return updates.put("missing", &Missing { servers }, &mut self.missing);
+            }
         };
-        updates.put("levels", &Levels::of(request, &self.server, &found), &mut self.state);
-        // After a restart, a server numbers its lines from the beginning.
-        self.search.after = found.last;
-        let lines = Lines::of(found, false);
+        updates.put("levels", &Levels::of(request, &log), &mut self.levels);
+        updates.put("missing", &Missing { servers: log.missing() }, &mut self.missing);
+        self.search.after = log.last.clone();
+        let lines = Lines::of(log, false);
         if !lines.lines.is_empty() || lines.missed > 0 {
             updates.add("lines", &lines);
         }
     }
 }
 
-impl Live {
-    /// Looks for the server after it has not answered. It may have another number now, or answer the next time.
-    async fn find_restarted(&mut self, request: &PageRequest) {
-        let found = request
-            .call(FindNode {
-                node: self.server.link_name.clone(),
-            })
-            .await;
-        if let Ok(node) = found
-            && node.id != self.server.id
-        {
-            self.server.id = node.id;
-            self.search.after = 0;
-        }
-    }
-}
-
 impl Lines {
-    fn of(page: LogPage, has_dates: bool) -> Self {
+    fn of(log: MergedLog, has_dates: bool) -> Self {
         Self {
             has_dates,
-            lines: page.lines,
-            missed: page.missed,
+            has_servers: log.servers.len() > 1,
+            missed: log.answers().map(|(_, page)| page.missed).sum(),
+            lines: log.lines,
         }
     }
 }
 
 impl Levels {
-    fn of(request: &PageRequest, server: &Server, page: &LogPage) -> Self {
-        let switched = page.switched.iter().map(|info| LevelRow {
-            left: format::minutes(info.left_secs),
-            info: info.clone(),
-        });
+    fn of(request: &PageRequest, log: &MergedLog) -> Self {
+        let (mut configured, mut switched) = (Vec::<(String, Vec<String>)>::new(), Vec::new());
+        for (server, page) in log.answers() {
+            match configured.iter_mut().find(|(filter, _)| *filter == page.configured) {
+                Some((_, servers)) => servers.push(server.name.clone()),
+                None => configured.push((page.configured.clone(), vec![server.name.clone()])),
+            }
+            switched.extend(page.switched.iter().map(|info| LevelRow {
+                server: server.name.clone(),
+                link_name: server.link_name.clone(),
+                left: format::minutes(info.left_secs),
+                info: info.clone(),
+            }));
+        }
         Self {
-            node: server.link_name.clone(),
-            configured: page.configured.clone(),
-            switched: switched.collect(),
+            configured,
+            switched,
+            has_servers: log.servers.len() > 1,
             may_switch: request.may::<SetLogLevel>(),
             csrf: request.user.token.csrf(),
         }

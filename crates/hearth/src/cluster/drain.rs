@@ -17,8 +17,8 @@ impl Task for Drain {
 
 /// Registers the task. It is requested by an administrator, here or on another server.
 pub(super) fn register(tasks: &Tasks) {
-    tasks.register(|from, Drain(then): Drain| async move {
-        tracing::info!(target: "cluster", %from, ?then, "draining requested");
+    tasks.register(|from: cluster::NodeId, Drain(then): Drain| async move {
+        tracing::info!(target: "cluster", from = storage::server_name(from.0), ?then, "draining requested");
         let signal = match then {
             AfterDrain::Stop => Signal::SIGTERM,
             AfterDrain::Restart => Signal::SIGUSR2,

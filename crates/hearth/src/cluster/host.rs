@@ -258,7 +258,7 @@ impl ClusterHandler for ClusterHost {
             let handled = AssertUnwindSafe(router.on_message(from.0, body)).catch_unwind().await;
             if handled.is_err() {
                 // Continue with the next message.
-                tracing::error!(target: "cluster", %from, "panic while handling a message of another node");
+                tracing::error!(target: "cluster", from = storage::server_name(from.0), "panic while handling a message of another node");
             }
         })
     }

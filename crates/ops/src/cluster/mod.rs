@@ -127,6 +127,28 @@ impl Clustering {
         here.node_status == NodeStatus::Alone || here.node_status == NodeStatus::Member && here.senior == here.node
     }
 
+    /// This server, the members, and all others that share the database: node ID, name, and the name for links. Without the
+    /// database, only the first two kinds.
+    pub(crate) async fn named_servers(&self) -> Vec<(u64, String, String)> {
+        let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().servers()).await;
+        let (servers, here) = (servers.ok().and_then(Result::ok).unwrap_or_default(), self.live.here());
+        let named = servers
+            .iter()
+            .map(|server| (server.id, server.name.clone(), link_name(server, &servers)));
+        let mut named: Vec<_> = named.collect();
+        for node in here
+            .node
+            .into_iter()
+            .chain(here.members.iter().map(|member| member.node))
+        {
+            if named.iter().all(|(known, ..)| *known != node) {
+                named.push((node, storage::server_name(node), node.to_string()));
+            }
+        }
+        named.sort_by(|one, other| (&one.1, one.0).cmp(&(&other.1, other.0)));
+        named
+    }
+
     /// Checks that a server runs here.
     pub(crate) fn require_running(&self) -> Result<(), OpsError> {
         self.live.here().is_running().then_some(()).ok_or(OpsError::NoServer)

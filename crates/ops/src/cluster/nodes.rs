@@ -155,7 +155,7 @@ async fn drain(cx: Call<'_>, node: &str, then: AfterDrain) -> Result<Node, OpsEr
     let servers = cx.storage.cluster().servers().await?;
     let server = find_server(servers.clone(), node)?;
     let (id, name) = (server.id, server.name.clone());
-    tracing::info!(actor = %cx.actor, node = id, name, ?then, "a server is to be drained");
+    tracing::info!(actor = %cx.actor, server = name, node = id, ?then, "a server is to be drained");
     let drained = cx.clustering.live.drain(id, then).await;
     drained.map_err(|why| OpsError::NotDrained { name, why })?;
     Ok(Node::of(&server, &cx.clustering.live.here(), &servers))

@@ -200,57 +200,6 @@ impl Operation for ReadLog {
     }
 }
 
-/// Show the latest log lines that a server has in memory.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct ListLogLines {
-    /// Node number of the server. Default: the one that handles the request.
-    pub node: Option<u64>,
-    /// Only lines after the one with this number.
-    #[serde(default)]
-    pub after: u64,
-    /// Only lines of this level, or more severe ones: error, warn, info, debug or trace.
-    pub level: Option<String>,
-    /// Only lines of this part of the server, such as `c2s`.
-    #[serde(default)]
-    pub part: String,
-    /// Only lines with this text, in any case.
-    #[serde(default)]
-    pub text: String,
-    /// Maximum number of lines, the latest ones: 1 to 200. Default: 50.
-    pub limit: Option<u32>,
-}
-
-/// Log lines of a server.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[schema(as = LogPage)]
-pub struct LatestLines {
-    /// The lines, oldest first.
-    pub lines: Vec<LogLine>,
-    /// Number of the latest line, for `after` of the next request. It may not be among these lines.
-    pub last: u64,
-}
-
-impl Operation for ListLogLines {
-    const NAME: &str = "log.list";
-    const ROUTE: Route = Route::get("/logs");
-    const NEEDS: Needs = ReadLog::NEEDS;
-    type Output = LatestLines;
-
-    async fn run(self, cx: Call<'_>) -> Result<LatestLines, OpsError> {
-        let node = self.node.or_else(|| cx.clustering.node()).ok_or(OpsError::NoServer)?;
-        let filter = LogFilter {
-            after: self.after,
-            level: self.level.map(|name| name.parse()).transpose()?,
-            target: self.part,
-            text: self.text,
-            limit: self.limit.unwrap_or(50).clamp(1, LOG_PAGE_MAX),
-            ..LogFilter::default()
-        };
-        let LogPage { lines, last, .. } = cx.call(ReadLog { node, filter }).await?;
-        Ok(LatestLines { lines, last })
-    }
-}
-
 /// Change the log level of a module on a server, for some minutes.
 #[derive(Debug, Default)]
 pub struct SetLogLevel {

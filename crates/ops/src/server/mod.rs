@@ -4,12 +4,13 @@ mod database;
 mod jobs;
 mod logs;
 mod mail;
+mod merged_logs;
 mod state;
 mod warning_mails;
 mod warning_messages;
 mod warnings;
 
-pub use self::{database::*, jobs::*, logs::*, mail::*, state::*, warnings::*};
+pub use self::{database::*, jobs::*, logs::*, mail::*, merged_logs::*, state::*, warnings::*};
 use crate::Table;
 
 pub(crate) fn declare(table: &mut impl Table) {

@@ -232,7 +232,7 @@ pub(crate) fn decode<'a, T: Deserialize<'a>>(node: u64, bytes: &'a [u8]) -> Opti
         .inspect_err(|error| {
             monitoring::CLUSTER_FRAMES_UNREADABLE.increment();
             tracing::warn!(
-                target: "router", node, %error,
+                target: "router", server = storage::server_name(node), %error,
                 "could not decode a frame from another node; check that all nodes run the same version"
             );
         })
@@ -251,7 +251,7 @@ pub(crate) fn stanza(node: u64, bytes: &[u8]) -> Option<Stanza> {
     Stanza::parse(bytes)
         .inspect_err(|error| {
             monitoring::CLUSTER_FRAMES_UNREADABLE.increment();
-            tracing::warn!(target: "router", node, ?error, "could not parse a stanza from another node");
+            tracing::warn!(target: "router", server = storage::server_name(node), ?error, "could not parse a stanza from another node");
         })
         .ok()
 }

@@ -12,6 +12,7 @@
 
 mod authority;
 mod changes;
+mod names;
 mod row;
 mod servers;
 
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 pub use changes::{Changes, Versions};
+pub use names::server_name;
 pub use row::{ClusterRow, GroupId, Listed, Takeover, TakeoverReason};
 pub use servers::{NewServer, NodeStatus, Server, ServerState, SlowCause, Slowness};
 

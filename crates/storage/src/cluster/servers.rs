@@ -257,7 +257,9 @@ impl Cluster {
                                 now " - registered_at, " now " - heartbeat_at, link_key, slow_cause, slow_since \
                                  FROM cluster_node ORDER BY id");
         let rows = with_timeout(&self.db, self.db.rows(ALL, args![])).await?;
-        rows.iter().map(Server::read).collect()
+        let servers: Vec<Server> = rows.iter().map(Server::read).collect::<Result<_, _>>()?;
+        super::names::remember(&servers);
+        Ok(servers)
     }
 
     /// Reads the key of the server that has this id, or had it before a restart.

@@ -1,0 +1,395 @@
+//! The logs of all servers as one, ordered by time. Each server is asked for a page of its own log, as earlier versions
+//! know it.
+
+use std::{collections::BTreeMap, fmt, str::FromStr};
+
+use futures_util::future::{OptionFuture, join_all};
+
+use super::{LOG_PAGE_MAX, LogFilter, LogLine, LogPage, ReadLog};
+use crate::{cluster::FindNode, operation::prelude::*};
+
+/// Read the logs of all servers, or of one.
+#[derive(Debug, Clone, Default)]
+pub struct ReadLogs {
+    /// Name or node number of a server. Empty: all.
+    pub node: String,
+    /// The lines to read. Its positions are replaced by those below.
+    pub filter: LogFilter,
+    /// Only newer lines: [`MergedLog::last`] of an earlier answer. The limit then applies to each server.
+    pub after: LogPositions,
+    /// Only older lines: [`MergedLog::older`] of an earlier answer.
+    pub before: LogPositions,
+}
+
+/// A line number for each node. As text: `5:120,6:88`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct LogPositions(BTreeMap<u64, u64>);
+
+/// The logs of several servers.
+#[derive(Debug, Clone, Default)]
+pub struct MergedLog {
+    /// The lines, oldest first.
+    pub lines: Vec<ServerLine>,
+    /// All servers, by name, also those that were not asked.
+    pub servers: Vec<ServerLog>,
+    /// The latest line of each server.
+    pub last: LogPositions,
+    /// Positions for older lines; none: there are none.
+    pub older: Option<LogPositions>,
+}
+
+/// A log line with its server.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ServerLine {
+    /// Name of the server.
+    pub server: String,
+    /// The line.
+    #[serde(flatten)]
+    pub line: LogLine,
+}
+
+/// A server, and its answer.
+#[derive(Debug, Clone)]
+pub struct ServerLog {
+    /// Its node number.
+    pub node: u64,
+    /// Its name.
+    pub name: String,
+    /// Its name for links, as [`Node::link_name`](crate::cluster::Node::link_name).
+    pub link_name: String,
+    /// Its page without the lines, or the reason why there is none. `None`: it was not asked.
+    pub page: Option<Result<LogPage, Text>>,
+}
+
+/// A server whose lines are missing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct MissingLog {
+    /// Name of the server.
+    pub server: String,
+    /// The reason.
+    #[schema(value_type = String)]
+    pub reason: Text,
+}
+
+impl Operation for ReadLogs {
+    const NAME: &str = "log.read-all";
+    const NEEDS: Needs = ReadLog::NEEDS;
+    type Output = MergedLog;
+
+    async fn run(self, cx: Call<'_>) -> Result<MergedLog, OpsError> {
+        cx.clustering.require_running()?;
+        let named = cx.clustering.named_servers().await;
+        let chosen = match named.iter().find(|(.., link_name)| *link_name == self.node) {
+            _ if self.node.is_empty() => None,
+            Some((node, ..)) => Some(*node),
+            None => Some(
+                cx.call(FindNode {
+                    node: self.node.clone(),
+                })
+                .await?
+                .id,
+            ),
+        };
+        let ask = |(node, name, link_name): (u64, String, String)| {
+            let has_older = self.before.0.is_empty() || self.before.0.contains_key(&node);
+            let filter = LogFilter {
+                after: self.after.of(node),
+                before: self.before.of(node),
+                ..self.filter.clone()
+            };
+            let answer =
+                (has_older && chosen.is_none_or(|chosen| chosen == node)).then(|| cx.clustering.live.log(node, filter));
+            async move {
+                let page = OptionFuture::from(answer).await;
+                ServerLog {
+                    node,
+                    name,
+                    link_name,
+                    page,
+                }
+            }
+        };
+        let answers: Vec<_> = named.into_iter().map(ask).collect();
+        Ok(self.merge(join_all(answers).await))
+    }
+}
+
+impl ReadLogs {
+    fn merge(&self, mut servers: Vec<ServerLog>) -> MergedLog {
+        let (mut lines, mut last) = (Vec::new(), self.after.clone());
+        for (index, server) in servers.iter_mut().enumerate() {
+            let Some(Ok(page)) = &mut server.page else { continue };
+            last.0.insert(server.node, page.last);
+            // A line without a time, or after a change of the clock, stays behind the one before it.
+            let mut at = Timestamp::MIN;
+            for line in std::mem::take(&mut page.lines) {
+                at = at.max(line.at);
+                lines.push((at, index, line));
+            }
+        }
+        last.0
+            .retain(|node, _| servers.iter().any(|server| server.node == *node));
+        lines.sort_by_key(|(at, index, _)| (*at, *index));
+        let surplus = match self.after.0.is_empty() {
+            true => lines.len().saturating_sub(self.filter.limit as usize),
+            false => 0,
+        };
+        let (left_out, shown) = lines.split_at(surplus);
+        let older = servers.iter().enumerate().filter_map(|(index, server)| {
+            let page = server.page.as_ref()?.as_ref().ok()?;
+            let is_own = |(_, of, _): &&(Timestamp, usize, LogLine)| *of == index;
+            let before = match (left_out.iter().find(is_own), shown.iter().find(is_own)) {
+                (None, _) => page.older?,
+                (Some(_), Some((.., first))) => first.number,
+                (Some(_), None) => self.end_of(server.node, page),
+            };
+            Some((server.node, before))
+        });
+        let mut older: BTreeMap<u64, u64> = older.collect();
+        // Older pages ask them again, and so name them, too.
+        if !older.is_empty() {
+            let silent = servers.iter().filter(|server| matches!(server.page, Some(Err(_))));
+            older.extend(silent.map(|server| (server.node, self.before.of(server.node))));
+        }
+        let named = lines.into_iter().skip(surplus).map(|(_, index, line)| ServerLine {
+            server: servers[index].name.clone(),
+            line,
+        });
+        MergedLog {
+            lines: named.collect(),
+            last,
+            older: (!older.is_empty()).then_some(LogPositions(older)),
+            servers,
+        }
+    }
+
+    /// The position after the lines of a page.
+    fn end_of(&self, node: u64, page: &LogPage) -> u64 {
+        match self.before.of(node) {
+            0 if self.filter.is_file => page.file_bytes.unwrap_or(0) + 1,
+            0 => page.last + 1,
+            before => before,
+        }
+    }
+}
+
+impl MergedLog {
+    /// The servers that have answered, with their pages.
+    pub fn answers(&self) -> impl Iterator<Item = (&ServerLog, &LogPage)> {
+        self.servers
+            .iter()
+            .filter_map(|server| Some((server, server.page.as_ref()?.as_ref().ok()?)))
+    }
+
+    /// The servers that were asked in vain.
+    #[must_use]
+    pub fn missing(&self) -> Vec<MissingLog> {
+        let missing = self.servers.iter().filter_map(|server| {
+            let reason = server.page.as_ref()?.as_ref().err()?.clone();
+            Some(MissingLog {
+                server: server.name.clone(),
+                reason,
+            })
+        });
+        missing.collect()
+    }
+}
+
+impl MissingLog {
+    /// A server whose log cannot be read because of this error.
+    #[must_use]
+    pub fn of(server: &str, error: &OpsError) -> Self {
+        Self {
+            server: server.to_owned(),
+            reason: error.text(),
+        }
+    }
+}
+
+impl Translatable for MissingLog {
+    fn text(&self) -> Text {
+        text!(
+            "the lines of {server} are missing: {reason}",
+            server = self.server,
+            reason = self.reason
+        )
+    }
+}
+
+impl LogPositions {
+    /// Whether no node has a position.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    fn of(&self, node: u64) -> u64 {
+        self.0.get(&node).copied().unwrap_or(0)
+    }
+}
+
+impl fmt::Display for LogPositions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pairs: Vec<_> = self.0.iter().map(|(node, line)| format!("{node}:{line}")).collect();
+        f.write_str(&pairs.join(","))
+    }
+}
+
+impl FromStr for LogPositions {
+    type Err = OpsError;
+
+    fn from_str(text: &str) -> Result<Self, OpsError> {
+        let pair = |pair: &str| {
+            let (node, line) = pair.split_once(':')?;
+            node.parse().ok().zip(line.parse().ok())
+        };
+        let pairs: Option<_> = text.split_terminator(',').map(pair).collect();
+        pairs.map(Self).ok_or(OpsError::BadCursor)
+    }
+}
+
+/// Show the latest log lines that the servers have in memory, ordered by time.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct ListLogLines {
+    /// Name or node number of a server. Default: all servers.
+    #[serde(default)]
+    pub node: String,
+    /// Only newer lines: the `last` value of an earlier answer. The limit then applies to each server.
+    #[serde(default)]
+    pub after: String,
+    /// Only lines of this level, or more severe ones: error, warn, info, debug or trace.
+    pub level: Option<String>,
+    /// Only lines of this part of the server, such as `c2s`.
+    #[serde(default)]
+    pub part: String,
+    /// Only lines with this text, in any case.
+    #[serde(default)]
+    pub text: String,
+    /// Maximum number of lines, the latest ones: 1 to 200. Default: 50.
+    pub limit: Option<u32>,
+}
+
+/// Log lines of the servers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[schema(as = LogPage)]
+pub struct LatestLines {
+    /// The lines, oldest first.
+    pub lines: Vec<ServerLine>,
+    /// Value of `after` for the next request.
+    pub last: String,
+    /// The servers that did not answer.
+    pub missing: Vec<MissingLog>,
+}
+
+impl Operation for ListLogLines {
+    const NAME: &str = "log.list";
+    const ROUTE: Route = Route::get("/logs");
+    const NEEDS: Needs = ReadLog::NEEDS;
+    type Output = LatestLines;
+
+    async fn run(self, cx: Call<'_>) -> Result<LatestLines, OpsError> {
+        let request = ReadLogs {
+            node: self.node,
+            filter: LogFilter {
+                level: self.level.map(|name| name.parse()).transpose()?,
+                target: self.part,
+                text: self.text,
+                limit: self.limit.unwrap_or(50).clamp(1, LOG_PAGE_MAX),
+                ..LogFilter::default()
+            },
+            after: self.after.parse()?,
+            before: LogPositions::default(),
+        };
+        let log = cx.call(request).await?;
+        Ok(LatestLines {
+            missing: log.missing(),
+            last: log.last.to_string(),
+            lines: log.lines,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::server::LogLevel;
+
+    /// The answers of two servers whose lines have these times, and of a third that is silent.
+    fn read(request: &ReadLogs, times: [&[i64]; 2]) -> MergedLog {
+        let page = |node: u64| {
+            let Some(times) = times.get(usize::try_from(node).unwrap()) else {
+                return Err(Text::default());
+            };
+            let lines = (1..).zip(*times).map(|(number, at)| LogLine {
+                number,
+                at: time(*at),
+                level: LogLevel::Info,
+                target: String::new(),
+                text: String::new(),
+            });
+            let (after, before) = (request.after.of(node), request.before.of(node));
+            let mut lines: Vec<_> = lines
+                .filter(|line| line.number > after && (before == 0 || line.number < before))
+                .collect();
+            let surplus = lines
+                .drain(..lines.len().saturating_sub(request.filter.limit as usize))
+                .count();
+            Ok(LogPage {
+                older: (surplus > 0).then(|| lines[0].number),
+                last: times.len() as u64,
+                lines,
+                ..LogPage::default()
+            })
+        };
+        let server = |(node, name): (u64, &str)| ServerLog {
+            node,
+            name: name.to_owned(),
+            link_name: String::new(),
+            page: (request.before.is_empty() || request.before.0.contains_key(&node)).then(|| page(node)),
+        };
+        request.merge((0..).zip(["a", "b", "c"]).map(server).collect())
+    }
+
+    fn request() -> ReadLogs {
+        let filter = LogFilter {
+            limit: 2,
+            ..LogFilter::default()
+        };
+        ReadLogs {
+            filter,
+            ..ReadLogs::default()
+        }
+    }
+
+    fn names(log: &MergedLog) -> String {
+        log.lines
+            .iter()
+            .map(|it| it.server.clone() + &it.line.number.to_string())
+            .collect()
+    }
+
+    #[test]
+    fn older_pages_have_every_line_once_and_name_the_silent_server() {
+        let (mut request, mut pages) = (request(), Vec::new());
+        loop {
+            let log = read(&request, [&[10, 30, 60, 70, 0], &[20, 40, 50]]);
+            assert_eq!(log.missing()[0].server, "c");
+            pages.push(names(&log));
+            let Some(older) = log.older else { break };
+            request.before = older.to_string().parse().unwrap();
+        }
+        assert_eq!(pages, ["a4a5", "b3a3", "a2b2", "a1b1"]);
+    }
+
+    #[test]
+    fn following_loses_no_line_to_another_server() {
+        let after = read(&request(), [&[10], &[]]).last;
+        let log = read(&ReadLogs { after, ..request() }, [&[10, 30, 50], &[20, 40]]);
+        assert_eq!(
+            (names(&log).as_str(), log.last.to_string().as_str()),
+            ("b1a2b2a3", "0:3,1:2")
+        );
+    }
+}
