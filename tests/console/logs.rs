@@ -209,7 +209,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_log_of_another_server_can_be_read_and_its_level_changed() -> Result<()> {
+async fn the_log_and_the_backups_of_another_server_can_be_used() -> Result<()> {
     let fleet = Fleet::start().await?;
     tokio::task::block_in_place(|| {
         let home = fleet.servers[0].home();
@@ -220,11 +220,27 @@ async fn the_log_of_another_server_can_be_read_and_its_level_changed() -> Result
         let (mut first, mut third) = (fleet.logged_in(0), fleet.logged_in(2));
         until(&mut first, "/cluster", "one of 3 members", TIMEOUT)?;
         until(&mut third, "/cluster", "one of 3 members", TIMEOUT)?;
-        let node = third.get("/logs").field("node");
+        let node = "n3".to_owned();
         log_this(&mut third, "mailto:said-by-three@example.org");
         let there = format!("/logs?node={node}&text=said-by-three");
         first.get(&there).says(200, "contacts.admin");
-        let here = first.get("/logs?text=said-by-three");
+        // By default, every line has its server.
+        first
+            .get("/logs?text=said-by-three")
+            .says(200, "class=\"server\">n3<")
+            .says(200, "contacts.admin");
+        first
+            .get("/logs/download?text=said-by-three")
+            .says(200, "Z n3  INFO ops::properties");
+        let joins = home.hearth(&["log", "--text", "has joined the cluster"], "")?;
+        for (writer, other) in [("n1", "n3"), ("n3", "n2")] {
+            let is_named = |line: &str| {
+                line.contains(&format!("Z {writer} INFO")) && line.contains(&format!("server=\"{other}\""))
+            };
+            ensure!(joins.lines().any(is_named), "{joins}");
+        }
+        ensure!(joins.lines().map(|line| &line[..20]).is_sorted(), "{joins}");
+        let here = first.get("/logs?node=n1&text=said-by-three");
         ensure!(!here.body.contains("contacts.admin"), "{}", here.body);
         let fields = [
             ("node", node.as_str()),
@@ -236,12 +252,12 @@ async fn the_log_of_another_server_can_be_read_and_its_level_changed() -> Result
             .post("/", "/logs/level", &fields)
             .confirms(&format!("/logs?node={node}"), "The log level was changed.");
         third.get("/logs").says(200, "<code>router</code> from debug on");
-        let own = first.get("/logs");
+        let own = first.get("/logs?node=n1");
         own.says(200, "No part has another level");
         first
             .get("/logs?node=4711")
             .says(404, "No server that shares this database");
-        Ok(())
+        crate::backups::use_a_backup_of_another_server(&fleet)
     })
 }
 

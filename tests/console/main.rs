@@ -50,6 +50,7 @@ mod acme;
 mod api;
 mod audit;
 mod authority;
+mod backups;
 mod blocklist;
 mod bosh;
 mod browser;

@@ -46,7 +46,7 @@ hearth() {
     case "$*" in
     'account add '* | 'account password '*)
         "${ENTER[@]}" env hearth "$@" --password-stdin <<<'Vom Eise befreit sind Strom' ;;
-    'room destroy '* | 'restore '*--replace*) "${ENTER[@]}" env hearth "$@" --yes ;;
+    'room destroy '* | 'backup restore '* | 'restore '*--replace*) "${ENTER[@]}" env hearth "$@" --yes ;;
     *) "${ENTER[@]}" env hearth "$@" ;;
     esac
 }

@@ -8,6 +8,7 @@ use protocol::Element;
 use testkit::client::{Client, Connect};
 use testkit::test_rooms::join;
 use testkit::web_client::http;
+use tests::support::monitoring::until;
 use tests::support::process::{DOMAIN, Server};
 
 const PASSWORD: &str = "star-crossed-lovers";
@@ -100,20 +101,51 @@ pub(crate) async fn check(server: &Server) -> Result<()> {
     for (command, expected) in LISTS {
         contains(&run(server, command)?, expected)?;
     }
-    ensure!(log_in(server, "tybalt").await.is_err(), "the lock is gone");
     let mut juliet = log_in(server, "juliet").await?;
-    let keys = format!("<pubsub xmlns='{PUBSUB}'><items node='keys'/></pubsub>");
     for (to, query, expected) in [
-        (None, "<query xmlns='jabber:iq:roster'/>", "My Romeo"),
         (None, "<query xmlns='jabber:iq:roster'/>", "subscription='to'"),
         (None, "<query xmlns='jabber:iq:roster'/>", "Household"),
-        (None, "<vCard xmlns='vcard-temp'/>", "Juliet Capulet"),
-        (None, "<blocklist xmlns='urn:xmpp:blocking'/>", "paris@verona.example"),
-        (None, &keys, "c0ffee"),
         // The server can make this password only if it can decrypt its secret.
         (Some(DOMAIN), "<services xmlns='urn:xmpp:extdisco:2'/>", "password="),
     ] {
         contains(&ask(&mut juliet, "get", to, query).await?.to_xml(), expected)?;
+    }
+    let token = check_accounts_and_room(server, juliet).await?;
+    let api = server.addresses().admin.context("a listener")?;
+    let request = format!("GET /api/v1/accounts HTTP/1.1\r\nHost: {api}\r\nAuthorization: Bearer {token}");
+    contains(&http(api, &request, "").await?.body, "romeo")?;
+
+    server.home().add_account("nurse", PASSWORD)?;
+    run(server, "backup backup.tar.gz")?;
+    Ok(())
+}
+
+/// Restores the accounts and the room from the server's only backup, one by one, and checks them.
+pub(crate) async fn restore_one_by_one(server: &Server) -> Result<()> {
+    until(|| run(server, "backup status").map(drop))?;
+    for address in ["juliet@localhost", "tybalt@localhost", ROOM] {
+        run(server, &format!("backup restore {address} --yes"))?;
+    }
+    contains(
+        &run(server, &format!("room affiliation list {ROOM}"))?,
+        "paris@verona.example",
+    )?;
+    check_accounts_and_room(server, log_in(server, "juliet").await?)
+        .await
+        .map(drop)
+}
+
+/// Checks the data that belongs to single accounts and rooms. Returns the API token in Juliet's notes.
+async fn check_accounts_and_room(server: &Server, mut juliet: Client) -> Result<String> {
+    ensure!(log_in(server, "tybalt").await.is_err(), "the lock is gone");
+    let keys = format!("<pubsub xmlns='{PUBSUB}'><items node='keys'/></pubsub>");
+    for (query, expected) in [
+        ("<query xmlns='jabber:iq:roster'/>", "My Romeo"),
+        ("<vCard xmlns='vcard-temp'/>", "Juliet Capulet"),
+        ("<blocklist xmlns='urn:xmpp:blocking'/>", "paris@verona.example"),
+        (&keys, "c0ffee"),
+    ] {
+        contains(&ask(&mut juliet, "get", None, query).await?.to_xml(), expected)?;
     }
     juliet.available().await;
     contains(&juliet.message().await.to_xml(), GREETING).context("the offline message")?;
@@ -127,16 +159,10 @@ pub(crate) async fn check(server: &Server) -> Result<()> {
     let notes = notes.find("query", "jabber:iq:private");
     let note = |name| notes?.find("notes", "notes")?.get(name);
     let (file, token) = note("file").zip(note("token")).context("the private notes")?;
-    let addresses = server.addresses();
-    let (web, api) = addresses.http.zip(addresses.admin).context("listeners")?;
+    let web = server.addresses().http.context("a listener")?;
     let download = format!("GET {file} HTTP/1.1\r\nHost: {web}");
     contains(&http(web, &download, "").await?.body, GREETING).context("the file")?;
-    let request = format!("GET /api/v1/accounts HTTP/1.1\r\nHost: {api}\r\nAuthorization: Bearer {token}");
-    contains(&http(api, &request, "").await?.body, "romeo")?;
-
-    server.home().add_account("nurse", PASSWORD)?;
-    run(server, "backup backup.tar.gz")?;
-    Ok(())
+    Ok(token.to_owned())
 }
 
 /// Uploads a file. Returns the path of its address.

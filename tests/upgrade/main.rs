@@ -50,6 +50,27 @@ async fn backups_of_earlier_versions_are_restored() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn single_accounts_and_rooms_are_restored_from_backups_of_earlier_versions() -> Result<()> {
+    for saved in saved_versions()? {
+        let (database, directory) = (databases::fresh(Kind::Sqlite).await?, tempfile::tempdir()?);
+        fs::copy(
+            saved.join(BACKUP),
+            directory.path().join("hearth-20260101-020000.tar.gz"),
+        )?;
+        let home = home(&database)?
+            .with(
+                "HEARTH_PROPERTIES__BACKUP__DIRECTORY",
+                &directory.path().to_string_lossy(),
+            )
+            .with("HEARTH_PROPERTIES__ARCHIVE__KEEP_DAYS", "0")
+            .with("HEARTH_PROPERTIES__MUC__ARCHIVE_DAYS", "0");
+        let found = contents::restore_one_by_one(&home.start()?).await;
+        found.with_context(|| saved.display().to_string())?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_from_before_the_upgrade_replaces_the_upgraded_database() -> Result<()> {
     let backup = tools::source("upgrade/databases/0.1.0-dev").join(BACKUP);
     for kind in Kind::ALL {

@@ -1,18 +1,27 @@
-//! Backups: who may make them, and the way of uploaded files to another kind of database.
+//! Backups: who may make them, those that the servers keep, the restore of one account or room, and the way of uploaded
+//! files to another kind of database.
 
 use std::{collections::BTreeMap, io::Write, sync::Arc};
 
-use backup::{BackupFile, ServerFiles};
+use backup::{BackupFile, BackupJob, BackupSettings, BucketSettings, Keeper, KeeperParts, ServerFiles};
 use futures_util::StreamExt;
 use ops::{
     OpsError, Page, Role,
+    accounts::DeleteAccount,
     audit::{Audit, ListAuditLog},
-    backup::CreateBackup,
+    backup::{
+        Backup, BackupState, CheckBackup, CreateBackup, ListBackups, ListRestores, PlanRestore, ReadLastBackup,
+        Restore, ShowBackup, StartBackup, StartRestore,
+    },
 };
-use storage::{FileBegun, FilePlace, FileQuota, NewFile, Options, Storage};
-use tempfile::NamedTempFile;
+use storage::{
+    AccountId, ArchiveFilter, FileBegun, FilePlace, FileQuota, GroupConfig, LogOwner, NewFile, Options, PageEnd,
+    RoomAffiliation, RoomConfig, RosterItem, Storage, StoredMessage, Subscription,
+};
+use tempfile::{NamedTempFile, TempDir};
 use testkit::{
     databases::{Kind, fresh},
+    s3::S3Server,
     uploads::Uploads,
 };
 use text::Text;
@@ -30,6 +39,8 @@ impl ServerFiles for Key {
 struct World {
     fixture: Fixture,
     uploads: Uploads,
+    settings: setting::Live<BackupSettings>,
+    data_dir: TempDir,
 }
 
 async fn world() -> World {
@@ -37,7 +48,20 @@ async fn world() -> World {
     let uploads = Uploads::new(&fixture.storage);
     fixture.services.files = uploads.files.clone();
     fixture.services.server_files = Arc::new(Key);
-    World { uploads, fixture }
+    let (settings, data_dir) = (setting::Live::default(), TempDir::new().unwrap());
+    fixture.services.backups = Keeper::new(KeeperParts {
+        storage: fixture.storage.clone(),
+        files: uploads.files.clone(),
+        settings: Arc::clone(&settings),
+        data_dir: data_dir.path().to_owned(),
+        server: "node1".into(),
+    });
+    World {
+        fixture,
+        uploads,
+        settings,
+        data_dir,
+    }
 }
 
 impl World {
@@ -83,6 +107,287 @@ impl World {
         let backup = BackupFile::open(file.path()).unwrap();
         (file, backup)
     }
+}
+
+impl World {
+    /// Waits until no server works on a backup.
+    async fn ended(&self, mut backup: Backup) -> Backup {
+        while backup.is_busy {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            backup = self
+                .fixture
+                .call(&local(), ShowBackup { backup: backup.name })
+                .await
+                .unwrap();
+        }
+        backup
+    }
+
+    async fn back_up_now(&self) -> Backup {
+        self.ended(self.fixture.call(&local(), StartBackup {}).await.unwrap())
+            .await
+    }
+
+    async fn restore(&self, address: &str, merge: bool) -> Restore {
+        let request = StartRestore {
+            address: address.into(),
+            backup: None,
+            merge,
+        };
+        let mut restore = self.fixture.call(&local(), request).await.unwrap();
+        while restore.is_running() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            restore = self
+                .fixture
+                .call(&local(), ListRestores {})
+                .await
+                .unwrap()
+                .restores
+                .remove(0);
+        }
+        restore
+    }
+
+    async fn run_job(&self) {
+        let job = BackupJob {
+            source: Arc::new(self.fixture.services.clone()),
+            keeper: self.fixture.backups.clone(),
+            last: Arc::default(),
+        };
+        job.job().run_once().await.unwrap();
+    }
+
+    async fn states(&self) -> Vec<BackupState> {
+        let kept = self.fixture.call(&local(), ListBackups {}).await.unwrap();
+        kept.backups.iter().map(|backup| backup.state).collect()
+    }
+
+    async fn id(&self, name: &str) -> AccountId {
+        let host = self.fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
+        self.fixture
+            .storage
+            .accounts()
+            .find(host, name)
+            .await
+            .unwrap()
+            .unwrap()
+            .id
+    }
+
+    async fn delete(&self, jid: &str) {
+        self.fixture
+            .call(&local(), DeleteAccount { jid: jid.into() })
+            .await
+            .unwrap();
+    }
+
+    async fn archive(&self, owner: LogOwner, text: &str) -> storage::LogId {
+        let log = self.fixture.storage.log();
+        let row = StoredMessage::archived(owner, log.next_id(), "x@y.example", text.to_owned());
+        log.add_backdated(vec![row.clone()]).await.unwrap();
+        row.id
+    }
+
+    async fn archived(&self, owner: LogOwner) -> Vec<String> {
+        let (log, all) = (self.fixture.storage.log(), ArchiveFilter::default());
+        let rows = log.archived(owner, &all, PageEnd::Oldest, 400).await.unwrap();
+        rows.iter()
+            .map(|row| String::from_utf8_lossy(&row.stanza).into_owned())
+            .collect()
+    }
+}
+
+const POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(5);
+
+/// The summary and the notes of a restore.
+fn report(restore: &Restore) -> String {
+    let texts = restore.summary.iter().chain(&restore.notes).chain(&restore.failure);
+    texts.map(ToString::to_string).collect::<Vec<_>>().join(" | ")
+}
+
+#[tokio::test]
+async fn a_backup_is_good_only_while_it_can_be_read_back() {
+    let world = world().await;
+    let (first, second) = (world.back_up_now().await, world.back_up_now().await);
+    assert_eq!(world.states().await, [BackupState::Good; 2]);
+    let path = |backup: &Backup| world.data_dir.path().join("backups").join(&backup.name);
+    let mut bytes = std::fs::read(path(&second)).unwrap();
+    assert_eq!(second.bytes, Some(bytes.len() as u64));
+    bytes.truncate(bytes.len() / 2);
+    std::fs::write(path(&second), bytes).unwrap();
+    let checking = world
+        .fixture
+        .call(
+            &local(),
+            CheckBackup {
+                backup: second.name.clone(),
+            },
+        )
+        .await;
+    world.ended(checking.unwrap()).await;
+    let last = world.fixture.call(&local(), ReadLastBackup {}).await.unwrap();
+    assert_eq!(
+        (last.good.unwrap().name, last.failed.unwrap().name),
+        (first.name.clone(), second.name)
+    );
+
+    let aside = world.data_dir.path().join("aside");
+    std::fs::rename(path(&first), &aside).unwrap();
+    world.run_job().await;
+    assert_eq!(world.states().await, [BackupState::Damaged; 2]);
+    std::fs::rename(&aside, path(&first)).unwrap();
+    std::fs::write(world.data_dir.path().join("backups/hearth-mine.tar.gz"), "").unwrap();
+    world.run_job().await;
+    assert_eq!(world.states().await, [BackupState::Damaged, BackupState::Unchecked]);
+}
+
+#[tokio::test]
+async fn backups_in_a_bucket_are_checked_restored_from_and_deleted() {
+    let (world, server) = (world().await, S3Server::start().await);
+    let s3 = server.settings();
+    world.settings.store(Arc::new(BackupSettings {
+        keep: 1,
+        bucket: BucketSettings {
+            name: s3.bucket.clone(),
+            endpoint: s3.endpoint.clone(),
+            ..BucketSettings::default()
+        },
+        ..BackupSettings::default()
+    }));
+    world.fixture.add("a@one.example").await;
+    let (first, second) = (world.back_up_now().await, world.back_up_now().await);
+    assert_eq!(
+        (second.state, second.place.as_str()),
+        (BackupState::Good, "s3://bucket")
+    );
+    let bucket = world.uploads.files.bucket(&s3).unwrap();
+    assert!(bucket.read(&first.name, 0..1).await.is_ok());
+    world.run_job().await;
+    assert!(bucket.read(&first.name, 0..1).await.is_err());
+    assert_eq!(world.states().await, [BackupState::Good]);
+    world.delete("a@one.example").await;
+    assert_eq!(world.restore("a@one.example", false).await.failure, None);
+}
+
+#[tokio::test]
+async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes_nothing() {
+    let world = world().await;
+    let storage = &world.fixture.storage;
+    for name in ["a", "b"] {
+        world.fixture.add(&format!("{name}@one.example")).await;
+    }
+    let (a, b) = (world.id("a").await, world.id("b").await);
+    for (owner, jid) in [(a, "b@one.example"), (b, "a@one.example"), (a, "far@y.example")] {
+        let item = RosterItem {
+            jid: jid.into(),
+            subscription: Subscription::Both,
+            listed: true,
+            ..RosterItem::default()
+        };
+        storage.roster().upsert(owner, item, 10).await.unwrap();
+    }
+    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
+    storage
+        .groups()
+        .create(host, "staff", &GroupConfig::default())
+        .await
+        .unwrap();
+    let staff = storage.groups().get(host, "staff").await.unwrap().unwrap().number;
+    storage.groups().add_members(staff, &[a]).await.unwrap();
+    let room = storage
+        .rooms()
+        .create(host, "garden", "a@one.example", &RoomConfig::default())
+        .await
+        .unwrap()
+        .unwrap();
+    let retracted = world.archive(a.into(), "secret").await;
+    // More than one page.
+    for _ in 0..250 {
+        world.archive(a.into(), "hers").await;
+    }
+    world.archive(b.into(), "his").await;
+    let film: Vec<u8> = (0..=u8::MAX).cycle().take(1_500_000).collect();
+    world.upload("film", &film).await;
+    let keys = storage.accounts().credentials(a).await.unwrap();
+    world.back_up_now().await;
+    world.delete("a@one.example").await;
+    world.uploads.files.delete_expired().await.unwrap();
+
+    let expected = "contacts: 2, messages: 251, files: 1 | Contacts that have to share their presence again: 1.";
+    assert_eq!(report(&world.restore("a@one.example", false).await), expected);
+    let a = world.id("a").await;
+    assert_eq!(storage.accounts().credentials(a).await.unwrap(), keys);
+    assert!(read(&world.uploads, "film").await.unwrap() == film);
+    let renewed = world.fixture.live.new_contacts.lock().unwrap().clone();
+    assert_eq!(renewed, [("a@one.example".to_owned(), "b@one.example".to_owned())]);
+    assert_eq!(storage.groups().of_account(a).await.unwrap().len(), 1);
+    assert_eq!(
+        storage.rooms().affiliations(room).await.unwrap(),
+        [RoomAffiliation::new("a@one.example", "owner")]
+    );
+
+    storage
+        .log()
+        .replace_archived(a.into(), retracted, b"retracted")
+        .await
+        .unwrap();
+    storage.groups().remove_member(staff, a).await.unwrap();
+    assert_eq!(
+        report(&world.restore("a@one.example", true).await),
+        "contacts: 0, messages: 0, files: 0"
+    );
+    assert_eq!(world.archived(a.into()).await[..2], ["retracted", "hers"]);
+    assert!(storage.groups().of_account(a).await.unwrap().is_empty());
+    assert!(report(&world.restore("c@one.example", false).await).contains("does not have c@one.example"));
+}
+
+#[tokio::test]
+async fn a_restored_room_gives_no_rights_to_a_new_account_with_an_old_name() {
+    let world = world().await;
+    let (storage, address) = (&world.fixture.storage, "garden@conference.one.example");
+    for name in ["a", "b"] {
+        world.fixture.add(&format!("{name}@one.example")).await;
+    }
+    let (host, rooms) = (
+        storage.hosts().find("one.example").await.unwrap().unwrap(),
+        storage.rooms(),
+    );
+    let config = RoomConfig {
+        title: "Garden".into(),
+        is_persistent: true,
+        ..RoomConfig::default()
+    };
+    let room = rooms
+        .create(host, "garden", "a@one.example", &config)
+        .await
+        .unwrap()
+        .unwrap();
+    let others = [
+        RoomAffiliation::new("b@one.example", "admin"),
+        RoomAffiliation::new("spam.example", "outcast"),
+    ];
+    rooms.set_affiliations(room, &others, &[]).await.unwrap();
+    world.archive(room.into(), "roses").await;
+    world.back_up_now().await;
+    rooms.destroy(room, true, None).await.unwrap();
+    world.delete("b@one.example").await;
+    world.fixture.add("b@one.example").await;
+
+    let expected = "affiliations: 2, messages: 1 | Affiliations of deleted accounts that were left out: 1.";
+    assert_eq!(report(&world.restore(address, false).await), expected);
+    let room = rooms.find(host, "garden").await.unwrap().unwrap();
+    assert_eq!((room.config, room.destroyed), (config, None));
+    let affiliations = rooms.affiliations(room.number).await.unwrap();
+    assert_eq!(
+        affiliations,
+        [RoomAffiliation::new("a@one.example", "owner"), others[1].clone()]
+    );
+    assert_eq!(world.archived(room.number.into()).await, ["roses"]);
+    let plan = PlanRestore {
+        address: "b@one.example".into(),
+        backup: None,
+    };
+    assert!(world.fixture.call(&local(), plan).await.unwrap().warning.is_some());
 }
 
 async fn store(uploads: &Uploads, id: &str, content: &[u8]) {

@@ -18,11 +18,30 @@ async fn with_properties(pins: Pins) -> Fixture {
         definition("archive.keep_days", Kind::Int { min: 0, max: 36_500 }, Value::Int(365)),
         definition("registration.enabled", Kind::Bool, Value::Bool(false)),
         list_definition("console.allowed"),
+        list_definition("backup.s3_bucket"),
         list_definition("sasl.certificate_accounts"),
     ];
     fixture()
         .await
         .with(|parts| (parts.definitions, parts.pins) = (definitions, pins))
+}
+
+#[tokio::test]
+async fn a_token_cannot_have_backups_sent_to_a_bucket() {
+    let fixture = with_properties(Pins::new()).await;
+    let token = Actor::Token {
+        name: "stolen".into(),
+        jid: "a@one.example".parse().unwrap(),
+        role: Role::Owner,
+        address: None,
+        ends_at: None,
+    };
+    let set = || SetProperty::of("backup.s3_bucket", "mine");
+    assert!(matches!(
+        fixture.call(&token, set()).await,
+        Err(OpsError::Denied { .. })
+    ));
+    fixture.call(&local(), set()).await.unwrap();
 }
 
 #[tokio::test]

@@ -23,6 +23,7 @@ mod api_tokens;
 mod archive;
 mod audit;
 mod backup;
+mod backup_records;
 mod blocklist;
 mod cluster;
 mod compliance;

@@ -1,0 +1,81 @@
+//! The page of backups, and the restore of one account.
+
+use anyhow::{Result, ensure};
+use tests::support::process::DOMAIN;
+
+use crate::{
+    cluster::{Fleet, until},
+    fixture::{Fixture, PASSWORD, TIMEOUT},
+};
+
+#[test]
+fn an_owner_makes_a_backup_and_restores_an_account_from_it() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let (mut owner, alice) = (fixture.logged_in("owner"), format!("alice@{DOMAIN}"));
+    owner.get("/backups").says(200, "There is no good backup yet");
+    ensure!(fixture.hearth(&["backup", "status"]).is_err());
+    owner
+        .post("/", "/backups/start", &[])
+        .confirms("/backups", "The backup was started.");
+    until(&mut owner, "/backups", "The last backup is good", TIMEOUT)?;
+    let name = owner.get("/backups").field("backup");
+    for (path, field) in [
+        ("/backups/download", ("backup", name.as_str())),
+        ("/backups/download-new", ("files", "yes")),
+    ] {
+        let file = owner.post("/", path, &[field]);
+        ensure!(file.status == 200 && file.header("content-type") == "application/gzip");
+        ensure!(
+            file.header("content-disposition")
+                .starts_with("attachment; filename=\"hearth-2")
+        );
+    }
+    let page = fixture.logged_in("reader").get("/backups");
+    ensure!(
+        !page
+            .says(200, "The last backup is good")
+            .body
+            .contains("/backups/download")
+    );
+
+    let plan = format!("/backups/restore?address={alice}");
+    owner.get(&plan).says(200, "The account exists.");
+    owner
+        .post("/", "/backups/restore", &[("address", &alice)])
+        .says(422, "exists: confirm");
+    fixture.hearth(&["account", "delete", &alice, "--yes"])?;
+    owner
+        .get(&plan)
+        .says(200, "The account is created with its old password");
+    owner
+        .post("/", "/backups/restore", &[("address", &alice)])
+        .confirms("/backups", "The restore was started.");
+    until(&mut owner, "/backups", "Added contacts: 0", TIMEOUT)?;
+    fixture.hearth(&["admin", "grant", &alice, "--role", "read-only"])?;
+    fixture.stranger().log_in(&alice, PASSWORD).redirects_to("/");
+    owner
+        .get("/audit?act=backup")
+        .says(200, "backup.download")
+        .says(200, "backup.restore.apply");
+    Ok(())
+}
+
+/// Part of a test that has a running cluster: one server uses a backup that only another one has.
+pub(crate) fn use_a_backup_of_another_server(fleet: &Fleet) -> Result<()> {
+    // Another directory for each process, as on separate machines.
+    const DIRECTORY: &str = "/proc/self/cwd/own-backups";
+    let (mut first, mut third) = (fleet.logged_in(0), fleet.logged_in(2));
+    let (home, gone) = (fleet.servers[0].home(), format!("gone@{DOMAIN}"));
+    home.add_account("gone", PASSWORD)?;
+    home.hearth(&["property", "set", "backup.directory", DIRECTORY], "")?;
+    until(&mut third, "/backups", DIRECTORY, TIMEOUT)?;
+    fleet.servers[2].home().hearth(&["backup", "now"], "")?;
+    let page = first.get("/backups");
+    page.says(200, "The last backup is good").says(200, "<dd>n3</dd>");
+    page.says(200, "Each backup is only on the server that made it");
+    home.hearth(&["backup", "check", &page.field("backup")], "")?;
+    home.hearth(&["account", "delete", &gone, "--yes"], "")?;
+    home.hearth(&["backup", "restore", &gone, "--yes"], "")?;
+    third.get(&format!("/accounts/{gone}")).says(200, &gone);
+    Ok(())
+}
