@@ -37,12 +37,7 @@ fn a_look_alike_account_name_must_be_confirmed() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     // With a Cyrillic і.
     const ALIKE: &str = "al\u{456}ce";
-    let fields = [
-        ("name", ALIKE),
-        ("host", DOMAIN),
-        ("password", PASSWORD),
-        ("again", PASSWORD),
-    ];
+    let fields = [("name", ALIKE), ("host", DOMAIN), ("password", PASSWORD)];
     assert!(
         !owner.get("/accounts/new").body.contains("lookalike"),
         "the confirmation appears only for a look-alike name"
@@ -69,10 +64,10 @@ fn a_look_alike_account_name_must_be_confirmed() -> Result<()> {
         .post("/", "/accounts/new", &confirmed)
         .confirms(&format!("/accounts/al%D1%96ce@{DOMAIN}"), "The account was created.");
     // After another error, the confirmation stays ticked.
-    let differ = [&confirmed[..3], &[("again", "other"), ("lookalike", "meant")]].concat();
+    let short = [&confirmed[..2], &[("password", "x"), ("lookalike", "meant")]].concat();
     owner
-        .post("/", "/accounts/new", &differ)
-        .says(422, "The two passwords differ.")
+        .post("/", "/accounts/new", &short)
+        .says(422, "The password is too short")
         .says(422, "value=\"meant\" checked>");
     let new = json!({ "jid": format!("\u{430}lice@{DOMAIN}"), "password": PASSWORD, "allow_lookalike": true });
     program.post("/accounts", &new).is(201);
@@ -128,33 +123,20 @@ fn the_account_list_can_be_searched_sorted_and_paged() -> Result<()> {
 fn errors_in_account_forms_are_shown_at_the_field() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    let new = |owner: &mut Browser, name: &str, password: &str, again: &str| {
-        let fields = [
-            ("name", name),
-            ("host", DOMAIN),
-            ("password", password),
-            ("again", again),
-        ];
+    let new = |owner: &mut Browser, name: &str, password: &str| {
+        let fields = [("name", name), ("host", DOMAIN), ("password", password)];
         owner.post("/", "/accounts/new", &fields)
     };
-    new(&mut owner, "alice", "x", "x")
+    new(&mut owner, "alice", "x")
         .says(422, "id=\"name-error\">There is an account alice@localhost already")
         .says(422, "id=\"password-error\">The password is too short");
-    new(&mut owner, "alice", "x", "y")
-        .says(422, "id=\"name-error\">There is an account alice@localhost already")
-        .says(422, "id=\"password-error\">The two passwords differ");
-    new(&mut owner, "eve", "x", "y").says(422, "id=\"password-error\">The two passwords differ");
-    new(&mut owner, "eve", "", "").says(422, "id=\"password-error\">");
-    new(&mut owner, "a b", "x", "x").says(422, "id=\"name-error\">");
-    new(&mut owner, "eve", PASSWORD, PASSWORD).confirms(&format!("/accounts/eve@{DOMAIN}"), "The account was created.");
+    new(&mut owner, "eve", "").says(422, "id=\"password-error\">");
+    new(&mut owner, "a b", "x").says(422, "id=\"name-error\">");
+    new(&mut owner, "eve", PASSWORD).confirms(&format!("/accounts/eve@{DOMAIN}"), "The account was created.");
 
     let page = format!("/accounts/eve@{DOMAIN}");
     owner.get(&page).says(200, "never");
-    let fields = [("password", "x"), ("again", "z")];
-    owner
-        .post("/", &format!("{page}/password"), &fields)
-        .says(422, "id=\"password-error\">The two passwords differ.");
-    let fields = [("password", "x"), ("again", "x")];
+    let fields = [("password", "x")];
     owner
         .post("/", &format!("{page}/password"), &fields)
         .says(422, "id=\"password-error\">The password is too short");

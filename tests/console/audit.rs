@@ -36,22 +36,13 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
     let before = owner.get("/audit");
     let count = entries(&before).len();
 
-    let new = [
-        ("name", "eve"),
-        ("host", DOMAIN),
-        ("password", PASSWORD),
-        ("again", PASSWORD),
-    ];
+    let new = [("name", "eve"), ("host", DOMAIN), ("password", PASSWORD)];
     owner
         .post("/", "/accounts/new", &new)
         .confirms(&format!("/accounts/eve@{DOMAIN}"), "The account was created.");
     owner.post("/", &format!("{page}/lock"), &[("until", "day"), ("reason", "spam")]);
     owner.post("/", &format!("{page}/unlock"), &[]);
-    owner.post(
-        "/",
-        &format!("{page}/password"),
-        &[("password", "streng geheim"), ("again", "streng geheim")],
-    );
+    owner.post("/", &format!("{page}/password"), &[("password", "streng geheim")]);
     owner.post("/", "/properties/roster.max_items", &[("value", "77")]);
     owner
         .post("/", "/properties/roster.max_items", &[("value", "no number")])
@@ -122,10 +113,7 @@ fn refused_actions_are_audited_too() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut host_admin = fixture.logged_in("chief");
     let path = format!("/accounts/owner@{DOMAIN}/password");
-    assert_eq!(
-        host_admin.post("/", &path, &[("password", "x"), ("again", "x")]).status,
-        403
-    );
+    assert_eq!(host_admin.post("/", &path, &[("password", "x")]).status, 403);
     let page = fixture.logged_in("owner").get("/audit?act=account.password");
     assert_eq!(entries(&page).len(), 1);
     page.says(200, "refused: ");

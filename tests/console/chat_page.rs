@@ -59,7 +59,7 @@ fn the_page_appears_once_its_files_are_installed() -> Result<()> {
     let start = guest.send("GET", "/", &[HTML], "");
     start.says(200, "This is a chat server").says(200, "Gajim");
     assert!(!start.header("content-security-policy").is_empty(), "{start:?}");
-    let done = guest.post_raw(&invitation, &account("juliet", PASSWORD, PASSWORD));
+    let done = guest.post_raw(&invitation, &account("juliet", PASSWORD));
     let done = done.says(200, "Your account is ready");
     assert!(!done.body.contains("/chat"), "{}", done.body);
     let mut owner = fixture.logged_in("owner");
@@ -79,7 +79,7 @@ fn the_page_appears_once_its_files_are_installed() -> Result<()> {
         assert!(policy.contains(&part), "{policy}");
     }
     guest
-        .post_raw(&invitation, &account("nurse", PASSWORD, PASSWORD))
+        .post_raw(&invitation, &account("nurse", PASSWORD))
         .says(200, "href=\"/chat?user=nurse%40localhost&#38;with=alice%40localhost\"");
     let link = format!("href=\"http://localhost:{port}/chat?user=owner%40localhost\"");
     owner.get("/welcome").says(200, &link);
@@ -200,9 +200,7 @@ async fn the_client_resumes_its_session_after_a_cut_and_after_a_reload() -> Resu
     let fixture = block_in_place(|| {
         let fixture = Fixture::start()?;
         let invitation = fixture.link(&["invite", "--contact", &alice])?;
-        let done = fixture
-            .guest()?
-            .post_raw(&invitation, &account("juliet", PASSWORD, PASSWORD));
+        let done = fixture.guest()?.post_raw(&invitation, &account("juliet", PASSWORD));
         done.says(200, "Your account is ready");
         anyhow::Ok(fixture)
     })?;

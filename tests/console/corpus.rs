@@ -236,7 +236,7 @@ fn markup_that_is_stored_stays_text() -> Result<()> {
         let refused = owner.post(
             "/",
             "/accounts/new",
-            &[("name", payload), ("host", DOMAIN), ("password", "x"), ("again", "y")],
+            &[("name", payload), ("host", DOMAIN), ("password", "x")],
         );
         assert_escaped(&refused, payload, "a name");
         let refused = owner.post("/", "/administrators/grant", &[("address", payload), ("role", "owner")]);

@@ -15,8 +15,7 @@ pub(crate) async fn create_administrator(browser: &Chromium) -> Result<()> {
     browser.until("Step 2 of 2").await?;
     browser.type_into("#name", "romeo").await?;
     browser.type_into("#password", PASSWORD).await?;
-    browser.type_into("#again", PASSWORD).await?;
-    browser.click(".panel button").await?;
+    browser.click("form > button").await?;
     browser.until("The server is set up. Welcome.").await.map(drop)
 }
 
@@ -54,8 +53,7 @@ async fn accept_on_phone(invitation: &str, name: &str) -> Result<Chromium> {
     phone.emulate(PHONE).await?;
     phone.type_into("#name", name).await?;
     phone.type_into("#password", PASSWORD).await?;
-    phone.type_into("#again", PASSWORD).await?;
-    phone.click("form button").await?;
+    phone.click("#create").await?;
     phone.until("Your account is ready").await?;
     phone.click("a[href^='/chat']").await?;
     Ok(phone)

@@ -158,12 +158,7 @@ fn a_server_with_people_on_it_is_advised_to_make_backups() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     until_warnings(&mut owner, |shown| shown.contains("Last checked"))?;
     ensure!(!warnings(&mut owner).contains(ADVICE), "five accounts are a trial");
-    let fields = [
-        ("name", "sixth"),
-        ("host", DOMAIN),
-        ("password", PASSWORD),
-        ("again", PASSWORD),
-    ];
+    let fields = [("name", "sixth"), ("host", DOMAIN), ("password", PASSWORD)];
     owner
         .post("/", "/accounts/new", &fields)
         .confirms(&format!("/accounts/sixth@{DOMAIN}"), "The account was created.");

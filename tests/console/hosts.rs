@@ -159,12 +159,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         fixture.hearth(&["host", "add", OTHER])?;
         let list = fixture.hearth(&["account", "list", "--host", OTHER])?;
         ensure!(!list.contains("carol"), "{list}");
-        let new = [
-            ("name", "carol"),
-            ("host", OTHER),
-            ("password", PASSWORD),
-            ("again", PASSWORD),
-        ];
+        let new = [("name", "carol"), ("host", OTHER), ("password", PASSWORD)];
         fixture.logged_in("owner").post("/", "/accounts/new", &new);
         eventually(|| Ok(!stream_response(addresses.c2s, OTHER)?.contains("host-unknown")))
     })?;

@@ -31,8 +31,8 @@ impl Fixture {
 }
 
 /// Fields of the form that creates an account.
-pub(crate) fn account<'a>(name: &'a str, password: &'a str, again: &'a str) -> [(&'a str, &'a str); 3] {
-    [("name", name), ("password", password), ("again", again)]
+pub(crate) fn account<'a>(name: &'a str, password: &'a str) -> [(&'a str, &'a str); 2] {
+    [("name", name), ("password", password)]
 }
 
 #[test]
@@ -47,7 +47,6 @@ fn an_invitation_creates_one_account() -> Result<()> {
         "{}",
         page.body
     );
-    assert!(!page.body.contains("<script"), "{}", page.body);
     assert!(
         page.header("content-security-policy")
             .contains("frame-ancestors 'none'")
@@ -58,13 +57,9 @@ fn an_invitation_creates_one_account() -> Result<()> {
         .says(200, "lädt Sie zum Chatten ein");
 
     for (fields, words) in [
-        (account("juliet", PASSWORD, "x"), "The two passwords differ."),
-        (account("juliet", "", ""), "aria-describedby=\"password-error\""),
-        (account("bob", PASSWORD, PASSWORD), "This name is taken"),
-        (
-            account("<b>", PASSWORD, PASSWORD),
-            "Choose a name of letters and digits",
-        ),
+        (account("juliet", ""), "aria-describedby=\"password-error\""),
+        (account("bob", PASSWORD), "This name is taken"),
+        (account("<b>", PASSWORD), "Choose a name of letters and digits"),
     ] {
         guest.post_raw(&path, &fields).says(422, words);
     }
@@ -72,13 +67,14 @@ fn an_invitation_creates_one_account() -> Result<()> {
         ("Origin", "https://evil.test"),
         ("Content-Type", "application/x-www-form-urlencoded"),
     ];
-    let form = format!("name=eve&password={0}&again={0}", "x");
-    guest.send("POST", &path, &foreign, &form).says(403, "another site");
-    let done = guest.post_raw(&path, &account("Juliet", PASSWORD, PASSWORD));
+    guest
+        .send("POST", &path, &foreign, "name=eve&password=x")
+        .says(403, "another site");
+    let done = guest.post_raw(&path, &account("Juliet", PASSWORD));
     done.says(200, "Your account is ready").says(200, "juliet@localhost");
     guest.get(&path).says(404, "was used already");
     guest
-        .post_raw(&path, &account("eve", PASSWORD, PASSWORD))
+        .post_raw(&path, &account("eve", PASSWORD))
         .says(404, "was used already");
     let accounts = fixture.hearth(&["account", "list", "--host", DOMAIN])?;
     assert!(accounts.contains("juliet@") && !accounts.contains("eve@"), "{accounts}");
@@ -91,7 +87,7 @@ fn a_link_sets_a_new_password_once() -> Result<()> {
     let path = fixture.link(&["account", "password-link", &format!("owner@{DOMAIN}")])?;
     let mut guest = fixture.guest()?;
     guest.get(&path).says(200, "New password for owner@localhost");
-    let fields = [("password", "Mir wölle bleiwe"), ("again", "Mir wölle bleiwe")];
+    let fields = [("password", "Mir wölle bleiwe")];
     guest.post_raw(&path, &fields).says(200, "Your new password is set");
     guest.post_raw(&path, &fields).says(404, "was used already");
     let owner = format!("owner@{DOMAIN}");
@@ -134,8 +130,9 @@ async fn the_page_fits_every_screen_and_creates_an_account() -> Result<()> {
     browser.check_layout(SCREENS, "invite.en").await?;
     browser.type_into("#name", "juliet").await?;
     browser.type_into("#password", PASSWORD).await?;
-    browser.type_into("#again", PASSWORD).await?;
-    browser.click("form button").await?;
+    browser.click("[data-show-password]").await?;
+    browser.until_selector("#password[type=text]").await?;
+    browser.click("#create").await?;
     browser.until("Your account is ready").await?;
     browser.check_layout(SCREENS, "invite-done.en").await?;
     browser.open(&format!("{address}{path}")).await?;

@@ -62,12 +62,12 @@ fn error_messages_are_in_the_chosen_language() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     choose(&mut owner, "de", "/");
-    let fields = [("name", "eve"), ("host", DOMAIN), ("password", "x"), ("again", "y")];
+    let fields = [("name", "eve"), ("host", DOMAIN), ("password", "x")];
     owner
         .post("/", "/accounts/new", &fields)
-        .says(422, "id=\"password-error\">Die beiden Passwörter unterscheiden sich.")
+        .says(422, "id=\"password-error\">Das Passwort ist zu kurz")
         .says(422, "name=\"next\" value=\"/\"");
-    let fields = [("name", "alice"), ("host", DOMAIN), ("password", "x"), ("again", "x")];
+    let fields = [("name", "alice"), ("host", DOMAIN), ("password", "x")];
     owner
         .post("/", "/accounts/new", &fields)
         .says(422, "id=\"name-error\">Es gibt schon ein Konto alice@localhost");

@@ -363,7 +363,6 @@ fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
         ("name", "eve"),
         ("host", OTHER),
         ("password", "x"),
-        ("again", "x"),
     ];
     assert_eq!(host_admin.post_raw("/accounts/new", &new).status, 403);
     let close = [("csrf", csrf.as_str()), ("jid", carol.as_str())];
@@ -376,7 +375,7 @@ fn an_administrator_of_one_host_has_no_access_to_another() -> Result<()> {
     // No way to more rights by taking over another administrator's account either.
     for name in ["owner", "reader"] {
         let path = format!("/accounts/{name}@{DOMAIN}/password");
-        let fields = [("csrf", csrf.as_str()), ("password", "stolen"), ("again", "stolen")];
+        let fields = [("csrf", csrf.as_str()), ("password", "stolen")];
         assert_eq!(host_admin.post_raw(&path, &fields).status, 403, "{name}");
     }
     let accounts = fixture.hearth(&["account", "list", "--json"])?;

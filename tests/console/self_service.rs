@@ -77,17 +77,16 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
         .says(422, "try again in 20 minutes");
 
     let mut phone = fixture.alices_phone(PASSWORD).await.unwrap();
-    let mut change = |present, new, again| {
+    let mut change = |present, new| {
         alice.post(
             "/account",
             "/account/password",
-            &[("present", present), ("password", new), ("again", again)],
+            &[("present", present), ("password", new)],
         )
     };
-    change("guess", NEW_PASSWORD, NEW_PASSWORD).says(422, "your current password is wrong");
-    change(PASSWORD, NEW_PASSWORD, "x").says(422, "the two passwords differ");
-    change(PASSWORD, "", "").says(422, "Not done");
-    change(PASSWORD, NEW_PASSWORD, NEW_PASSWORD).redirects_to("/account?done=password");
+    change("guess", NEW_PASSWORD).says(422, "your current password is wrong");
+    change(PASSWORD, "").says(422, "Not done");
+    change(PASSWORD, NEW_PASSWORD).redirects_to("/account?done=password");
     assert!(
         phone
             .end()
@@ -168,11 +167,7 @@ fn the_page_follows_the_rules_for_chat_clients_and_opens_no_console() -> Result<
 
     fixture.hearth(&["property", "set", "registration.password_change", "false"])?;
     eventually(|| owner.get("/account").body.contains("Only an administrator can change"))?;
-    let change = [
-        ("present", PASSWORD),
-        ("password", NEW_PASSWORD),
-        ("again", NEW_PASSWORD),
-    ];
+    let change = [("present", PASSWORD), ("password", NEW_PASSWORD)];
     owner
         .post("/account", "/account/password", &change)
         .says(422, "only an administrator");

@@ -334,12 +334,7 @@ async fn a_new_host_is_served_without_a_restart() -> Result<()> {
             "/hosts",
             "The host was added. All running servers serve it within seconds.",
         );
-        let fields = [
-            ("name", "eve"),
-            ("host", NEW),
-            ("password", PASSWORD),
-            ("again", PASSWORD),
-        ];
+        let fields = [("name", "eve"), ("host", NEW), ("password", PASSWORD)];
         owner
             .post("/", "/accounts/new", &fields)
             .confirms("/accounts/eve@new.test", "The account was created.");

@@ -15,14 +15,9 @@ fn begin(browser: &mut Browser, token: &str) -> Answer {
     browser.post("/setup", "/setup", &[("token", token)])
 }
 
-fn create_administrator(browser: &mut Browser, token: &str, name: &str, again: &str) -> Answer {
+fn create_administrator(browser: &mut Browser, token: &str, name: &str, password: &str) -> Answer {
     begin(browser, token);
-    let fields = [
-        ("name", name),
-        ("domain", DOMAIN),
-        ("password", PASSWORD),
-        ("again", again),
-    ];
+    let fields = [("name", name), ("domain", DOMAIN), ("password", password)];
     browser.post("/setup/account", "/setup/account", &fields)
 }
 
@@ -36,12 +31,7 @@ fn the_terminal_token_allows_creating_the_first_administrator_only() -> Result<(
     begin(&mut browser, "wrong").says(403, "Wrong token: copy it from the server’s terminal");
     for path in ["/setup/domain", "/setup/database", "/setup/account"] {
         browser.get(path).redirects_to("/setup");
-        let fields = [
-            ("domain", "evil.example"),
-            ("name", "eve"),
-            ("password", PASSWORD),
-            ("again", PASSWORD),
-        ];
+        let fields = [("domain", "evil.example"), ("name", "eve"), ("password", PASSWORD)];
         browser.post("/setup", path, &fields).redirects_to("/setup");
     }
     // The terminal shows a link with the token.
@@ -59,7 +49,7 @@ fn the_terminal_token_allows_creating_the_first_administrator_only() -> Result<(
 
     create_administrator(&mut browser, &token, "ro meo", PASSWORD).says(404, "contains a space");
     create_administrator(&mut browser, &token, "", PASSWORD).says(422, "Choose a name");
-    create_administrator(&mut browser, &token, "romeo", "other").says(422, "The two passwords differ.");
+    create_administrator(&mut browser, &token, "romeo", "other").says(422, "The password is too short");
     assert_eq!(
         server.home().hearth(&["account", "list"], "")?.lines().count(),
         1,
@@ -88,7 +78,6 @@ fn the_terminal_token_allows_creating_the_first_administrator_only() -> Result<(
         ("token", token.as_str()),
         ("name", "eve"),
         ("password", "x"),
-        ("again", "x"),
     ];
     for path in ["/setup", "/setup/domain", "/setup/database", "/setup/account"] {
         late.post_raw(path, &fields).redirects_to("/login");

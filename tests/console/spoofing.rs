@@ -105,12 +105,7 @@ fn unknown_form_fields_are_ignored() -> Result<()> {
         ("is_proven", "1"),
         ("actor", "owner@localhost"),
     ];
-    let new = [
-        ("name", "eve"),
-        ("host", DOMAIN),
-        ("password", PASSWORD),
-        ("again", PASSWORD),
-    ];
+    let new = [("name", "eve"), ("host", DOMAIN), ("password", PASSWORD)];
     host_admin
         .post("/", "/accounts/new", &[&new, more.as_slice()].concat())
         .confirms(&format!("/accounts/eve@{DOMAIN}"), "The account was created.");

@@ -181,8 +181,7 @@ async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()
     browser.click(".title .button").await?;
     browser.type_into("#name", "juliet").await?;
     browser.type_into("#password", PASSWORD).await?;
-    browser.type_into("#again", PASSWORD).await?;
-    browser.click("main .form button").await?;
+    browser.click("main .form .buttons button").await?;
     browser.until("The account was created.").await?;
     browser.end().await
 }

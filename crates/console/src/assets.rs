@@ -20,7 +20,7 @@ struct Asset {
     bytes: &'static [u8],
 }
 
-const ASSETS: [Asset; 6] = [
+const ASSETS: [Asset; 7] = [
     Asset {
         name: "console.css",
         kind: "text/css; charset=utf-8",
@@ -51,13 +51,18 @@ const ASSETS: [Asset; 6] = [
         kind: "text/javascript; charset=utf-8",
         bytes: include_bytes!("../../../web/assets/chat.js"),
     },
+    Asset {
+        name: "password.js",
+        kind: "text/javascript; charset=utf-8",
+        bytes: include_bytes!("../../../web/assets/password.js"),
+    },
 ];
 
 /// Browsers may cache a file forever, because a changed file has another path.
 pub(crate) const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
 
 /// Paths of the files.
-static PATHS: LazyLock<[String; 6]> = LazyLock::new(|| ASSETS.each_ref().map(path_of));
+static PATHS: LazyLock<[String; 7]> = LazyLock::new(|| ASSETS.each_ref().map(path_of));
 
 /// Path of the style sheet.
 pub(crate) fn style() -> &'static str {
@@ -87,6 +92,11 @@ pub(crate) fn chat_style() -> &'static str {
 /// Path of the script that starts the chat client.
 pub(crate) fn chat_script() -> &'static str {
     &PATHS[5]
+}
+
+/// Path of the script that shows a new password.
+pub(crate) fn password_script() -> &'static str {
+    &PATHS[6]
 }
 
 fn path_of(asset: &Asset) -> String {

@@ -167,13 +167,6 @@ impl InvitePages {
             Err(error) => return refusal(&error),
         };
         let name = form.get("name");
-        if form.raw("password") != form.raw("again") {
-            let wrong = Wrong {
-                password: Some(t("the two passwords differ").to_owned()),
-                ..Wrong::default()
-            };
-            return show(&invitation, device, name, wrong);
-        }
         let password = Password::new(form.raw("password").to_owned());
         let (done, heading, contact) = match invitation.info.purpose {
             InvitationFor::Password => {

@@ -95,10 +95,7 @@ async fn page(request: PageRequest) -> Answer {
 }
 
 async fn set_password(request: PageRequest) -> Answer {
-    let Some(password) = new_password::read(&request.form) else {
-        let differ = FormError::Password(t("the two passwords differ").to_owned());
-        return show(&request, Some(differ)).await;
-    };
+    let password = new_password::read(&request.form);
     let changed = request
         .call(SetPassword {
             jid: jid(&request).to_owned(),

@@ -6,7 +6,7 @@ use ops::{
     Operation as _, OpsError,
     accounts::{
         Account, AccountOrder, AccountPage, AddAccount, CheckNewAccount, CountAccounts, FindAccounts, ListAccounts,
-        ListRegistrations, Password,
+        ListRegistrations,
     },
     hosts::ListDomains,
 };
@@ -237,11 +237,7 @@ async fn add(request: PageRequest) -> Answer {
             allow_lookalike,
         })
     };
-    let Some(password) = new_password::read(form) else {
-        let mut errors = FormErrors::of(check(Password::default()).await?.name);
-        errors.password = Some(t("the two passwords differ").to_owned());
-        return show_new(&request, errors).await;
-    };
+    let password = new_password::read(form);
     let account = AddAccount {
         jid: jid.clone(),
         password: password.clone(),

@@ -26,13 +26,12 @@ fn is_generated(form: &Fields) -> bool {
     form.is_set("generate")
 }
 
-/// The new password of a form: the typed one, or a generated one. None if the two typed passwords differ.
-pub(super) fn read(form: &Fields) -> Option<Password> {
+/// The new password of a form: the typed one, or a generated one.
+pub(super) fn read(form: &Fields) -> Password {
     if is_generated(form) {
-        return Some(Password::generate());
+        return Password::generate();
     }
-    let password = form.raw("password");
-    (password == form.raw("again")).then(|| Password::new(password.to_owned()))
+    Password::new(form.raw("password").to_owned())
 }
 
 /// Answers after the password was set. The response itself shows a generated password: there is no redirect, because it

@@ -101,14 +101,6 @@ pub(super) async fn end_device(visit: Visit, user: User) -> Answer {
 }
 
 pub(super) async fn change_password(visit: Visit, user: User) -> Answer {
-    if visit.fields.raw("password") != visit.fields.raw("again") {
-        return show(
-            &visit,
-            &user,
-            Some(OpsError::Field(text::text!("the two passwords differ"))),
-        )
-        .await;
-    }
     let (present, new) = (visit.password("present"), visit.password("password"));
     match visit.ops().change_password(&user, &present, &new, visit.client).await {
         Ok(token) => Ok(visit.enter(&token, &done("password"))),

@@ -94,13 +94,9 @@ fn parse_form(form: &Fields) -> Result<(String, Password), FormError> {
             t("choose a name: the part of the address before the @").to_owned(),
         ));
     }
-    let password = form.raw("password");
-    if password != form.raw("again") {
-        return Err(FormError::Password(t("the two passwords differ").to_owned()));
-    }
     Ok((
         format!("{name}@{}", form.get("domain")),
-        Password::new(password.to_owned()),
+        Password::new(form.raw("password").to_owned()),
     ))
 }
 
