@@ -1,4 +1,4 @@
-//! Passwords for one device each, which people get after single sign-on.
+//! Passwords for one device each, which people get after single sign-on. The chat page gets one, too.
 //!
 //! They work with PLAIN and SCRAM. A SCRAM challenge has one salt, and is sent before the device is known. So all device
 //! passwords of an account have the same salts: those of its own password, if it has one. That does no harm, because
@@ -128,7 +128,9 @@ impl Exchange {
         };
         let read = within_login_timeout(self.inner.storage.devices().passwords(found.login.account));
         let mut devices = read.await.map_err(|error| unavailable(&error))?;
-        devices.retain(|device| self.inner.has_source(&self.connection.host, &device.source));
+        devices.retain(|device| {
+            device.source == DevicePassword::OWN_SOURCE || self.inner.has_source(&self.connection.host, &device.source)
+        });
         Ok(devices)
     }
 

@@ -37,15 +37,17 @@ impl Exchange {
         let authzid = Some(message.authzid).filter(|authzid| !authzid.is_empty());
         // Tokens and device passwords are for chat only. They do not open the console.
         let needs = self.inner.source_needs(&self.connection.host);
-        if let Some(needs) = needs.filter(|_| self.connection.kind == LoginKind::Xmpp) {
-            if needs.takes_tokens && is_token(message.password) {
-                return self.bearer_login(&lookup, message.password, authzid).await;
-            }
-            // No source sees it: a phone that repeats a revoked one would lock its user out there.
-            if let Some(secret) = DeviceSecret::parse(message.password) {
-                let devices = self.device_passwords(&lookup).await?;
+        let is_chat = self.connection.kind == LoginKind::Xmpp;
+        if is_chat && needs.is_some_and(|needs| needs.takes_tokens) && is_token(message.password) {
+            return self.bearer_login(&lookup, message.password, authzid).await;
+        }
+        if let Some(secret) = DeviceSecret::parse(message.password).filter(|_| is_chat) {
+            let devices = self.device_passwords(&lookup).await?;
+            let device = devices.into_iter().find(|device| secret.is_for(device));
+            // No source sees it: a phone that repeats a revoked one would lock its user out there. On a host without
+            // sources, it may be the account's own password.
+            if device.is_some() || needs.is_some() {
                 self.wait_for_turn(&lookup).await?;
-                let device = devices.into_iter().find(|device| secret.is_for(device));
                 return self
                     .device_login(&lookup, device.ok_or_else(|| self.fail(&lookup, guess))?, authzid)
                     .await;

@@ -98,6 +98,8 @@ impl Transaction {
 impl DevicePassword {
     /// Beginning of [`Self::client`]. Clients cannot choose such an id.
     pub const CLIENT_PREFIX: &str = "~device-";
+    /// [`Self::source`] of a password that this server has given without a provider. No source has this name.
+    pub const OWN_SOURCE: &str = "";
 
     fn read(row: &Row) -> Result<Self, StorageError> {
         let credentials = serde_json::from_str(&row.text(2)?);

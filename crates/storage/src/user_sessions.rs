@@ -16,7 +16,8 @@ pub struct UserSession {
     pub account: Account,
     /// Domain of its host.
     pub domain: String,
-    /// The provider at which the user has signed on; `None` after a login with a password.
+    /// The provider at which the user has signed on; `None` after a login with a password, and
+    /// [`DevicePassword::OWN_SOURCE`](crate::DevicePassword::OWN_SOURCE) after a hand-over from another page.
     pub source: Option<String>,
     /// End of the login.
     pub expires_at: Timestamp,
@@ -73,10 +74,10 @@ impl Accounts {
         }))
     }
 
-    /// Ends a login.
+    /// Ends a login. Returns whether it existed: of several calls at once, only one gets `true`.
     #[crate::boxed]
-    pub async fn remove_user_session(&self, token_hash: &[u8]) -> Result<(), StorageError> {
-        self.db.execute(REMOVE, args![token_hash]).await.map(|_| ())
+    pub async fn remove_user_session(&self, token_hash: &[u8]) -> Result<bool, StorageError> {
+        Ok(self.db.execute(REMOVE, args![token_hash]).await? > 0)
     }
 
     /// Deletes expired logins, and returns their number.

@@ -64,6 +64,11 @@ impl Token {
         self.derived(b"user")
     }
 
+    /// Hash for the database, for tickets that open the chat page.
+    pub(crate) fn ticket_hash(&self) -> [u8; 32] {
+        self.derived(b"chat ticket")
+    }
+
     /// Secret from which the chat page's password is made. The login token cannot be computed from it.
     pub(crate) fn chat_key(&self) -> [u8; 32] {
         self.derived(b"chat")

@@ -3,7 +3,7 @@
 use auth::DeviceSecret;
 use storage::DeviceId;
 
-use super::{SelfService, User};
+use super::{SelfService, User, provider_of};
 use crate::operation::prelude::*;
 
 /// Longest name of a device, in characters.
@@ -26,7 +26,7 @@ impl SelfService {
     /// If the user has not come by single sign-on, has too many devices, or the database fails.
     #[crate::boxed]
     pub async fn add_device(&self, user: &User, name: &str) -> Result<String, OpsError> {
-        let Some(source) = user.session.source.as_ref().filter(|_| self.is_in_source(user)) else {
+        let Some(source) = provider_of(&user.session).filter(|_| self.is_in_source(user)) else {
             return Err(OpsError::Refused(text!("your apps log in with your usual password")));
         };
         if !(1..=NAME_CHARS_MAX).contains(&name.chars().count()) {
@@ -43,8 +43,8 @@ impl SelfService {
         Ok(secret.reveal().to_owned())
     }
 
-    /// The password with which the chat page logs in after single sign-on. It ends with the user's login. `name` is
-    /// that of the browser in the list of devices. `None` after a login with a password.
+    /// The password with which the chat page logs in after single sign-on or a hand-over. It ends with the user's login.
+    /// `name` is that of the browser in the list of devices. `None` after a login with a password.
     ///
     /// # Errors
     /// If the user has too many devices, or the database fails.

@@ -5,9 +5,11 @@
 //! |---|---|
 //! | logging in and out; the export | here |
 //! | devices, and their own passwords after single sign-on | `devices` |
+//! | opening the chat page without a second login | `hand_over` |
 //! | the password: changing it, and a link by mail if it is forgotten | `password` |
 
 mod devices;
+mod hand_over;
 mod password;
 
 use std::{
@@ -21,7 +23,7 @@ use limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{Jid, sasl::FailureCondition};
 use setting::Properties;
 use sources::SignedOn;
-use storage::{AccountId, UserSession};
+use storage::{AccountId, DevicePassword, UserSession};
 use transport::Network;
 
 pub(crate) use password::{RESET_MAILS, RESET_REQUESTS};
@@ -35,7 +37,7 @@ use crate::{
 
 /// Duration of a login with a password.
 const PASSWORD_LOGIN_LASTS: Duration = Duration::from_hours(1);
-/// Duration of a login by single sign-on. The chat page depends on it.
+/// Duration of a login by single sign-on or by a hand-over. The chat page depends on it.
 const SIGN_ON_LASTS: Duration = Duration::from_hours(12);
 
 const EXPORT_RATE: Rate = Rate::per(1, 1200, 3);
@@ -52,7 +54,7 @@ pub(crate) const EXPORTS: Limit = Limit {
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct SelfServiceSettings {
     /// Whether there is a page at /account, on the listeners for web clients. Users manage their devices and their password
-    /// there. Single sign-on at the chat page needs it.
+    /// there. The chat page needs it for single sign-on, and to open without a second login.
     #[property("http.account_page", "Offer a page for users")]
     #[default(true)]
     pub is_enabled: bool,
@@ -174,12 +176,12 @@ impl SelfService {
     pub async fn find(&self, token: Token) -> Result<Option<User>, OpsError> {
         let providers = self.services.sources.providers();
         let has_provider = |session: &UserSession| {
-            let is_offered = |name: &String| {
+            let is_offered = |name: &str| {
                 providers
                     .iter()
-                    .any(|it| it.host == session.domain && it.source == *name)
+                    .any(|it| it.host == session.domain && it.source == name)
             };
-            session.source.as_ref().is_none_or(is_offered)
+            provider_of(session).is_none_or(is_offered)
         };
         let session = self
             .services
@@ -218,7 +220,7 @@ impl SelfService {
             devices: found.devices(&self.services).await?,
             is_in_source,
             can_change_password: !is_in_source && self.settings.load().allows_password_change,
-            can_add_device: is_in_source && user.session.source.is_some(),
+            can_add_device: is_in_source && provider_of(&user.session).is_some(),
             reset_address: self.reset_address(&found).await?,
         })
     }
@@ -327,4 +329,10 @@ impl User {
             account: self.session.account.clone(),
         }
     }
+}
+
+/// The provider at which the user has signed on, if any.
+fn provider_of(session: &UserSession) -> Option<&str> {
+    let source = session.source.as_deref();
+    source.filter(|source| *source != DevicePassword::OWN_SOURCE)
 }

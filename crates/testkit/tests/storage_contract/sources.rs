@@ -363,7 +363,8 @@ async fn user_sessions_are_limited_and_end(g: Fixture) {
     assert_eq!((session.source.as_deref(), session.expires_at), (Some("sso"), after(2)));
 
     g.time.advance(2 * SECOND);
-    accounts.remove_user_session(&[3; 32]).await.unwrap();
+    assert!(accounts.remove_user_session(&[3; 32]).await.unwrap());
+    assert!(!accounts.remove_user_session(&[3; 32]).await.unwrap());
     assert_eq!([find(2).await, find(3).await], [None, None]);
     assert_eq!(accounts.delete_expired_user_sessions().await.unwrap(), 1);
 

@@ -1,0 +1,82 @@
+//! Opens the chat page without a second login, for somebody who has just typed the password on another page.
+//!
+//! The browser gets a login at the page for users, from which the chat page's own password follows. The console has
+//! another origin and cannot set that cookie. It gives the browser a ticket, which works once.
+
+use std::{net::IpAddr, time::Duration};
+
+use storage::DevicePassword;
+
+use super::{SelfService, User};
+use crate::{accounts::Password, logins::Token, lookup::find_account, operation::prelude::*};
+
+/// Time for the browser to load the chat page.
+const TICKET_LASTS: Duration = Duration::from_mins(2);
+
+impl Services {
+    /// Makes a ticket for the own account of an administrator, for [`SelfService::redeem_ticket`]. Call it only after a
+    /// recent proof of the password: a chat session can run an administrator's commands.
+    ///
+    /// # Errors
+    /// If the actor is not a person with an account, or the database fails.
+    #[crate::boxed]
+    pub async fn chat_ticket(&self, actor: &Actor) -> Result<Token, OpsError> {
+        let Actor::Account { jid, .. } = actor else {
+            return Err(actor.denied(text!("the server")));
+        };
+        let account = find_account(&self.storage, jid).await?;
+        let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+        let (ticket, expires_at) = (Token::new(), storage::later(self.now(), TICKET_LASTS));
+        let (accounts, account) = (self.storage.accounts(), (account.id, account.credentials_version));
+        let is_added = accounts
+            .add_user_session(&ticket.ticket_hash(), account, None, expires_at)
+            .await?;
+        is_added
+            .then_some(ticket)
+            .ok_or_else(|| auth::PasswordError::OutdatedLogin.into())
+    }
+}
+
+impl SelfService {
+    /// Uses a ticket up, and starts a login that opens the chat page. `None` if the ticket is used or has expired, or
+    /// if the browser's `present` login opens the chat page for this account already.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn redeem_ticket(&self, ticket: &Token, present: Option<&User>) -> Result<Option<Token>, OpsError> {
+        let (accounts, hash) = (self.services.storage.accounts(), ticket.ticket_hash());
+        let Some(found) = accounts.user_session(&hash).await? else {
+            return Ok(None);
+        };
+        let account = found.account;
+        let has_chat =
+            present.is_some_and(|user| user.session.account.id == account.id && user.session.source.is_some());
+        if !accounts.remove_user_session(&hash).await? || has_chat {
+            return Ok(None);
+        }
+        let account = (account.id, account.credentials_version);
+        self.start_login(account, Some(DevicePassword::OWN_SOURCE))
+            .await
+            .map(Some)
+    }
+
+    /// Starts a login that opens the chat page, for somebody who has just chosen this password. `None` if the account
+    /// cannot log in at the page for users from this address.
+    ///
+    /// # Errors
+    /// If the account is locked, the address is blocked, or the database fails.
+    #[crate::boxed]
+    pub async fn hand_over(&self, address: &str, password: &Password, from: IpAddr) -> Result<Option<Token>, OpsError> {
+        if !self.is_enabled() || !self.is_address_allowed(from) {
+            return Ok(None);
+        }
+        let (name, host) = address.split_once('@').unwrap_or_default();
+        let Some(account) = self.check_password(host, name, password, from).await? else {
+            return Ok(None);
+        };
+        self.start_login(account, Some(DevicePassword::OWN_SOURCE))
+            .await
+            .map(Some)
+    }
+}
