@@ -22,9 +22,10 @@ use tokio::{
 
 use crate::{
     bosh::BoshSession,
+    browser::Browser,
     chat_client::{Chatter, become_contacts, exchange_pictures, meet_in_room},
     chromium::{Chromium, https},
-    fixture::{Fixture, PASSWORD, home},
+    fixture::{Fixture, OTHER, PASSWORD, eventually, home},
     invite_page::account,
 };
 
@@ -81,8 +82,7 @@ fn the_page_appears_once_its_files_are_installed() -> Result<()> {
     guest
         .post_raw(&invitation, &account("nurse", PASSWORD))
         .says(200, "href=\"/chat?user=nurse%40localhost&#38;with=alice%40localhost\"");
-    let link = format!("href=\"http://localhost:{port}/chat?user=owner%40localhost\"");
-    owner.get("/welcome").says(200, &link);
+    owner.get("/welcome").says(200, "href=\"/chat\"");
 
     let script = guest.get("/chat/99.1.0/converse.min.js");
     script.says(200, "the client");
@@ -98,6 +98,88 @@ fn the_page_appears_once_its_files_are_installed() -> Result<()> {
     ] {
         assert_eq!(guest.get(path).status, 404, "{path}");
     }
+    Ok(())
+}
+
+/// The password with which the chat page logs this browser in, if it has one.
+fn chat_password(browser: &mut Browser) -> Option<String> {
+    let page = browser.get("/chat");
+    let (_, rest) = page.body.split_once("data-password=\"")?;
+    rest.split('"').next().map(str::to_owned)
+}
+
+#[test]
+fn a_ticket_from_the_console_opens_the_chat_once_and_only_after_a_recent_password() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    write_package(directory.path())?;
+    let fixture = server_with(&directory)?;
+    let ticket_of = |console: &mut Browser| {
+        let answer = console.get("/chat");
+        let (page, ticket) = answer.header("location").split_once("#ticket=").unwrap();
+        assert!(page.ends_with("/chat?user=reader%40localhost"), "{page}");
+        ticket.to_owned()
+    };
+    let mut console = fixture.logged_in("reader");
+    let ticket = ticket_of(&mut console);
+    let (mut browser, mut thief) = (fixture.guest()?, fixture.guest()?);
+    let as_cookie = format!("hearth-user={ticket}");
+    let page = thief.send("GET", "/chat", &[("Cookie", &as_cookie)], "");
+    assert!(!page.body.contains("data-password"), "a ticket is no login");
+    browser.post_raw("/account/ticket", &[("ticket", &ticket)]);
+    thief.post_raw("/account/ticket", &[("ticket", &ticket)]);
+    assert_eq!(chat_password(&mut thief), None);
+    let password = chat_password(&mut browser).context("the first browser is logged in")?;
+    browser.post_raw("/account/ticket", &[("ticket", &ticket_of(&mut console))]);
+    assert_eq!(
+        chat_password(&mut browser).as_ref(),
+        Some(&password),
+        "no second device"
+    );
+
+    let reader = format!("reader@{DOMAIN}");
+    assert_eq!(
+        fixture.stranger().log_in(&reader, &password).status,
+        401,
+        "it is for chat only"
+    );
+    browser
+        .post("/account", "/account/logout", &[])
+        .redirects_to("/account");
+    assert_eq!(chat_password(&mut browser), None);
+
+    fixture.hearth(&["property", "set", "console.proof_lasts_secs", "0"])?;
+    eventually(|| ticket_of(&mut console).is_empty())
+}
+
+#[test]
+fn the_pages_for_users_have_the_name_colour_and_logo_of_their_host() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    write_package(directory.path())?;
+    let logo = directory.path().join("our logo.svg");
+    fs::write(&logo, "<svg>a rose</svg>")?;
+    let home = home()?
+        .with(DIRECTORY, &directory.path().display().to_string())
+        .with(
+            "HEARTH_PROPERTIES__BRANDING__NAME",
+            &format!("Verona <Chat>\n{OTHER}=Mantua"),
+        )
+        .with("HEARTH_PROPERTIES__BRANDING__COLOR", "#0b57d0")
+        .with("HEARTH_PROPERTIES__BRANDING__LOGO", &logo.display().to_string());
+    let fixture = Fixture::over(home, None)?;
+    let invitation = fixture.link(&["invite", "--contact", &format!("alice@{DOMAIN}")])?;
+    let mut guest = fixture.guest()?;
+    for path in ["/chat", "/account", "/account/forgot", &invitation] {
+        guest
+            .get(path)
+            .says(200, "Verona &#60;Chat&#62;</title>")
+            .says(200, "href=\"/brand/accent/0b57d0\"")
+            .says(200, "src=\"/brand/logo/localhost\"");
+    }
+    guest
+        .get(&format!("/chat?user=carol@{OTHER}"))
+        .says(200, "<title>Mantua");
+    guest.get("/brand/accent/0b57d0").says(200, "--accent:#0b57d0");
+    guest.get("/brand/logo/localhost").says(200, "a rose");
     Ok(())
 }
 

@@ -8,10 +8,11 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use fantoccini::{Client, ClientBuilder, Locator, wd::WebDriverCompatibleCommand};
+use fantoccini::{Client, ClientBuilder, Locator, key::Key, wd::WebDriverCompatibleCommand};
 use hyper::Method;
 use hyper_util::client::legacy::connect::HttpConnector;
 use serde_json::{Map, Value, json};
@@ -72,6 +73,7 @@ pub(crate) struct Chromium {
     _driver: Guarded,
     /// Home directory of the browser.
     pub(crate) directory: TempDir,
+    actions: AtomicUsize,
 }
 
 /// Size, kind and colour scheme of a screen.
@@ -148,7 +150,17 @@ impl Chromium {
             page,
             _driver: driver,
             directory,
+            actions: AtomicUsize::new(0),
         })
+    }
+
+    /// Number of things that the user has done: addresses opened, clicks, and texts sent with the Enter key.
+    pub(crate) fn actions(&self) -> usize {
+        self.actions.load(Ordering::Relaxed)
+    }
+
+    fn count_action(&self) {
+        self.actions.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) async fn end(self) -> Result<()> {
@@ -158,7 +170,11 @@ impl Chromium {
     pub(crate) async fn type_into(&self, field: &str, text: &str) -> Result<()> {
         let field = self.page.find(Locator::Css(field)).await?;
         field.clear().await?;
-        Ok(field.send_keys(text).await?)
+        field.send_keys(text).await?;
+        if text.ends_with(char::from(Key::Enter)) {
+            self.count_action();
+        }
+        Ok(())
     }
 
     /// Clicks on an element as soon as it exists: the page may still be loading.
@@ -188,6 +204,7 @@ impl Chromium {
 
     /// Opens a page.
     pub(crate) async fn open(&self, url: &str) -> Result<()> {
+        self.count_action();
         self.page.goto(url).await?;
         while self.text().await?.contains(NETWORK_CHANGED) {
             self.page.goto(url).await?;
@@ -209,6 +226,7 @@ impl Chromium {
 
     /// Clicks on an element of a live page. Retries if an update replaces the element meanwhile.
     pub(crate) async fn click_live(&self, what: Locator<'_>) -> Result<()> {
+        self.count_action();
         let began = Instant::now();
         loop {
             let clicked = match self.page.find(what).await {

@@ -51,7 +51,9 @@ fn an_invitation_creates_one_account() -> Result<()> {
         page.header("content-security-policy")
             .contains("frame-ancestors 'none'")
     );
-    guest.send("GET", &path, &[ANDROID], "").says(200, "Conversations");
+    let on_phone = guest.send("GET", &path, &[ANDROID], "");
+    on_phone.says(200, "Conversations").says(200, "name=\"password\"");
+    assert!(!on_phone.body.contains("<details"), "{}", on_phone.body);
     guest
         .send("GET", &path, &[("Accept-Language", "de")], "")
         .says(200, "lädt Sie zum Chatten ein");
@@ -63,6 +65,12 @@ fn an_invitation_creates_one_account() -> Result<()> {
     ] {
         guest.post_raw(&path, &fields).says(422, words);
     }
+    let in_two_lines = [
+        ("name", "juliet"),
+        ("full_name", "Juliet\nCapulet"),
+        ("password", PASSWORD),
+    ];
+    guest.post_raw(&path, &in_two_lines).says(422, "in one line");
     let foreign = [
         ("Origin", "https://evil.test"),
         ("Content-Type", "application/x-www-form-urlencoded"),
@@ -89,7 +97,9 @@ fn a_link_sets_a_new_password_once() -> Result<()> {
     guest.get(&path).says(200, "New password for owner@localhost");
     let fields = [("password", "Mir wölle bleiwe")];
     guest.post_raw(&path, &fields).says(200, "Your new password is set");
-    guest.post_raw(&path, &fields).says(404, "was used already");
+    let used = guest.post_raw(&path, &fields);
+    used.says(404, "This link no longer works");
+    assert!(!used.body.contains("Invitation"), "{}", used.body);
     let owner = format!("owner@{DOMAIN}");
     assert_eq!(fixture.stranger().log_in(&owner, PASSWORD).status, 401);
     fixture.stranger().log_in(&owner, "Mir wölle bleiwe").redirects_to("/");

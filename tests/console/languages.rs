@@ -148,9 +148,15 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
         let fill = |path: String, (hole, value): &(&str, String)| path.replace(hole, value);
         values.iter().fold(route.path.to_owned(), fill)
     });
-    // Left out: event streams, which do not end; downloads, which are no pages; a single session, as nobody is connected;
+    // Left out: event streams, which do not end; downloads and redirects, which are no pages; a single session, as nobody is connected;
     // and published nodes, as there are none.
-    let left_out = ["/audit/export", "/statistics/export", "/logs/download", "/sessions/one"];
+    let left_out = [
+        "/chat",
+        "/audit/export",
+        "/statistics/export",
+        "/logs/download",
+        "/sessions/one",
+    ];
     let shown = paths.filter(|path| {
         !path.ends_with("/events") && !path.ends_with("/published/node") && !left_out.contains(&&**path)
     });

@@ -227,6 +227,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/audit/export", SERVER),
     ("POST", "/administrators/second-factor", OWNER),
     ("GET", "/welcome", ALL),
+    ("GET", "/chat", ALL),
     ("GET", "/me", ALL),
     ("GET", "/me/confirmed", ALL),
     ("GET", "/me/second-factor", ALL),

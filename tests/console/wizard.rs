@@ -46,7 +46,7 @@ async fn open_link(browser: &Chromium, console: &str, server: &Server) -> Result
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_wizard_leads_from_a_new_server_to_two_people_chatting() -> Result<()> {
+async fn the_wizard_leads_from_its_link_to_the_first_message_in_six_actions() -> Result<()> {
     chat_page::require_client()?;
     let server = block_in_place(|| unconfigured()?.start())?;
     let console = format!("http://{}", server.addresses().admin.context("the console listens")?);
@@ -61,16 +61,18 @@ async fn the_wizard_leads_from_a_new_server_to_two_people_chatting() -> Result<(
     browser.click("button[value=database]").await?;
     browser.until("SQLite needs no setup").await?;
     browser.check_layout(SCREENS, "setup-database").await?;
-    browser.open(&format!("{console}/setup/domain")).await?;
+
+    let detours = browser.actions();
+    open_link(&browser, &console, &server).await?;
     browser.click("button[value=go]").await?;
     browser.until("Step 2 of 2").await?;
     browser.check_layout(SCREENS, "setup-account").await?;
 
     create_administrator(&browser).await?;
     browser.check_layout(&[DESKTOP], "welcome").await?;
-    browser.open(&format!("{console}/setup")).await?;
-    browser.until("Log in").await?;
-    invite_and_chat(browser, &console).await
+    let actions = invite_and_chat(browser).await? - detours;
+    ensure!(actions == 6, "{actions} actions from the link to the first message");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -86,7 +86,7 @@ fn the_package_leads_to_two_people_chatting_and_keeps_their_data() -> Result<()>
             browser.open(&link).await?;
             browser.click("button[value=go]").await?;
             first_chat::create_administrator(&browser).await?;
-            first_chat::invite_and_chat(browser, "http://127.0.0.1:9090").await
+            first_chat::invite_and_chat(browser).await.map(drop)
         })?;
         let data = machine.prints(DATA, "She speaks")?;
         ensure!(data.contains("/var/lib/hearth/files/"), "{data}");

@@ -1,8 +1,18 @@
 // Starts the chat client, Converse.js. Its own script has been loaded before.
-// After single sign-on, the page has an address and a password for this browser.
-const { domain, files, language, uploads, jid, password, csrf } = document.body.dataset;
+// After single sign-on or a hand-over from another page, the page has an address and a password for this browser.
+const { domain, files, language, uploads, jid, password, csrf, usersMayInvite } = document.body.dataset;
 const query = new URLSearchParams(location.search);
 const [user, contact] = [jid ?? query.get("user"), query.get("with")];
+
+// The console leads here with a ticket, which may be empty. The page is loaded again in both cases: a browser that comes
+// from another site does not send its cookies.
+const ticket = new URLSearchParams(location.hash.slice(1)).get("ticket");
+if (ticket !== null) {
+  history.replaceState(null, "", location.pathname + location.search);
+  await fetch("/account/ticket", { method: "POST", body: new URLSearchParams({ ticket }) }).catch(console.error);
+  location.replace(location.href);
+  await new Promise(() => {});
+}
 
 // COMPAT(Converse.js, 14): otherwise it logs in the last user of this browser, whoever the link is for.
 const LAST_USER = "conversejs-session-jid";
@@ -23,18 +33,79 @@ function atThisOrigin(link) {
 const plainFetch = window.fetch;
 window.fetch = (link, options) => plainFetch(atThisOrigin(link), options);
 
+const INVITE = "urn:xmpp:invite#invite";
+const CREATE_ACCOUNT = "urn:xmpp:invite#create-account";
+
+const copyOf = (template) => document.getElementById(template).content.cloneNode(true);
+
+// An element that shows a template of this page.
+const elementWith = (template) =>
+  class extends HTMLElement {
+    connectedCallback() {
+      this.replaceChildren(copyOf(template));
+    }
+  };
+
+// What a user can do while no chat is open.
+function startPanel({ api, session }) {
+  const { Model, stx } = converse.env;
+  const panel = document.createElement("section");
+  panel.className = "start";
+  panel.append(copyOf("brand"), copyOf("start"));
+  const part = (selector) => panel.querySelector(selector);
+  const actions = {
+    write: (event) => api.modal.show("converse-new-chat-modal", { model: new Model() }, event),
+    room: (event) => api.modal.show("converse-add-muc-modal", { model: new Model() }, event),
+    // XEP-0401 §5.1.
+    async invite() {
+      const request = stx`<iq xmlns="jabber:client" type="set" to="${session.get("domain")}">
+        <command xmlns="http://jabber.org/protocol/commands" action="execute" node="${INVITE}"/></iq>`;
+      const answer = await api.sendIQ(request, undefined, false);
+      const link = answer?.querySelector("field[var=landing-url] value")?.textContent;
+      part("code").textContent = link;
+      part(".invitation").hidden = !link;
+      part(".failure").hidden = Boolean(link);
+    },
+    async copy({ target }) {
+      await navigator.clipboard.writeText(part("code").textContent);
+      target.textContent = target.dataset.copied;
+    },
+  };
+  panel.addEventListener("click", (event) => actions[event.target.dataset.action]?.(event));
+  api.listen.on("connected", async () => {
+    part(".invitation").hidden = true;
+    const commands = await api.adhoc.getCommands(session.get("domain"));
+    const needed = usersMayInvite === undefined ? CREATE_ACCOUNT : INVITE;
+    part("[data-action=invite]").hidden = !commands.some(({ node }) => node === needed);
+  });
+  return panel;
+}
+
+// Somebody with one contact, such as the first administrator, gets that chat opened.
+function openOnlyContact({ api, state }) {
+  const only = state.roster.length === 1 && state.roster.at(0);
+  const hasChat = state.chatboxes.some((chat) => chat.id !== "controlbox");
+  if (only && only.get("subscription") === "both" && !hasChat) api.chats.open(only.id, {}, true);
+}
+
 converse.plugins.add("hearth", {
   initialize() {
     const { api, exports, session } = this._converse;
     // The client's own footer of the login page loads pictures from another site.
+    api.elements.define("converse-footer", elementWith("login-links"));
+    api.elements.define("converse-brand-logo", elementWith("brand"));
+    const start = startPanel(this._converse);
     api.elements.define(
-      "converse-footer",
-      class extends HTMLElement {
-        connectedCallback() {
-          this.replaceChildren(document.getElementById("login-links").content.cloneNode(true));
+      "converse-roster",
+      class extends api.elements.registry["converse-roster"] {
+        render() {
+          return converse.env.html`${super.render()}${start}`;
         }
       },
     );
+    for (const event of ["rosterContactsFetched", "rosterPush"]) {
+      api.listen.on(event, () => api.waitUntil("chatBoxesFetched").then(() => openOnlyContact(this._converse)));
+    }
     // Otherwise the next person at this browser would only have to reload the page.
     api.listen.on("logout", async () => {
       if (!password) return;
@@ -76,7 +147,10 @@ converse.initialize({
   // The password of a browser works with PLAIN only.
   ...(password && { password, auto_login: true, connection_options: { mechanisms: [converse.env.Strophe.SASLPlain] } }),
   auto_join_private_chats: contact ? [contact] : [],
-  i18n: language || undefined,
+  // The client has no language "zh", and then would not find Chinese for "zh" or "zh-Hans".
+  i18n: /^zh(-Hans.*|-CN|-SG)?$/i.test(language || navigator.language) ? "zh_CN" : language || undefined,
+  // One theme, whose colours chat.css sets for light and dark.
+  dark_theme: "classic",
   // People get an account by an invitation.
   allow_registration: false,
   muc_nickname_from_jid: true,

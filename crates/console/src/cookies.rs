@@ -24,6 +24,8 @@ pub(crate) enum Cookie {
     Setup,
     /// Domain chosen during setup, encoded.
     SetupDomain,
+    /// Token of the invitation that the setup has made, for the welcome page.
+    Invitation,
     /// The selected language.
     Language,
     /// Name of the browser's time zone. The script of the pages sets it.
@@ -49,6 +51,8 @@ impl Cookie {
             (Self::Setup, Channel::Plain) => "hearth-console-setup",
             (Self::SetupDomain, Channel::Tls) => "__Host-hearth-setup-domain",
             (Self::SetupDomain, Channel::Plain) => "hearth-console-setup-domain",
+            (Self::Invitation, Channel::Tls) => "__Host-hearth-invitation",
+            (Self::Invitation, Channel::Plain) => "hearth-console-invitation",
             (Self::Language, Channel::Tls) => "__Host-hearth-language",
             (Self::Language, Channel::Plain) => "hearth-console-language",
             (Self::TimeZone, _) => "hearth-time-zone",

@@ -25,12 +25,14 @@
 //! | pages for invited people, who have no login | `invite/` |
 //! | the page for users | `self_service/` |
 //! | single sign-on, for the console and for users | `sign_on` |
+//! | a host's name, colour and logo on the pages for users | `brand` |
 //! | the chat page | `chat/` |
 //! | start page at the address for web clients | `start_page` |
 //! | chat apps to install | `chat_apps` |
 
 mod assets;
 mod auth;
+mod brand;
 mod chart;
 mod chat;
 mod chat_apps;

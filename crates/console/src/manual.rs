@@ -43,6 +43,7 @@ const CHAPTERS: &[(&str, &str)] = &[
     ("/blocklist", "public-server.html#block-addresses-and-domains"),
     ("/certificates/acme", "certificates.html#automatic-certificates-acme"),
     ("/certificates", "certificates.html"),
+    ("/chat", "clients.html#the-chat-page"),
     ("/cluster/nodes", "cluster.html#look-after-the-servers"),
     ("/cluster/outages", "monitoring.html#outages"),
     ("/cluster/charts", "monitoring.html#charts"),

@@ -134,6 +134,7 @@ const ADMINISTRATION: &[Section] = &[
 const OTHERS: &[Page] = &[
     ("/backups", Label("Backups")),
     ("/sessions/announce", Label("Announcement")),
+    ("/chat", Label("Chat page")),
     ("/me", Label("Your account")),
 ];
 
@@ -237,6 +238,7 @@ const SEARCH_WORDS: &[Page] = &[
         "/sessions/announce",
         Label("send a message to all users everybody broadcast news##search"),
     ),
+    ("/chat", Label("open web client browser write converse##search")),
     ("/me", Label("my password second factor two-factor 2fa##search")),
 ];
 

@@ -13,7 +13,7 @@ use ops::{Actor, Operation, OpsError, Page, Services, hosts::ListDomains};
 use crate::{
     Console,
     auth::CurrentUser,
-    cookies,
+    cookies::{self, Cookie},
     error_page::{self, PlainError},
     fields::{Fields, address},
     frame::Frame,
@@ -56,6 +56,8 @@ pub(crate) struct PageRequest {
     pub(crate) form: Fields,
     /// Scheme, host and port of the console, as the browser has them.
     pub(crate) origin: String,
+    /// Token of the invitation that the setup has made in this browser.
+    pub(crate) first_invitation: Option<String>,
     path: String,
     params: HashMap<String, String>,
 }
@@ -83,6 +85,9 @@ impl FromRequestParts<Console> for PageRequest {
             query: Fields::parse(parts.uri.query().unwrap_or_default().as_bytes()),
             form: parts.extensions.get::<Fields>().cloned().unwrap_or_default(),
             origin: request_checks::origin(console.channel, parts),
+            first_invitation: Cookie::Invitation
+                .read(&parts.headers, console.channel)
+                .map(str::to_owned),
             path: parts.uri.path().to_owned(),
             params,
         })

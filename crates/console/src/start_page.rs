@@ -6,7 +6,7 @@ use askama::Template;
 use axum::{
     Router,
     extract::{Request, State},
-    http::{HeaderMap, StatusCode},
+    http::StatusCode,
     middleware::{Next, from_fn, from_fn_with_state},
     response::{IntoResponse, Redirect, Response},
     routing::get,
@@ -14,7 +14,9 @@ use axum::{
 use ops::self_service::SelfService;
 
 use crate::{
-    Channel, assets, chat,
+    Channel,
+    brand::Brand,
+    chat,
     chat_apps::Device,
     error_page::{self, rendered},
     language::{self, filters, t},
@@ -24,8 +26,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "start_page.html")]
 struct StartPage {
-    style: &'static str,
-    icon: &'static str,
+    brand: Brand,
     device: Device,
     has_account_page: bool,
 }
@@ -50,14 +51,18 @@ async fn add_security_headers(request: Request, next: Next) -> Response {
 }
 
 /// Leads to the chat page. Where that is missing, a page says how to chat.
-async fn start(State(self_service): State<Arc<SelfService>>, headers: HeaderMap) -> Response {
-    if self_service.services().chat_page.package().await.is_some() {
+async fn start(State(self_service): State<Arc<SelfService>>, request: Request) -> Response {
+    let page = &self_service.services().chat_page;
+    let (host, device) = (
+        request_checks::host_of(&request).unwrap_or_default(),
+        Device::of(request.headers()),
+    );
+    if page.package().await.is_some() {
         return Redirect::to(chat::PATH).into_response();
     }
     rendered(&StartPage {
-        style: assets::style(),
-        icon: assets::icon(),
-        device: Device::of(&headers),
+        brand: Brand::of(page, &page.domain_at(&host)),
+        device,
         has_account_page: self_service.is_enabled(),
     })
 }

@@ -33,8 +33,17 @@ const TYPES: [(&str, &str); 14] = [
 
 /// Sends the file at a path below the directory, with this `Cache-Control`. `None` if there is no such file.
 pub(crate) async fn send(directory: &Path, path: &str, caching: &'static str) -> Option<Response> {
-    let headers = [(CONTENT_TYPE, type_of(path)?), (CACHE_CONTROL, caching)];
-    let file = File::open(directory.join(path)).await.ok()?;
+    send_as(&directory.join(path), type_of(path)?, caching).await
+}
+
+/// Like [`send`], for a file that an owner has named.
+pub(crate) async fn send_file(file: &Path, caching: &'static str) -> Option<Response> {
+    send_as(file, type_of_end(file.extension()?.to_str()?)?, caching).await
+}
+
+async fn send_as(file: &Path, kind: &'static str, caching: &'static str) -> Option<Response> {
+    let headers = [(CONTENT_TYPE, kind), (CACHE_CONTROL, caching)];
+    let file = File::open(file).await.ok()?;
     let metadata = file.metadata().await.ok().filter(std::fs::Metadata::is_file)?;
     let length = [(CONTENT_LENGTH, metadata.len().to_string())];
     let content = Body::from_stream(ReaderStream::with_capacity(file, CHUNK_BYTES));
@@ -44,6 +53,10 @@ pub(crate) async fn send(directory: &Path, path: &str, caching: &'static str) ->
 /// Type of the file at a path below the directory. `None` if there cannot be one.
 fn type_of(path: &str) -> Option<&'static str> {
     let (_, end) = path.rsplit_once('.').filter(|_| is_inside(path))?;
+    type_of_end(end)
+}
+
+fn type_of_end(end: &str) -> Option<&'static str> {
     let known = TYPES.iter().find(|(known, _)| *known == end);
     known.map(|(_, kind)| *kind)
 }

@@ -49,8 +49,8 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "about",
         title: Label("Information for users"),
-        about: Label("Greetings, contact addresses, and news about outages."),
-        prefixes: &["greetings.", "contacts.", "outage_status.", "provider."],
+        about: Label("Name, colour and logo, greetings, contact addresses, and news about outages."),
+        prefixes: &["branding.", "greetings.", "contacts.", "outage_status.", "provider."],
     },
     Topic {
         slug: "privacy",

@@ -7,6 +7,8 @@ use protocol::Jid;
 use setting::Properties;
 use transport::PublicUrl;
 
+use crate::branding::{Branding, BrandingSettings};
+
 /// The chat page of this server, for those who link to it or serve it.
 #[derive(Clone)]
 pub struct ChatPage {
@@ -33,6 +35,9 @@ pub struct ChatPageSettings {
     #[property("http.chat_page", "Offer a chat page in the browser")]
     #[default(true)]
     pub is_enabled: bool,
+    /// Names, colours and logos of the hosts.
+    #[properties]
+    pub branding: BrandingSettings,
 }
 
 /// The file of the package that the page loads first.
@@ -77,6 +82,12 @@ impl ChatPage {
         named.or(domains.first()).cloned().unwrap_or_default()
     }
 
+    /// Name, colour and logo of a host, for this page and the other pages for its users.
+    #[must_use]
+    pub fn branding(&self, domain: &str) -> Branding {
+        self.parts.settings.load().branding.of(domain)
+    }
+
     /// Address at which the users of a domain reach this server, without a slash at the end. The page is at `/chat`
     /// below it, and uploaded files are there, too.
     #[must_use]
@@ -103,7 +114,10 @@ mod tests {
         ChatPage::new(ChatPageParts {
             directories,
             domains: Arc::new(ArcSwap::from_pointee(domains)),
-            settings: Arc::new(ArcSwap::from_pointee(ChatPageSettings { is_enabled })),
+            settings: Arc::new(ArcSwap::from_pointee(ChatPageSettings {
+                is_enabled,
+                ..ChatPageSettings::default()
+            })),
             public_url: Arc::new(PublicUrl::new(Some(7443))),
         })
     }

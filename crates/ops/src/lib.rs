@@ -17,6 +17,7 @@ pub mod access;
 pub mod accounts;
 pub mod audit;
 pub mod backup;
+pub mod branding;
 pub mod certificates;
 pub mod chat_page;
 pub mod cluster;

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | the page, and what its scripts may do | here |
 //! | the files of the client | `files` |
-//! | settings of the client | `/web/assets/chat.js` |
+//! | settings of the client, and what it shows first | `/web/assets/chat.js` |
 
 mod files;
 
@@ -29,6 +29,7 @@ use ops::{OpsError, chat_page::ChatPage, self_service::SelfService};
 
 use crate::{
     Channel, assets,
+    brand::Brand,
     cookies::Cookie,
     error_page::{self, rendered},
     fields::{self, Fields},
@@ -49,7 +50,7 @@ struct ChatPages {
 #[derive(Template)]
 #[template(path = "chat.html")]
 struct Page<'a> {
-    icon: &'static str,
+    brand: Brand,
     style: &'static str,
     script: &'static str,
     domain: &'a str,
@@ -61,11 +62,13 @@ struct Page<'a> {
     /// speaks more languages than these pages.
     language: &'a str,
     has_account_page: bool,
+    /// Whether every user can invite people who have no account.
+    users_may_invite: bool,
     providers: Vec<Link>,
     signed_on: Option<SignedOn>,
 }
 
-/// The login of a user who has come by single sign-on. The client uses it without asking.
+/// The login of a user who has come by single sign-on or a hand-over. The client uses it without asking.
 struct SignedOn {
     jid: String,
     password: String,
@@ -132,7 +135,14 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         );
     };
     let requested = requested_host(&headers);
-    let domain = page.domain_at(requested.as_ref().map_or("", Authority::host));
+    // Several hosts may share one address. Then the user in the link tells the host.
+    let users_host = query.raw("user").split_once('@').map(|(_, host)| host);
+    let users_host = users_host.filter(|host| page.domain_at(host) == *host);
+    let domain = page.domain_at(
+        users_host
+            .or(requested.as_ref().map(Authority::host))
+            .unwrap_or_default(),
+    );
     let uploads = page.origin(&domain);
     let has_account_page = self_service.is_enabled() && peer.is_some_and(|peer| self_service.is_address_allowed(peer));
     let signed_on = match pages.signed_on(&headers, query.raw("user")).await {
@@ -147,7 +157,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
     );
     providers.retain(|_| has_account_page);
     let html = rendered(&Page {
-        icon: assets::icon(),
+        brand: Brand::of(page, &domain),
         style: assets::chat_style(),
         script: assets::chat_script(),
         domain: &domain,
@@ -155,6 +165,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         uploads: &uploads,
         language: Cookie::Language.read(&headers, *channel).unwrap_or_default(),
         has_account_page,
+        users_may_invite: self_service.services().invitations.settings.load().users_may_invite,
         providers,
         signed_on,
     });
@@ -163,7 +174,7 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
 }
 
 impl ChatPages {
-    /// The login by single sign-on that this browser has, unless the link is for another user.
+    /// The login that this browser has, unless the link is for another user.
     async fn signed_on(&self, headers: &HeaderMap, wanted: &str) -> Result<Option<SignedOn>, OpsError> {
         let user = self_service::user(&self.self_service, self.channel, headers).await?;
         let Some(user) = user.filter(|user| ["", user.jid.as_str()].contains(&wanted)) else {

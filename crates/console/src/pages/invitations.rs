@@ -46,6 +46,7 @@ struct Page {
     made: Option<NewLink>,
     form: InvitationForm,
     paging: Paging,
+    has_chat: bool,
     error: Option<String>,
 }
 
@@ -63,9 +64,9 @@ struct Row {
 }
 
 /// A new link. It is shown only once.
-struct NewLink {
-    links: CreatedInvitation,
-    picture: Option<Picture>,
+pub(super) struct NewLink {
+    pub(super) links: CreatedInvitation,
+    pub(super) picture: Option<Picture>,
 }
 
 /// Fields of the form as they were sent.
@@ -175,6 +176,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         paging: Paging::new(request.query.raw("before"), next, |before| {
             address("/invitations", &[("host", &host), ("before", before)])
         }),
+        has_chat: request.services().chat_page.package().await.is_some(),
         error,
         host,
     };

@@ -12,7 +12,8 @@ use ops::{
 
 use super::{Answer, PATH, Visit, error_text, login};
 use crate::{
-    assets, chat,
+    brand::Brand,
+    chat,
     chat_apps::Device,
     error_page::{rendered, rendered_with},
     fields::address,
@@ -26,8 +27,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "user_account.html")]
 struct Page<'a> {
-    style: &'static str,
-    icon: &'static str,
+    brand: Brand,
     jid: &'a str,
     csrf: String,
     account: OwnAccount,
@@ -42,8 +42,7 @@ struct Page<'a> {
 #[derive(Template)]
 #[template(path = "user_device.html")]
 struct DevicePage<'a> {
-    style: &'static str,
-    icon: &'static str,
+    brand: Brand,
     jid: &'a str,
     name: &'a str,
     password: &'a str,
@@ -81,8 +80,7 @@ pub(super) async fn add_device(visit: Visit, user: User) -> Answer {
     // Conversations and the apps that are made from it set up an account from this text.
     let for_apps = serde_json::json!({"protocol": "xmpp", "address": jid, "password": password});
     Ok(rendered(&DevicePage {
-        style: assets::style(),
-        icon: assets::icon(),
+        brand: visit.brand_of(&user),
         jid,
         name: &name,
         password: &password,
@@ -137,8 +135,7 @@ async fn show(visit: &Visit, user: &User, error: Option<OpsError>) -> Answer {
     providers.retain(|_| account.is_in_source && !account.can_add_device);
     let notice = NOTICES.into_iter().find(|(word, _)| *word == visit.fields.raw("done"));
     let page = Page {
-        style: assets::style(),
-        icon: assets::icon(),
+        brand: visit.brand_of(user),
         jid: user.jid.as_str(),
         csrf: user.token.csrf(),
         chat: services

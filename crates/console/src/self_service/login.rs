@@ -7,11 +7,11 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse, Redirect, Response},
 };
-use ops::{OpsError, self_service::User};
+use ops::{OpsError, logins::Token, self_service::User};
 
 use super::{Answer, PATH, Visit, error_text};
 use crate::{
-    assets,
+    brand::Brand,
     cookies::{self, Cookie},
     error_page::{self, rendered},
     language::filters,
@@ -21,8 +21,7 @@ use crate::{
 #[derive(Template)]
 #[template(path = "user_login.html")]
 struct LoginPage<'a> {
-    style: &'static str,
-    icon: &'static str,
+    brand: Brand,
     host: &'a str,
     address: String,
     providers: Vec<Link>,
@@ -32,8 +31,7 @@ struct LoginPage<'a> {
 #[derive(Template)]
 #[template(path = "user_forgot.html")]
 struct ForgotPage<'a> {
-    style: &'static str,
-    icon: &'static str,
+    brand: Brand,
     host: &'a str,
     /// Whether this server sends such links.
     is_offered: bool,
@@ -43,8 +41,7 @@ struct ForgotPage<'a> {
 /// The login form.
 pub(super) fn show(visit: &Visit, status: StatusCode, error: Option<String>) -> Response {
     let page = LoginPage {
-        style: assets::style(),
-        icon: assets::icon(),
+        brand: visit.brand(),
         host: &visit.host,
         address: visit.fields.get("address"),
         providers: sign_on::user_links(visit.ops().services(), &visit.host, PATH),
@@ -62,6 +59,16 @@ pub(super) async fn log_in(visit: Visit) -> Answer {
             Err(error) => show(&visit, error_page::status(&error), Some(error_text(&error))),
         },
     )
+}
+
+/// Takes the ticket with which the console has led a browser to the chat page.
+pub(super) async fn redeem_ticket(visit: Visit) -> Answer {
+    let token = match Token::read(visit.fields.raw("ticket")) {
+        Some(ticket) => visit.ops().redeem_ticket(&ticket, visit.user().await?.as_ref()).await?,
+        None => None,
+    };
+    let cookie = token.and_then(|token| Cookie::User.set(&token.reveal(), visit.pages.channel));
+    Ok(cookies::with(cookie, StatusCode::NO_CONTENT))
 }
 
 pub(super) async fn log_out(visit: Visit, user: User) -> Answer {
@@ -123,8 +130,7 @@ pub(super) async fn forgot(visit: Visit) -> Answer {
 
 fn show_forgot(visit: &Visit, is_sent: bool) -> Response {
     rendered(&ForgotPage {
-        style: assets::style(),
-        icon: assets::icon(),
+        brand: visit.brand(),
         host: &visit.host,
         is_offered: visit.ops().offers_reset(),
         is_sent,

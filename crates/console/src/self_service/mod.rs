@@ -30,6 +30,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::{
     Channel,
+    brand::Brand,
     cookies::{self, Cookie},
     error_page,
     fields::Fields,
@@ -72,6 +73,7 @@ pub fn account_pages(ops: Arc<SelfService>, channel: Channel, changes: &TaskTrac
         .route(PATH, page(account::page))
         .route("/account/", page(account::page))
         .route("/account/login", form(login::log_in))
+        .route("/account/ticket", form(login::redeem_ticket))
         .route("/account/logout", user_form(login::log_out))
         .route("/account/forgot", page(login::forgot_page).merge(form(login::forgot)))
         .route("/account/devices", user_form(account::add_device))
@@ -182,6 +184,16 @@ impl Visit {
 
     async fn user(&self) -> Result<Option<User>, OpsError> {
         user(self.ops(), self.pages.channel, &self.parts.headers).await
+    }
+
+    /// The look of the host at this address.
+    fn brand(&self) -> Brand {
+        Brand::of(&self.ops().services().chat_page, &self.host)
+    }
+
+    /// The look of a user's own host.
+    fn brand_of(&self, user: &User) -> Brand {
+        Brand::of(&self.ops().services().chat_page, user.jid.domain())
     }
 
     fn password(&self, field: &str) -> Password {

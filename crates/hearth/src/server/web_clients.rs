@@ -44,8 +44,7 @@ impl Startup<'_> {
         let self_service = Arc::new(SelfService::new(Arc::clone(services), for_users));
         for (listeners, tls, channel) in [(plain, None, Channel::Plain), (encrypted, Some(tls), Channel::Tls)] {
             let tasks = &self.background.tasks;
-            let (invitations, chat_page) = (services.invitations.clone(), services.chat_page.clone());
-            let user_pages = ::console::invite_pages(invitations, chat_page, channel, tasks)
+            let user_pages = ::console::invite_pages(Arc::clone(&self_service), channel, tasks)
                 .merge(::console::chat_pages(Arc::clone(&self_service), channel))
                 .merge(::console::account_pages(Arc::clone(&self_service), channel, tasks));
             let pages = ClientPages {

@@ -461,15 +461,7 @@ async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsE
         }
     };
     let stored = cx.storage.invitations().get(id).await?.ok_or(OpsError::NoInvitation)?;
-    let is_local = cx.invitations.public_url.is_local(&stored.domain);
-    let OpenInvitation { info, page, uri } = cx.invitations.with_links(stored, &token);
-    Ok(CreatedInvitation {
-        id: info.id,
-        page,
-        uri,
-        is_local,
-        expires_at: info.expires_at,
-    })
+    Ok(cx.invitations.created(stored, &token))
 }
 
 /// The localpart of a new account. No source of accounts may have it, nor a deleted account.

@@ -5,12 +5,12 @@ use std::{net::IpAddr, sync::Arc};
 use arc_swap::ArcSwap;
 use auth::{Applicant, Authenticator, InvitationToken, LoginKind, RegistrationError};
 use protocol::{
-    Jid,
+    Element, Jid, ns,
     xep::pre_auth::{register_uri, roster_uri},
 };
 use setting::Properties;
 use storage::{AccountId, Invitation, InvitationPurpose, Storage};
-use text::Translatable;
+use text::{Translatable, text};
 use transport::PublicUrl;
 
 use crate::{
@@ -19,6 +19,9 @@ use crate::{
     lookup::account_address,
     sessions::{CloseReason, SessionControl},
 };
+
+/// Longest name of a person, in characters.
+const FULL_NAME_CHARS_MAX: usize = 100;
 
 /// The links of invitations, and their use.
 #[derive(Clone)]
@@ -72,7 +75,29 @@ impl Invitations {
         Ok(self.with_links(invitation, &token))
     }
 
-    pub(super) fn with_links(&self, invitation: Invitation, token: &InvitationToken) -> OpenInvitation {
+    /// The links of a valid invitation again, for an administrator who has its token.
+    ///
+    /// # Errors
+    /// If there is none, or the database fails.
+    #[crate::boxed]
+    pub async fn links(&self, token: &str) -> Result<super::CreatedInvitation, OpsError> {
+        let (token, invitation) = self.found(token).await?;
+        Ok(self.created(invitation, &token))
+    }
+
+    pub(super) fn created(&self, invitation: Invitation, token: &InvitationToken) -> super::CreatedInvitation {
+        let is_local = self.public_url.is_local(&invitation.domain);
+        let OpenInvitation { info, page, uri } = self.with_links(invitation, token);
+        super::CreatedInvitation {
+            id: info.id,
+            page,
+            uri,
+            is_local,
+            expires_at: info.expires_at,
+        }
+    }
+
+    fn with_links(&self, invitation: Invitation, token: &InvitationToken) -> OpenInvitation {
         OpenInvitation {
             page: format!("{}/invite/{}", self.public_url.of(&invitation.domain), token.reveal()),
             uri: client_uri(&invitation, token),
@@ -80,17 +105,18 @@ impl Invitations {
         }
     }
 
-    /// Creates an account with an invitation. If that names a name, `name` is ignored. Returns the new address, and
-    /// whether the account waits for approval.
+    /// Creates an account with an invitation. If that names a name, `name` is ignored. `full_name` is for the vCard, and
+    /// may be empty. Returns the new address, and whether the account waits for approval.
     ///
     /// # Errors
-    /// If the invitation is not valid, the name is taken, the password cannot be used, or there are too many
-    /// registrations.
+    /// If the invitation is not valid, the name is taken, the full name or the password cannot be used, or there are
+    /// too many registrations.
     #[crate::boxed]
     pub async fn register(
         &self,
         token: &str,
         name: &str,
+        full_name: &str,
         password: &Password,
         from: IpAddr,
     ) -> Result<(String, bool), OpsError> {
@@ -100,6 +126,13 @@ impl Invitations {
         }
         if self.authenticator.is_address_blocked(LoginKind::Xmpp, from) {
             return Err(OpsError::TooManyTries);
+        }
+        let is_unprintable = |letter: char| letter.is_control() || matches!(letter, '\u{fffe}' | '\u{ffff}');
+        if full_name.chars().count() > FULL_NAME_CHARS_MAX || full_name.contains(is_unprintable) {
+            return Err(OpsError::Field(text!(
+                "write your name in one line of up to {max} characters",
+                max = FULL_NAME_CHARS_MAX
+            )));
         }
         let name = invitation.localpart.as_deref().unwrap_or_else(|| name.trim());
         let (jid, _) = account_address(&format!("{name}@{}", invitation.domain))?;
@@ -113,7 +146,7 @@ impl Invitations {
         };
         let prepared = self.authenticator.prepare_registration(applicant).await;
         let registered = prepared.map_err(refusal)?.complete().await.map_err(refusal)?;
-        self.welcome(registered.account, &jid, &invitation).await;
+        self.welcome(registered.account, &jid, full_name, &invitation).await;
         Ok((jid.to_string(), registered.is_waiting))
     }
 
@@ -153,9 +186,16 @@ impl Invitations {
         Ok((token, found.ok_or(OpsError::NoInvitation)?))
     }
 
-    /// Makes the new account known to the router, and gives it its first contact.
-    async fn welcome(&self, id: AccountId, jid: &Jid, invitation: &Invitation) {
+    /// Makes the new account known to the router, and gives it its name and its first contact.
+    async fn welcome(&self, id: AccountId, jid: &Jid, full_name: &str, invitation: &Invitation) {
         self.sessions.forget(jid);
+        // The name comes first, because the inviter's client asks for it as soon as it has the contact.
+        if !full_name.is_empty() {
+            let card = Element::new("vCard", ns::VCARD).child(Element::new("FN", ns::VCARD).text(full_name));
+            if let Err(error) = self.sessions.change(jid, id, card).await {
+                tracing::warn!(account = %jid, %error, "could not store the name of a new account");
+            }
+        }
         if let Some((inviter, address)) = &invitation.account
             && let Ok(address) = address.parse::<Jid>()
         {

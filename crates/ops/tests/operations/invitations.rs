@@ -49,7 +49,10 @@ impl World {
     }
 
     async fn register(&self, token: &str, name: &str) -> Result<String, OpsError> {
-        let registered = self.invitations.register(token, name, &password("secret"), FROM).await;
+        let registered = self
+            .invitations
+            .register(token, name, "", &password("secret"), FROM)
+            .await;
         registered.map(|(address, _)| address)
     }
 }

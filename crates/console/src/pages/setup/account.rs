@@ -15,6 +15,7 @@ use crate::{
     error_page,
     fields::Fields,
     language::{filters, t, t1, t2, translate_message},
+    pages::welcome,
     request_checks,
 };
 
@@ -48,7 +49,7 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     }
 }
 
-/// Creates the administrator, and logs the browser in.
+/// Creates the administrator, logs the browser in, and makes the first invitation.
 pub(crate) async fn make_owner(State(console): State<Console>, request: Request) -> Response {
     let client = request_checks::client(&request);
     let step = match Step::read(&console, request).await {
@@ -77,9 +78,11 @@ pub(crate) async fn make_owner(State(console): State<Console>, request: Request)
     let used = [Cookie::Setup, Cookie::SetupDomain, Cookie::Form];
     let mut cookies: Vec<_> = used.map(|cookie| cookie.unset(channel)).into();
     if let Some(client) = client
-        && let Ok(LoginStep::In(token, _)) = console.services.logins.log_in(&address, &password, client).await
+        && let Ok(LoginStep::In(token, owner)) = console.services.logins.log_in(&address, &password, client).await
     {
         cookies.push(Cookie::Login.set(&token.reveal(), channel));
+        let invitation = welcome::invite(&console.services, &owner).await;
+        cookies.push(invitation.and_then(|token| Cookie::Invitation.set(&token, channel)));
     }
     for cookie in cookies.into_iter().flatten() {
         response.headers_mut().append(SET_COOKIE, cookie);
