@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use fantoccini::Locator;
 use protocol::{Element, Jid, ns};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -352,6 +353,58 @@ async fn people_at_different_origins_meet_in_a_room_and_see_each_others_pictures
         browser.end().await?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_contact_list_costs_no_request_write_or_row_for_each_contact() -> Result<()> {
+    const CONTACTS: usize = 300;
+    const COUNT: &str = "
+        window.counts = { vcards: 0, writes: 0 };
+        const [{ send }, { put }] = [WebSocket.prototype, IDBObjectStore.prototype];
+        WebSocket.prototype.send = function (text) {
+            counts.vcards += text.includes('<vCard');
+            return send.call(this, text);
+        };
+        IDBObjectStore.prototype.put = function (value, key) {
+            counts.writes += /converse[.](contacts|vcards)-/.test(key);
+            return put.call(this, value, key);
+        }";
+    require_client()?;
+    let fixture = block_in_place(|| {
+        let fixture = Fixture::start()?;
+        let names: Vec<_> = (0..CONTACTS).map(|number| format!("user{number:03}")).collect();
+        let line = |name| json!({ "jid": format!("{name}@{DOMAIN}"), "password": PASSWORD }).to_string();
+        let lines = names.iter().map(line).collect::<Vec<_>>().join("\n");
+        let import = ["account", "import", "--iterations", "4096", "--allow-lookalikes"];
+        fixture.server.home().hearth(&import, &lines)?;
+        fixture.hearth(&["group", "add", "staff", "--host", DOMAIN])?;
+        let mut add = vec!["group", "member", "add", "--host", DOMAIN, "staff", "alice"];
+        add.extend(names.iter().map(String::as_str));
+        fixture.hearth(&add)?;
+        fixture.hearth(&["group", "share", "staff", "--host", DOMAIN, "--with", "members"])?;
+        anyhow::Ok(fixture)
+    })?;
+    let (alice, address) = (format!("alice@{DOMAIN}"), fixture.guest()?.address);
+    let browser = Chromium::start().await?;
+    browser.open(&format!("http://{address}/chat?user={alice}")).await?;
+    browser.page.execute(COUNT, Vec::new()).await?;
+    browser.log_in_to_chat(&alice).await?;
+    browser.until("Search to see more contacts").await?;
+    browser.until("Write to somebody").await?;
+    let rows = browser.page.find_all(Locator::Css("converse-roster-contact")).await?;
+    ensure!(rows.len() < CONTACTS / 3, "{} rows", rows.len());
+
+    let last = format!("user{}@{DOMAIN}", CONTACTS - 1);
+    browser.type_into("converse-roster .items-filter", &last).await?;
+    browser.open_chat(&last).await?;
+    browser.say(&last, "Good evening").await?;
+    browser.until("Good evening").await?;
+    let counts = browser.page.execute("return counts", Vec::new()).await?;
+    for name in ["vcards", "writes"] {
+        let count = usize::try_from(counts[name].as_u64().context("a number")?)?;
+        ensure!(count < CONTACTS / 2, "{counts}");
+    }
+    browser.end().await
 }
 
 #[test]

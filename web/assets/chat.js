@@ -1,4 +1,4 @@
-// Starts the chat client, Converse.js. Its own script has been loaded before.
+// Starts the chat client, Converse.js. Its own script and contacts.js have been loaded before.
 // After single sign-on or a hand-over from another page, the page has an address and a password for this browser.
 const { domain, files, language, uploads, jid, password, csrf, usersMayInvite } = document.body.dataset;
 const query = new URLSearchParams(location.search);
@@ -138,7 +138,7 @@ converse.plugins.add("hearth", {
 });
 
 converse.initialize({
-  whitelisted_plugins: ["hearth"],
+  whitelisted_plugins: ["hearth-contacts", "hearth"],
   assets_path: files,
   websocket_url: `${location.protocol === "https:" ? "wss" : "ws"}://${location.host}/ws`,
   discover_connection_methods: false,

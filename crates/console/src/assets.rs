@@ -20,7 +20,7 @@ struct Asset {
     bytes: &'static [u8],
 }
 
-const ASSETS: [Asset; 7] = [
+const ASSETS: [Asset; 8] = [
     Asset {
         name: "console.css",
         kind: "text/css; charset=utf-8",
@@ -56,13 +56,18 @@ const ASSETS: [Asset; 7] = [
         kind: "text/javascript; charset=utf-8",
         bytes: include_bytes!("../../../web/assets/password.js"),
     },
+    Asset {
+        name: "contacts.js",
+        kind: "text/javascript; charset=utf-8",
+        bytes: include_bytes!("../../../web/assets/contacts.js"),
+    },
 ];
 
 /// Browsers may cache a file forever, because a changed file has another path.
 pub(crate) const CACHE_FOREVER: &str = "public, max-age=31536000, immutable";
 
 /// Paths of the files.
-static PATHS: LazyLock<[String; 7]> = LazyLock::new(|| ASSETS.each_ref().map(path_of));
+static PATHS: LazyLock<[String; 8]> = LazyLock::new(|| ASSETS.each_ref().map(path_of));
 
 /// Path of the style sheet.
 pub(crate) fn style() -> &'static str {
@@ -97,6 +102,11 @@ pub(crate) fn chat_script() -> &'static str {
 /// Path of the script that shows a new password.
 pub(crate) fn password_script() -> &'static str {
     &PATHS[6]
+}
+
+/// Path of the chat client's plugin for long contact lists.
+pub(crate) fn contacts_script() -> &'static str {
+    &PATHS[7]
 }
 
 fn path_of(asset: &Asset) -> String {

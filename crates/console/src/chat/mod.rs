@@ -6,6 +6,7 @@
 //! | the page, and what its scripts may do | here |
 //! | the files of the client | `files` |
 //! | settings of the client, and what it shows first | `/web/assets/chat.js` |
+//! | long contact lists | `/web/assets/contacts.js` |
 
 mod files;
 
