@@ -259,6 +259,19 @@ tests:
         expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
         exp_samples: [{labels: '{alertname="HearthCertificateError"}', value: 1}]
 
+  - name: HearthSelfTestFailed
+    interval: 1m
+    input_series:
+      - series: hearth_self_test_failed{job="hearth", instance="a"}
+        values: 0x59 1x60
+      - series: hearth_self_test_failed{job="hearth", instance="b"}
+        values: 0x59 1x60
+    promql_expr_test:
+      - {eval_time: 59m, expr: 'count_over_time(ALERTS{alertstate="firing"}[1h])', exp_samples: []}
+      - eval_time: 115m
+        expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[1h]))
+        exp_samples: [{labels: '{alertname="HearthSelfTestFailed"}', value: 1}]
+
   - name: HearthBackupFailed
     interval: 1m
     input_series:

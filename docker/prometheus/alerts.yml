@@ -147,6 +147,15 @@ groups:
           summary: "Statements of {{ $labels.instance }} wait for a connection to the database."
           description: Look for slow statements on the page Database, or raise database.max_connections.
 
+  - name: hearth-self-test
+    rules:
+      - alert: HearthSelfTestFailed
+        expr: max by (job, namespace) (hearth_self_test_failed) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The self-test has failed: users may not be able to log in, send files or call."
+          description: hearth self-test show has the step and the reason. The server tries again every five minutes.
+
   - name: hearth-certificates-and-backups
     rules:
       - alert: HearthCertificateExpiresSoon

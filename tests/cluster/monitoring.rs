@@ -56,6 +56,18 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
         until_metric(fleet.server(at)?, "hearth_backup_failed ", u32::from(at == 1))?;
     }
 
+    // The self-test of n3 accepts the certificate that only n2 has, and n1 shows its result.
+    let n2 = format!("https://localhost:{}", fleet.server(2)?.addresses().http_tls.unwrap().port());
+    fleet.run(3, &["property", "set", "http.public_url", &n2])?;
+    block_in_place(|| {
+        until(|| {
+            fleet.run(3, &["self-test"])?;
+            let shown = fleet.run(1, &["self-test", "show"])?;
+            ensure!(shown.contains(&format!("bytes to {n2}")), "{shown}");
+            Ok(())
+        })
+    })?;
+
     fleet.kill(2);
     warned_everywhere(&fleet, "server n2", "silent since")?;
     everywhere(

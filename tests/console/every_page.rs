@@ -100,6 +100,7 @@ const PAGES: &[(&str, &str)] = &[
     ("backups-restore", "/backups/restore"),
     ("backups-restore-plan", "/backups/restore?address=juliet@localhost"),
     ("jobs", "/jobs"),
+    ("self-test", "/self-test"),
     ("logs", "/logs"),
     ("logs-older", "/logs?before=1:5"),
     ("audit", "/audit"),
@@ -133,6 +134,7 @@ impl TestServer {
             &["room", "create", &room, "--owner", &owner, "--title", "The garden"],
             "",
         )?;
+        home.hearth(&["self-test"], "")?;
         home.hearth(&["group", "add", "staff"], "")?;
         home.hearth(&["group", "member", "add", "staff", "juliet"], "")?;
         home.hearth(&["backup", "now"], "")?;

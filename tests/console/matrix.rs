@@ -219,6 +219,8 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/backups/restore", OWNER),
     ("POST", "/backups/restore", OWNER),
     ("GET", "/jobs", SERVER),
+    ("GET", "/self-test", SERVER),
+    ("POST", "/self-test", SERVER),
     ("GET", "/logs", SERVER),
     ("GET", "/logs/events", SERVER),
     ("GET", "/logs/download", SERVER),

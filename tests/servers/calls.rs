@@ -11,6 +11,8 @@ use tests::support::{
     tools,
 };
 
+use crate::self_test::{outcomes, self_test};
+
 /// Address of the machine in its private network, and the one that the world sees.
 const LOCAL: &str = "10.0.0.5";
 const PUBLIC: &str = "192.0.2.1";
@@ -23,8 +25,13 @@ fn two_webrtc_clients_carry_media_through_the_relay_alone() -> Result<()> {
     in_own_network(|| {
         let machine = Machine::start(&format!("ip address add {PUBLIC}/32 dev eth0"))?;
         machine.set_up()?;
-        let _coturn = machine.coturn(|text| text)?;
-        machine.call()
+        let coturn = machine.coturn(|text| text)?;
+        machine.call()?;
+        // The self-test allocates a relay by UDP and one by TCP.
+        assert_eq!(outcomes(&self_test(&machine.0)?), "PPPPPPPPPP");
+        drop(coturn);
+        assert_eq!(outcomes(&self_test(&machine.0)?), "PPPPPPPPFF");
+        Ok(())
     })
 }
 

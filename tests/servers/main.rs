@@ -11,5 +11,6 @@ mod openfire;
 mod people;
 mod prosody;
 mod samba;
+mod self_test;
 mod slapd;
 mod sleeping;

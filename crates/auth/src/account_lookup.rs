@@ -139,6 +139,7 @@ impl Exchange {
             upgrades: Vec::new(),
             proven: None,
             used_token: None,
+            is_self_test: false,
         })
     }
 
@@ -155,6 +156,7 @@ impl Exchange {
             upgrades: Vec::new(),
             proven: None,
             used_token: None,
+            is_self_test: false,
         }
     }
 }

@@ -25,6 +25,7 @@
 //! | limits on password guessing | `lockout/`, `guess_limits`, `component` |
 //! | accounts of sources, such as an LDAP directory | `sources` |
 //! | passwords for one device | `device_password` |
+//! | the login of the self-test | `self_test` |
 //! | tokens of invitations | `invitation` |
 //! | reasons of failed logins, for administrators | `failure_report`, `unoffered` |
 //! | protection against account enumeration | `fake_credentials` |
@@ -59,6 +60,7 @@ mod refusal_time;
 mod registration;
 mod scram;
 mod screening;
+mod self_test;
 mod settings;
 mod sources;
 mod step;
@@ -81,6 +83,7 @@ pub use password_rules::PasswordRules;
 pub use random::{Random, SystemRandom};
 pub use registration::{Applicant, PreparedRegistration, Registered, RegistrationError, RegistrationSettings};
 pub use screening::{Attempt, Refusal, Screening};
+pub use self_test::SELF_TEST_MECHANISM;
 pub use settings::{BadCertificateAccount, CertificateAccount, Settings};
 pub use sources::{AccountChange, Decision, Proof, SourceNeeds, Sources, no_source_answer};
 pub use step::{Authenticated, Step};

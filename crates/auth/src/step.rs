@@ -28,6 +28,8 @@ pub enum Step {
 pub struct Authenticated {
     /// The account; `None` for a guest (ANONYMOUS), who has no stored data.
     pub account_id: Option<AccountId>,
+    /// Whether it is the server itself, for its self-test. It has no account either.
+    pub is_self_test: bool,
     /// The bare JID.
     pub jid: Jid,
     /// Version of the account's credentials. After a change of the password, the login is no longer valid.

@@ -187,6 +187,7 @@ impl Exchange {
         Ok(Authenticated {
             additional_data: Some(answer),
             used_token: Some(used),
+            is_self_test: false,
             ..authenticated
         })
     }

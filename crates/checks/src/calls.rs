@@ -41,28 +41,49 @@ pub(super) async fn check(settings: &ExternalServiceSettings) -> Vec<Finding> {
 
 /// Tries a server by IPv4 and by IPv6, as far as its name has such addresses.
 async fn check_server(server: &ExternalService, credentials: Option<&Credentials>) -> Vec<Finding> {
-    if matches!(server.kind, ServiceKind::Stuns | ServiceKind::Turns) {
-        let message = text!("{server} was not tried, because this check has no TLS");
-        return vec![Finding::note(SUBJECT, message, text!("try it with a call"))];
-    }
-    let addresses = addresses_of(&server.host).await;
-    if addresses.is_empty() {
-        return vec![Finding::error(
-            SUBJECT,
-            text!("{server} has no address (A, AAAA) that this machine can resolve"),
-            text!("add one, or correct external_services.servers"),
-        )];
-    }
-    let first_of = |is_ipv4| addresses.iter().find(|address| address.is_ipv4() == is_ipv4);
-    let checks = [true, false].into_iter().filter_map(first_of).map(async |address| {
-        let tried = Target {
-            server,
-            address: *address,
-        };
+    let targets = match targets(server).await {
+        Ok(targets) => targets,
+        Err(finding) => return vec![finding],
+    };
+    let checks = targets.into_iter().map(async |tried| {
         let found = tried.check(credentials).await;
         found.unwrap_or_else(|error| vec![tried.failure(&error)])
     });
     join_all(checks).await.concat()
+}
+
+/// Allocates a relay at any address of a TURN server, and frees it. Returns the address of the relay.
+pub(super) async fn allocate(
+    server: &ExternalService,
+    credentials: Option<&Credentials>,
+) -> Result<SocketAddr, Finding> {
+    let mut failure = None;
+    for target in targets(server).await? {
+        match target.allocate(credentials).await {
+            Ok(relayed) => return Ok(relayed),
+            Err(error) => failure = failure.or(Some(target.failure(&error))),
+        }
+    }
+    Err(failure.expect("there is at least one target"))
+}
+
+/// The server at its first IPv4 address and at its first IPv6 address: at least one of them.
+async fn targets(server: &ExternalService) -> Result<Vec<Target<'_>>, Finding> {
+    if matches!(server.kind, ServiceKind::Stuns | ServiceKind::Turns) {
+        let message = text!("{server} was not tried, because this check has no TLS");
+        return Err(Finding::note(SUBJECT, message, text!("try it with a call")));
+    }
+    let addresses = addresses_of(&server.host).await;
+    if addresses.is_empty() {
+        return Err(Finding::error(
+            SUBJECT,
+            text!("{server} has no address (A, AAAA) that this machine can resolve"),
+            text!("add one, or correct external_services.servers"),
+        ));
+    }
+    let first_of = |is_ipv4| addresses.iter().copied().find(|address| address.is_ipv4() == is_ipv4);
+    let addresses = [true, false].into_iter().filter_map(first_of);
+    Ok(addresses.map(|address| Target { server, address }).collect())
 }
 
 /// A server at one of its addresses.
@@ -90,6 +111,14 @@ impl Target<'_> {
             findings.push(Finding::ok(SUBJECT, message));
         }
         Ok(findings)
+    }
+
+    async fn allocate(self, credentials: Option<&Credentials>) -> Result<SocketAddr, TurnError> {
+        let mut client =
+            Client::connect(SocketAddr::new(self.address, self.server.port), self.server.transport).await?;
+        let relayed = client.allocate(credentials).await?;
+        client.release().await;
+        Ok(relayed)
     }
 
     /// Finds out what is wrong with a relay that the server has allocated.

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `hearth check`, and findings | here |
 //! | the checks that a running server repeats, for its warnings | `monitor`; those of other nodes: `members` |
+//! | the steps of the self-test | `self_test/` |
 //! | one check | the module with its name |
 
 mod calls;
@@ -19,6 +20,7 @@ pub mod members;
 mod monitor;
 mod ports;
 mod reach;
+pub mod self_test;
 mod sources;
 mod turn;
 

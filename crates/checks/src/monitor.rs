@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use ops::{
     Services,
     certificates::{Acme, Severity},
-    server::{Certificate, HealthWarnings},
+    server::{Certificate, HealthWarnings, SelfTest, SelfTestSettings},
 };
 use parking_lot::Mutex;
 use storage::{AccountFilter, NodeStatus, Server, Storage, StorageError};
@@ -64,6 +64,8 @@ struct Results {
     incomplete_sources: Vec<Finding>,
     /// Webhooks and feeds that are late, and hooks that fail. Each member has all of them, from the database.
     integrations: Vec<Finding>,
+    /// The last self-test, from the database. `None` while the regular test is off.
+    self_test: Option<SelfTest>,
     /// Problems of the other members, each with the name of its server.
     others: Vec<(String, ops::logins::Finding)>,
     ordered: OrderedCertificates,
@@ -111,6 +113,7 @@ impl HealthMonitor {
                 .cloned()
                 .map(Into::into),
         );
+        let own = own.chain(results.self_test.iter().flat_map(SelfTest::findings));
         let own = own.map(|it| (self.server.to_string(), it));
         HealthWarnings {
             looked_at: results.looked_at,
@@ -217,6 +220,24 @@ impl HealthMonitor {
             }
             tokio::time::sleep(LIMITS_POLL_INTERVAL).await;
         }
+    }
+
+    /// Reads the results of the self-test, whichever server has run it. Never returns.
+    pub async fn watch_self_test(self, services: Arc<Services>, settings: Arc<ArcSwap<SelfTestSettings>>) {
+        loop {
+            // Database errors are reported by other checks.
+            if let Ok(test) = services.last_self_test().await {
+                self.results.lock().self_test = Some(test).filter(|_| settings.load().interval_secs > 0);
+            }
+            tokio::time::sleep(DATABASE_POLL_INTERVAL).await;
+        }
+    }
+
+    /// Time of the last self-test, and whether it has failed. `None` if there was none, or the regular test is off.
+    pub fn last_self_test(&self) -> Option<(Timestamp, bool)> {
+        let results = self.results.lock();
+        let test = results.self_test.as_ref()?;
+        Some((test.tested_at?, test.failure.is_some()))
     }
 
     /// Runs the checks regularly, on request, and when hosts, certificates, their orders or the state of backups

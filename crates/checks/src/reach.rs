@@ -94,13 +94,22 @@ pub async fn addresses_of(name: &str) -> Vec<IpAddr> {
 
 /// Name and port that clients try first if the domain has SRV records. The domain itself may then be another machine.
 pub(super) async fn srv_target(service: &str, domain: &str) -> Option<(String, u16)> {
+    srv_targets(service, domain).await?.into_iter().next()
+}
+
+/// Names and ports in the SRV records of a domain, by their priority. `None` if DNS gives no records.
+pub(super) async fn srv_targets(service: &str, domain: &str) -> Option<Vec<(String, u16)>> {
     let resolver = TokioResolver::builder_tokio().and_then(ResolverBuilder::build).ok()?;
     let lookup = resolver.lookup(format!("{service}.{domain}."), RecordType::SRV);
     let lookup = timeout(TIMEOUT, lookup).await.ok()?.ok()?;
     let records = lookup.answers().iter().filter_map(|record| match &record.data {
-        RData::SRV(srv) if !srv.target.is_root() => Some(srv),
+        RData::SRV(srv) if !srv.target.is_root() => {
+            let name = srv.target.to_ascii().trim_end_matches('.').to_owned();
+            Some((srv.priority, name, srv.port))
+        }
         _ => None,
     });
-    let first = records.min_by_key(|srv| srv.priority)?;
-    Some((first.target.to_utf8().trim_end_matches('.').to_owned(), first.port))
+    let mut records: Vec<_> = records.collect();
+    records.sort_unstable();
+    Some(records.into_iter().map(|(_, name, port)| (name, port)).collect())
 }

@@ -60,6 +60,7 @@ const CHAPTERS: &[(&str, &str)] = &[
     ("/import", "openfire.html"),
     ("/invitations", "accounts.html#invitations"),
     ("/jobs", "monitoring.html#jobs"),
+    ("/self-test", "monitoring.html#self-test"),
     ("/lockouts", "troubleshooting.html#an-address-is-blocked"),
     ("/logs", "troubleshooting.html#read-the-log"),
     ("/me", "accounts.html#administrators"),

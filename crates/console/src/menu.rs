@@ -25,7 +25,11 @@ const GROUPS: [(Option<Label>, &[Section]); 4] = [
 const OVERVIEW: Section = Section {
     label: Label("Overview"),
     icon: "M4 4h6v8H4zM14 4h6v4h-6zM14 12h6v8h-6zM4 16h6v4H4z",
-    pages: &[("/", Label("Overview")), ("/statistics", Label("Statistics"))],
+    pages: &[
+        ("/", Label("Overview")),
+        ("/self-test", Label("Self-test")),
+        ("/statistics", Label("Statistics")),
+    ],
 };
 const PEOPLE: &[Section] = &[
     Section {
@@ -204,6 +208,10 @@ const SEARCH_WORDS: &[Page] = &[
         Label("which server died last night crash failed down downtime restart users noticed##search"),
     ),
     ("/cluster/charts", Label("graphs metrics load memory history##search")),
+    (
+        "/self-test",
+        Label("check health interception certificate upload relay turn reachable##search"),
+    ),
     ("/jobs", Label("cron scheduled tasks maintenance cleanup##search")),
     ("/logs", Label("errors journal debug##search")),
     ("/hosts", Label("add a domain##search")),

@@ -117,6 +117,7 @@ fn routes() -> Vec<Route> {
         pages::database::routes(),
         pages::backups::routes(),
         pages::jobs::routes(),
+        pages::self_test::routes(),
         pages::logs::routes(),
         pages::log_download::routes(),
         pages::audit::routes(),

@@ -185,6 +185,7 @@ pub(crate) const TOPICS: &[Topic] = &[
             "database.",
             "audit.",
             "trace.",
+            "self_test.",
             "properties.",
         ],
     },

@@ -7,9 +7,12 @@ use protocol::{
     Condition, Element, StanzaError, ns,
     xep::external_services::{Credentials, ExternalService},
 };
-use router::{Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
+use router::{Account, Answer, Disco, Feature, IqPayload, Request, To, Xep, async_trait};
 
 use crate::{ExternalServiceSettings, LiveSettings, errors};
+
+/// Time for which the credentials of the self-test are valid, in seconds. Clocks may differ a little.
+const SELF_TEST_CREDENTIALS_SECS: i64 = 600;
 
 /// Returns the servers from the settings, with credentials for the user who asks.
 pub(crate) struct ExternalServices {
@@ -64,8 +67,8 @@ impl Feature for ExternalServices {
         let Some(sender) = &request.sender else {
             return Err(Condition::Forbidden.into());
         };
-        let (is_guest, query) = (sender.account.is_anonymous, &request.payload);
-        let credentials = credentials(settings, sender.account.jid.as_str());
+        let (is_guest, query) = (sender.account.is_guest(), &request.payload);
+        let credentials = credentials(settings, &sender.account);
         match query.name.as_str() {
             "services" => Ok(Some(services(settings, credentials.as_ref(), query, is_guest))),
             _ if is_guest => Err(StanzaError::with_text(
@@ -77,12 +80,19 @@ impl Feature for ExternalServices {
     }
 }
 
-fn credentials(settings: &ExternalServiceSettings, account: &str) -> Option<Credentials> {
-    let lifetime = i64::try_from(settings.credentials_lifetime.as_secs()).unwrap_or(i64::MAX);
+fn credentials(settings: &ExternalServiceSettings, account: &Account) -> Option<Credentials> {
+    let lifetime = match account.is_self_test {
+        true => SELF_TEST_CREDENTIALS_SECS,
+        false => i64::try_from(settings.credentials_lifetime.as_secs()).unwrap_or(i64::MAX),
+    };
     let expires = Timestamp::now().as_second().saturating_add(lifetime);
     let secret = settings.secret.as_deref()?;
     // COMPAT(coturn, 4.17): refuses user names with a backslash, which escaped JIDs have (XEP-0106).
-    Some(Credentials::new(secret, &account.replace('\\', "%5C"), expires))
+    Some(Credentials::new(
+        secret,
+        &account.jid.as_str().replace('\\', "%5C"),
+        expires,
+    ))
 }
 
 /// §3.1 and §3.2: all services, or those of one type. Anybody can be a guest, so guests get no relays.

@@ -66,7 +66,7 @@ impl UploadService {
         request: &http_upload::Request,
     ) -> Result<Element, StanzaError> {
         session.add_cost(SLOT_COST);
-        let slot = self.files.slot(SlotRequest {
+        let wanted = SlotRequest {
             account: session.account.id,
             domain: session.account.jid.domain(),
             is_encrypted: session.client.is_encrypted,
@@ -74,8 +74,12 @@ impl UploadService {
             name: &request.filename,
             bytes: request.size,
             media_type: &request.content_type,
-        });
-        let slot = slot.await.map_err(|error| refusal(cx, error))?;
+        };
+        let slot = match session.account.is_self_test {
+            true => self.files.slot_for_self_test(wanted).await,
+            false => self.files.slot(wanted).await,
+        };
+        let slot = slot.map_err(|error| refusal(cx, error))?;
         cx.count_upload_if_young(&session.account, request.size).await?;
         Ok(http_upload::slot(&slot.put, &slot.get))
     }
@@ -87,7 +91,7 @@ fn uploader<'a>(flow: &Flow<'a>) -> Result<&'a Arc<Session>, StanzaError> {
     let host = service.strip_prefix(UploadService::PREFIX);
     let sender = flow.sender.filter(|session| {
         let account = &session.account;
-        !account.is_anonymous && Some(account.jid.domain()) == host
+        !account.is_guest() && Some(account.jid.domain()) == host
     });
     sender.ok_or_else(|| StanzaError::with_text(Condition::Forbidden, "only users of this server may upload files"))
 }

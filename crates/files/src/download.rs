@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use storage::{StorageError, StoredFile};
 
-use crate::{Files, StoreError};
+use crate::{Files, StoreError, self_test::is_self_test};
 
 /// Content of a file, in pieces.
 pub type Content = BoxStream<'static, Result<Bytes, StoreError>>;
@@ -18,7 +18,12 @@ impl Files {
     /// If the database does not answer.
     #[crate::boxed]
     pub async fn find(&self, id: &str) -> Result<Option<StoredFile>, StorageError> {
-        match self.inner.storage.files().get(id).await {
+        let files = self.inner.storage.files();
+        let found = match is_self_test(id) {
+            true => files.get_for_self_test(id).await,
+            false => files.get(id).await,
+        };
+        match found {
             // Anybody can ask for any address. That must not look like a failure of the database.
             Err(StorageError::Nul) => Ok(None),
             found => found,
@@ -37,7 +42,9 @@ impl Files {
     /// If the store does not answer.
     #[crate::boxed]
     pub async fn read(&self, file: &StoredFile, range: Range<u64>) -> Result<Content, StoreError> {
-        monitoring::FILES_DOWNLOADED_BYTES.add(range.end - range.start);
+        if !is_self_test(&file.id) {
+            monitoring::FILES_DOWNLOADED_BYTES.add(range.end - range.start);
+        }
         self.inner.stores.read(file.place, &file.id, range).await
     }
 }

@@ -11,6 +11,7 @@
 //! | deletion | `deletion` |
 //! | contents in backups | `backup` |
 //! | contents: in a directory, in the database, or on a server with the protocol of S3 | `store/` |
+//! | the file of the self-test | `self_test` |
 //! | settings | `settings` |
 //!
 //! `features` answers the requests for slots, and `web` has the HTTP part.
@@ -19,6 +20,7 @@ mod backup;
 mod deletion;
 mod download;
 mod name;
+mod self_test;
 mod settings;
 mod slot;
 mod store;
@@ -40,6 +42,7 @@ pub use backup::RestoredContent;
 pub use download::Content;
 pub use http_client::TlsSource;
 pub use name::percent_encoded;
+pub use self_test::SELF_TEST_BYTES;
 pub use settings::{S3Settings, Settings, StoreChoice};
 pub use slot::{Slot, SlotError, SlotRequest};
 pub use storage::StoredFile;

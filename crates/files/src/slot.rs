@@ -89,14 +89,24 @@ impl Files {
         if !settings.allows(&media_type) {
             return Err(SlotError::Type);
         }
-        let (account, storage) = (request.account, &self.inner.storage);
+        self.sign_slot(&request, &secure_random::hex_id(), media_type).await
+    }
+
+    /// Creates the slot for a file with this id, if there is room for it.
+    pub(crate) async fn sign_slot(
+        &self,
+        request: &SlotRequest<'_>,
+        id: &str,
+        media_type: String,
+    ) -> Result<Slot, SlotError> {
+        let (account, storage, settings) = (request.account, &self.inner.storage, self.settings());
         match storage.files().room(account, request.bytes, &settings.quota()).await? {
             FileRoom::Enough => {}
             FileRoom::AccountFull(until) => return Err(SlotError::AccountFull(until)),
             FileRoom::Full => return Err(SlotError::Full),
         }
         let key = self.inner.signing_key.get().await.ok_or(SlotError::NoKey)?;
-        let (id, name) = (secure_random::hex_id(), name::clean(request.name));
+        let name = name::clean(request.name);
         let permission = Permission {
             account: account.get(),
             bytes: request.bytes,
@@ -111,7 +121,7 @@ impl Files {
         };
         let path = format!("{PATH}/{id}/{}", percent_encoded(&name));
         Ok(Slot {
-            put: format!("{put}{path}?permission={}", permission.sign(&key, &id, &name)),
+            put: format!("{put}{path}?permission={}", permission.sign(&key, id, &name)),
             get: format!("{get}{path}"),
         })
     }

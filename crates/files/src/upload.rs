@@ -7,7 +7,7 @@ use futures_util::{Stream, StreamExt};
 use storage::{AccountId, FileBegun, FilePlace, NewFile, StorageError};
 use tokio::time::timeout;
 
-use crate::{Files, StoreError, slot::normalized, store::Writer, token::Permission};
+use crate::{Files, StoreError, self_test::is_self_test, slot::normalized, store::Writer, token::Permission};
 
 /// Time for a whole upload.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -16,7 +16,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Time that an upload may wait until another one ends.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Media type of a file whose client named none.
-const DEFAULT_TYPE: &str = "application/octet-stream";
+pub(crate) const DEFAULT_TYPE: &str = "application/octet-stream";
 
 /// A request to upload a file, from its address and its headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,6 +107,9 @@ impl Files {
             place,
             expires_at: now + UPLOAD_TIMEOUT,
         };
+        if is_self_test(&new.id) {
+            return self.receive_for_self_test(new, content).await;
+        }
         match files.begin(&new, &settings.quota()).await {
             Ok(FileBegun::Done) => {}
             Ok(FileBegun::Exists) => return Err(UploadError::Exists),
@@ -142,10 +145,12 @@ impl Files {
             return Err(UploadError::Permission);
         }
         // The account may have been locked after it got the slot.
-        let account = self.inner.storage.accounts().get(AccountId::new(permission.account));
-        let account = account.await.map_err(UploadError::Storage)?;
-        if account.ok_or(UploadError::NoAccount)?.is_locked(now) {
-            return Err(UploadError::Locked);
+        if !is_self_test(request.id) {
+            let account = self.inner.storage.accounts().get(AccountId::new(permission.account));
+            let account = account.await.map_err(UploadError::Storage)?;
+            if account.ok_or(UploadError::NoAccount)?.is_locked(now) {
+                return Err(UploadError::Locked);
+            }
         }
         let bytes = request.bytes.ok_or(UploadError::NoLength)?;
         if bytes != permission.bytes {
@@ -161,7 +166,7 @@ impl Files {
     }
 
     /// Writes the content to its store.
-    async fn store<C, E>(&self, file: &NewFile, content: C) -> Result<(), UploadError>
+    pub(crate) async fn store<C, E>(&self, file: &NewFile, content: C) -> Result<(), UploadError>
     where
         C: Stream<Item = Result<Bytes, E>> + Send + Unpin,
         E: Send,
@@ -177,7 +182,7 @@ impl Files {
     }
 
     /// Deletes the rest of a failed upload. If that fails, the search for expired files finds it later.
-    async fn discard(&self, id: &str, place: FilePlace) {
+    pub(crate) async fn discard(&self, id: &str, place: FilePlace) {
         if let Err(error) = self.delete_content(id, place).await {
             tracing::warn!(target: "files", %error, "could not delete the rest of a failed upload; trying again later");
         }

@@ -2,15 +2,16 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use jiff::Timestamp;
-use ops::server::{HealthWarnings, Listener, NotReady, Server, ServerLive};
+use ops::server::{HealthWarnings, Listener, NotReady, SelfTestStep, Server, ServerLive};
 use rustls::ServerConfig;
 use text::StaticText;
 use transport::{Certificates, TlsSettings, tls_server_config};
 use web::Readiness;
 
 use crate::listeners::Addresses;
-use checks::HealthMonitor;
+use checks::{HealthMonitor, self_test::SelfTester};
 
 /// TLS settings for HTTPS, with the same certificates as for XMPP clients.
 pub(crate) fn tls(certificates: &Arc<Certificates>, settings: &TlsSettings) -> anyhow::Result<Arc<ServerConfig>> {
@@ -29,6 +30,7 @@ pub(crate) struct LocalServer {
     pub(crate) certificates: Arc<Certificates>,
     pub(crate) readiness: Arc<Readiness>,
     pub(crate) health: HealthMonitor,
+    pub(crate) tester: SelfTester,
 }
 
 impl LocalServer {
@@ -39,6 +41,7 @@ impl LocalServer {
         certificates: &Arc<Certificates>,
         readiness: &Arc<Readiness>,
         health: &HealthMonitor,
+        tester: SelfTester,
     ) -> Self {
         Self {
             node: node.to_owned(),
@@ -47,6 +50,7 @@ impl LocalServer {
             certificates: Arc::clone(certificates),
             readiness: Arc::clone(readiness),
             health: health.clone(),
+            tester,
         }
     }
 }
@@ -58,6 +62,10 @@ impl ServerLive for LocalServer {
 
     fn check_again(&self) {
         self.health.check_again();
+    }
+
+    fn test_host<'a>(&'a self, domain: &'a str) -> Option<BoxFuture<'a, Vec<SelfTestStep>>> {
+        Some(Box::pin(self.tester.test(domain)))
     }
 
     fn names(&self) -> Vec<String> {

@@ -46,6 +46,7 @@ pub(crate) fn catalogue() -> Catalogue {
         .with::<ops::openfire_api::OpenfireApiSettings>()
         .with::<ops::audit::KeepSettings>()
         .with::<ops::server::DatabaseSettings>()
+        .with::<ops::server::SelfTestSettings>()
         .with::<mail::Settings>()
         .with::<backup::BackupSettings>()
 }

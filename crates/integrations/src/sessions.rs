@@ -49,7 +49,7 @@ impl Integrations {
     }
 
     fn publish_session(&self, kind: EventType, event: fn(SessionData) -> EventData, session: &Session) {
-        if self.storage.events().are_wanted(kind) {
+        if self.storage.events().are_wanted(kind) && !session.account.is_self_test {
             let data = SessionData {
                 jid: session.jid.to_string(),
                 ip: Some(session.address().ip().to_canonical().to_string()),

@@ -99,6 +99,12 @@ impl Job {
         }
     }
 
+    /// Sets the time from the start of the server to the first run.
+    #[must_use]
+    pub fn first_after(self, first_delay: Duration) -> Self {
+        Self { first_delay, ..self }
+    }
+
     /// Sets the time from a failure to the next run. By default, it is the period.
     #[must_use]
     pub fn retrying_after(self, retry_delay: Duration) -> Self {

@@ -88,6 +88,13 @@ declare! {
     /// Limit for the rows that are not stored yet. Further messages are refused.
     LOG_QUEUE_ROWS_MAX: Measured<0> = Gauge "hearth_database_log_queue_rows_max";
 
+    // Self-test
+
+    /// 1 if a step of the last self-test has failed, for any host; otherwise 0. Also 0 if the regular test is off.
+    SELF_TEST_FAILED: Measured<0> = Gauge "hearth_self_test_failed";
+    /// Time of the last self-test, in seconds since 1970. 0 if there is none, or if the regular test is off.
+    SELF_TEST_LAST_RUN: Measured<0> = Gauge "hearth_self_test_last_run_timestamp_seconds";
+
     // Certificates and backups
 
     /// End of a certificate that this server presents, in seconds since 1970. The label is its first domain.
@@ -116,6 +123,7 @@ pub const WARNING_SUBJECTS: &[&str] = &[
     "connections",
     "abuse",
     "failover",
+    "self-test",
 ];
 
 const CACHE: Label = label("cache", &[]);

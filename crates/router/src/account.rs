@@ -36,8 +36,10 @@ pub struct Account {
     pub id: AccountId,
     /// Bare JID.
     pub jid: Jid,
-    /// A guest (SASL ANONYMOUS): without rows in the database, and gone with its session.
+    /// A guest (SASL ANONYMOUS) or the self-test: without rows in the database, and gone with its session.
     pub is_anonymous: bool,
+    /// The server itself, which tests its services as a client.
+    pub is_self_test: bool,
     /// Limits of a guest, or of an account that its user has registered. A login sets them.
     pub(crate) young: ArcSwapOption<crate::YoungLimits>,
     /// End of its youth in microseconds since 1970, as a login or the database has told. `None` if neither was asked.
@@ -88,6 +90,7 @@ impl Account {
             id,
             jid,
             is_anonymous: false,
+            is_self_test: false,
             young: ArcSwapOption::empty(),
             young_until: parking_lot::Mutex::default(),
             profile: OnceCell::new(),
@@ -133,6 +136,21 @@ impl Account {
             profile: OnceCell::new_with(Some(profile)),
             ..Self::new(AccountId::new(0), jid)
         }
+    }
+
+    /// Creates the account for one session of the self-test. Nothing of it is stored.
+    #[must_use]
+    pub fn self_test(jid: Jid) -> Self {
+        Self {
+            is_self_test: true,
+            ..Self::anonymous(jid)
+        }
+    }
+
+    /// Whether anybody could have logged in to it.
+    #[must_use]
+    pub fn is_guest(&self) -> bool {
+        self.is_anonymous && !self.is_self_test
     }
 
     #[cfg(test)]

@@ -218,10 +218,12 @@ impl Context {
         self.router.directory().sessions(account.bare_str())
     }
 
-    /// Every session on this node.
+    /// Every session on this node, except those of the self-test.
     #[must_use]
     pub fn all_sessions(&self) -> Vec<Arc<Session>> {
-        self.router.directory().all()
+        let mut sessions = self.router.directory().all();
+        sessions.retain(|session| !session.account.is_self_test);
+        sessions
     }
 
     /// The account's sessions on other nodes.

@@ -1,6 +1,12 @@
 //! The session directory: live sessions by bare JID. Lookups never await, and hold no lock afterwards.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
 
 use foldhash::fast::RandomState;
 use parking_lot::{Mutex, RwLock};
@@ -22,6 +28,8 @@ pub struct Directory {
     hasher: RandomState,
     /// Traffic of ended sessions.
     ended: Mutex<Traffic>,
+    /// Number of sessions, without those of the self-test.
+    count: AtomicUsize,
 }
 
 /// Reason why a session was not added.
@@ -39,6 +47,7 @@ impl Default for Directory {
             shards: (0..SHARDS).map(|_| RwLock::default()).collect(),
             hasher: RandomState::default(),
             ended: Mutex::default(),
+            count: AtomicUsize::default(),
         }
     }
 }
@@ -90,6 +99,8 @@ impl Directory {
         // Added only now: an account with an entry counts as online.
         let account = session.account.jid.clone();
         shard.entry(account).or_default().push(session.clone());
+        self.count
+            .fetch_add(usize::from(!session.account.is_self_test), Ordering::Relaxed);
         Ok(())
     }
 
@@ -102,6 +113,8 @@ impl Directory {
             sessions.retain(|other| other.generation != session.generation);
             if sessions.len() < before {
                 *self.ended.lock() += session.stats.traffic();
+                self.count
+                    .fetch_sub(usize::from(!session.account.is_self_test), Ordering::Relaxed);
             }
             if sessions.is_empty() {
                 shard.remove(bare);
@@ -131,22 +144,21 @@ impl Directory {
         all
     }
 
-    /// Calls `visit` with the host and the number of sessions of each account.
+    /// Calls `visit` with the host and the number of sessions of each account. The self-test is left out.
     pub(crate) fn each_account(&self, visit: &mut dyn FnMut(&str, usize)) {
         for shard in &self.shards {
             for (account, sessions) in shard.read().iter() {
-                visit(account.domain(), sessions.len());
+                if sessions.first().is_some_and(|session| !session.account.is_self_test) {
+                    visit(account.domain(), sessions.len());
+                }
             }
         }
     }
 
-    /// Number of sessions.
+    /// Number of sessions, without those of the self-test.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.shards
-            .iter()
-            .map(|shard| shard.read().values().map(SmallVec::len).sum::<usize>())
-            .sum()
+        self.count.load(Ordering::Relaxed)
     }
 
     /// Whether there is no session.

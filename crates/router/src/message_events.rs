@@ -60,6 +60,7 @@ impl Router {
     /// Whether a message for a local account needs the event `message.sent`. Those of rooms have their own.
     pub(crate) fn is_new_message(&self, flow: &Flow<'_>) -> bool {
         self.storage().events().are_wanted(EventType::MessageSent)
+            && flow.sender.is_none_or(|sender| !sender.account.is_self_test)
             && !flow.is_rerouted
             && flow.hops == 0
             && !flow.local_only

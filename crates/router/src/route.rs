@@ -27,6 +27,11 @@ impl Router {
 
     /// Filters a stanza of a local client, and sends it.
     pub(crate) async fn send_for_client(self: &Arc<Self>, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
+        if let Some(sender) = flow.sender.filter(|sender| sender.account.is_self_test) {
+            self.check_self_test(sender, &flow.stanza)?;
+            note_recipient(flow);
+            return Box::pin(self.dispatch(flow)).await;
+        }
         if !self.blocklist().check(flow)? {
             return Ok(());
         }
@@ -63,6 +68,21 @@ impl Router {
             self.review_held(&sender.account).await;
         }
         outcome
+    }
+
+    /// Refuses all that the self-test does not need. Its stanzas pass no filter, no rule and no archive, so they must not
+    /// reach anybody else.
+    fn check_self_test(&self, sender: &Session, stanza: &Stanza) -> Result<(), StanzaError> {
+        let is_allowed = match (stanza.kind, &stanza.to, &stanza.children[..]) {
+            (Kind::Message(_), Some(to), _) => *to == sender.jid,
+            (Kind::Iq(IqType::Get), Some(to), [payload]) => {
+                matches!(payload.ns(), ns::HTTP_UPLOAD | ns::EXTERNAL_SERVICES)
+                    && to.local().is_none()
+                    && self.host_of(to) == sender.jid.domain()
+            }
+            _ => false,
+        };
+        is_allowed.then_some(()).ok_or_else(|| Condition::Forbidden.into())
     }
 
     /// Adds a message to the archive of its sender, and sends copies to the sender's other clients. A message to the

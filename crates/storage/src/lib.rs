@@ -94,6 +94,7 @@ mod roster;
 mod roster_row;
 mod second_factors;
 mod secrets;
+mod self_tests;
 mod session_data;
 mod shared_blocklists;
 mod sign_ons;
@@ -193,6 +194,7 @@ pub use rooms::{
 pub use roster::{Roster, RosterChange, RosterEdit, RosterEdited, RosterItem, RosterSince, Subscription};
 pub use second_factors::{SecondFactor, SecondFactors};
 pub use secrets::Secrets;
+pub use self_tests::{SelfTests, StoredSelfTest};
 pub use session_data::{SessionData, SessionStart, StoredProfile};
 pub use shared_blocklists::{JidHash, SharedBlocklist, SharedListState};
 pub use sign_ons::SignOn;

@@ -33,6 +33,7 @@ struct Inner {
     console_sessions: ConsoleSessions,
     dismissed_warnings: DismissedWarnings,
     reported_warnings: ReportedWarnings,
+    self_tests: crate::SelfTests,
     api_tokens: ApiTokens,
     second_factors: SecondFactors,
     acme: Acme,
@@ -116,6 +117,7 @@ impl Storage {
             console_sessions: ConsoleSessions::new(db.clone(), Arc::clone(&clock)),
             dismissed_warnings: DismissedWarnings::new(db.clone(), Arc::clone(&clock)),
             reported_warnings: ReportedWarnings::new(db.clone(), Arc::clone(&clock)),
+            self_tests: crate::SelfTests::new(db.clone(), Arc::clone(&clock)),
             second_factors: SecondFactors::new(db.clone(), Arc::clone(&clock)),
             api_tokens: ApiTokens::new(db.clone(), Arc::clone(&clock)),
             acme: Acme::new(db.clone(), Arc::clone(&clock)),
@@ -256,6 +258,12 @@ impl Storage {
     #[must_use]
     pub fn reported_warnings(&self) -> &ReportedWarnings {
         &self.inner.reported_warnings
+    }
+
+    /// The last results of the self-test.
+    #[must_use]
+    pub fn self_tests(&self) -> &crate::SelfTests {
+        &self.inner.self_tests
     }
 
     /// Current time of the storage's clock, in microseconds since 1970.

@@ -119,6 +119,7 @@ pub(crate) const TABLES: &[Table] = tables![
     "console_pending_logins": Volatile,
     "dismissed_warnings": Lasting,
     "reported_warnings": Volatile,
+    "self_tests": Volatile,
     "second_factors": Lasting,
     "recovery_codes": Lasting,
     "api_tokens": Lasting,

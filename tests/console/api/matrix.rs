@@ -172,6 +172,8 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("DELETE", "/administrators/{jid}", OWNER),
     ("GET", "/audit", SERVER),
     ("GET", "/jobs", SERVER),
+    ("GET", "/self-test", SERVER),
+    ("POST", "/self-test", SERVER),
     ("GET", "/logs", SERVER),
     ("GET", "/components", SERVER),
     ("PUT", "/components/{domain}", OWNER),

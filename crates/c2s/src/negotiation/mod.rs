@@ -295,6 +295,9 @@ impl Negotiation {
 
     /// The account of an authenticated client, with its limits if it is young or a guest.
     fn find_account(&self, authenticated: &Authenticated) -> Arc<Account> {
+        if authenticated.is_self_test {
+            return Arc::new(Account::self_test(authenticated.jid.clone()));
+        }
         let (settings, address) = (self.server.authenticator.settings(), self.peer.address.ip());
         let recipients = settings.registration.young_recipients;
         let Some(id) = authenticated.account_id else {

@@ -69,6 +69,7 @@ pub(crate) mod room_webhooks;
 pub(crate) mod rooms;
 pub(crate) mod search;
 pub(crate) mod second_factor;
+pub(crate) mod self_test;
 mod server_state;
 pub(crate) mod session;
 pub(crate) mod sessions;

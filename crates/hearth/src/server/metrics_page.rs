@@ -81,6 +81,7 @@ impl Sources {
         self.cluster(&mut scrape, &summary);
         self.links(&mut scrape);
         self.database(&mut scrape);
+        self.self_test(&mut scrape);
         self.certificates(&mut scrape);
         self.backups(&mut scrape);
         self.warnings(&mut scrape, summary);
@@ -164,6 +165,12 @@ impl Sources {
         let queue = diagnostics.queue();
         scrape.set(&monitoring::LOG_QUEUE_ROWS, queue.rows);
         scrape.set(&monitoring::LOG_QUEUE_ROWS_MAX, queue.rows_max);
+    }
+
+    fn self_test(&self, scrape: &mut Scrape) {
+        let (tested_at, has_failed) = self.health.last_self_test().unwrap_or_default();
+        scrape.set(&monitoring::SELF_TEST_FAILED, has_failed);
+        scrape.set(&monitoring::SELF_TEST_LAST_RUN, timestamp(tested_at));
     }
 
     fn certificates(&self, scrape: &mut Scrape) {

@@ -59,6 +59,7 @@ impl Node {
         xmpp.failed_logins.register(&services.tasks);
         let health = HealthMonitor::new(&config.node_name);
         checks::members::register(&services.tasks, health.clone());
+        checks::self_test::register(&services.tasks, xmpp.certificate_manager.clone());
         let jobs = jobs::Runner::default();
         cluster::register_jobs(&services.tasks, jobs.clone());
         cluster::register_backups(&services.tasks, store.storage.clone());

@@ -1,6 +1,6 @@
 //! Everything that serves clients and administrators, and the maintenance of the server. Each runs in its own task.
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use ::console::Channel;
 use arc_swap::ArcSwap;
@@ -33,7 +33,7 @@ use crate::{
 };
 use backup::{BackupJob, BackupSettings, LastBackup, LocalFiles};
 use certificates::{AcmeJob, AcmeLocal, CHALLENGE_LIMITS, SharedCertificates};
-use checks::StoredState;
+use checks::{StoredState, self_test::SelfTester};
 use config::Configuration;
 use logs::Logs;
 
@@ -183,6 +183,7 @@ impl Startup<'_> {
                 &xmpp.certificates,
                 &self.readiness,
                 &node.health,
+                self.self_tester(),
             )),
             certificates: &xmpp.certificate_manager,
             answers_challenges: !self.addresses.acme.is_empty(),
@@ -195,6 +196,19 @@ impl Startup<'_> {
             settings: &store.settings,
             config: &self.configuration.config,
         })
+    }
+
+    fn self_tester(&self) -> SelfTester {
+        SelfTester {
+            authenticator: self.xmpp.authenticator.clone(),
+            certificates: self.xmpp.certificate_manager.clone(),
+            cluster: Arc::clone(&self.node.cluster),
+            files: self.links.files.clone(),
+            settings: self.store.settings.live(),
+            client_settings: self.store.settings.live(),
+            starttls_port: self.addresses.c2s.first().map(SocketAddr::port),
+            direct_tls_port: self.addresses.c2s_tls.first().map(SocketAddr::port),
+        }
     }
 
     /// Answers the challenges of certificate authorities.
@@ -409,6 +423,11 @@ impl Startup<'_> {
         background.spawn_until_stopped(node.health.clone().watch_limits(xmpp.authenticator.clone(), limiter));
         background.spawn_until_stopped(node.health.clone().watch_senders(Arc::clone(services)));
         background.spawn_until_stopped(node.health.clone().watch_sources(Arc::clone(services)));
+        background.spawn_until_stopped(
+            node.health
+                .clone()
+                .watch_self_test(Arc::clone(services), store.settings.live()),
+        );
         background.spawn_until_stopped(checks::members::collect(Arc::clone(&node.cluster), node.health.clone()));
         background.spawn(|stop| maintenance::check_database(storage(), metrics, readiness(), stop));
         background.spawn_until_stopped(Arc::clone(&node.waits).run(storage(), node.history.clone()));

@@ -133,6 +133,7 @@ impl Services {
             crate::compliance::retention_job(self),
             self.integrations.job(),
             invitations::job(self),
+            super::self_test::job(self),
             super::warning_messages::job(self),
         ]);
         jobs

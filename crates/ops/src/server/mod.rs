@@ -1,16 +1,17 @@
-//! The running server: its state, its logs, its jobs, its warnings, its database and its mail.
+//! The running server: its state, its logs, its jobs, its warnings, its self-test, its database and its mail.
 
 mod database;
 mod jobs;
 mod logs;
 mod mail;
 mod merged_logs;
+mod self_test;
 mod state;
 mod warning_mails;
 mod warning_messages;
 mod warnings;
 
-pub use self::{database::*, jobs::*, logs::*, mail::*, merged_logs::*, state::*, warnings::*};
+pub use self::{database::*, jobs::*, logs::*, mail::*, merged_logs::*, self_test::*, state::*, warnings::*};
 use crate::Table;
 
 pub(crate) fn declare(table: &mut impl Table) {
@@ -21,5 +22,7 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<CheckAgain>();
     table.add::<DismissWarning>();
     table.add::<RestoreWarning>();
+    table.add_with_command::<RunSelfTest>();
+    table.add_with_command::<ReadSelfTest>();
     table.add_with_command::<TestMail>();
 }

@@ -3,8 +3,10 @@
 use std::{net::IpAddr, sync::Arc};
 
 use arc_swap::ArcSwap;
+use futures_util::future::BoxFuture;
 use storage::Storage;
 
+use super::SelfTestStep;
 use crate::{
     Role,
     certificates::Expiry,
@@ -121,6 +123,8 @@ pub struct ThisServer {
     /// The running process.
     pub live: Arc<dyn ServerLive>,
     pub(super) settings: Arc<ArcSwap<ConsoleSettings>>,
+    /// Locked while this server runs the self-test.
+    pub(super) self_test_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// Functions of the running process.
@@ -136,6 +140,11 @@ pub trait ServerLive: Send + Sync {
 
     /// Names of the server: of the machine, of the node, and in its certificates.
     fn names(&self) -> Vec<String>;
+
+    /// Tests a host as a client would, and returns the steps. `None` if no server runs.
+    fn test_host<'a>(&'a self, _domain: &'a str) -> Option<BoxFuture<'a, Vec<SelfTestStep>>> {
+        None
+    }
 }
 
 /// The server for a command that runs without one.
@@ -190,6 +199,7 @@ impl ThisServer {
             storage,
             live,
             settings,
+            self_test_lock: Arc::default(),
         }
     }
 

@@ -78,7 +78,8 @@ impl Router {
     /// The session of another node that has the full JID, or `resource-constraint` if the cluster does not decide.
     pub(crate) async fn publish(&self, session: &Session) -> Result<(), Result<SessionEntry, StanzaError>> {
         let deadline = Instant::now() + REJOIN_TIME;
-        while !self.cluster_state().is_standalone() {
+        // Other nodes have nothing for the session of the self-test, and must not count it.
+        while !self.cluster_state().is_standalone() && !session.account.is_self_test {
             let entry = session.entry();
             match self.cluster_state().peers().publish(entry.clone()).await {
                 Ok(()) => return Ok(()),

@@ -267,7 +267,8 @@ impl Router {
 
     /// The trace of any message. `sender` is its account, if that is at hand.
     fn name_trace(&self, stanza: &Stanza, sender: Option<&Account>) -> Trace {
-        let Some(from) = stanza.from.as_ref().filter(|_| self.trace_buffers.is_on()) else {
+        let is_traced = self.trace_buffers.is_on() && sender.is_none_or(|sender| !sender.is_self_test);
+        let Some(from) = stanza.from.as_ref().filter(|_| is_traced) else {
             return Trace::default();
         };
         let to = stanza.to.as_ref().unwrap_or(from);

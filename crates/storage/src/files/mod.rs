@@ -5,9 +5,11 @@
 //! | files, from the upload to the deletion | here |
 //! | limits for uploads | `quota` |
 //! | contents in the database, in pieces | `pieces` |
+//! | files of the self-test | `self_test` |
 
 mod pieces;
 mod quota;
+mod self_test;
 
 use std::sync::Arc;
 
@@ -278,8 +280,8 @@ impl Files {
     /// Returns at most [`Files::EXPIRED_BATCH_SIZE`], those after the id `after`.
     #[crate::boxed]
     pub async fn expired(&self, after: &str) -> Result<Vec<(String, FilePlace)>, StorageError> {
-        const EXPIRED: &str = "SELECT id, place FROM files WHERE (expires_at <= ? OR account_id IS NULL) AND id > ? \
-                               ORDER BY id LIMIT ?";
+        const EXPIRED: &str = "SELECT id, place FROM files WHERE (expires_at <= ? OR (account_id IS NULL AND id NOT \
+                               LIKE 'self-test-%')) AND id > ? ORDER BY id LIMIT ?";
         let limit = i64::from(Self::EXPIRED_BATCH_SIZE);
         let rows = self.db.rows(EXPIRED, args![self.clock.now(), after, limit]).await?;
         rows.iter()

@@ -58,6 +58,7 @@ mod rooms;
 mod roster;
 mod schema;
 mod second_factors;
+mod self_tests;
 mod sleeping;
 mod sources;
 mod statistics;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rustls::client::{ResolvesClientCert, Resumption};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, ClientConnection, ProtocolVersion, SignatureScheme};
-use rustls_pki_types::{ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -67,6 +67,8 @@ pub struct TlsConnected {
     pub info: TlsInfo,
     /// Reason why the server's certificate is invalid. Always `None` with [`InvalidCertificate::Refuse`].
     pub certificate_error: Option<String>,
+    /// The server's certificate. The server has proved that it has its key.
+    pub certificate: Option<CertificateDer<'static>>,
 }
 
 impl TlsClient {
@@ -121,10 +123,12 @@ impl TlsClient {
             .await
             .map_err(|_| TlsError::Timeout)??;
         let (info, certificate_error) = self.inspect(stream.session(), &name)?;
+        let certificate = stream.session().peer_certificates().and_then(<[_]>::first).cloned();
         Ok(TlsConnected {
             io: Io::TlsClient(stream),
             info,
             certificate_error,
+            certificate,
         })
     }
 

@@ -48,6 +48,7 @@ async fn both_ends_have_the_same_parameters_and_exchange_data() {
         io: mut near,
         info,
         certificate_error,
+        ..
     } = connected.unwrap();
     let (mut far, far_info) = accepted.unwrap();
 

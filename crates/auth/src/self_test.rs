@@ -1,0 +1,61 @@
+//! The login of the self-test: a server proves to a server of the same installation that it has the key for secrets.
+//!
+//! It needs no account, so it works with every source of accounts. The accepting side sends a random challenge, and the
+//! response is a signature of it. Nothing is stored, and a response is worthless on any other stream. The mechanism is
+//! never offered.
+
+use protocol::Jid;
+use protocol::sasl::{Failure, Mechanism, anonymous, scram::Hash};
+use subtle::ConstantTimeEq as _;
+
+use crate::{Authenticated, Authenticator, random};
+
+/// Name of the SASL mechanism.
+pub const SELF_TEST_MECHANISM: &str = "X-HEARTH-SELF-TEST";
+
+impl Authenticator {
+    /// Returns a new challenge.
+    #[must_use]
+    pub fn self_test_challenge(&self) -> [u8; 32] {
+        random::bytes(&*self.inner.random)
+    }
+
+    /// Returns the response to a challenge of this host; `None` if this server lacks the key for secrets.
+    #[crate::boxed]
+    pub async fn self_test_response(&self, host: &str, challenge: &[u8]) -> Option<Vec<u8>> {
+        let pepper = self.inner.token_pepper.as_ref()?.get().await?;
+        let key = Hash::Sha256.hmac(&pepper, &[SELF_TEST_MECHANISM.as_bytes()]);
+        Some(Hash::Sha256.hmac(&key, &[host.as_bytes(), b"\0", challenge]).to_vec())
+    }
+
+    /// Checks the response to a challenge, and returns a random address at the host.
+    ///
+    /// # Errors
+    /// `not-authorized` if the response is wrong, or this server lacks the key for secrets.
+    #[crate::boxed]
+    pub async fn check_self_test(
+        &self,
+        host: &str,
+        challenge: &[u8],
+        response: &[u8],
+    ) -> Result<Authenticated, Failure> {
+        let expected = self.self_test_response(host, challenge).await;
+        if !expected.is_some_and(|expected| bool::from(expected.as_slice().ct_eq(response))) {
+            return Err(Failure::not_authorized());
+        }
+        let localpart = anonymous::guest_name(&random::bytes(&*self.inner.random));
+        Ok(Authenticated {
+            account_id: None,
+            is_self_test: true,
+            jid: Jid::from_parts(Some(&localpart), host, None).map_err(|_| Failure::not_authorized())?,
+            credentials_version: 0,
+            young_until: None,
+            mechanism: Mechanism::Anonymous,
+            device: None,
+            additional_data: None,
+            upgrades: Vec::new(),
+            proven: None,
+            used_token: None,
+        })
+    }
+}

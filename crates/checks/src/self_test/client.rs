@@ -1,0 +1,249 @@
+//! A small XMPP client. Its peer may be anybody until the certificate is compared.
+
+use auth::{Authenticator, SELF_TEST_MECHANISM};
+use protocol::{
+    Element, IqType, Jid, Kind, MessageType, Stanza, StanzaError, StreamCondition, StreamError, ns,
+    sasl::payload,
+    stream::{Frame, Limits, StreamHeader},
+};
+use stream::{Connection, ConnectionError, SocketConnection};
+use text::{Text, text};
+use transport::{Io, TlsConnected};
+
+use super::{
+    SUBJECT, SelfTester, StepResult,
+    certificates::{Verifier, not_all_members},
+    failed,
+    network::Service,
+    skipped,
+};
+use crate::Finding;
+
+/// Longest text of the peer in a message, in characters.
+const EXCERPT_CHARS: usize = 200;
+
+/// A stream with one host.
+pub(super) struct Client {
+    connection: Box<dyn Connection>,
+    pub(super) domain: String,
+}
+
+/// Reason why the client did not get what it has asked for.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClientError {
+    #[error("{}", explained(.0.condition.as_str(), .0.text.as_deref()))]
+    Stream(StreamError),
+    #[error("{}", explained(.0.condition.as_str(), .0.text.as_deref()))]
+    Stanza(StanzaError),
+    /// The condition of a SASL failure.
+    #[error("{0}")]
+    Sasl(String),
+    #[error("{0}")]
+    Network(String),
+    #[error("unexpected answer")]
+    Unexpected,
+    #[error("this server lacks the key for secrets")]
+    NoKey,
+}
+
+impl SelfTester {
+    /// Connects to a service, up to the end of the TLS handshake.
+    pub(super) async fn open(
+        &self,
+        domain: &str,
+        service: &Service,
+        verifier: &Verifier<'_>,
+    ) -> StepResult<TlsConnected> {
+        let (socket, address) = service.connect().await?;
+        let connected = async {
+            let (io, alpn) = match service.is_direct_tls {
+                true => (Io::from(socket), Some("xmpp-client")),
+                false => (Client::new(socket.into(), domain).starttls().await?, None),
+            };
+            verifier.handshake(io, domain, alpn).await.map_err(ClientError::Network)
+        };
+        match connected.await {
+            Ok(connected) if service.is_direct_tls => Ok((connected, text!("{address}, with direct TLS"))),
+            Ok(connected) => Ok((connected, text!("{address}, with STARTTLS"))),
+            Err(error) => Err(self.excluded_network(&error).unwrap_or_else(|| {
+                failed(
+                    text!(
+                        "{domain} gives no encrypted connection on port {port}: {error}",
+                        port = address.port()
+                    ),
+                    text!("check that DNS points to this server, and that nothing in between changes the connection"),
+                )
+            })),
+        }
+    }
+
+    /// The finding for a stream that was refused because users may log in only from other networks.
+    pub(super) fn excluded_network(&self, error: &ClientError) -> Option<Finding> {
+        let is_refused = matches!(error, ClientError::Stream(it) if it.condition == StreamCondition::PolicyViolation);
+        (is_refused && !self.client_settings.load().allowed.is_empty()).then(|| {
+            Finding::note(
+                SUBJECT,
+                text!("users cannot log in from this server's own address"),
+                text!("add that address to c2s.allowed"),
+            )
+        })
+    }
+
+    /// Logs in, and returns the address of the session.
+    pub(super) async fn log_in(&self, client: &mut Client, knows_all_members: bool) -> StepResult<Jid> {
+        match client.log_in(&self.authenticator).await {
+            Ok(own) => Ok((own, text!("logged in without an account"))),
+            Err(ClientError::Sasl(_)) if !knows_all_members => Err(skipped(not_all_members())),
+            Err(error) => Err(self.excluded_network(&error).unwrap_or_else(|| {
+                failed(
+                    text!("the login to {domain} has failed: {error}", domain = &client.domain),
+                    text!(
+                        "check that DNS points to this server, and that all its servers have the same key for secrets"
+                    ),
+                )
+            })),
+        }
+    }
+}
+
+impl Client {
+    pub(super) fn new(io: Io, domain: &str) -> Self {
+        Self {
+            connection: Box::new(SocketConnection::new(io, ns::CLIENT, Limits::client())),
+            domain: domain.to_owned(),
+        }
+    }
+
+    /// Sends a message to the own session, and waits for it.
+    pub(super) async fn echo(&mut self, own: Jid) -> StepResult<()> {
+        let body = secure_random::hex_id();
+        let message = Stanza::message(MessageType::Chat).to(own);
+        let message = message.child(&Element::new("body", ns::CLIENT).text(&body));
+        let error = match self.exchange(message).await {
+            Ok(echo) if echo.find("body", ns::CLIENT).is_some_and(|it| it.text() == body) => {
+                return Ok(((), text!("sent and received")));
+            }
+            Ok(_) => ClientError::Unexpected,
+            Err(error) => error,
+        };
+        Err(failed(
+            text!("a message at {domain} did not arrive: {error}", domain = &self.domain),
+            see_the_log(),
+        ))
+    }
+
+    /// Sends a request to a domain, and returns the payload of the result.
+    pub(super) async fn get(&mut self, domain: &str, payload: &Element) -> Result<Element, ClientError> {
+        let to = domain.parse().map_err(|_| ClientError::Unexpected)?;
+        self.request(Stanza::iq(IqType::Get).to(to).child(payload)).await
+    }
+
+    pub(super) async fn close(self) {
+        self.connection.close().await;
+    }
+
+    /// Returns the socket, on which the TLS handshake must follow.
+    async fn starttls(mut self) -> Result<Io, ClientError> {
+        if self.open().await?.find("starttls", ns::TLS).is_none() {
+            return Err(ClientError::Network("STARTTLS is not offered".to_owned()));
+        }
+        self.connection.write_element(&Element::new("starttls", ns::TLS));
+        self.expect("proceed").await?;
+        self.connection.into_io().ok_or(ClientError::Unexpected)
+    }
+
+    async fn log_in(&mut self, authenticator: &Authenticator) -> Result<Jid, ClientError> {
+        self.open().await?;
+        let auth = Element::new("auth", ns::SASL).attr("mechanism", SELF_TEST_MECHANISM);
+        self.connection.write_element(&auth);
+        let challenge = payload::decode(&self.expect("challenge").await?.own_text());
+        let challenge = challenge.ok().flatten().ok_or(ClientError::Unexpected)?;
+        let response = authenticator.self_test_response(&self.domain, &challenge).await;
+        let response = payload::encode(&response.ok_or(ClientError::NoKey)?);
+        self.connection
+            .write_element(&Element::new("response", ns::SASL).text(response));
+        self.expect("success").await?;
+        self.connection.restart();
+        self.open().await?;
+        let bind = Stanza::iq(IqType::Set).child(&Element::new("bind", ns::BIND));
+        let bound = self.request(bind).await?;
+        let jid = bound.find("jid", ns::BIND).and_then(|jid| jid.own_text().parse().ok());
+        jid.ok_or(ClientError::Unexpected)
+    }
+
+    /// Sends the stream header, and returns the features.
+    async fn open(&mut self) -> Result<Element, ClientError> {
+        self.connection.write_header(&StreamHeader {
+            to: Some(self.domain.clone()),
+            version: Some("1.0".to_owned()),
+            ..StreamHeader::default()
+        });
+        let Frame::Open(_) = self.next_frame().await? else {
+            return Err(ClientError::Unexpected);
+        };
+        self.expect("features").await
+    }
+
+    async fn request(&mut self, request: Stanza) -> Result<Element, ClientError> {
+        let result = self.exchange(request).await?;
+        let payload = result
+            .children
+            .first()
+            .filter(|_| result.kind == Kind::Iq(IqType::Result));
+        Ok(payload.ok_or(ClientError::Unexpected)?.to_element())
+    }
+
+    /// Sends a stanza with a new id, and returns the next one with that id.
+    async fn exchange(&mut self, stanza: Stanza) -> Result<Stanza, ClientError> {
+        let id = secure_random::hex_id();
+        self.connection.write_stanza(&stanza.id(&id));
+        loop {
+            if let Frame::Stanza(answer) = self.next_frame().await?
+                && answer.id.as_deref() == Some(id.as_str())
+            {
+                return StanzaError::of(&answer).map_or(Ok(answer), |error| Err(ClientError::Stanza(error)));
+            }
+        }
+    }
+
+    /// Reads an element that must have this name.
+    async fn expect(&mut self, name: &str) -> Result<Element, ClientError> {
+        match self.next_frame().await? {
+            Frame::Element(element) if element.name == name => Ok(element),
+            Frame::Element(failure) if failure.is("failure", ns::SASL) => {
+                let condition = failure.elements().next().map(|it| excerpt(&it.name));
+                Err(ClientError::Sasl(condition.unwrap_or_default()))
+            }
+            _ => Err(ClientError::Unexpected),
+        }
+    }
+
+    async fn next_frame(&mut self) -> Result<Frame, ClientError> {
+        match self.connection.next_frame().await {
+            Ok(Frame::Element(error)) if error.is("error", ns::STREAM) => {
+                Err(ClientError::Stream(StreamError::parse(&error)))
+            }
+            Ok(Frame::Close) => Err(ClientError::Network("the stream was closed".to_owned())),
+            Ok(frame) => Ok(frame),
+            Err(ConnectionError::Lost(error)) => Err(ClientError::Network(error.to_string())),
+            Err(ConnectionError::Stream(_)) => Err(ClientError::Unexpected),
+        }
+    }
+}
+
+/// Advice for a failure inside the server.
+pub(super) fn see_the_log() -> Text {
+    text!("look for the reason in the log")
+}
+
+/// A text of the peer, fit for pages, mails and terminals.
+pub(super) fn excerpt(text: &str) -> String {
+    ops::one_line(&text.chars().take(EXCERPT_CHARS).collect::<String>())
+}
+
+fn explained(condition: &str, text: Option<&str>) -> String {
+    text.map_or_else(
+        || condition.to_owned(),
+        |text| format!("{condition} ({})", excerpt(text)),
+    )
+}

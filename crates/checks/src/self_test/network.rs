@@ -1,0 +1,150 @@
+//! Finds the server of a domain as a client does (RFC 6120 §3.2, XEP-0368), and connects to it.
+
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket},
+    time::Duration,
+};
+
+use text::text;
+use tokio::{net::TcpStream, time::timeout};
+
+use super::{SUBJECT, failed};
+use crate::{Finding, addresses_of, dns::is_private, reach::srv_targets};
+
+/// Port of a domain without SRV records.
+const DEFAULT_PORT: u16 = 5222;
+/// Timeout for the connection to one address.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum number of addresses that are tried for one service.
+const ADDRESSES_MAX: usize = 4;
+
+/// One way to connect.
+pub(super) struct Service {
+    /// Names and ports, the preferred one first. There is at least one.
+    targets: Vec<(String, u16)>,
+    pub(super) is_direct_tls: bool,
+}
+
+/// The ways in which clients connect to a domain: at least one. The ports are those of this server's listeners.
+pub(super) async fn services(domain: &str, starttls_port: Option<u16>, direct_tls_port: Option<u16>) -> Vec<Service> {
+    let name = idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_owned());
+    let mut services = Vec::new();
+    if fixed_addresses(&name).is_none() {
+        let (starttls, direct_tls) = tokio::join!(
+            srv_targets("_xmpp-client._tcp", &name),
+            srv_targets("_xmpps-client._tcp", &name)
+        );
+        for (targets, is_direct_tls) in [(starttls, false), (direct_tls, true)] {
+            let targets = targets.filter(|targets| !targets.is_empty());
+            services.extend(targets.map(|targets| Service { targets, is_direct_tls }));
+        }
+    }
+    if services.is_empty() {
+        // Users of a private name enter the port by hand.
+        let (port, is_direct_tls) = match (starttls_port, direct_tls_port) {
+            (Some(port), _) if is_private(domain) => (port, false),
+            (None, Some(port)) if is_private(domain) => (port, true),
+            _ => (DEFAULT_PORT, false),
+        };
+        services.push(Service {
+            is_direct_tls,
+            ..Service::at(&name, port)
+        });
+    }
+    services
+}
+
+impl Service {
+    /// The service at one name and port.
+    pub(super) fn at(name: &str, port: u16) -> Self {
+        Self {
+            targets: vec![(name.to_owned(), port)],
+            is_direct_tls: false,
+        }
+    }
+
+    /// The preferred port.
+    pub(super) fn port(&self) -> u16 {
+        self.targets[0].1
+    }
+
+    /// Connects to the first address that answers.
+    pub(super) async fn connect(&self) -> Result<(TcpStream, SocketAddr), Finding> {
+        let mut failure = None;
+        for address in self.addresses().await {
+            let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+            match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
+                Ok(socket) => {
+                    // Otherwise only the durations are longer.
+                    let _ = socket.set_nodelay(true);
+                    return Ok((socket, address));
+                }
+                Err(error) => failure = failure.or(Some((address, error))),
+            }
+        }
+        let name = &self.targets[0].0;
+        Err(match failure {
+            Some((address, error)) => unreachable(name, address, &error),
+            None if is_private(name) => Finding::note(
+                SUBJECT,
+                text!("{name} is a private name that this machine cannot resolve"),
+                text!("add {name} to /etc/hosts"),
+            ),
+            None => failed(
+                text!("{name} has no address (A, AAAA) that this machine can resolve"),
+                text!("add one in DNS; hearth check shows the records that are missing"),
+            ),
+        })
+    }
+
+    async fn addresses(&self) -> Vec<SocketAddr> {
+        let mut all = Vec::new();
+        for (name, port) in self.targets.iter().take(ADDRESSES_MAX) {
+            let found = match fixed_addresses(name) {
+                Some(fixed) => fixed,
+                None => addresses_of(name).await,
+            };
+            all.extend(found.into_iter().map(|address| SocketAddr::new(address, *port)));
+        }
+        all.truncate(ADDRESSES_MAX);
+        all
+    }
+}
+
+/// The addresses of a name that needs no DNS: an IP address, or a name of this machine (RFC 6761 §6.3).
+fn fixed_addresses(name: &str) -> Option<Vec<IpAddr>> {
+    if name.rsplit('.').next() == Some("localhost") {
+        return Some(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]);
+    }
+    Some(vec![name.trim_matches(['[', ']']).parse().ok()?])
+}
+
+fn unreachable(name: &str, address: SocketAddr, error: &io::Error) -> Finding {
+    let port = address.port();
+    if is_behind_nat(address).unwrap_or_default() {
+        return Finding::warning(
+            SUBJECT,
+            text!("this machine is behind NAT, and cannot reach {name} at {address}: {error}"),
+            text!(
+                "try it from another network, because many routers block such connections only from inside. If it works \
+                 there, add {name} with this machine's local address to /etc/hosts. If not, forward port {port}"
+            ),
+        );
+    }
+    failed(
+        text!("{name} does not answer at {address}: {error}"),
+        text!("check that DNS points to this server, that it listens there, and that port {port} is open"),
+    )
+}
+
+/// Whether this machine would connect to a public address from a private one. Sends nothing.
+fn is_behind_nat(target: SocketAddr) -> io::Result<bool> {
+    let any: IpAddr = match target {
+        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+    };
+    let socket = UdpSocket::bind((any, 0))?;
+    socket.connect(target)?;
+    Ok(coturn::is_private(socket.local_addr()?.ip()) && !coturn::is_private(target.ip()))
+}

@@ -1,0 +1,86 @@
+//! XEP-0215: asks for the relays for calls, and allocates one at each TURN server with the credentials of the answer.
+
+use ops::server::StepKind;
+use protocol::{
+    Condition, Element, ns,
+    xep::external_services::{Credentials, ExternalService},
+};
+use text::text;
+
+use super::{
+    StepResult, Steps,
+    client::{Client, ClientError, see_the_log},
+    failed, skipped,
+};
+use crate::calls;
+
+/// Maximum number of TURN servers that are tried.
+const RELAYS_MAX: usize = 6;
+
+struct Relay {
+    server: ExternalService,
+    credentials: Option<Credentials>,
+}
+
+pub(super) async fn test(client: &mut Client, steps: &mut Steps) {
+    for relay in steps
+        .run(StepKind::RelayCredentials, ask(client))
+        .await
+        .unwrap_or_default()
+    {
+        steps.run(StepKind::Relay, relay.allocate()).await;
+    }
+}
+
+async fn ask(client: &mut Client) -> StepResult<Vec<Relay>> {
+    let domain = client.domain.clone();
+    let mut relays: Vec<Relay> = match client
+        .get(&domain, &Element::new("services", ns::EXTERNAL_SERVICES))
+        .await
+    {
+        Ok(services) => services.elements().filter_map(Relay::parse).collect(),
+        Err(ClientError::Stanza(error)) if error.condition == Condition::ServiceUnavailable => Vec::new(),
+        Err(error) => {
+            return Err(failed(
+                text!("{domain} does not name its relays: {error}"),
+                see_the_log(),
+            ));
+        }
+    };
+    if relays.is_empty() {
+        return Err(skipped(text!("no relay for calls is set up")));
+    }
+    let message = text!("relays offered: {count}", count = relays.len());
+    relays.truncate(RELAYS_MAX);
+    Ok((relays, message))
+}
+
+impl Relay {
+    /// Reads a `<service/>`; `None` if it is no relay.
+    fn parse(service: &Element) -> Option<Self> {
+        let [kind, host, port, transport] = ["type", "host", "port", "transport"].map(|name| service.get(name));
+        let host = host.map(|host| {
+            if host.contains(':') {
+                format!("[{host}]")
+            } else {
+                host.to_owned()
+            }
+        });
+        let uri = format!("{}:{}:{}?transport={}", kind?, host?, port?, transport?);
+        let credentials = service.get("username").zip(service.get("password"));
+        Some(Self {
+            server: uri.parse().ok().filter(ExternalService::is_relay)?,
+            credentials: credentials.map(|(username, password)| Credentials {
+                username: username.to_owned(),
+                password: password.to_owned(),
+                expires: 0,
+            }),
+        })
+    }
+
+    async fn allocate(&self) -> StepResult<()> {
+        let server = &self.server;
+        let relayed = calls::allocate(server, self.credentials.as_ref()).await?;
+        Ok(((), text!("{server} has allocated the relay {relayed}")))
+    }
+}

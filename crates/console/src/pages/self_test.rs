@@ -1,0 +1,42 @@
+//! `/self-test`: the steps of the last self-test of each host, and the button that runs it.
+
+use askama::Template;
+use ops::{
+    Operation as _,
+    server::{ReadSelfTest, RunSelfTest, SelfTest, TestOutcome},
+};
+
+use crate::{
+    error_page::rendered,
+    format,
+    frame::Frame,
+    language::{Label, filters, t},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/self-test", ReadSelfTest::NEEDS, page),
+        Route::post("/self-test", RunSelfTest::NEEDS, run),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "self_test.html")]
+struct Page {
+    frame: Frame,
+    test: SelfTest,
+}
+
+async fn page(request: PageRequest) -> Answer {
+    Ok(rendered(&Page {
+        test: request.call(ReadSelfTest {}).await?,
+        frame: request.frame(t("Self-test")).await,
+    }))
+}
+
+async fn run(request: PageRequest) -> Answer {
+    request.call(RunSelfTest {}).await?;
+    Ok(request.done("/self-test", Label("The self-test has run.")))
+}

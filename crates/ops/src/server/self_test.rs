@@ -1,0 +1,355 @@
+//! The self-test: the server connects to each host by its public name, and does what a user does. The crate `checks` has
+//! the steps. Here are their results, which all servers read from the database, and the job.
+
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use jobs::Outcome;
+use setting::Properties;
+use storage::{Host, StorageError, StoredSelfTest};
+
+use crate::{logins::Finding, operation::prelude::*};
+
+/// Time from the start to the first test, and from a failed test to the next one.
+const TICK: Duration = Duration::from_mins(5);
+/// Pause before the job tries a failed host a second time. A failure that is over by then wakes nobody.
+const RETRY_DELAY: Duration = Duration::from_secs(20);
+/// Hosts that are tested at the same time.
+const CONCURRENT_HOSTS: usize = 8;
+
+/// Settings of the self-test.
+#[derive(Debug, Clone, PartialEq, Eq, Properties)]
+pub struct SelfTestSettings {
+    /// Time between two self-tests, in which the server logs in to itself as a user would. It is five minutes at least. 0
+    /// turns the regular test and its warnings off.
+    #[property("self_test.interval_secs", "Self-test every", range = 0..=604_800)]
+    #[default(3600)]
+    pub interval_secs: u32,
+    /// A proxy ends the TLS connections of chat clients, with a certificate of its own. The self-test then accepts every
+    /// trusted certificate for the host, and cannot notice an interception that has one.
+    #[property("self_test.expects_proxy", "A proxy ends TLS for chat clients")]
+    pub expects_proxy: bool,
+}
+
+/// Show the result of the last self-test.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct ReadSelfTest {}
+
+/// Test each host as a user would: connect by its public name, compare the certificate, log in, send a message, upload
+/// a file, and allocate a relay. The exit status is 1 if a step fails.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
+pub struct RunSelfTest {}
+
+/// The last results of the self-test.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SelfTest {
+    /// Time of the latest test. None: there was none yet.
+    pub tested_at: Option<Timestamp>,
+    /// Failed if a step has failed. Otherwise passed, or skipped if no login could be tried.
+    pub outcome: TestOutcome,
+    /// The message of the first step that has failed.
+    #[schema(value_type = Option<String>)]
+    pub failure: Option<Text>,
+    /// The enabled hosts that were tested.
+    pub hosts: Vec<HostTest>,
+}
+
+/// The last self-test of one host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HostTest {
+    /// Domain of the host.
+    pub host: String,
+    /// End of the test.
+    pub tested_at: Timestamp,
+    /// The steps, in their order. There is one for each way to connect, and for each relay.
+    pub steps: Vec<SelfTestStep>,
+}
+
+/// A step of the self-test.
+// Stored in the database. A result that a server cannot read counts as missing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SelfTestStep {
+    /// Kind of the step.
+    pub step: StepKind,
+    /// Its outcome.
+    pub outcome: TestOutcome,
+    /// Whether users notice its failure, as far as the server can tell.
+    pub is_serious: bool,
+    /// Its duration, in milliseconds.
+    pub millis: u64,
+    /// What it has found, or why it was skipped.
+    #[schema(value_type = String)]
+    pub message: Text,
+    /// What to do.
+    #[schema(value_type = Option<String>)]
+    pub advice: Option<Text>,
+}
+
+/// Kind of a step of the self-test.
+// Stored in the database: append, never reorder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum StepKind {
+    /// Finds the server in DNS, and connects.
+    Connection,
+    /// Compares the certificate with those of the servers.
+    Certificate,
+    /// Logs in, and binds a resource.
+    Login,
+    /// Sends a message, and receives it.
+    Message,
+    /// Asks for the addresses of a file (XEP-0363).
+    UploadSlot,
+    /// Uploads the file.
+    Upload,
+    /// Downloads the file, and compares it.
+    Download,
+    /// Asks for the relays for calls (XEP-0215).
+    RelayCredentials,
+    /// Allocates a relay (TURN).
+    Relay,
+}
+
+/// Outcome of the self-test, or of one step.
+// Stored in the database: append, never reorder.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum TestOutcome {
+    /// It works.
+    Passed,
+    /// It does not work.
+    Failed,
+    /// It was not tried.
+    Skipped,
+}
+
+impl Operation for ReadSelfTest {
+    const NAME: &str = "self-test.show";
+    const ROUTE: Route = Route::get("/self-test");
+    const NEEDS: Needs = Needs::Server;
+    type Output = SelfTest;
+
+    async fn run(self, cx: Call<'_>) -> Result<SelfTest, OpsError> {
+        cx.last_self_test().await
+    }
+}
+
+impl Command for ReadSelfTest {
+    fn print(&self, test: &SelfTest) -> Printout {
+        test.printout()
+    }
+}
+
+impl Operation for RunSelfTest {
+    const NAME: &str = "self-test.run";
+    const ROUTE: Route = Route::post("/self-test");
+    const NEEDS: Needs = Needs::Server;
+    type Output = SelfTest;
+
+    async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        None
+    }
+
+    async fn run(self, cx: Call<'_>) -> Result<SelfTest, OpsError> {
+        test_hosts(&cx, None).await?;
+        cx.last_self_test().await
+    }
+}
+
+impl Command for RunSelfTest {
+    const COMMAND: &str = "self-test";
+    const NEEDS_SERVER: bool = true;
+
+    fn print(&self, test: &SelfTest) -> Printout {
+        test.printout()
+    }
+}
+
+impl Services {
+    /// Reads the last results of the self-test, with one small query.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn last_self_test(&self) -> Result<SelfTest, OpsError> {
+        let stored = self.storage.self_tests().list().await?;
+        Ok(SelfTest::of(stored.into_iter().filter_map(HostTest::read).collect()))
+    }
+}
+
+impl SelfTest {
+    fn of(hosts: Vec<HostTest>) -> Self {
+        let steps = || hosts.iter().flat_map(|host| &host.steps);
+        let failed = steps().find(|step| step.has_failed());
+        let has_logged_in = steps().any(|it| it.step == StepKind::Login && it.outcome == TestOutcome::Passed);
+        Self {
+            tested_at: hosts.iter().map(|host| host.tested_at).max(),
+            outcome: match failed {
+                Some(_) => TestOutcome::Failed,
+                None if has_logged_in => TestOutcome::Passed,
+                None => TestOutcome::Skipped,
+            },
+            failure: failed.map(|step| step.message.clone()),
+            hosts,
+        }
+    }
+
+    /// A warning for each step that has failed.
+    pub fn findings(&self) -> impl Iterator<Item = Finding> {
+        let steps = self.hosts.iter().flat_map(|host| &host.steps);
+        steps.filter(|step| step.has_failed()).map(|step| Finding {
+            severity: step.severity(),
+            subject: text!("self-test"),
+            message: step.message.clone(),
+            advice: step.advice.clone(),
+        })
+    }
+
+    fn printout(&self) -> Printout {
+        let mut lines = Vec::new();
+        for host in &self.hosts {
+            lines.push(format!("{}, tested at {}", host.host, time_text(host.tested_at)));
+            for step in &host.steps {
+                let (outcome, duration) = match step.outcome {
+                    TestOutcome::Passed => ("passed", format!("{} ms", step.millis)),
+                    TestOutcome::Failed => ("FAILED", format!("{} ms", step.millis)),
+                    TestOutcome::Skipped => ("skipped", String::new()),
+                };
+                let (name, message) = (step.step.label().0, crate::one_line(&step.message.to_string()));
+                lines.push(format!("  {outcome:8}{name:17}{duration:>9}  {message}"));
+                lines.extend(step.advice.iter().map(|advice| format!("{:38}{advice}", "")));
+            }
+        }
+        let printout: Printout = lines.into_iter().collect();
+        printout
+            .with_note(
+                self.hosts
+                    .is_empty()
+                    .then_some("there was no self-test yet: run hearth self-test"),
+            )
+            .with_failure(self.failure.is_some().then_some("the self-test has failed"))
+    }
+}
+
+impl HostTest {
+    fn read(stored: StoredSelfTest) -> Option<Self> {
+        Some(Self {
+            steps: postcard::from_bytes(&stored.steps).ok()?,
+            host: stored.domain,
+            tested_at: stored.tested_at,
+        })
+    }
+}
+
+impl SelfTestStep {
+    /// Whether the step has failed.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.outcome == TestOutcome::Failed
+    }
+
+    /// `good`, `warn` or `bad`; empty if the step was skipped.
+    #[must_use]
+    pub fn severity(&self) -> &'static str {
+        match self.outcome {
+            TestOutcome::Passed => "good",
+            TestOutcome::Failed if self.is_serious => "bad",
+            TestOutcome::Failed => "warn",
+            TestOutcome::Skipped => "",
+        }
+    }
+}
+
+impl StepKind {
+    /// All kinds, in their order.
+    pub const ALL: [Self; 9] = [
+        Self::Connection,
+        Self::Certificate,
+        Self::Login,
+        Self::Message,
+        Self::UploadSlot,
+        Self::Upload,
+        Self::Download,
+        Self::RelayCredentials,
+        Self::Relay,
+    ];
+
+    /// Name for people.
+    #[must_use]
+    pub fn label(self) -> StaticText {
+        match self {
+            Self::Connection => StaticText("connection"),
+            Self::Certificate => StaticText("certificate"),
+            Self::Login => StaticText("login"),
+            Self::Message => StaticText("message"),
+            Self::UploadSlot => StaticText("upload slot"),
+            Self::Upload => StaticText("upload"),
+            Self::Download => StaticText("download"),
+            Self::RelayCredentials => StaticText("relay credentials"),
+            Self::Relay => StaticText("relay"),
+        }
+    }
+}
+
+pub(super) fn job(services: &Arc<Services>) -> Job {
+    let name = StaticText("Test the server as a user would");
+    let job = Job::new(name, HOUR, Arc::clone(services), run_if_due);
+    job.first_after(TICK).retrying_after(TICK)
+}
+
+async fn run_if_due(cx: Arc<Services>) -> Outcome {
+    let settings: SelfTestSettings = cx.properties.values().await?.read();
+    let last = cx.last_self_test().await?;
+    // Without the half tick, each test would be one tick late.
+    let interval = Duration::from_secs(settings.interval_secs.into()).saturating_sub(TICK / 2);
+    let is_due = last.failure.is_some() || last.tested_at.is_none_or(|at| at + interval <= cx.now());
+    if settings.interval_secs == 0 || !is_due {
+        return Ok(Done::skipped().again_in(TICK));
+    }
+    test_hosts(&cx, Some(RETRY_DELAY)).await?;
+    Ok(Done::quietly().again_in(TICK))
+}
+
+/// Tests all enabled hosts, and stores the results. With a `retry_delay`, a host that fails gets a second try.
+async fn test_hosts(cx: &Services, retry_delay: Option<Duration>) -> Result<(), OpsError> {
+    let _running = cx.server.self_test_lock.lock().await;
+    let (hosts, last) = (cx.storage.hosts().list().await?, cx.last_self_test().await?);
+    let mut tests = Vec::new();
+    for host in hosts.iter().filter(|host| host.disabled_at.is_none()) {
+        let before = last.hosts.iter().find(|it| it.host == host.domain);
+        tests.push(test_host(cx, host, before.map_or(&[][..], |it| &it.steps), retry_delay));
+    }
+    let results: Vec<_> = stream::iter(tests).buffer_unordered(CONCURRENT_HOSTS).collect().await;
+    results.into_iter().collect()
+}
+
+async fn test_host(
+    cx: &Services,
+    host: &Host,
+    before: &[SelfTestStep],
+    retry_delay: Option<Duration>,
+) -> Result<(), OpsError> {
+    let test = || cx.server.live.test_host(&host.domain).ok_or(OpsError::NoServer);
+    let mut steps = test()?.await;
+    // An interception may take only some connections, so a foreign certificate counts at once.
+    let is_intercepted = steps
+        .iter()
+        .any(|it| it.has_failed() && it.step == StepKind::Certificate);
+    let is_new_failure = steps.iter().any(SelfTestStep::has_failed) && !before.iter().any(SelfTestStep::has_failed);
+    if let Some(delay) = retry_delay.filter(|_| is_new_failure && !is_intercepted) {
+        tokio::time::sleep(delay).await;
+        steps = test()?.await;
+    }
+    for step in steps.iter_mut().filter(|step| step.has_failed()) {
+        // NAT may explain a step that has never worked, but not one that has stopped working.
+        let mut earlier = before.iter().filter(|it| it.step == step.step).peekable();
+        step.is_serious |=
+            earlier.peek().is_some() && earlier.all(|it| it.outcome == TestOutcome::Passed || it.is_serious);
+    }
+    let encoded = postcard::to_allocvec(&steps).expect("numbers and texts can always be serialized");
+    match cx.storage.self_tests().put(host.id, &encoded).await {
+        // The host was deleted meanwhile.
+        Ok(()) | Err(StorageError::Conflict(_)) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
