@@ -57,7 +57,10 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
     }
 
     // The self-test of n3 accepts the certificate that only n2 has, and n1 shows its result.
-    let n2 = format!("https://localhost:{}", fleet.server(2)?.addresses().http_tls.unwrap().port());
+    let n2 = format!(
+        "https://localhost:{}",
+        fleet.server(2)?.addresses().http_tls.unwrap().port()
+    );
     fleet.run(3, &["property", "set", "http.public_url", &n2])?;
     block_in_place(|| {
         until(|| {

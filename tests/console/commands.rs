@@ -425,21 +425,25 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
     let fixture = Fixture::start()?;
     block_in_place(|| -> Result<()> {
         for group in ["staff", "others"] {
-            fixture.hearth(&["group", "add", group])?;
+            fixture.hearth(&["group", "add", group, "--host", DOMAIN])?;
         }
-        fixture.hearth(&["group", "add", "staff", "--host", OTHER])?;
-        fixture.hearth(&["group", "member", "add", "staff", "alice", "chief", "--admin"])?;
-        fixture.hearth(&["group", "member", "add", "staff", "bob"])?;
-        fixture.hearth(&["group", "member", "add", "others", "alice", "bob"])?;
+        fixture.hearth(&["group", "add", "staff", "--host", OTHER, "--host", DOMAIN])?;
+        fixture.hearth(&[
+            "group", "member", "add", "staff", "alice", "chief", "--admin", "--host", DOMAIN,
+        ])?;
+        fixture.hearth(&["group", "member", "add", "staff", "bob", "--host", DOMAIN])?;
+        fixture.hearth(&["group", "member", "add", "others", "alice", "bob", "--host", DOMAIN])?;
         // These see each other already, so that alice may add them to a group.
-        fixture.hearth(&["group", "add", "friends"])?;
-        fixture.hearth(&["group", "share", "friends", "--with", "members"])?;
-        fixture.hearth(&["group", "member", "add", "friends", "alice", "reader", "owner"])?;
+        fixture.hearth(&["group", "add", "friends", "--host", DOMAIN])?;
+        fixture.hearth(&["group", "share", "friends", "--with", "members", "--host", DOMAIN])?;
+        fixture.hearth(&[
+            "group", "member", "add", "friends", "alice", "reader", "owner", "--host", DOMAIN,
+        ])?;
         Ok(())
     })?;
     let (alice, bob) = (format!("alice@{DOMAIN}"), format!("bob@{DOMAIN}"));
     let members = || {
-        let shown = block_in_place(|| fixture.hearth(&["group", "show", "staff"])).unwrap();
+        let shown = block_in_place(|| fixture.hearth(&["group", "show", "staff", "--host", DOMAIN])).unwrap();
         shown
             .lines()
             .skip(1)
@@ -509,11 +513,11 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
 
     // An ordinary member has none of these commands. An administrator who was removed from the group loses them at once.
     let mut member = Operator::at(&fixture, &bob).await;
-    block_in_place(|| fixture.hearth(&["group", "member", "add", "staff", "bob"]))?;
+    block_in_place(|| fixture.hearth(&["group", "member", "add", "staff", "bob", "--host", DOMAIN]))?;
     assert_eq!(member.items().await, [INVITE, STRANGERS, HELD]);
     expect_error(&member.run_single_step(&add).await, "forbidden");
     let (_, begun) = admin_of_group.begin(&add).await;
-    block_in_place(|| fixture.hearth(&["group", "member", "remove", "staff", "alice"]))?;
+    block_in_place(|| fixture.hearth(&["group", "member", "remove", "staff", "alice", "--host", DOMAIN]))?;
     let attributes = format!("sessionid='{begun}' action='complete'");
     expect_error(&admin_of_group.command(&add, &attributes, &fields).await, "forbidden");
     expect_error(&admin_of_group.run_single_step(&add).await, "forbidden");

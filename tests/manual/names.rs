@@ -79,7 +79,12 @@ fn is_known_command(command: &str, commands: &Entries) -> bool {
     }
     let needs_verb = commands.keys().any(|other| other.starts_with(&format!("{name} ")));
     let is_verb = |word: &&str| word.starts_with(|sign: char| sign.is_ascii_lowercase());
-    let options = || commands[&name].iter().chain(&commands["hearth"]);
+    let options = || {
+        commands[&name]
+            .iter()
+            .chain(&commands["hearth"])
+            .chain(&commands["hearth run"])
+    };
     let is_known = |flag: &str| options().any(|option| option.split([' ', ',']).any(|word| word == flag));
     !(needs_verb && words.peek().is_some_and(is_verb)) && words.filter(|word| word.starts_with("--")).all(is_known)
 }

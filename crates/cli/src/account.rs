@@ -29,6 +29,7 @@ pub(crate) fn declare(commands: &mut Commands) {
 #[derive(Debug, Args)]
 pub(crate) struct Add {
     /// Address, such as alice@localhost.
+    #[arg(value_name = "ACCOUNT")]
     address: String,
     #[command(flatten)]
     password: PasswordSource,
@@ -109,6 +110,7 @@ pub(crate) struct Selection {
 #[derive(Debug, Args)]
 pub(crate) struct NewPassword {
     /// Address, such as alice@localhost.
+    #[arg(value_name = "ACCOUNT")]
     address: String,
     #[command(flatten)]
     password: PasswordSource,
@@ -136,6 +138,7 @@ impl Handmade for NewPassword {
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Address, such as alice@localhost.
+    #[arg(value_name = "ACCOUNT")]
     address: String,
     #[command(flatten)]
     confirmation: Confirmation,
@@ -164,6 +167,7 @@ const DEFAULT: &str = "default";
 #[derive(Debug, Args)]
 pub(crate) struct Policy {
     /// Address, such as alice@localhost; or a host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     address: String,
     /// The new policy. Those with -remote apply only to strangers on other servers. default: an account has the policy
     /// of its host.
@@ -211,7 +215,7 @@ pub(crate) struct Files {
     #[arg(long)]
     host: Option<String>,
     /// Only files of this account, such as alice@localhost.
-    #[arg(long, default_value = "", value_name = "ADDRESS")]
+    #[arg(long, default_value = "", value_name = "ACCOUNT")]
     owner: String,
 }
 

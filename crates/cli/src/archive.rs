@@ -28,6 +28,7 @@ pub(crate) fn declare(commands: &mut Commands) {
 #[derive(Debug, Args)]
 pub(crate) struct Show {
     /// Address, such as alice@localhost; or a host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     address: String,
 }
 
@@ -68,9 +69,10 @@ fn limits_lines(limits: &ArchiveLimits) -> String {
 #[derive(Debug, Args)]
 pub(crate) struct Search {
     /// Address, such as alice@localhost.
+    #[arg(value_name = "ACCOUNT")]
     address: String,
     /// Only messages with this address.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", value_name = "ACCOUNT|DOMAIN")]
     with: String,
     #[command(flatten)]
     filter: Filter,
@@ -94,7 +96,7 @@ pub(crate) struct SearchRoom {
     /// Address, such as garden@conference.localhost.
     room: String,
     /// Only messages of this address.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", value_name = "ACCOUNT|DOMAIN")]
     with: String,
     #[command(flatten)]
     filter: Filter,
@@ -155,6 +157,7 @@ impl Filter {
 #[derive(Debug, Args)]
 pub(crate) struct Limit {
     /// Address, such as alice@localhost; or a host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     address: String,
     /// Age at which messages are deleted; 0: never.
     #[arg(long, value_name = "DAYS")]
@@ -185,6 +188,7 @@ impl Handmade for Limit {
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     /// Address, such as alice@localhost.
+    #[arg(value_name = "ACCOUNT")]
     address: String,
     #[command(flatten)]
     confirmation: Confirmation,

@@ -104,7 +104,8 @@ impl Handmade for Fetch {
 /// `hearth restore` restores a whole backup.
 #[derive(Debug, Args)]
 struct Restore {
-    /// Address of the account or room.
+    /// Address of the account, or the whole address of the room.
+    #[arg(value_name = "ACCOUNT")]
     address: String,
     /// Name of the backup [default: the newest good one].
     #[arg(long, value_name = "BACKUP")]

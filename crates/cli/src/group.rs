@@ -1,11 +1,11 @@
-//! `hearth group`. Its commands take the first host if none is named.
+//! `hearth group`
 
 use clap::Args;
 use ops::{
     Printout,
     groups::{
-        AddMembers, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group, ListGroups, ListMembers,
-        RemoveMember, Sharing, ShowGroup, Shown,
+        AddMembers, AddedMembers, BULK_LINES_MAX, ChangeGroup, CreateGroup, DeleteGroup, GrantGroupAdmin, Group,
+        ListGroups, ListMembers, RemoveMember, Sharing, ShowGroup, Shown,
     },
     time_text,
 };
@@ -28,16 +28,9 @@ pub(crate) fn declare(commands: &mut Commands) {
 struct GroupArgs {
     /// Name of the group.
     group: String,
-    /// Host of the group. Default: the first host.
+    /// Host of the group.
     #[arg(long)]
-    host: Option<String>,
-}
-
-impl GroupArgs {
-    /// Returns host and name.
-    async fn resolve(self, client: &mut Client) -> Result<(String, String), Failure> {
-        Ok((client.host_or_first(self.host).await?, self.group))
-    }
+    host: String,
 }
 
 /// List the groups of a host, or of all hosts.
@@ -85,7 +78,7 @@ impl Handmade for Show {
     const COMMAND: &str = "group.show";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (host, group) = self.which.resolve(client).await?;
+        let GroupArgs { host, group } = self.which;
         let request = ListMembers {
             host: host.clone(),
             group: group.clone(),
@@ -126,7 +119,7 @@ impl Handmade for Add {
     const COMMAND: &str = "group.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (host, name) = self.which.resolve(client).await?;
+        let GroupArgs { host, group: name } = self.which;
         let done = format!("{name} at {host}: added");
         let request = CreateGroup {
             host,
@@ -150,7 +143,7 @@ impl Handmade for Delete {
     const COMMAND: &str = "group.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (host, group) = self.which.resolve(client).await?;
+        let GroupArgs { host, group } = self.which;
         let done = format!("{group} at {host}: deleted");
         client.print(&DeleteGroup { host, group }, |()| done).await
     }
@@ -181,7 +174,7 @@ impl Handmade for Share {
                 "--viewer goes only with --with groups or other-groups".to_owned(),
             ));
         }
-        let (host, group) = self.which.resolve(client).await?;
+        let GroupArgs { host, group } = self.which;
         let before = client.call(&ShowGroup { host, group }).await?;
         let request = ChangeGroup {
             host: before.host,
@@ -214,18 +207,33 @@ impl Handmade for NewMembers {
     const COMMAND: &str = "group.member.add";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (host, group) = self.which.resolve(client).await?;
-        let request = AddMembers {
-            host,
-            group,
-            members: self.members,
-            ..AddMembers::default()
-        };
-        let added = client.call(&request).await?;
-        for jid in request.members {
-            if self.admin && added.refused.iter().all(|refused| refused.jid != jid.trim()) {
-                let (host, group) = (request.host.clone(), request.group.clone());
-                client.call(&GrantGroupAdmin { host, group, jid }).await?;
+        let GroupArgs { host, group } = self.which;
+        // The server would refuse only the part with the empty one.
+        if self.members.iter().any(|member| member.trim().is_empty()) {
+            return Err(Failure::Operation(
+                "One of the addresses is empty. Nothing was added.".to_owned(),
+            ));
+        }
+        let mut added = AddedMembers::default();
+        for (index, members) in self.members.chunks(BULK_LINES_MAX).enumerate() {
+            let request = AddMembers {
+                host: host.clone(),
+                group: group.clone(),
+                members: members.to_vec(),
+                ..AddMembers::default()
+            };
+            let part = client.call(&request).await?;
+            for jid in request.members {
+                if self.admin && part.refused.iter().all(|refused| refused.jid != jid.trim()) {
+                    let (host, group) = (host.clone(), group.clone());
+                    client.call(&GrantGroupAdmin { host, group, jid }).await?;
+                }
+            }
+            added.added += part.added;
+            added.already += part.already;
+            for mut refused in part.refused {
+                refused.line += index * BULK_LINES_MAX;
+                added.refused.push(refused);
             }
         }
         let counts = format!("added: {}; there already: {}", added.added, added.already);
@@ -253,7 +261,7 @@ impl Handmade for RemoveMembers {
     const COMMAND: &str = "group.member.remove";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (host, group) = self.which.resolve(client).await?;
+        let GroupArgs { host, group } = self.which;
         for jid in self.members {
             let (host, group, done) = (host.clone(), group.clone(), format!("{jid} is no longer a member"));
             client.print(&RemoveMember { host, group, jid }, |()| done).await?;

@@ -36,7 +36,7 @@ pub(crate) struct Invite {
     #[arg(long, default_value = "")]
     name: String,
     /// Account that becomes a contact of the invited people, such as alice@localhost.
-    #[arg(long, default_value = "", value_name = "ADDRESS")]
+    #[arg(long, default_value = "", value_name = "ACCOUNT")]
     contact: String,
     /// Group that the new accounts join; may be given several times.
     #[arg(long)]
@@ -118,7 +118,7 @@ fn row(invitation: &Invitation) -> [String; 8] {
 #[derive(Debug, Args)]
 pub(crate) struct PasswordLinks {
     /// Addresses, such as alice@localhost.
-    #[arg(value_name = "ADDRESS", required_unless_present = "file")]
+    #[arg(value_name = "ACCOUNT", required_unless_present = "file")]
     addresses: Vec<String>,
     /// File with more addresses, one on each line.
     #[arg(long, value_name = "FILE")]

@@ -6,6 +6,7 @@
 //! | to find | look in |
 //! |---|---|
 //! | the nouns, and all commands together | `tree` |
+//! | `alice` for `alice@example.org` | `short_names` |
 //! | the connection with the REST API | `client` |
 //! | text and JSON on standard output | `output` |
 //! | questions on the terminal | `confirmation`, `password` |
@@ -13,6 +14,7 @@
 
 mod account;
 mod archive;
+mod audit;
 mod backup;
 mod certificate;
 mod client;
@@ -29,7 +31,9 @@ mod password;
 mod portable;
 mod property;
 mod room;
+mod short_names;
 mod source;
+mod status;
 mod token;
 mod transfer;
 mod tree;
@@ -39,6 +43,7 @@ use std::process::ExitCode;
 pub use client::{Client, Connection};
 pub use confirmation::Confirmation;
 pub use output::Output;
+pub use short_names::with_full_names;
 pub use tree::Commands;
 
 /// Error that ends a command.

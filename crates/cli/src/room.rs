@@ -119,7 +119,7 @@ pub(crate) struct Create {
     /// Address, such as garden@conference.localhost.
     room: String,
     /// Address of its owner.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ACCOUNT")]
     owner: String,
     /// Name for people.
     #[arg(long)]
@@ -206,7 +206,7 @@ pub(crate) struct Visits {
     /// Address, such as garden@conference.localhost.
     room: String,
     /// Only visits of this address.
-    #[arg(long, default_value = "")]
+    #[arg(long, default_value = "", value_name = "ACCOUNT|DOMAIN")]
     with: String,
     /// Only people who were there at this time or later, such as 2027-01-31T12:00:00Z. A date means 00:00 UTC.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
@@ -281,7 +281,7 @@ pub(crate) struct SetAffiliations {
     /// New affiliation; none removes it, and outcast is a ban.
     affiliation: Affiliation,
     /// Address, such as alice@localhost; or a domain to ban.
-    #[arg(required = true, value_name = "PEOPLE")]
+    #[arg(required = true, value_name = "ACCOUNT|DOMAIN")]
     addresses: Vec<String>,
     /// Reason, which the people in the room receive.
     #[arg(long, default_value = "")]

@@ -16,7 +16,7 @@ pub(crate) struct Add {
     /// Name of the token, such as backup.
     name: String,
     /// Administrator for whom the token acts. It never has more rights than they have.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ACCOUNT")]
     owner: String,
     /// Role of the token. One with --scopes needs none.
     #[arg(long, required_unless_present = "scopes")]

@@ -42,7 +42,7 @@ struct Export {
     #[command(flatten)]
     selection: Selection,
     /// Export all data of one account instead, as an XEP-0227 document for other servers.
-    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["host", "prefix"])]
+    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = ["host", "prefix"])]
     xep0227: Option<String>,
     /// Write to this new file, which only its owner can read.
     #[arg(long, value_name = "FILE")]

@@ -5,8 +5,8 @@ use futures_util::future::LocalBoxFuture;
 use ops::{Command, Download, JsonOperation, Operation, Table};
 
 use crate::{
-    Client, Failure, account, archive, backup, certificate, cluster, compliance, group, host, import, invite, log,
-    property, room, source, token, transfer,
+    Client, Failure, account, archive, audit, backup, certificate, cluster, compliance, group, host, import, invite,
+    log, property, room, short_names::with_optional_host, source, status, token, transfer,
 };
 
 /// The words that have commands below them: path, help, and the order of those commands. Others come after these.
@@ -158,6 +158,7 @@ impl Default for Commands {
         for declare in [
             account::declare,
             archive::declare,
+            audit::declare,
             backup::declare,
             certificate::declare,
             cluster::declare,
@@ -170,6 +171,7 @@ impl Default for Commands {
             property::declare,
             room::declare,
             source::declare,
+            status::declare,
             token::declare,
             transfer::declare,
         ] {
@@ -215,7 +217,7 @@ impl Commands {
             (above == parent).then_some(word)
         };
         let verbs = self.0.iter().filter_map(|verb| {
-            let command = (verb.describe)(clap::Command::new(word_of(verb.path)?));
+            let command = with_optional_host((verb.describe)(clap::Command::new(word_of(verb.path)?)));
             let others = self.below(verb.path, "list");
             Some(
                 command

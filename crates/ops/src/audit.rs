@@ -216,31 +216,39 @@ fn storable(text: &str) -> String {
 }
 
 /// List the audit log. Texts match any part of a value, case-sensitively.
-#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListAuditLog {
     /// Text in the actor.
     #[serde(default)]
+    #[arg(long, default_value = "", value_name = "TEXT")]
     pub actor: String,
     /// Text in the action, such as `account.lock`.
     #[serde(default, rename = "act")]
+    #[arg(long = "action", default_value = "", value_name = "TEXT")]
     pub operation: String,
     /// Text in the target.
     #[serde(default)]
+    #[arg(long, default_value = "", value_name = "TEXT")]
     pub target: String,
     /// Text in the value before or after, or in the outcome.
     #[serde(default)]
+    #[arg(long, default_value = "")]
     pub text: String,
     /// Only actions on this domain or on an address of it.
     #[serde(default)]
+    #[arg(long, default_value = "")]
     pub host: String,
     /// Earliest time.
-    #[serde(skip)]
+    #[serde(default, deserialize_with = "read_time")]
+    #[arg(long, value_name = "TIME", value_parser = crate::parse_time)]
     pub since: Option<Timestamp>,
     /// End of the period. Entries of that moment are excluded.
-    #[serde(skip)]
+    #[serde(default, deserialize_with = "read_time")]
+    #[arg(long, value_name = "TIME", value_parser = crate::parse_time)]
     pub until: Option<Timestamp>,
     /// The page of the list.
     #[serde(flatten)]
+    #[arg(skip)]
     pub page: Page,
 }
 

@@ -280,7 +280,6 @@ async fn outcome<T>(cx: Call<'_>, domain: &str, change: HostChange<T>) -> Result
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowStatistics {
     /// Domain, such as example.org.
-    #[arg(value_name = "DOMAIN")]
     pub host: String,
     /// Number of days, today included: 1 to 1,096. Default: 30.
     #[arg(long)]

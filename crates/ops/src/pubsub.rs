@@ -22,6 +22,7 @@ const STEP: u32 = 50;
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListPubsubNodes {
     /// Address of the account, or domain of the host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
     /// Only nodes with this text in their name, in upper or lower case.
     #[serde(default)]
@@ -105,6 +106,7 @@ impl Command for ListPubsubNodes {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListSubscribers {
     /// Address of the account, or domain of the host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
     /// Name of the node.
     pub node: String,
@@ -180,6 +182,7 @@ impl Command for ListSubscribers {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListPubsubItems {
     /// Address of the account, or domain of the host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
     /// Name of the node.
     pub node: String,
@@ -256,6 +259,7 @@ impl Command for ListPubsubItems {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DeletePubsubItem {
     /// Address of the account, or domain of the host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
     /// Name of the node.
     pub node: String,
@@ -300,6 +304,7 @@ impl Command for DeletePubsubItem {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ExportPubsubNode {
     /// Address of the account, or domain of the host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
     /// Name of the node.
     pub node: String,
@@ -343,6 +348,7 @@ impl Command for ExportPubsubNode {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct DeletePubsubNode {
     /// Address of the account, or domain of the host.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub owner: String,
     /// Name of the node.
     pub node: String,

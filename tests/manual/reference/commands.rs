@@ -9,8 +9,9 @@ use super::{check_page, hearth, prose};
 const INTRODUCTION: &str = "\
 # Commands
 
-This page has the same text as `--help`. The options of `hearth` itself work with every command. The exit status is 0 for
-success, 1 for failure, and 2 for wrong usage or configuration.
+This page has the same text as `--help`. The options of `hearth` itself, and the flags of the configuration under `hearth run`,
+work with every command. The exit status is 0 for success, 1 for failure, and 2 for wrong usage or configuration. On a server with
+one host, [names may be short](../accounts.md#short-names).
 
 ";
 
@@ -34,7 +35,10 @@ fn snapshot() -> Result<()> {
 
 /// Adds a command and its subcommands to the page, without the options that all commands have.
 fn describe(words: &[&str], common: &[&str], page: &mut String) -> Result<()> {
-    let help = hearth(&[words, &["--help"]].concat())?;
+    let help = match words {
+        [] => hearth(&["commands"])?,
+        _ => hearth(&[words, &["--help"]].concat())?,
+    };
     let (about, rest) = help.split_once("Usage: ").context("the help has no usage")?;
     let (usage, lists) = rest.split_once("\n\n").unwrap_or((rest, ""));
     let name = [&["hearth"], words].concat().join(" ");

@@ -25,7 +25,7 @@ Properties are settings in the database. [Change them](../configuration.md#prope
 #[test]
 fn snapshot_of_configuration_keys() -> Result<()> {
     let defaults: Vec<Value> = serde_json::from_str(&hearth(&["config", "show", "--json"])?)?;
-    let (sample, help) = (hearth(&["config", "sample"])?, hearth(&["--help"])?);
+    let (sample, help) = (hearth(&["config", "sample"])?, hearth(&["run", "--help"])?);
     let (mut page, mut section, mut description) = (KEYS_INTRODUCTION.to_owned(), String::new(), String::new());
     for line in sample.lines().take_while(|line| *line != "[properties]") {
         if let Some(text) = line.strip_prefix("# ") {

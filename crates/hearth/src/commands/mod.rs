@@ -5,6 +5,7 @@ mod backend;
 mod calls;
 mod config;
 mod health;
+mod help;
 mod owner_process;
 mod restore;
 mod shell;
@@ -23,12 +24,6 @@ use restore::RestoreOptions;
 
 use ::config::{CONFIG_VARIABLE, Configuration, DataDir, Sources, add_flags, flags_of};
 use logs::Logs;
-
-/// The order of the commands in the help. Others come after these.
-const ORDER: &str = "run check health config import account archive compliance admin token invite registration file group host source \
-                     lockout property session announce published room calls s2s component message webhook feed hook rule \
-                     report blocklist \
-                     sender trace stranger certificate cluster warning job mail log backup restore completions man-pages";
 
 /// Hearth, an XMPP chat server.
 #[derive(Debug, Parser)]
@@ -60,6 +55,8 @@ pub(crate) enum Command {
     Calls(CallsCommand),
     /// Restore a backup while no server runs, also to another kind of database.
     Restore(RestoreOptions),
+    /// List all commands, each with one line about it.
+    Commands,
     /// Print a script with which a shell completes these commands.
     Completions {
         /// The shell that reads the script.
@@ -92,7 +89,7 @@ pub(crate) struct Invocation {
 impl Invocation {
     /// Parses the arguments. Exits the process if they are invalid or ask for help.
     pub(crate) fn read() -> (Self, Command) {
-        let matches = add_flags(program()).get_matches();
+        let matches = parser().get_matches();
         let options = Options::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         let sources = Sources {
             file: options.config.clone(),
@@ -118,7 +115,12 @@ impl Invocation {
 fn program() -> clap::Command {
     let own = Command::augment_subcommands(clap::Command::new("hearth"));
     let all = own.get_subcommands().cloned().chain(Commands::default().first_words());
-    Options::command().subcommands(Commands::in_order(all.collect(), ORDER))
+    Options::command().subcommands(Commands::in_order(all.collect(), &help::order()))
+}
+
+/// The program as it parses its arguments.
+fn parser() -> clap::Command {
+    help::in_groups(add_flags(program()))
 }
 
 /// Runs any command except `run`.
@@ -128,6 +130,7 @@ pub(crate) fn run(command: Command, invocation: &Invocation) -> Result<(), Failu
     };
     match command {
         Command::Config(command) => return config::run(command, invocation, output),
+        Command::Commands => return Ok(program().print_help()?),
         Command::Completions { shell } => return shell::completions(shell),
         Command::ManPages { directory } => return shell::man_pages(&directory),
         _ => {}
@@ -169,7 +172,10 @@ async fn run_configured(command: Command, configuration: &Configuration, output:
     let mut client = cli::Client::new(connection, output);
     let done = match command {
         Command::Calls(command) => calls::run(command, &mut client).await,
-        Command::Other(arguments) => Commands::default().run(&arguments, &mut client).await,
+        Command::Other(arguments) => match cli::with_full_names(parser(), arguments, &mut client).await {
+            Ok(arguments) => Commands::default().run(&arguments, &mut client).await,
+            Err(failure) => Err(failure),
+        },
         _ => unreachable!("handled above"),
     };
     drop(client);

@@ -1,11 +1,11 @@
 use crate::home::Home;
 
 #[test]
-fn only_commands_that_run_a_server_show_its_options() {
+fn only_the_command_that_runs_a_server_shows_its_options() {
     let home = Home::new();
     let help = |arguments: &[&str]| home.hearth(arguments).done();
     for (arguments, expected) in [
-        (&["--help"][..], true),
+        (&["--help"][..], false),
         (&["run", "--help"], true),
         (&["account", "--help"], false),
         (&["account", "list", "--help"], false),
@@ -16,6 +16,31 @@ fn only_commands_that_run_a_server_show_its_options() {
     // Hidden options work, too.
     home.hearth(&["host", "list", "--data-dir", "elsewhere"])
         .failed(1, "elsewhere/hearth.db");
+}
+
+#[test]
+fn the_help_fits_a_screen_and_names_each_command_once() {
+    let home = Home::new();
+    let (help, all) = (home.hearth(&["--help"]).done(), home.hearth(&["commands"]).done());
+    assert!(
+        help.lines().count() <= 32 && help.lines().all(|line| line.len() <= 80),
+        "{help}"
+    );
+    let lines = |text: &str| -> Vec<String> {
+        let below = text.lines().skip_while(|line| *line != "Commands:").skip(1);
+        below.take_while(|line| !line.is_empty()).map(str::to_owned).collect()
+    };
+    let (groups, described) = (lines(&help), lines(&all));
+    let grouped: Vec<_> = groups.iter().flat_map(|line| line[19..].split(' ')).collect();
+    let mut described: Vec<_> = described
+        .iter()
+        .filter_map(|line| line.split_whitespace().next())
+        .collect();
+    described.retain(|name| *name != "help");
+    assert_eq!(
+        grouped.into_iter().filter(|name| *name != "help").collect::<Vec<_>>(),
+        described
+    );
 }
 
 #[test]

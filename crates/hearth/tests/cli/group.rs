@@ -46,6 +46,9 @@ fn check_group_commands(home: &Home) {
         "{some:?}"
     );
     add(&["carol", ""]).failed(1, "One of the addresses is empty. Nothing was added.");
+    let many = add(&[&["bob"; 1001][..], &["nobody", "--json"]].concat());
+    let many: Value = serde_json::from_str(&many.out).unwrap();
+    assert_eq!([&many["already"], &many["refused"][0]["line"]], [1001, 1002]);
     add(&["alice", "--admin"]).done();
     let jids = ["alice@localhost", "bob@localhost", "carol@localhost"];
     let expected = jids.map(|jid| (json!(jid), json!(jid.starts_with("alice"))));

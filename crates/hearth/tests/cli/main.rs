@@ -22,4 +22,6 @@ mod provider_file;
 mod reload;
 mod room;
 mod root;
+mod short_names;
+mod status;
 mod stream;

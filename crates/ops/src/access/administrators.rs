@@ -119,7 +119,7 @@ impl Operation for ShowRole {
 #[derive(Debug, Serialize, Deserialize, ToSchema, Args)]
 pub struct GrantRole {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Role of the administrator.
     #[arg(long)]
@@ -174,7 +174,7 @@ impl Command for GrantRole {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeRole {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 

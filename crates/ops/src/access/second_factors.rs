@@ -172,7 +172,7 @@ impl Operation for RemoveOwnSecondFactor {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RemoveSecondFactor {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 

@@ -58,7 +58,7 @@ impl Operation for SetPassword {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct LockAccount {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Reason, shown to administrators.
     #[arg(long)]
@@ -205,7 +205,7 @@ async fn lock(cx: Call<'_>, found: &FoundAccount, lock: &Lock) -> Result<usize, 
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct UnlockAccount {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 

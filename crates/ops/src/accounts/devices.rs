@@ -9,7 +9,7 @@ use crate::{lookup::FoundAccount, operation::prelude::*};
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListDevices {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 
@@ -95,7 +95,7 @@ impl Command for ListDevices {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeDevice {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// ID from the list.
     #[arg(value_name = "ID")]

@@ -14,7 +14,7 @@ use crate::{
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowStrangers {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 
@@ -124,9 +124,10 @@ pub fn parse_stranger_policy(name: &str) -> Result<StrangerPolicy, OpsError> {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReadHeldMessages {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Address of the sender.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub sender: String,
 }
 
@@ -181,10 +182,10 @@ impl Command for ReadHeldMessages {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ChosenMessages {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Address of the sender. Without it, the REST API takes the messages of all senders.
-    #[arg(required_unless_present = "all")]
+    #[arg(required_unless_present = "all", value_name = "ACCOUNT|DOMAIN")]
     pub sender: Option<String>,
     /// The messages of all senders.
     #[serde(skip)]

@@ -280,7 +280,7 @@ fn needle(text: &str) -> String {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowAccount {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 

@@ -124,7 +124,7 @@ impl Command for ListRegistrations {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ApproveAccount {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 
@@ -164,7 +164,7 @@ pub(super) async fn end_waiting(cx: Call<'_>, account: AccountId) -> Result<bool
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RejectAccount {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 
@@ -199,7 +199,7 @@ impl Command for RejectAccount {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct LiftLimits {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 
@@ -298,7 +298,7 @@ impl Command for ListDeletedAccounts {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReleaseAccountName {
     /// Address, such as alice@localhost.
-    #[arg(value_name = "ADDRESS")]
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
 }
 

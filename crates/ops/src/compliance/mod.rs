@@ -197,6 +197,7 @@ pub struct PlaceLegalHold {
     /// Domain of the host.
     pub host: String,
     /// Address of an account or a room, or a domain. That of the host means all messages.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub address: String,
     /// The reason, such as the number of a case.
     #[serde(default)]
@@ -266,6 +267,7 @@ pub struct ReleaseLegalHold {
     /// Domain of the host.
     pub host: String,
     /// The address of the hold.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub address: String,
 }
 

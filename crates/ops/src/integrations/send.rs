@@ -34,9 +34,10 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct SendMessage {
     /// The account that sends it. Default: the only one in the scopes of the token.
-    #[arg(long, required = true)]
+    #[arg(long, required = true, value_name = "ACCOUNT")]
     pub from: Option<String>,
     /// Address of a user on any server, or of a room on this one.
+    #[arg(value_name = "ACCOUNT")]
     pub to: String,
     /// The text.
     #[serde(default)]

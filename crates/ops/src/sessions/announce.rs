@@ -32,7 +32,7 @@ pub struct Announce {
     #[arg(long, conflicts_with = "accounts")]
     pub node: Option<u64>,
     /// Only to these accounts. For the command, repeat the option for more.
-    #[arg(long = "account", value_name = "ADDRESS")]
+    #[arg(long = "account", value_name = "ACCOUNT")]
     pub accounts: Option<Vec<String>>,
     /// Subject of the message.
     #[serde(default)]

@@ -163,6 +163,7 @@ impl Operation for ShowSession {
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct CloseSessions {
     /// Address, such as alice@localhost or alice@localhost/phone.
+    #[arg(value_name = "ACCOUNT")]
     pub jid: String,
     /// Reason sent to the client.
     #[serde(default = "default_reason")]

@@ -11,8 +11,10 @@ const HOUR_MICROS: i64 = 3600 * 1_000_000;
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct TraceMessages {
     /// Address of the sender: an account here or elsewhere, a chat room, or an address at a component.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub from: String,
     /// Address of the recipient. Messages in the other direction are shown, too.
+    #[arg(value_name = "ACCOUNT|DOMAIN")]
     pub to: String,
     /// Show the messages of the hour before and after this time, such as 2027-01-31T12:00Z or 2027-01-31T13:00+01:00.
     /// Default: those of the last 24 hours.

@@ -1,0 +1,50 @@
+//! `hearth audit`
+
+use clap::Args;
+use ops::{Printout, audit::ListAuditLog, or_dash, time_text};
+
+use crate::{Client, Commands, Failure, tree::Handmade};
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<Audit>();
+}
+
+/// List what administrators have done, latest first. Texts match any part of a value, case-sensitively.
+#[derive(Debug, Args)]
+pub(crate) struct Audit {
+    #[command(flatten)]
+    filter: ListAuditLog,
+    /// Maximum number of entries.
+    #[arg(long, value_name = "NUMBER", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    limit: u32,
+}
+
+impl Handmade for Audit {
+    const COMMAND: &str = "audit";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let limit = self.limit as usize;
+        let mut entries = client.call_for_pages(&self.filter, limit + 1).await?.entries;
+        let note = (entries.len() > limit).then_some("there are older entries: raise --limit, or add a filter");
+        entries.truncate(limit);
+        let table = Printout::table(
+            &entries,
+            ["TIME", "ACTOR", "ACTION", "TARGET", "CHANGE", "OUTCOME"],
+            |entry| {
+                let change = match (&entry.before, &entry.after) {
+                    (Some(before), after) => Some(format!("{before} -> {}", or_dash(after.as_ref()))),
+                    (None, after) => after.clone(),
+                };
+                [
+                    time_text(entry.at),
+                    entry.actor.clone(),
+                    entry.operation.clone(),
+                    entry.target.clone(),
+                    or_dash(change),
+                    or_dash(entry.outcome.as_ref()),
+                ]
+            },
+        );
+        client.output.print(&(), table.with_note(note))
+    }
+}

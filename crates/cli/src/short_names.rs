@@ -1,0 +1,143 @@
+//! Short names on a server with one host. The name of an argument's value says what it gets:
+//!
+//! | value name | short form | becomes |
+//! |---|---|---|
+//! | `ACCOUNT` | `alice`, `alice/phone` | `alice@example.org`, `alice@example.org/phone` |
+//! | `ACCOUNT\|DOMAIN` | `alice` | the same, but only if this account exists: otherwise it is a domain |
+//! | `ROOM` | `garden` | `garden@conference.example.org` |
+//! | `HOST`, if it is required, and is a flag or the only argument | left out | `example.org` |
+//!
+//! Only the server knows the host. So the arguments are parsed twice: to find the short names, and with the full ones.
+
+use std::{collections::HashMap, convert::Infallible};
+
+use clap::{Arg, ArgMatches, Command};
+use ops::{accounts::ShowAccount, properties::ShowProperty};
+use serde_json::json;
+
+use crate::{Client, Failure};
+
+/// The default of a host, as the help shows it. No domain has spaces.
+const ONLY_HOST: &str = "the only host";
+
+/// Lets the host of a command be left out, where that is not ambiguous.
+pub(crate) fn with_optional_host(command: Command) -> Command {
+    let is_alone = command.get_positionals().count() == 1;
+    command.mut_args(|argument| {
+        match value_name(&argument) == "HOST" && argument.is_required_set() && (is_alone || !argument.is_positional()) {
+            true => argument.required(false).default_value(ONLY_HOST),
+            false => argument,
+        }
+    })
+}
+
+/// Returns the arguments of this process with full names. `arguments` are those that `program` has parsed.
+///
+/// # Errors
+/// If there is a short name, and the server has several hosts or does not answer.
+pub async fn with_full_names(
+    program: Command,
+    arguments: ArgMatches,
+    client: &mut Client,
+) -> Result<ArgMatches, Failure> {
+    let (mut command, mut given, mut path) = (&program, &arguments, Vec::new());
+    while let Some((word, below)) = given.subcommand()
+        && let Some(found) = command.find_subcommand(word)
+    {
+        (command, given) = (found, below);
+        path.push(word);
+    }
+    let mut names: HashMap<String, HashMap<String, String>> = HashMap::new();
+    let mut hosts = None;
+    for argument in command.get_arguments() {
+        let (id, kind) = (argument.get_id().as_str(), value_name(argument));
+        let values = given
+            .get_raw(id)
+            .into_iter()
+            .flatten()
+            .filter_map(|value| value.to_str());
+        for short in values.filter(|value| is_short(kind, value)) {
+            let hosts = match &mut hosts {
+                Some(known) => known,
+                unknown @ None => unknown.insert(client.hosts().await?),
+            };
+            if let Some(full) = full_name(argument, short, hosts, client).await? {
+                names.entry(id.to_owned()).or_default().insert(short.to_owned(), full);
+            }
+        }
+    }
+    if names.is_empty() {
+        return Ok(arguments);
+    }
+    let parsed = replacing(program, &path, names).try_get_matches();
+    parsed.map_err(|error| Failure::Usage(error.to_string()))
+}
+
+fn value_name(argument: &Arg) -> &str {
+    let name = argument.get_value_names().and_then(<[_]>::first);
+    name.map_or("", |name| name.as_str())
+}
+
+fn is_short(kind: &str, value: &str) -> bool {
+    match kind {
+        "HOST" => value == ONLY_HOST,
+        // An empty value is an option that is not given, or a mistake that the command reports.
+        "ACCOUNT" | "ACCOUNT|DOMAIN" | "ROOM" => !value.trim().is_empty() && !value.contains('@'),
+        _ => false,
+    }
+}
+
+/// The full form of a short name; `None` if it stays as it is.
+async fn full_name(
+    argument: &Arg,
+    short: &str,
+    hosts: &[String],
+    client: &mut Client,
+) -> Result<Option<String>, Failure> {
+    let (kind, short) = (value_name(argument), short.trim());
+    let [host] = hosts else {
+        let advice = match (kind, argument.get_long()) {
+            ("ACCOUNT|DOMAIN", _) => return Ok(None),
+            ("HOST", Some(flag)) => format!("name one with --{flag}"),
+            ("HOST", None) => "name one".to_owned(),
+            _ => format!("write the whole address of {short}, with its @"),
+        };
+        let hosts = hosts.join(", ");
+        return Err(Failure::Usage(format!(
+            "this server has several hosts ({hosts}): {advice}"
+        )));
+    };
+    let (name, resource) = short.split_at(short.find('/').unwrap_or(short.len()));
+    let account = format!("{name}@{host}");
+    Ok(match kind {
+        "HOST" => Some(host.clone()),
+        "ROOM" => {
+            let name = "muc.subdomain".to_owned();
+            let subdomain = json!(client.call(&ShowProperty { name }).await?.value);
+            match subdomain.as_str().unwrap_or_default() {
+                "" => None,
+                subdomain => Some(format!("{short}@{subdomain}.{host}")),
+            }
+        }
+        "ACCOUNT" => Some(account + resource),
+        _ if name.eq_ignore_ascii_case(host) => None,
+        _ => {
+            let found = client.try_call(&ShowAccount { jid: account.clone() }).await?;
+            found.is_ok().then(|| account + resource)
+        }
+    })
+}
+
+/// Lets the command at `path` replace values while it parses. `names` has the replacements by the id of the argument.
+fn replacing(command: Command, path: &[&str], names: HashMap<String, HashMap<String, String>>) -> Command {
+    if let [word, rest @ ..] = path {
+        return command.mut_subcommand(word, |below| replacing(below, rest, names));
+    }
+    // `mut_arg` would change the order of the arguments.
+    command.mut_args(|argument| match names.get(argument.get_id().as_str()).cloned() {
+        Some(full) => argument.value_parser(move |value: &str| {
+            Ok::<_, Infallible>(full.get(value).map_or(value, String::as_str).to_owned())
+        }),
+        None => argument,
+    })
+}

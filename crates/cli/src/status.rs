@@ -1,0 +1,178 @@
+//! `hearth status`
+
+use clap::Args;
+use jiff::Timestamp;
+use ops::{
+    Page, Printout,
+    backup::{LastBackup, ReadLastBackup},
+    certificates::Severity,
+    cluster::{ListNodes, Node},
+    one_line,
+    server::{Certificate, DescribedWarning, ListWarnings, ReadSelfTest, SelfTest, Server, ShowServer, TestOutcome},
+    sessions::ListSessions,
+    time_text,
+};
+use serde::Serialize;
+
+use crate::{Client, Commands, Failure, tree::Handmade};
+
+/// Maximum number of lines of one list, so that all fit a screen.
+const LINES_MAX: usize = 6;
+
+pub(crate) fn declare(commands: &mut Commands) {
+    commands.add_handmade::<Status>();
+}
+
+/// Show on one screen how the server and its cluster are doing. The exit status is 1 if the server does not run, is not
+/// ready, has a serious warning, or has failed its self-test.
+#[derive(Debug, Args)]
+pub(crate) struct Status {}
+
+/// The result, and the output with `--json`.
+#[derive(Serialize)]
+struct Report {
+    /// The reasons for the exit status 1.
+    problems: Vec<&'static str>,
+    server: Server,
+    nodes: Vec<Node>,
+    sessions: u64,
+    warnings: Vec<DescribedWarning>,
+    self_test: SelfTest,
+    backup: LastBackup,
+}
+
+impl Handmade for Status {
+    const COMMAND: &str = "status";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        client.require_running()?;
+        let sessions = ListSessions {
+            page: Page::first(1),
+            ..ListSessions::default()
+        };
+        let mut report = Report {
+            problems: Vec::new(),
+            server: client.call(&ShowServer {}).await?,
+            nodes: client.call(&ListNodes {}).await?.nodes,
+            sessions: client.call(&sessions).await?.total,
+            warnings: client.call(&ListWarnings {}).await?.warnings,
+            self_test: client.call(&ReadSelfTest {}).await?,
+            backup: client.call(&ReadLastBackup {}).await?,
+        };
+        report.problems = report.problems();
+        client.output.print(&report, report.printout())
+    }
+}
+
+impl Report {
+    fn problems(&self) -> Vec<&'static str> {
+        let has_serious_warning = self.warnings.iter().any(|it| it.severity == Severity::Bad);
+        let problems = [
+            (!self.server.not_ready.is_empty()).then_some("the server is not ready"),
+            has_serious_warning.then_some("there are serious warnings: see hearth warning list"),
+            self.self_test
+                .failure
+                .is_some()
+                .then_some("the self-test has failed: see hearth self-test show"),
+        ];
+        problems.into_iter().flatten().collect()
+    }
+
+    fn printout(&self) -> Printout {
+        let server = &self.server;
+        let version = format!(
+            "{} on {}, running since {}",
+            server.version,
+            server.node,
+            time_text(server.started_at)
+        );
+        let not_ready = server
+            .not_ready
+            .iter()
+            .map(|it| format!("NO: {}: {}", it.part, it.reason));
+        let sections = [
+            section("Hearth", [version], ""),
+            section("Ready", not_ready, "yes"),
+            section("Hosts", server.hosts.iter().cloned(), "none"),
+            section("Servers", self.nodes.iter().map(node), "only this one"),
+            section("Sessions", [self.sessions.to_string()], ""),
+            section("Self-test", self_test(&self.self_test), "none yet"),
+            section("Last backup", backup(&self.backup), ""),
+            section("Certificates", server.certificates.iter().map(certificate), "none"),
+            section("Warnings", self.warnings.iter().map(warning), "none"),
+        ];
+        let printout: Printout = sections.into_iter().flatten().collect();
+        printout.with_failure((!self.problems.is_empty()).then(|| self.problems.join("\n")))
+    }
+}
+
+/// The lines for a name and its values.
+fn section(name: &str, values: impl IntoIterator<Item = String>, if_empty: &str) -> Vec<String> {
+    let mut values: Vec<String> = values.into_iter().collect();
+    if values.is_empty() {
+        values.push(if_empty.to_owned());
+    } else if values.len() > LINES_MAX {
+        let more = values.split_off(LINES_MAX - 1).len();
+        values.push(format!("and {more} more"));
+    }
+    let names = std::iter::once(name).chain(std::iter::repeat(""));
+    names
+        .zip(values)
+        .map(|(name, value)| format!("{name:14}{}", one_line(&value)))
+        .collect()
+}
+
+fn node(node: &Node) -> String {
+    let marks = [
+        node.senior.then_some(", senior"),
+        node.slow.is_some().then_some(", slow"),
+    ];
+    let marks: String = marks.into_iter().flatten().collect();
+    format!("{}: {}{marks}, version {}", node.name, node.state, node.version)
+}
+
+fn self_test(test: &SelfTest) -> Option<String> {
+    let at = time_text(test.tested_at?);
+    Some(match &test.failure {
+        Some(failure) => format!("FAILED at {at}: {failure}"),
+        None if test.outcome == TestOutcome::Passed => format!("passed at {at}"),
+        None => format!("skipped at {at}"),
+    })
+}
+
+fn backup(last: &LastBackup) -> Vec<String> {
+    let good = match &last.good {
+        Some(good) => format!("made at {} by {}", time_text(good.started_at), good.server),
+        None => "none yet".to_owned(),
+    };
+    let remarks = [
+        last.failed.as_ref().map(|failed| format!("FAILED: {}", failed.line())),
+        last.is_overdue.then(|| "the next one is OVERDUE".to_owned()),
+        last.next_at.is_none().then(|| "automatic backups are off".to_owned()),
+    ];
+    std::iter::once(good).chain(remarks.into_iter().flatten()).collect()
+}
+
+fn certificate(certificate: &Certificate) -> String {
+    let name = certificate.names.first().map_or("without a name", String::as_str);
+    let state = if certificate.not_after < Timestamp::now() {
+        "EXPIRED at"
+    } else {
+        "valid until"
+    };
+    let kind = if certificate.is_self_signed {
+        "self-signed, "
+    } else {
+        ""
+    };
+    format!("{name}: {kind}{state} {}", time_text(certificate.not_after))
+}
+
+fn warning(warning: &DescribedWarning) -> String {
+    let mark = if warning.severity == Severity::Bad {
+        "ERROR: "
+    } else {
+        ""
+    };
+    format!("{mark}{}: {}", warning.subject, warning.message)
+}

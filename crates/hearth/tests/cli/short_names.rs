@@ -1,0 +1,36 @@
+use crate::home::Home;
+
+#[test]
+fn names_may_be_short_as_long_as_there_is_one_host() {
+    let home = Home::new();
+    let server = home.start(&[]);
+    let hearth = |line: &str| home.hearth(&line.split(' ').collect::<Vec<_>>());
+    home.add_account("maria.novak");
+    assert!(
+        hearth("account show maria.novak")
+            .done()
+            .contains("maria.novak@localhost")
+    );
+    hearth("room create garden --owner maria.novak").done();
+    hearth("room affiliation set garden outcast spam.example").done();
+    let affiliations = hearth("room affiliation list garden@conference.localhost").done();
+    assert!(
+        affiliations.contains("maria.novak@localhost") && !affiliations.contains("spam.example@"),
+        "{affiliations}"
+    );
+    assert_eq!(
+        hearth("archive show maria.novak").done(),
+        hearth("archive show maria.novak@localhost").done()
+    );
+    assert_eq!(
+        hearth("compliance show").done(),
+        hearth("compliance show localhost").done()
+    );
+
+    hearth("host add second.example").done();
+    hearth("account show maria.novak").failed(2, "several hosts (localhost, second.example): write the whole address");
+    hearth("group add staff").failed(2, "name one with --host");
+    hearth("compliance show").failed(2, "name one");
+    hearth("account show maria.novak@localhost").done();
+    server.stop();
+}

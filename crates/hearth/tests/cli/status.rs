@@ -1,0 +1,45 @@
+use serde_json::{Value, json};
+
+use crate::home::Home;
+
+#[test]
+fn the_status_is_good_only_while_a_server_runs() {
+    let home = Home::new();
+    let server = home.start(&[]);
+    home.hearth(&["self-test"]).done();
+    let status = home.hearth(&["status"]).done();
+    for line in [
+        "Ready         yes",
+        "Sessions      0",
+        "Self-test     passed at",
+        "Certificates  localhost: self-signed",
+    ] {
+        assert!(status.contains(line), "{status}");
+    }
+    assert_eq!(home.hearth(&["status", "--json"]).json()["problems"], json!([]));
+    server.stop();
+    home.hearth(&["status"]).failed(1, "running");
+}
+
+#[test]
+fn the_audit_log_is_listed_with_the_filters_of_its_page() {
+    let home = Home::with_database();
+    home.add_account("alice");
+    home.add_account("bob");
+    home.hearth(&["account", "lock", "alice"]).done();
+    let actions = |filter: &[&str]| -> Vec<Value> {
+        let entries = home.hearth(&[&["audit", "--json"], filter].concat()).json();
+        entries.as_array().unwrap().iter().map(|it| it["act"].clone()).collect()
+    };
+    assert_eq!(actions(&["--target", "alice"]), ["account.lock", "account.add"]);
+    assert_eq!(
+        actions(&["--action", "add", "--since", "2020-01-01"]),
+        ["account.add"; 2]
+    );
+    assert_eq!(actions(&["--until", "2020-01-01"]).len(), 0);
+    let cut = home.hearth(&["audit", "--limit", "1"]);
+    assert!(
+        cut.out.lines().count() == 2 && cut.err.contains("older entries"),
+        "{cut:?}"
+    );
+}
