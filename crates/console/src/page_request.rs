@@ -18,6 +18,7 @@ use crate::{
     fields::{Fields, address},
     frame::Frame,
     language::{Label, t, translate_message},
+    paging::{self, Paging},
     request_checks,
 };
 
@@ -134,9 +135,20 @@ impl PageRequest {
         Ok((hosts, host))
     }
 
-    /// The page of a list that begins after this field of the query.
+    /// The page of a list that begins after this field of the query. The user can choose another size.
     pub(crate) fn page(&self, field: &str, size: u32) -> Page {
-        Page::after(self.query.raw(field), size)
+        Page::after(self.query.raw(field), paging::size(&self.query, size))
+    }
+
+    /// The links of that page: see [`Paging::new`].
+    pub(crate) fn paging(
+        &self,
+        field: &str,
+        size: u32,
+        next: Option<impl ToString>,
+        url: impl Fn(&str) -> String,
+    ) -> Paging {
+        Paging::new(&self.query, field, size, next.map(|next| next.to_string()), url)
     }
 
     /// The common parts of a page with this title.

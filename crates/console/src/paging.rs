@@ -1,22 +1,132 @@
 //! Links between the pages of a list. The template `paging.html` shows them.
+//!
+//! Lists are read forwards, from a cursor. So the address of a page carries the cursors of the pages before it, and no
+//! list needs a second query for the way back.
 
-/// Links to the first and the next page.
+use crate::{
+    fields::{Fields, address},
+    format,
+    language::{t1, t3},
+};
+
+/// Numbers of entries on a page that the user can choose.
+const SIZES: [u32; 4] = [25, 50, 100, 200];
+/// Maximum size of the earlier cursors in an address, in bytes before encoding. The oldest ones are left out.
+const TRAIL_BYTES_MAX: usize = 1_000;
+/// Stands between two cursors. No cursor has control characters.
+const SEPARATOR: &str = "\t";
+
+/// The place of a page in its list, and the links to other pages.
 pub(crate) struct Paging {
     /// Whether this is the first page.
     pub(crate) is_first: bool,
     pub(crate) first: String,
+    /// `None` on the first page, and if the address does not have its cursor.
+    pub(crate) previous: Option<String>,
     /// `None` on the last page.
     pub(crate) next: Option<String>,
+    /// Such as "Page 2" or "51–100 of 2,002". Empty if it is unknown.
+    pub(crate) place: String,
+    /// Sizes of a page, each with its link; the present one has none. Empty if the list is short.
+    pub(crate) sizes: Vec<(u32, Option<String>)>,
+    /// Number of entries on the pages before this one.
+    skipped: Option<u64>,
+}
+
+/// The number of entries on a page: that in the query, or the default of the list.
+pub(crate) fn size(query: &Fields, default: u32) -> u32 {
+    let chosen = query.raw("size").parse().ok();
+    chosen.filter(|size| SIZES.contains(size)).unwrap_or(default)
 }
 
 impl Paging {
-    /// The links of the page that begins after `after`, which is empty on the first one. The next page begins after
-    /// `next`. `url` makes the address of the page that begins after a text.
-    pub(crate) fn new(after: &str, next: Option<impl ToString>, url: impl Fn(&str) -> String) -> Self {
+    /// The links of the page whose cursor is in this field of the query. The next page begins at the cursor `next`.
+    /// `url` makes the address of the page at a cursor, which is empty for the first one.
+    pub(crate) fn new(
+        query: &Fields,
+        field: &str,
+        default_size: u32,
+        next: Option<String>,
+        url: impl Fn(&str) -> String,
+    ) -> Self {
+        let (cursor, size) = (query.raw(field), size(query, default_size));
+        let is_first = cursor.is_empty();
+        let number: Option<u32> = if is_first { Some(1) } else { query.raw("page").parse().ok() };
+        let number = number.filter(|number| *number > 0);
+        let link = |cursor: &str, number: Option<u32>, trail: &[&str], size: u32| {
+            let number = number.map(|number| number.to_string()).unwrap_or_default();
+            let size = if size == default_size { String::new() } else { size.to_string() };
+            address(&url(cursor), &[("size", &size), ("page", &number), ("back", &joined(trail))])
+        };
+        let mut trail: Vec<&str> = query.raw("back").split(SEPARATOR).filter(|it| !it.is_empty()).collect();
+        let first = link("", None, &[], size);
+        let previous = match trail.split_last() {
+            _ if is_first => None,
+            Some((cursor, earlier)) => Some(link(cursor, number.map(|number| number - 1), earlier, size)),
+            None => (number == Some(2)).then(|| first.clone()),
+        };
+        trail.extend((!is_first).then_some(cursor));
+        let next = next.map(|next| link(&next, number.and_then(|number| number.checked_add(1)), &trail, size));
+        let is_long = !is_first || next.is_some() || size != default_size;
+        let sizes = SIZES.into_iter().filter(|_| is_long);
         Self {
-            is_first: after.is_empty(),
-            first: url(""),
-            next: next.map(|next| url(&next.to_string())),
+            place: number.map(|number| t1("Page {0}", number)).unwrap_or_default(),
+            skipped: number.map(|number| u64::from(number - 1) * u64::from(size)),
+            sizes: sizes.map(|other| (other, (other != size).then(|| link("", None, &[], other)))).collect(),
+            is_first,
+            first,
+            previous,
+            next,
         }
+    }
+
+    /// Names the entries of the page, for a list whose length is known. With `is_cut`, it is longer than `total`.
+    pub(crate) fn with_total(mut self, shown: usize, total: u64, is_cut: bool) -> Self {
+        if let Some(skipped) = self.skipped.filter(|_| shown > 0) {
+            let last = skipped + shown as u64;
+            let [from, to, total] = [skipped + 1, last, total.max(last)].map(format::count);
+            self.place = match is_cut {
+                true => t3("{0}–{1} of more than {2}", from, to, total),
+                false => t3("{0}–{1} of {2}", from, to, total),
+            };
+        }
+        self
+    }
+}
+
+/// The last cursors that fit into an address.
+fn joined(trail: &[&str]) -> String {
+    let mut bytes = 0;
+    let too_many = trail.iter().rposition(|cursor| {
+        bytes += cursor.len() + SEPARATOR.len();
+        bytes > TRAIL_BYTES_MAX
+    });
+    trail[too_many.map_or(0, |index| index + 1)..].join(SEPARATOR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The page at an address, in a list whose cursors are long numbers.
+    fn open(url: &str) -> Paging {
+        let query = Fields::parse(url.split_once('?').unwrap_or_default().1.as_bytes());
+        let next = format!("{:099}", query.raw("after").parse().unwrap_or(0) + 1);
+        Paging::new(&query, "after", 50, Some(next), |after| address("/x", &[("after", after)]))
+    }
+
+    #[test]
+    fn the_way_back_has_the_same_pages_as_far_as_an_address_can_hold_them() {
+        let mut urls = vec!["/x?size=200".to_owned()];
+        for index in 0..14 {
+            urls.extend(open(&urls[index]).next);
+        }
+        for index in 1..12 {
+            assert_eq!(open(&urls[index]).previous.as_ref(), Some(&urls[index - 1]));
+        }
+        let last = open(&urls[14]).with_total(200, 100_002, false);
+        assert_eq!((&*last.place, &last.first), ("2,801–3,000 of 100,002", &urls[0]));
+        let way_back = std::iter::successors(Some(last), |page| page.previous.as_deref().map(open));
+        assert_eq!(way_back.last().map(|page| page.place).as_deref(), Some("Page 5"));
     }
 }

@@ -117,7 +117,7 @@ async fn page(request: PageRequest) -> Answer {
         frame: request.frame(t("Accounts")).await,
         has_waiting: waiting.is_ok_and(|found| !found.registrations.is_empty()),
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
-        paging: Paging::new(&params.after, list.next.as_deref(), |after| {
+        paging: request.paging("after", PAGE, list.next.as_deref(), |after| {
             params.url(params.order, params.is_descending, after)
         }),
         hosts,

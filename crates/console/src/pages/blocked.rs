@@ -89,7 +89,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let at = |after: &str| address(&path, &[("text", text.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        paging: Paging::new(request.query.raw("after"), next, at),
+        paging: request.paging("after", PAGE, next, at),
         typed: request.form.get("jid"),
         error: wrong.as_ref().map(translate_message),
         blocked,

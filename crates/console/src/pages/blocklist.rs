@@ -147,7 +147,6 @@ async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Labe
 }
 
 async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
-    let after = request.query.raw("after");
     let page = request.page("after", PAGE);
     let BlocklistPage { entries, next } = request.call(ListBlocklist { page }).await?;
     let hosts = request.call(ListDomains).await?;
@@ -162,7 +161,7 @@ async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
     let page = Page {
         frame: request.frame(t("Block list")).await,
         entries,
-        paging: Paging::new(after, next, |after| address(PATH, &[("after", after)])),
+        paging: request.paging("after", PAGE, next, |after| address(PATH, &[("after", after)])),
         lists,
         hosts,
         typed: Typed {

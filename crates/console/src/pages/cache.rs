@@ -81,7 +81,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
             node: request.param("node").to_owned(),
         })
         .await?;
-    let (text, after) = (request.query.get("text"), request.query.raw("after").to_owned());
+    let text = request.query.get("text");
     let (caches, found, names) = tokio::join!(
         request.call(ListCaches { node: node.id }),
         request.call(ListCacheEntries {
@@ -103,7 +103,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
     };
     let row = CacheRow::of(info, &node);
     let url = |after: &str| address(&row.path, &[("text", &text), ("after", after)]);
-    let paging = Paging::new(&after, found.next, url);
+    let paging = request.paging("after", PAGE, found.next, url);
     let name = |node| super::sessions::name(&names, node);
     let entries = found.entries.into_iter().map(|info| Entry {
         owner: info

@@ -59,7 +59,6 @@ async fn release(request: PageRequest) -> Answer {
 
 async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let (hosts, host) = request.hosts().await?;
-    let after = request.query.raw("after");
     let DestroyedRoomPage { rooms, next } = request
         .call(ListDestroyedRooms {
             host: host.clone(),
@@ -70,7 +69,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let page = Page {
         frame: request.frame(t("Destroyed chat rooms")).await,
         rooms,
-        paging: Paging::new(after, next, url),
+        paging: request.paging("after", PAGE, next, url),
         error: wrong.as_ref().map(translate_message),
         hosts,
         host,

@@ -75,7 +75,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let status = wrong.as_ref().map_or(StatusCode::OK, error_page::status);
     let page = Page {
         frame: request.frame(t("Files")).await,
-        paging: Paging::new(request.query.raw("after"), list.next.as_deref(), url),
+        paging: request.paging("after", PAGE, list.next.as_deref(), url),
         error: wrong.map(|error| translate_message(&error)),
         owner,
         host,

@@ -220,7 +220,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         refused: Vec::new(),
         added: None,
         error: None,
-        paging: Paging::new(request.query.raw("after"), next, url),
+        paging: request.paging("after", PAGE, next, url),
         prefix: prefix.clone(),
         path: path.clone(),
         group,

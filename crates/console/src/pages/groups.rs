@@ -145,7 +145,7 @@ async fn page(request: PageRequest) -> Answer {
     };
     Ok(rendered(&Page {
         frame: request.frame(t("Groups")).await,
-        paging: Paging::new(request.query.raw("after"), next, url),
+        paging: request.paging("after", PAGE, next, url),
         groups,
         hosts,
         text,

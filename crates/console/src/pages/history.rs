@@ -47,7 +47,7 @@ async fn page(request: PageRequest) -> Answer {
     let url = |before: &str| address("/history", &[("name", name.as_str()), ("before", before)]);
     Ok(rendered(&Page {
         frame: request.frame(t("History of changes")).await,
-        paging: Paging::new(request.query.raw("before"), next, url),
+        paging: request.paging("before", PAGE, next, url),
         rows,
         name,
     }))

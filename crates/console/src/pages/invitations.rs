@@ -173,7 +173,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         rows: rows.into_iter().map(Row::from).collect(),
         made,
         form,
-        paging: Paging::new(request.query.raw("before"), next, |before| {
+        paging: request.paging("before", PAGE, next, |before| {
             address("/invitations", &[("host", &host), ("before", before)])
         }),
         has_chat: request.services().chat_page.package().await.is_some(),

@@ -95,7 +95,7 @@ async fn show(request: &PageRequest, read: Option<ReadMessage>, wrong: Option<Op
         .await?;
     let page = Page {
         frame: request.frame(&nav.jid).await,
-        paging: Paging::new(request.query.raw("after"), waiting.next.as_ref(), |after| {
+        paging: request.paging("after", PAGE, waiting.next.as_ref(), |after| {
             address(&nav.url(), &[("after", after)])
         }),
         error: wrong.as_ref().map(translate_message),

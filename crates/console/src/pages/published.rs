@@ -135,7 +135,7 @@ async fn show(request: &PageRequest, owner: Owner, wrong: Option<OpsError>) -> A
     };
     let page = Page {
         frame: request.frame(&title).await,
-        paging: Paging::new(request.query.raw("after"), next, at),
+        paging: request.paging("after", PAGE, next, at),
         error: wrong.as_ref().map(translate_message),
         rows: nodes.into_iter().map(Row::from).collect(),
         text,

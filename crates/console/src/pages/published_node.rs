@@ -129,7 +129,7 @@ async fn show(request: &PageRequest, owner: &Owner, wrong: Option<OpsError>) -> 
         node: node.to_owned(),
         subscribers,
         items,
-        paging: Paging::new(request.query.raw("before"), next, url),
+        paging: request.paging("before", PAGE, next, url),
         error: wrong.as_ref().map(translate_message),
     };
     Ok(rendered_with(&page, wrong.as_ref()))

@@ -119,7 +119,7 @@ async fn show(request: &PageRequest, mut wrong: Option<OpsError>) -> Answer {
         frame: request.frame(t("Registrations")).await,
         is_waiting: !waiting.is_empty(),
         registrations,
-        paging: Paging::new(request.query.raw("before"), next, url),
+        paging: request.paging("before", PAGE, next, url),
         error: wrong.as_ref().map(translate_message),
         network,
     };
@@ -146,7 +146,6 @@ async fn release(request: PageRequest) -> Answer {
 
 async fn show_deleted(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let (hosts, host) = request.hosts().await?;
-    let after = request.query.raw("after");
     let DeletedAccountPage { accounts, next } = request
         .call(ListDeletedAccounts {
             host: host.clone(),
@@ -157,7 +156,7 @@ async fn show_deleted(request: &PageRequest, wrong: Option<OpsError>) -> Answer 
     let page = DeletedPage {
         frame: request.frame(t("Deleted accounts")).await,
         accounts,
-        paging: Paging::new(after, next, url),
+        paging: request.paging("after", PAGE, next, url),
         error: wrong.as_ref().map(translate_message),
         hosts,
         host,

@@ -77,7 +77,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     }
     let page = Page {
         frame: request.frame(t("Reports")).await,
-        paging: Paging::new(request.query.raw("before"), next, |before| {
+        paging: request.paging("before", PAGE, next, |before| {
             address("/reports", &[("before", before)])
         }),
         error: wrong.map(|error| translate_message(&error)),

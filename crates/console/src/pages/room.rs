@@ -208,7 +208,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
         occupants,
         silence,
         affiliations,
-        paging: Paging::new(request.query.raw("after"), next, url),
+        paging: request.paging("after", PAGE, next, url),
         person: request.form.get("person"),
         chosen: Affiliation::parse(request.form.raw("affiliation")).unwrap_or(Affiliation::Member),
         why: request.form.get("why"),

@@ -89,7 +89,7 @@ async fn page(request: PageRequest) -> Answer {
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
         rooms,
         is_off: request.call(ListRoomDomains { host: None }).await?.is_empty(),
-        paging: Paging::new(request.query.raw("after"), next, |after| {
+        paging: request.paging("after", PAGE, next, |after| {
             params.url(params.order, params.is_descending, after)
         }),
         params,

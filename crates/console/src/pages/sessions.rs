@@ -17,7 +17,7 @@ use crate::{
     frame::Frame,
     language::{Label, filters, t, t1, translate_message},
     page_request::{Answer, PageRequest},
-    paging::Paging,
+    paging::{self, Paging},
     routes::Route,
 };
 
@@ -145,7 +145,9 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
         .await?;
     let now = Timestamp::now();
     let last = found.sessions.last().filter(|_| found.next.is_some());
-    let next = last.map(|on| params.address_after(&on.info));
+    let next = last.map(|on| format!("{}:{}", params.filter.place(&on.info), on.info.jid));
+    let url = |after: &str| params.address(params.order, params.direction, &[("after", after)]);
+    let paging = request.paging("after", PAGE, next, url).with_total(found.sessions.len(), found.total, false);
     let rows = found.sessions.into_iter().map(|on| Row {
         path: super::session::path(&on.info.jid),
         node: name(&names, on.node),
@@ -170,11 +172,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
             .iter()
             .map(|Silent { node, reason }| format!("{}: {}", name(&names, *node), translate_message(reason)))
             .collect(),
-        paging: Paging {
-            is_first: params.filter.after.is_empty(),
-            first: params.address(params.order, params.direction, &[]),
-            next,
-        },
+        paging,
         params,
         error,
     };
@@ -193,13 +191,15 @@ impl SessionQuery {
         let (_, order, by) = sorted.unwrap_or(COLUMNS[0]);
         let is_down = query.raw("direction") == "down";
         let (text, host) = (query.get("text"), query.get("host"));
+        // The cursor has the sort value and the address of the last session before the page.
+        let (place, after) = query.raw("after").split_once(':').unwrap_or_default();
         Self {
             filter: SessionFilter {
                 host: Some(host.clone()).filter(|host| !host.is_empty()),
                 text: text.clone(),
-                after: query.raw("after").to_owned(),
-                after_place: query.raw("place").parse().unwrap_or(0),
-                limit: PAGE,
+                after: after.to_owned(),
+                after_place: place.parse().unwrap_or(0),
+                limit: paging::size(query, PAGE),
                 order: by.unwrap_or_default(),
                 is_down,
                 only: kind_filter,
@@ -225,12 +225,6 @@ impl SessionQuery {
             ("direction", direction),
         ];
         address("/sessions", &[&fields[..], more].concat())
-    }
-
-    /// URL of the next page, which begins after this session.
-    fn address_after(&self, last: &SessionInfo) -> String {
-        let place = self.filter.place(last).to_string();
-        self.address(self.order, self.direction, &[("after", &last.jid), ("place", &place)])
     }
 
     fn column(&self, (label, name, order): (Label, &'static str, Option<SessionOrder>)) -> Column {
