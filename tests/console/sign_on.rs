@@ -348,6 +348,7 @@ async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() ->
         .provider
         .set_person("cto", json!({"groups": ["chat-owners"]}))?;
     organisation.sign_on(&mut browser, "cto", "/")?.redirects_to("/");
+    browser.get("/me").says(200, "<h2>Single sign-on</h2>");
     let refused = Browser::new(browser.address).log_in("cto@localhost", PASSWORD);
     assert!(refused.body.contains("comes from single sign-on"), "{refused:?}");
     Ok(())

@@ -31,6 +31,8 @@ struct Page<'a> {
     path: &'a str,
     fields: Vec<(&'a str, &'a str)>,
     needs_code: bool,
+    /// Whether the administrator can confirm only at a provider.
+    uses_sign_on: bool,
     /// Providers at which the administrator can confirm instead.
     providers: Vec<Link>,
     error: Option<String>,
@@ -113,6 +115,7 @@ async fn show_form(
             .iter()
             .filter(|(name, _)| ![PASSWORD, CODE, "csrf"].contains(name))
             .collect(),
+        uses_sign_on: console.services.uses_sign_on(&user.actor).await.unwrap_or(false),
         needs_code: user.has_second_factor,
         error: error.map(|error| match error {
             LoginError::Wrong => t("the password is wrong").to_owned(),

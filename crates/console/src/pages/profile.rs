@@ -35,6 +35,7 @@ struct Page {
     account: String,
     factor: FactorInfo,
     is_required: bool,
+    uses_sign_on: bool,
     logins: Vec<LoginInfo>,
 }
 
@@ -47,6 +48,7 @@ async fn page(request: PageRequest) -> Answer {
         account: super::account::path(&actor.to_string()),
         factor,
         is_required: request.user.is_factor_required,
+        uses_sign_on: services.uses_sign_on(actor).await?,
         logins,
     }))
 }

@@ -28,9 +28,6 @@ pub(crate) fn routes() -> Vec<Route> {
     ]
 }
 
-/// Fields that the form shows at first. Each kind declares its most important settings first.
-const MAIN_FIELDS: usize = 5;
-
 #[derive(Template)]
 #[template(path = "source.html")]
 struct Page {
@@ -176,7 +173,8 @@ async fn show(request: &PageRequest, edited: Edited, result: Option<Result<Sourc
         SettingField::new(info, &id).with_sent(form)
     };
     let mut fields: Vec<SettingField> = source.fields().into_iter().map(field).collect();
-    let more_fields = fields.split_off(MAIN_FIELDS.min(fields.len()));
+    let main = Kind::named(&source.kind).map_or(0, |kind| kind.main_settings);
+    let more_fields = fields.split_off(main.min(fields.len()));
     let is_changed = |field: &SettingField| {
         sent_value(form, &field.id, &field.info).unwrap_or_else(|| field.was.clone()) != field.info.default.to_string()
     };

@@ -7,7 +7,7 @@ use sources::{Attempt, SignedOn, SourceError};
 use text::{Translatable, text};
 
 use super::{LoginError, LoginStep, Logins, Token, login::unavailable};
-use crate::Services;
+use crate::{Actor, OpsError, Services, lookup::find_account};
 
 /// Enough for an office behind one address.
 const RATE: Rate = Rate::per_second(2, 100);
@@ -34,6 +34,29 @@ impl Services {
             .try_spend(&transport::client_network(from), RATE, Instant::now(), 1);
         allowed.map_err(|_| SourceError::Entry(text!("too many logins from this address; try again in a minute")))?;
         self.sources.finish_sign_on(attempt, query).await
+    }
+
+    /// Whether an administrator proves their identity at a provider of single sign-on, and not by a password.
+    ///
+    /// # Errors
+    /// If the database fails.
+    #[crate::boxed]
+    pub async fn uses_sign_on(&self, actor: &Actor) -> Result<bool, OpsError> {
+        let Actor::Account { jid, .. } = actor else {
+            return Ok(false);
+        };
+        let mut providers = self.sources.providers();
+        providers.retain(|provider| provider.host == jid.domain());
+        let Some(account) = find_account(&self.storage, jid)
+            .await?
+            .filter(|_| !providers.is_empty())
+        else {
+            return Ok(false);
+        };
+        let is_of_provider = providers
+            .iter()
+            .any(|provider| account.link.source.as_ref() == Some(&provider.source));
+        Ok(is_of_provider || self.storage.administrators().needs_sign_on(account.id).await?)
     }
 }
 

@@ -39,6 +39,9 @@ pub struct RoomServiceInfo {
     pub is_hidden: bool,
     /// Whether only administrators, and those in the property `muc.creators`, can create rooms.
     pub is_restricted: bool,
+    /// Value of the property `muc.creation`, which decides about new rooms unless the service is restricted.
+    #[serde(skip)]
+    pub creation: String,
 }
 
 impl Operation for ListRoomServices {
@@ -49,6 +52,8 @@ impl Operation for ListRoomServices {
 
     async fn run(self, cx: Call<'_>) -> Result<RoomServiceList, OpsError> {
         let host = cx.host_details(&self.host).await?;
+        let creation = cx.properties.effective_values().await?.remove("muc.creation");
+        let creation = creation.map(|held| held.value.to_string()).unwrap_or_default();
         let describe = |(domain, service): (String, RoomService)| {
             let config = host.room_services.iter().find(|it| it.subdomain == service.subdomain);
             let config = config.cloned().unwrap_or_default();
@@ -59,6 +64,7 @@ impl Operation for ListRoomServices {
                 is_main: service.subdomain.is_empty(),
                 is_hidden: config.is_hidden,
                 is_restricted: config.is_restricted,
+                creation: creation.clone(),
             }
         };
         let services = domains_of(cx, &host).map(describe).collect();

@@ -22,6 +22,7 @@ pub(super) const KIND: Kind = Kind {
     label: StaticText("Web service (HTTP)"),
     checks_passwords: true,
     comes_first: false,
+    main_settings: 5,
     settings: Catalogue::with::<Settings>,
     open,
 };

@@ -17,6 +17,7 @@ pub(super) const KIND: Kind = Kind {
     label: StaticText("Tokens of an issuer (JWT)"),
     checks_passwords: false,
     comes_first: false,
+    main_settings: 5,
     settings: Catalogue::with::<Settings>,
     open,
 };

@@ -30,6 +30,8 @@ pub struct Kind {
     /// Whether a new one comes before Hearth's own accounts, and so takes over those with its names. That is safe only
     /// where administrators choose the names.
     pub comes_first: bool,
+    /// Number of settings that its form shows at first. It declares the most important ones first.
+    pub main_settings: usize,
     settings: fn(Catalogue) -> Catalogue,
     /// Checks the settings. It does not connect yet.
     pub(crate) open: fn(&Values, Network) -> Opened,

@@ -20,6 +20,7 @@ pub(super) const KIND: Kind = Kind {
     label: StaticText("Single sign-on (OpenID Connect)"),
     checks_passwords: false,
     comes_first: false,
+    main_settings: 9,
     settings: Catalogue::with::<Settings>,
     open,
 };

@@ -19,6 +19,7 @@ pub(super) const KIND: Kind = Kind {
     label: StaticText("SQL database"),
     checks_passwords: true,
     comes_first: false,
+    main_settings: 5,
     settings: Catalogue::with::<Settings>,
     open,
 };

@@ -3,7 +3,7 @@
 use super::sources::{files, is_translated, literal};
 
 /// Texts that are not translated: names, and examples of input.
-const NAMES: [&str; 14] = [
+const NAMES: [&str; 13] = [
     "ACME",
     "Hearth",
     "alice@example.org",
@@ -12,7 +12,6 @@ const NAMES: [&str; 14] = [
     "chat.example.org",
     "gateway.example.org",
     "/opt/openfire",
-    "muc.creation",
     "private",
     "backup",
     "c2s",

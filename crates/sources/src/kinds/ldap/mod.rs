@@ -22,6 +22,7 @@ pub(super) const KIND: Kind = Kind {
     label: StaticText("LDAP or Active Directory"),
     checks_passwords: true,
     comes_first: true,
+    main_settings: 5,
     settings: Catalogue::with::<Settings>,
     open,
 };
