@@ -12,8 +12,8 @@ use crate::{
 };
 
 fn accounts(page: &Answer) -> Vec<String> {
-    let links = page.body.split("<td data-label=\"Account\"><a href=\"").skip(1);
-    let name = |rest: &str| rest.split_once("\">").unwrap().1.split_once('@').unwrap().0.to_owned();
+    let links = page.body.split("<div><a href=\"/accounts/").skip(1);
+    let name = |rest: &str| rest.split_once('@').unwrap().0.to_owned();
     links.map(name).collect()
 }
 
@@ -24,11 +24,15 @@ fn all(browser: &mut Browser, first: &str) -> Vec<String> {
         let page = browser.get(&path);
         assert_eq!(page.status, 200, "{path}: {}", page.body);
         found.extend(accounts(&page));
-        let Some((before, _)) = page.body.split_once("\" rel=\"next\"") else {
-            return found;
-        };
-        path = before.rsplit_once("href=\"").unwrap().1.replace("&#38;", "&");
+        let Some(next) = link(&page, "next") else { return found };
+        path = next;
     }
+}
+
+/// Address of the link to the next or the previous page.
+fn link(page: &Answer, relation: &str) -> Option<String> {
+    let (before, _) = page.body.split_once(&format!("\" rel=\"{relation}\""))?;
+    Some(before.rsplit_once("href=\"").unwrap().1.replace("&#38;", "&"))
 }
 
 #[test]
@@ -98,6 +102,11 @@ fn the_account_list_can_be_searched_sorted_and_paged() -> Result<()> {
         "they were created in this order"
     );
     assert_eq!(all(&mut owner, "/accounts?text=user01").len(), 10);
+    let mut page = owner.get("/accounts?text=user&size=25");
+    for relation in ["next", "next", "next", "prev"] {
+        page = owner.get(&link(&page, relation).unwrap());
+    }
+    assert_eq!(accounts(page.says(200, "51–75 of 120")), expected[50..75]);
 
     // The latest login comes first, and each account is listed once. A login is written with a short delay; an account
     // that moves to the first page while the second one is read would be on neither.
@@ -199,7 +208,7 @@ fn accounts_are_found_by_any_part_of_their_address_or_name_on_all_hosts() -> Res
         page.says(200, &count);
     }
     for path in ["/accounts?host=localhost", "/accounts?text=roe"] {
-        let person = "<br><small>Robert &#60;Roe&#62;, Roe@home.example</small>";
+        let person = "<bdi>Robert &#60;Roe&#62;</bdi></a><small>bob<wbr>@localhost</small>";
         owner.get(path).says(200, person);
     }
     owner
@@ -275,5 +284,68 @@ fn the_page_of_an_account_shows_and_changes_its_role() -> Result<()> {
     let seen = fixture.logged_in("chief").get(&format!("/accounts/owner@{DOMAIN}"));
     seen.says(200, "<dt>Role</dt><dd>owner</dd>");
     assert!(!seen.body.contains("/administrators/grant"));
+    Ok(())
+}
+
+#[test]
+fn accounts_that_have_never_logged_in_are_found_and_deleted_together() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let mut owner = fixture.logged_in("owner");
+    let new = [
+        ("name", "eve"),
+        ("host", DOMAIN),
+        ("full_name", "Eve Adams"),
+        ("email", "eve@home.example"),
+        ("generate", "yes"),
+    ];
+    owner
+        .post("/", "/accounts/new", &new)
+        .says(200, "The account was created.");
+    let eve = format!("eve@{DOMAIN}");
+    owner
+        .get(&format!("/accounts/{eve}"))
+        .says(200, "Eve Adams")
+        .says(200, "No app is registered");
+    owner
+        .get(&format!("/search?text={}", percent("Who has never logged in?")))
+        .says(200, "/accounts?only=never");
+
+    let locked = fixture.hearth(&["account", "bulk", "lock", "--never-logged-in", "--host", OTHER, "--yes"])?;
+    assert!(locked.ends_with("changed: 2\n"), "{locked}");
+    assert!(
+        fixture
+            .hearth(&["account", "list", "--locked"])?
+            .contains(&format!("carol@{OTHER}"))
+    );
+    assert_eq!(accounts(&owner.get("/accounts?only=locked")).len(), 2);
+    let ticked = owner.post("/", "/accounts/bulk", &[("action", "lock"), ("jid", &eve)]);
+    assert_eq!(ticked.field("accounts"), eve);
+
+    let question = owner.post(
+        "/",
+        "/accounts/bulk",
+        &[
+            ("action", "delete"),
+            ("all", "yes"),
+            ("only", "never"),
+            ("host", DOMAIN),
+        ],
+    );
+    let listed = question.field("accounts");
+    let count = listed.split(' ').count().to_string();
+    fixture.import([format!("late@{DOMAIN}")].iter())?;
+    let mut delete = |confirm: &str| {
+        owner.post(
+            "/",
+            "/accounts/bulk/run",
+            &[("action", "delete"), ("accounts", &listed), ("confirm", confirm)],
+        )
+    };
+    delete("yes").says(422, &format!("type {count} to confirm"));
+    delete(&count)
+        .says(200, "3 accounts were changed.")
+        .says(200, "It is an administrator");
+    let left = accounts(&owner.get("/accounts?host=localhost"));
+    assert_eq!(left, ["chief", "late", "owner", "reader"]);
     Ok(())
 }

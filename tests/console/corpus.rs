@@ -39,6 +39,9 @@ const FIELDS: &[(&str, &str)] = &[
     ("/search", "text"),
     ("/accounts", "text"),
     ("/accounts", "host"),
+    ("/accounts", "group"),
+    ("/accounts", "source"),
+    ("/accounts?only=inactive", "days"),
     ("/accounts", "order"),
     ("/accounts", "direction"),
     ("/accounts", "after"),
@@ -333,14 +336,14 @@ fn unusual_account_names_are_linked_correctly_and_not_interpreted() -> Result<()
     assert!(!list.body.contains("49@"), "a template ran: {}", list.body);
     let links: Vec<&str> = list
         .body
-        .split("<td data-label=\"Account\"><a href=\"")
+        .split("<div><a href=\"")
         .skip(1)
         .map(|rest| rest.split_once('"').unwrap().0)
         .collect();
     // Seven accounts belong to the fixture.
     assert_eq!(links.len(), 7 + NAMES.len(), "{}", list.body);
     for link in &links {
-        owner.get(link).says(200, "<h2>Lock</h2>");
+        owner.get(link).says(200, "<summary>Lock</summary>");
     }
     Ok(())
 }

@@ -109,6 +109,7 @@ const PAGES: &[(&str, &str)] = &[
 /// Downloads, and the page of the second factor, which `wizard` checks.
 const NOT_HERE: &[&str] = &[
     "/chat",
+    "/accounts/{address}/picture",
     "/audit/export",
     "/statistics/export",
     "/logs/download",

@@ -28,7 +28,10 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/accounts", ALL),
     ("GET", "/accounts/new", CHANGE),
     ("POST", "/accounts/new", CHANGE),
+    ("POST", "/accounts/bulk", CHANGE),
+    ("POST", "/accounts/bulk/run", CHANGE),
     ("GET", "/accounts/{address}", ALL),
+    ("GET", "/accounts/{address}/picture", ALL),
     ("POST", "/accounts/{address}/password", CHANGE),
     ("POST", "/accounts/{address}/password-link", CHANGE),
     ("POST", "/accounts/{address}/password-link/mail", CHANGE),
@@ -243,6 +246,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
 
 /// Routes that require the password again, besides all routes for owners only.
 const REAUTH: &[&str] = &[
+    "/accounts/bulk/run",
     "/accounts/{address}/password",
     "/accounts/{address}/password-link",
     "/accounts/{address}/password-link/mail",

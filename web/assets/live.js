@@ -64,6 +64,14 @@ for (const button of document.querySelectorAll("[data-copy]")) {
   });
 }
 
+// A box in the head of a list ticks all of its rows.
+for (const all of document.querySelectorAll("[data-tick-all]")) {
+  all.hidden = false;
+  all.addEventListener("change", () => {
+    for (const box of all.closest("table").querySelectorAll("tbody [type=checkbox]")) box.checked = all.checked;
+  });
+}
+
 // Live updates: each server-sent event has the new contents of the element whose data-live attribute is its name.
 (() => {
   const { events: url, visible } = document.currentScript.dataset;

@@ -55,7 +55,7 @@ pub(super) async fn add(caller: Caller, filled: Filled) -> Result<Report, OpsErr
             jid: jid.clone(),
             password,
             allow_lookalike,
-            is_administrator: false,
+            ..AddAccount::default()
         })
         .await?;
     let mut report = Report::note(format!("{jid} was created."));

@@ -49,6 +49,7 @@ pub(super) async fn make(caller: Caller, filled: Filled) -> Result<Report, OpsEr
         groups: Vec::new(),
         uses: Some(1),
         days: Some(DAYS),
+        ..CreateInvitation::default()
     };
     let links = caller.call(new).await?;
     Ok(report(links))

@@ -4,12 +4,13 @@ use api::Problem;
 use clap::Args;
 use ops::{
     accounts::{
-        Account, AddAccount, DeleteAccount, ListAccounts, PolicyName, SetPassword, SetStrangerPolicy, ShowAccount,
-        ShowStrangers, Strangers,
+        Account, AccountSelection, AddAccount, BulkAction, ChangeAccounts, ChangedAccounts, DeleteAccount,
+        FindAccounts, ListAccounts, PolicyName, SetPassword, SetStrangerPolicy, ShowAccount, ShowStrangers, Strangers,
     },
     files::ListFiles,
+    groups::BULK_LINES_MAX,
     hosts::{SetHostStrangerPolicy, ShowHostStrangerPolicy},
-    or_dash,
+    one_line, or_dash,
     sessions::Closed,
     time_text,
 };
@@ -21,6 +22,7 @@ pub(crate) fn declare(commands: &mut Commands) {
     commands.add_handmade::<List>();
     commands.add_handmade::<NewPassword>();
     commands.add_handmade::<Delete>();
+    commands.add_handmade::<Bulk>();
     commands.add_handmade::<Policy>();
     commands.add_handmade::<Files>();
 }
@@ -33,6 +35,12 @@ pub(crate) struct Add {
     address: String,
     #[command(flatten)]
     password: PasswordSource,
+    /// Real name.
+    #[arg(long, default_value = "")]
+    full_name: String,
+    /// Email address.
+    #[arg(long, default_value = "")]
+    email: String,
     /// Create it even if its name looks like that of another account of the host.
     #[arg(long)]
     allow_lookalike: bool,
@@ -57,6 +65,8 @@ impl Handmade for Add {
         let request = AddAccount {
             password: self.password.read(&jid)?,
             jid,
+            full_name: self.full_name,
+            email: self.email,
             allow_lookalike: self.allow_lookalike,
             ..AddAccount::default()
         };
@@ -77,6 +87,8 @@ fn not_added(problem: Problem) -> Failure {
 pub(crate) struct List {
     #[command(flatten)]
     selection: Selection,
+    #[command(flatten)]
+    filters: AccountSelection,
 }
 
 impl Handmade for List {
@@ -84,12 +96,26 @@ impl Handmade for List {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let mut accounts = Vec::new();
-        for host in client.host_or_all(self.selection.host).await? {
+        let hosts = client.host_or_all(self.selection.host).await?;
+        let mut has_group = false;
+        for (index, host) in hosts.iter().enumerate() {
             let request = ListAccounts {
-                host: Some(host),
+                host: Some(host.clone()),
                 prefix: self.selection.prefix.clone(),
+                selection: self.filters.clone(),
                 ..ListAccounts::default()
             };
+            // It is enough that one host has the group.
+            let may_lack_group = self.filters.group.is_some() && (has_group || index + 1 < hosts.len());
+            if may_lack_group
+                && client
+                    .try_call(&request)
+                    .await?
+                    .is_err_and(|problem| problem.is("no-group"))
+            {
+                continue;
+            }
+            has_group = true;
             accounts.extend(client.call_for_all(&request).await?.accounts);
         }
         client.output.print(&(), Account::table(&accounts))
@@ -157,6 +183,81 @@ impl Handmade for Delete {
                 Closed::line(&done, closed.closed_sessions)
             })
             .await
+    }
+}
+
+/// Lock, unlock or delete many accounts, end their sessions, or change their groups.
+#[derive(Debug, Args)]
+pub(crate) struct Bulk {
+    /// The action. Administrators are not locked or deleted.
+    action: BulkAction,
+    /// Addresses, such as alice@localhost. Default: all accounts that pass the filters.
+    #[arg(value_name = "ACCOUNT", conflicts_with_all = ["AccountSelection", "host"])]
+    addresses: Vec<String>,
+    /// The group for add-to-group and remove-from-group.
+    #[arg(long, default_value = "", value_name = "GROUP")]
+    target_group: String,
+    /// Reason for a lock, shown to administrators.
+    #[arg(long)]
+    reason: Option<String>,
+    /// Only accounts of this host.
+    #[arg(long)]
+    host: Option<String>,
+    #[command(flatten)]
+    filters: AccountSelection,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+impl Handmade for Bulk {
+    const COMMAND: &str = "account.bulk";
+
+    async fn run(self, client: &mut Client) -> Result<(), Failure> {
+        let mut addresses = self.addresses;
+        if addresses.is_empty() {
+            if self.host.is_none() && self.filters == AccountSelection::default() {
+                return Err(Failure::Operation(
+                    "name the accounts, or give a filter such as --never-logged-in".to_owned(),
+                ));
+            }
+            let search = FindAccounts {
+                host: self.host,
+                selection: self.filters,
+                ..FindAccounts::default()
+            };
+            addresses.extend(
+                client
+                    .call_for_all(&search)
+                    .await?
+                    .accounts
+                    .into_iter()
+                    .map(|account| account.jid),
+            );
+        }
+        if !addresses.is_empty() {
+            let (action, count) = (self.action.word(), addresses.len());
+            self.confirmation
+                .require(&format!("Accounts: {count}. Do \"{action}\" for all of them?"))?;
+        }
+        let mut all = ChangedAccounts::default();
+        while !addresses.is_empty() {
+            let request = ChangeAccounts {
+                action: self.action,
+                accounts: addresses.drain(..addresses.len().min(BULK_LINES_MAX)).collect(),
+                group: self.target_group.clone(),
+                reason: self.reason.clone(),
+            };
+            let result = client.call(&request).await?;
+            all.changed += result.changed;
+            all.skipped.extend(result.skipped);
+            addresses.extend(result.remaining);
+        }
+        let skipped = all
+            .skipped
+            .iter()
+            .map(|it| one_line(&format!("{} skipped: {}", it.jid, it.reason)));
+        let lines: Vec<String> = skipped.chain([format!("changed: {}", all.changed)]).collect();
+        client.output.print(&all, lines.join("\n"))
     }
 }
 

@@ -35,6 +35,12 @@ pub(crate) struct Invite {
     /// Name of the new account. Default: the invited person chooses it.
     #[arg(long, default_value = "")]
     name: String,
+    /// Real name of the invited person.
+    #[arg(long, default_value = "")]
+    full_name: String,
+    /// Email address of the invited person.
+    #[arg(long, default_value = "")]
+    email: String,
     /// Account that becomes a contact of the invited people, such as alice@localhost.
     #[arg(long, default_value = "", value_name = "ACCOUNT")]
     contact: String,
@@ -56,6 +62,8 @@ impl Handmade for Invite {
         let request = CreateInvitation {
             host: client.host_or_first(self.host).await?,
             name: self.name,
+            full_name: self.full_name,
+            email: self.email,
             contact: self.contact,
             groups: self.group,
             uses: Some(self.uses),

@@ -14,7 +14,7 @@ const NOUNS: &[(&str, &str, &str)] = &[
     (
         "account",
         "Accounts: add, list, change, export and import",
-        "add list find show password password-link lock unlock delete deleted release device export import",
+        "add list find show password password-link lock unlock delete bulk deleted release device export import",
     ),
     ("account.device", "The clients that can log in to an account", ""),
     ("job", "Jobs: the regular work of the servers", ""),

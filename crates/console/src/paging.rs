@@ -51,12 +51,23 @@ impl Paging {
     ) -> Self {
         let (cursor, size) = (query.raw(field), size(query, default_size));
         let is_first = cursor.is_empty();
-        let number: Option<u32> = if is_first { Some(1) } else { query.raw("page").parse().ok() };
+        let number: Option<u32> = if is_first {
+            Some(1)
+        } else {
+            query.raw("page").parse().ok()
+        };
         let number = number.filter(|number| *number > 0);
         let link = |cursor: &str, number: Option<u32>, trail: &[&str], size: u32| {
             let number = number.map(|number| number.to_string()).unwrap_or_default();
-            let size = if size == default_size { String::new() } else { size.to_string() };
-            address(&url(cursor), &[("size", &size), ("page", &number), ("back", &joined(trail))])
+            let size = if size == default_size {
+                String::new()
+            } else {
+                size.to_string()
+            };
+            address(
+                &url(cursor),
+                &[("size", &size), ("page", &number), ("back", &joined(trail))],
+            )
         };
         let mut trail: Vec<&str> = query.raw("back").split(SEPARATOR).filter(|it| !it.is_empty()).collect();
         let first = link("", None, &[], size);
@@ -72,7 +83,9 @@ impl Paging {
         Self {
             place: number.map(|number| t1("Page {0}", number)).unwrap_or_default(),
             skipped: number.map(|number| u64::from(number - 1) * u64::from(size)),
-            sizes: sizes.map(|other| (other, (other != size).then(|| link("", None, &[], other)))).collect(),
+            sizes: sizes
+                .map(|other| (other, (other != size).then(|| link("", None, &[], other))))
+                .collect(),
             is_first,
             first,
             previous,
@@ -112,7 +125,9 @@ mod tests {
     fn open(url: &str) -> Paging {
         let query = Fields::parse(url.split_once('?').unwrap_or_default().1.as_bytes());
         let next = format!("{:099}", query.raw("after").parse().unwrap_or(0) + 1);
-        Paging::new(&query, "after", 50, Some(next), |after| address("/x", &[("after", after)]))
+        Paging::new(&query, "after", 50, Some(next), |after| {
+            address("/x", &[("after", after)])
+        })
     }
 
     #[test]

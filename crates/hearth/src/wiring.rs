@@ -7,7 +7,6 @@ use backup::{Keeper, KeeperParts, ServerFiles};
 use integrations::Integrations;
 use ops::{
     Services,
-    accounts::AccountCounts,
     audit::Audit,
     certificates::Acme,
     cluster::{ClusterLive, Clustering},
@@ -156,7 +155,6 @@ pub(crate) fn services(parts: ServiceParts<'_>) -> Services {
     };
     Services {
         import: ops::imports::RunningImport::default(),
-        account_counts: AccountCounts::default(),
         acme: Acme::new(storage.clone(), properties.clone(), Arc::new(acme)),
         authenticator: authenticator.clone(),
         backups: Keeper::new(KeeperParts {

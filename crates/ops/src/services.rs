@@ -11,7 +11,6 @@ use router::Router;
 use storage::Storage;
 
 use crate::{
-    accounts::AccountCounts,
     audit::Audit,
     certificates::{Acme, LocalCertificates, Vault},
     chat_page::ChatPage,
@@ -31,8 +30,6 @@ use sealing::Sealing;
 /// operations with [`Services::call`].
 #[derive(Clone)]
 pub struct Services {
-    /// Numbers of accounts that were counted recently.
-    pub account_counts: AccountCounts,
     /// Certificates from ACME authorities.
     pub acme: Acme,
     /// The audit log.

@@ -6,7 +6,6 @@ use events::EventData;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::accounts_by_time::{self, NameRange};
 use crate::db::{Db, Row, Sql, Transaction, args};
 use crate::groups::{IS_MEMBER, MARK_GROUPS_CHANGED};
 use crate::login_cache::LoginCache;
@@ -83,52 +82,6 @@ impl Lock {
     }
 }
 
-/// Filter and order for a list of accounts of one host.
-#[derive(Debug, Clone, Default)]
-pub struct AccountFilter {
-    /// Only localparts that start with this text.
-    pub prefix: String,
-    /// The sort key.
-    pub order: AccountOrder,
-    /// Sorts in descending order.
-    pub is_descending: bool,
-    /// Position of the last account of the previous page. The list starts after it.
-    pub after: Option<Cursor>,
-}
-
-/// Sort key of a list of accounts.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum AccountOrder {
-    /// The localpart.
-    #[default]
-    Name,
-    /// The creation time.
-    Made,
-    /// The time of the last login. Accounts without a login come first.
-    LastLogin,
-}
-
-/// A position in a list of accounts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Cursor {
-    /// In a list sorted by name: the localpart.
-    Name(String),
-    /// In a list sorted by a time: the time (1970 for never) and the id.
-    Time(Timestamp, AccountId),
-}
-
-impl AccountFilter {
-    /// The position of an account in the list.
-    #[must_use]
-    pub fn cursor(&self, account: &Account) -> Cursor {
-        match self.order {
-            AccountOrder::Name => Cursor::Name(account.localpart.clone()),
-            AccountOrder::Made => Cursor::Time(account.created_at, account.id),
-            AccountOrder::LastLogin => Cursor::Time(account.last_login.unwrap_or_default(), account.id),
-        }
-    }
-}
-
 /// The accounts of all hosts.
 #[derive(Clone)]
 pub struct Accounts {
@@ -165,56 +118,7 @@ impl Accounts {
         row.as_ref().map(Account::read).transpose()
     }
 
-    /// Reads a page of at most `limit` accounts. A cursor that belongs to another sort key is ignored.
-    #[crate::boxed]
-    pub async fn list(&self, host: HostId, filter: &AccountFilter, limit: u32) -> Result<Vec<Account>, StorageError> {
-        let (host, limit) = (host.get(), i64::from(limit));
-        let (from, to) = prefix_bounds(&filter.prefix);
-        let (from, to) = (from.as_str(), to.as_str());
-        let rows = match (filter.order, &filter.after) {
-            (AccountOrder::Name, Some(Cursor::Name(after))) => {
-                let sql = if filter.is_descending { BY_NAME_DOWN } else { BY_NAME };
-                self.db.rows(sql, args![host, from, to, after.as_str(), limit]).await?
-            }
-            (AccountOrder::Name, _) => {
-                let sql = if filter.is_descending { NAMES_DOWN } else { NAMES };
-                self.db.rows(sql, args![host, from, to, limit]).await?
-            }
-            (order, after) => {
-                let (time, id) = match after {
-                    Some(Cursor::Time(time, id)) => (*time, id.get()),
-                    _ if filter.is_descending => (Timestamp::MAX, i64::MAX),
-                    _ => (Timestamp::MIN, i64::MIN),
-                };
-                let by_time = match (order, filter.is_descending) {
-                    (AccountOrder::Made, false) => &accounts_by_time::CREATED,
-                    (AccountOrder::Made, true) => &accounts_by_time::CREATED_DOWN,
-                    (_, false) => &accounts_by_time::LOGIN,
-                    (_, true) => &accounts_by_time::LOGIN_DOWN,
-                };
-                let range = self.name_range(host, &filter.prefix, (from, to)).await?;
-                let (sql, values) = by_time.query(range, host, (from, to), (time.as_microsecond(), id), limit);
-                self.db.rows(sql, &values).await?
-            }
-        };
-        rows.iter().map(Account::read).collect()
-    }
-
-    /// Estimates how many accounts a prefix matches. That decides which index a query should use.
-    async fn name_range(&self, host: i64, prefix: &str, (from, to): (&str, &str)) -> Result<NameRange, StorageError> {
-        if prefix.is_empty() {
-            return Ok(NameRange::All);
-        }
-        let max = accounts_by_time::SORTED_MAX;
-        let row = self
-            .db
-            .row(accounts_by_time::COUNT, args![host, from, to, max + 1])
-            .await?;
-        let count = row.map_or(Ok(0), |row| row.int(0))?;
-        Ok(if count > max { NameRange::Many } else { NameRange::Few })
-    }
-
-    /// Number of accounts of a host.
+    /// Number of accounts of a host. Reads them all: see [`Accounts::recent_count`].
     #[crate::boxed]
     pub async fn count(&self, host: HostId) -> Result<u64, StorageError> {
         let row = self
@@ -312,35 +216,17 @@ impl Accounts {
 pub(crate) const COLUMNS: usize = 17;
 
 macro_rules! select {
+    () => {
+        "SELECT id, host_id, localpart, created_at, locked, lock_reason, locked_until, last_login, last_logout, \
+         last_status, credentials_version, COALESCE(sha256_iterations, sha1_iterations), in_directory, source_name, \
+         source_data, left_source_at, display_name"
+    };
     ($more:expr, $rest:expr) => {
-        concat!(
-            "SELECT id, host_id, localpart, created_at, locked, lock_reason, locked_until, last_login, \
-             last_logout, last_status, credentials_version, COALESCE(sha256_iterations, sha1_iterations), \
-             in_directory, source_name, source_data, left_source_at, display_name",
-            $more,
-            " FROM accounts ",
-            $rest
-        )
+        concat!($crate::accounts::select!(), $more, " FROM accounts ", $rest)
     };
 }
 pub(crate) use select;
 
-const NAMES: &str = select!(
-    "",
-    "WHERE host_id = ? AND localpart >= ? AND localpart < ? ORDER BY localpart LIMIT ?"
-);
-const NAMES_DOWN: &str = select!(
-    "",
-    "WHERE host_id = ? AND localpart >= ? AND localpart < ? ORDER BY localpart DESC LIMIT ?"
-);
-const BY_NAME: &str = select!(
-    "",
-    "WHERE host_id = ? AND localpart >= ? AND localpart < ? AND localpart > ? ORDER BY localpart LIMIT ?"
-);
-const BY_NAME_DOWN: &str = select!(
-    "",
-    "WHERE host_id = ? AND localpart >= ? AND localpart < ? AND localpart < ? ORDER BY localpart DESC LIMIT ?"
-);
 impl Account {
     pub(crate) fn read(row: &Row) -> Result<Self, StorageError> {
         let lock = Lock {

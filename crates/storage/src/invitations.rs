@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use text::StaticText;
 
 use crate::db::{Db, MAX_PART_BYTES, Row, Sql, Transaction, args, key, many};
-use crate::{AccountId, Clock, GroupNumber, HostId, NewAccount, StorageError};
+use crate::{AccountId, Clock, GroupNumber, HostId, NewAccount, PersonNames, StorageError};
 
 /// Purpose of an invitation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,6 +43,27 @@ pub struct NewInvitation {
     pub uses: u32,
     /// Expiry time.
     pub expires_at: Timestamp,
+    /// The vCard that the new account gets.
+    pub card: Option<NewCard>,
+}
+
+/// The first vCard of an account.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewCard {
+    /// The vCard, as XML.
+    pub xml: Vec<u8>,
+    /// The name in it. It may be empty.
+    pub full_name: String,
+    /// The email address in it. It may be empty.
+    pub email: String,
+}
+
+impl NewCard {
+    /// The names by which searches find it.
+    #[must_use]
+    pub fn names(&self) -> PersonNames {
+        [self.full_name.clone(), String::new(), String::new(), self.email.clone()]
+    }
 }
 
 /// A stored invitation.
@@ -62,6 +83,8 @@ pub struct Invitation {
     pub localpart: Option<String>,
     /// The account that becomes a contact, or that gets a new password.
     pub account: Option<(AccountId, String)>,
+    /// Real name of the invited person, if the invitation has one.
+    pub full_name: Option<String>,
     /// Number of times that the invitation can still be used.
     pub uses: u32,
     /// Creation time.
@@ -112,7 +135,8 @@ impl Invitations {
         const LOCK_HOST: Sql = Sql::locking("SELECT id FROM hosts WHERE id = ?");
         const ACCOUNT: &str = "SELECT id FROM accounts WHERE host_id = ? AND localpart = ?";
         const ADD: &str = "INSERT INTO invitations (token_hash, host_id, made_by, purpose, localpart, account_id, \
-                           uses, created_at, expires_at) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)";
+                           uses, created_at, expires_at, card, full_name, email) \
+                           VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
         const ADD_GROUP: &str = "INSERT INTO invitation_groups (invitation_id, group_id) VALUES (?, ?)";
         let localpart = new.localpart.as_deref();
         key(
@@ -144,6 +168,9 @@ impl Invitations {
             i64::from(new.uses),
             now,
             new.expires_at,
+            new.card.as_ref().map(|card| card.xml.as_slice()),
+            new.card.as_ref().map(|card| card.full_name.as_str()),
+            new.card.as_ref().map(|card| card.email.as_str()),
         ];
         tx.execute(ADD, values).await?;
         let row = tx
@@ -284,8 +311,8 @@ impl Transaction {
 
 /// Result of checking a new account against the invitations.
 pub(crate) enum Admission {
-    /// The account may be created, and joins these groups.
-    Admitted(Vec<GroupNumber>),
+    /// The account may be created, and gets these groups and this vCard.
+    Admitted(Vec<GroupNumber>, Option<NewCard>),
     /// Another invitation reserves the name.
     Reserved,
     /// The invitation of the new account does not exist any more, or is not for this account.
@@ -300,8 +327,8 @@ pub(crate) async fn admit(
     now: Timestamp,
 ) -> Result<Admission, StorageError> {
     const FIND: Sql = Sql::locking(
-        "SELECT id, localpart FROM invitations WHERE token_hash = ? AND host_id = ? AND uses > 0 \
-         AND purpose = 'account'",
+        "SELECT id, localpart, card, full_name, email FROM invitations WHERE token_hash = ? AND host_id = ? \
+         AND uses > 0 AND purpose = 'account'",
     );
     const USE: &str = "UPDATE invitations SET uses = uses - 1 WHERE id = ?";
     const GROUPS: &str = "SELECT group_id FROM invitation_groups WHERE invitation_id = ? ORDER BY group_id";
@@ -309,7 +336,7 @@ pub(crate) async fn admit(
         return Ok(Admission::Reserved);
     }
     let Some(token_hash) = new.invitation else {
-        return Ok(Admission::Admitted(Vec::new()));
+        return Ok(Admission::Admitted(Vec::new(), None));
     };
     let Some(row) = tx.row(FIND, args![token_hash, new.host.get()]).await? else {
         return Ok(Admission::NotInvited);
@@ -321,14 +348,19 @@ pub(crate) async fn admit(
     tx.execute(USE, args![id]).await?;
     let groups = tx.rows(GROUPS, args![id]).await?;
     let groups = groups.iter().map(|row| row.int(0).map(GroupNumber::new));
-    Ok(Admission::Admitted(groups.collect::<Result<_, _>>()?))
+    let (full_name, email) = (
+        row.maybe_text(3)?.unwrap_or_default(),
+        row.maybe_text(4)?.unwrap_or_default(),
+    );
+    let card = row.maybe_bytes(2)?.map(|xml| NewCard { xml, full_name, email });
+    Ok(Admission::Admitted(groups.collect::<Result<_, _>>()?, card))
 }
 
 macro_rules! select {
     ($which:literal) => {
         concat!(
             "SELECT i.id, i.host_id, h.domain, i.made_by, i.purpose, i.localpart, i.account_id, a.localpart, i.uses, \
-             i.created_at, i.expires_at FROM invitations i JOIN hosts h ON h.id = i.host_id \
+             i.created_at, i.expires_at, i.full_name FROM invitations i JOIN hosts h ON h.id = i.host_id \
              LEFT JOIN accounts a ON a.id = i.account_id ",
             $which
         )
@@ -348,6 +380,7 @@ impl Invitation {
             purpose: InvitationPurpose::read(&row.text(4)?)?,
             localpart: row.maybe_text(5)?,
             account: account.map(|(id, localpart)| (AccountId::new(id), format!("{localpart}@{domain}"))),
+            full_name: row.maybe_text(11)?.filter(|name| !name.is_empty()),
             uses: u32::try_from(row.int(8)?).unwrap_or(0),
             created_at: row.time(9)?,
             expires_at: row.time(10)?,

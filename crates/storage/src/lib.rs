@@ -25,10 +25,9 @@
 //! | timeout for logins while the database hangs | `login_timeout` |
 //! | all other data | the module with its name |
 
+mod account_list;
 mod account_origins;
-mod account_search;
 mod accounts;
-mod accounts_by_time;
 mod acme;
 mod administrators;
 mod api_tokens;
@@ -117,8 +116,9 @@ mod young_uses;
 // Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
 use async_recursion::async_recursion as boxed;
 
+pub use account_list::{AccountCount, AccountFilter, AccountOrder, Cursor, LoginFilter};
 pub use account_origins::{AccountOrigin, OriginKind};
-pub use accounts::{Account, AccountFilter, AccountId, AccountOrder, Accounts, Cursor, Lock};
+pub use accounts::{Account, AccountId, Accounts, Lock};
 pub use acme::{Acme, AcmeAccount, AcmeFailure, AcmeOrder};
 pub use administrators::{Administrator, Administrators, Role, RoleChange};
 pub use api_tokens::{ApiToken, ApiTokenAdded, ApiTokens, NewApiToken};
@@ -158,7 +158,7 @@ pub use host_removal::{HostChange, HostDeleted};
 pub use hosts::{Host, HostId, Hosts};
 pub use idempotency::{IdempotencyKeys, SendAttempt};
 pub use integrations::{Integration, IntegrationKind, Integrations, NewIntegration};
-pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitations, NewInvitation};
+pub use invitations::{Invitation, InvitationAdded, InvitationPurpose, Invitations, NewCard, NewInvitation};
 pub use key_shapes::{KeyShape, KeyShapeCount};
 pub use list_quota::ListQuota;
 pub use log::{
@@ -181,13 +181,12 @@ pub use pubsub::{
     ItemStart, LastItem, LastItemOwners, LastItemsFor, NewPubsubItem, NodeOwner, NodeOwnerId, NodeRelation, Pubsub,
     PubsubAffiliation, PubsubChange, PubsubItem, PubsubNode, PubsubSubscription, PubsubUsage,
 };
-pub use push_services::{PushDevice, PushService, PushServiceId, PushServices};
+pub use push_services::{PushDevice, PushService, PushServiceId, PushServices, PushState};
 pub use registrations::{NewRegistration, Registration, RegistrationFilter, RegistrationLimit, RegistrationQuota};
 pub use reported_warnings::ReportedWarnings;
 pub use reports::{Report, Reports, SentReport};
 pub use rooms::{
-    DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange,
-    RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
+    DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange,     RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
     RoomOrder, RoomService, RoomServiceConfig, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter,
     VisitorsChange, WebhookRoom,
 };

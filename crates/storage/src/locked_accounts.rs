@@ -7,7 +7,7 @@ impl Accounts {
     /// Reads the localparts of a host's locked accounts, sorted.
     #[crate::boxed]
     pub async fn locked(&self, host: HostId, limit: u32) -> Result<Vec<String>, StorageError> {
-        const LOCKED: &str = "SELECT localpart FROM accounts WHERE host_id = ? AND locked <> 0 AND \
+        const LOCKED: &str = "SELECT localpart FROM accounts WHERE host_id = ? AND locked = 1 AND \
                               (locked_until IS NULL OR locked_until > ?) ORDER BY localpart LIMIT ?";
         let values = args![host.get(), self.clock.now_micros(), i64::from(limit)];
         let rows = self.db.rows(LOCKED, values).await?;
@@ -17,7 +17,7 @@ impl Accounts {
     /// Number of locked accounts of a host.
     #[crate::boxed]
     pub async fn count_locked(&self, host: HostId) -> Result<u64, StorageError> {
-        const COUNT: &str = "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND locked <> 0 AND \
+        const COUNT: &str = "SELECT COUNT(*) FROM accounts WHERE host_id = ? AND locked = 1 AND \
                              (locked_until IS NULL OR locked_until > ?)";
         let row = self.db.row(COUNT, args![host.get(), self.clock.now_micros()]).await?;
         let count = row.map_or(Ok(0), |row| row.int(0))?;

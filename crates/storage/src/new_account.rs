@@ -8,8 +8,8 @@ use crate::db::{InsertRows, MAX_PART_BYTES, Reader, Sql, Transaction, Value, arg
 use crate::invitations::{Admission, admit};
 use crate::lookalikes::{add_missing_skeletons, find_lookalike, skeleton};
 use crate::{
-    AccountId, Accounts, Credentials, HostId, Lock, NewAccountData, NewRegistration, OriginKind, RegistrationLimit,
-    SourceLink, StorageError, account_origins, registrations,
+    AccountId, Accounts, Credentials, HostId, Lock, NewAccountData, NewCard, NewRegistration, OriginKind,
+    RegistrationLimit, SourceLink, StorageError, account_origins, registrations,
 };
 
 /// An account to be created.
@@ -31,6 +31,8 @@ pub struct NewAccount<'a> {
     pub link: Option<&'a SourceLink>,
     /// Data that the account has from the start.
     pub data: Option<&'a NewAccountData<'a>>,
+    /// Its vCard, if `data` has none. Only [`Accounts::add`] stores it.
+    pub card: Option<&'a NewCard>,
     /// The way in which it is created.
     pub source: OriginKind,
     /// Set if its user creates it.
@@ -86,6 +88,7 @@ impl<'a> NewAccount<'a> {
             invitation: None,
             link: None,
             data: None,
+            card: None,
             source: OriginKind::Administrator,
             registration: None,
         }
@@ -155,8 +158,8 @@ impl Accounts {
         if new.registration.is_some() {
             registrations::lock_registrations(&mut tx).await?;
         }
-        let groups = match Box::pin(admit(&mut tx, new, now)).await? {
-            Admission::Admitted(groups) => groups,
+        let (groups, card) = match Box::pin(admit(&mut tx, new, now)).await? {
+            Admission::Admitted(groups, card) => (groups, card),
             Admission::Reserved => return Ok(Creation::Reserved),
             Admission::NotInvited => return Ok(Creation::NotInvited),
         };
@@ -200,6 +203,9 @@ impl Accounts {
         Box::pin(registrations::record(&mut tx, new, id, now)).await?;
         if let Some(version) = groups_version {
             tx.join_groups(&groups, id, version).await?;
+        }
+        if let Some(card) = new.card.or(card.as_ref()) {
+            Box::pin(tx.add_card(id, &card.xml, Some(&card.names()))).await?;
         }
         if let Some(data) = new.data {
             Box::pin(tx.add_data(&[(id, data)])).await?;

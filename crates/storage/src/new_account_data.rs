@@ -43,7 +43,9 @@ impl Transaction {
         }
         self.insert_rows(BLOCKED, &blocked).await?;
         for (account, data) in accounts {
-            self.add_card(*account, data).await?;
+            if let Some(card) = data.card {
+                self.add_card(*account, card, data.names).await?;
+            }
         }
         Ok(())
     }
@@ -71,11 +73,15 @@ impl Transaction {
         self.insert_rows(CONTACTS, &contacts).await
     }
 
-    async fn add_card(&mut self, account: AccountId, data: &NewAccountData<'_>) -> Result<(), StorageError> {
+    pub(crate) async fn add_card(
+        &mut self,
+        account: AccountId,
+        card: &[u8],
+        names: Option<&PersonNames>,
+    ) -> Result<(), StorageError> {
         const ADD: &str = "INSERT INTO vcards (account_id, xml) VALUES (?, ?)";
-        let Some(card) = data.card else { return Ok(()) };
         self.execute(ADD, &[Value::from(account), Value::from(card)]).await?;
-        match data.names {
+        match names {
             Some(names) => self.add_names(account, names).await,
             None => Ok(()),
         }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use text::StaticText;
 
@@ -31,6 +32,21 @@ pub struct PushService {
     pub options: Option<Vec<u8>>,
     /// Whether the last notification failed.
     pub is_failing: bool,
+}
+
+/// A registration, with the result of a recent notification.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PushState {
+    /// JID of the service.
+    pub service: String,
+    /// Resource of the client.
+    pub resource: String,
+    /// Time of the last result that was recorded. `None` if there was no notification yet.
+    pub notified_at: Option<Timestamp>,
+    /// Error of that notification. `None` if the service has accepted it.
+    pub error: Option<String>,
+    /// Number of failures since the last success.
+    pub failures: u64,
 }
 
 /// The device that a registration belongs to.
@@ -144,6 +160,25 @@ impl PushServices {
         rows.iter().map(PushService::read).collect()
     }
 
+    /// Reads how the account's registrations fare, the newest first.
+    #[crate::boxed]
+    pub async fn states(&self, account: AccountId) -> Result<Vec<PushState>, StorageError> {
+        const STATES: &str = "SELECT service, resource, notified_at, last_error, failures FROM push_services \
+                              WHERE account_id = ? ORDER BY id DESC";
+        let read = |row: &Row| {
+            let failures = row.int(4)?.unsigned_abs();
+            Ok(PushState {
+                service: row.text(0)?,
+                resource: row.text(1)?,
+                notified_at: row.maybe_time(2)?,
+                // A server of an earlier version leaves the error after a success.
+                error: row.maybe_text(3)?.filter(|_| failures > 0),
+                failures,
+            })
+        };
+        self.db.rows(STATES, args![account]).await?.iter().map(read).collect()
+    }
+
     /// Records that the client of a registration has a new resource.
     #[crate::boxed]
     pub async fn set_resource(&self, id: PushServiceId, resource: &str) -> Result<(), StorageError> {
@@ -154,22 +189,26 @@ impl PushServices {
     /// Records that a service has accepted a notification.
     #[crate::boxed]
     pub async fn succeeded(&self, id: PushServiceId) -> Result<(), StorageError> {
-        let update = "UPDATE push_services SET failing_since = NULL, failures = 0, refusals = 0 WHERE id = ?";
-        self.db.execute(update, args![id.0]).await.map(|_| ())
+        let update = "UPDATE push_services SET failing_since = NULL, failures = 0, refusals = 0, \
+                      notified_at = ?, last_error = NULL WHERE id = ?";
+        self.db.execute(update, args![self.clock.now(), id.0]).await.map(|_| ())
     }
 
-    /// Records that a notification failed. `is_refusal`: the service does not want it; otherwise it may be down.
+    /// Records that a notification failed with this error. `is_refusal`: the service does not want it; otherwise it may be down.
     ///
     /// Deletes the registration after [`PushServices::FAILURES_MAX`] refusals, or after as many failures of any kind
     /// that began at least [`PushServices::FAILING_MAX`] ago.
     #[crate::boxed]
-    pub async fn failed(&self, id: PushServiceId, is_refusal: bool) -> Result<(), StorageError> {
+    pub async fn failed(&self, id: PushServiceId, is_refusal: bool, error: &str) -> Result<(), StorageError> {
         const COUNT: &str = "UPDATE push_services SET failing_since = COALESCE(failing_since, ?), \
-                             failures = failures + 1, refusals = refusals + ? WHERE id = ?";
+                             failures = failures + 1, refusals = refusals + ?, notified_at = ?, last_error = ? \
+                             WHERE id = ?";
         const DELETE: &str = "DELETE FROM push_services \
                               WHERE id = ? AND (refusals >= ? OR (failures >= ? AND failing_since <= ?))";
         let (now, max) = (self.clock.now(), Self::FAILURES_MAX);
-        self.db.execute(COUNT, args![now, i64::from(is_refusal), id.0]).await?;
+        self.db
+            .execute(COUNT, args![now, i64::from(is_refusal), now, error, id.0])
+            .await?;
         let values = args![id.0, max, max, now - Self::FAILING_MAX];
         self.db.execute(DELETE, values).await.map(|_| ())
     }

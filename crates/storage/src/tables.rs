@@ -38,6 +38,7 @@ macro_rules! tables {
 pub(crate) const TABLES: &[Table] = tables![
     "hosts": Lasting,
     "accounts": Lasting,
+    "account_counts": Volatile,
     "account_origins": Lasting,
     "registrations": Lasting,
     "deleted_accounts": Lasting,
@@ -70,6 +71,7 @@ pub(crate) const TABLES: &[Table] = tables![
     "room_affiliations": Lasting,
     "room_hats": Lasting,
     "room_visits": Lasting,
+    "past_room_visits": Lasting,
     "room_occupants": Volatile,
     "reports": Lasting,
     "host_stranger_policies": Lasting,

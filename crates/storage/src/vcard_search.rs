@@ -61,6 +61,23 @@ macro_rules! upsert {
     };
 }
 
+/// Builds the query for vCards with pictures, from the database's functions for the size and for the position of a text.
+macro_rules! with_pictures {
+    ($size:literal, $position:literal) => {
+        concat!(
+            "SELECT account_id, ",
+            $size,
+            " FROM vcards WHERE ",
+            $position,
+            " > 0 AND account_id IN (",
+            many!("?"),
+            ", ",
+            many!("?"),
+            ")"
+        )
+    };
+}
+
 /// A pattern that matches nothing: neither XML nor a JID can contain this character.
 const NO_MATCH: &str = "\u{1}";
 
@@ -105,17 +122,43 @@ impl Vcards {
             many!("?"),
             ")"
         );
-        let mut names = HashMap::new();
+        let rows = self.rows_of(NAMES, accounts).await?;
+        let read = |row: &Row| {
+            Ok((
+                row.account(0)?,
+                [row.text(1)?, row.text(2)?, row.text(3)?, row.text(4)?],
+            ))
+        };
+        rows.iter().map(read).collect()
+    }
+
+    /// Finds those of these accounts whose vCards seem to contain a picture, with the sizes of the vCards in bytes.
+    #[crate::boxed]
+    pub async fn with_pictures(&self, accounts: &[Account]) -> Result<HashMap<AccountId, u64>, StorageError> {
+        const SIZES: Sql = Sql::of_each(
+            with_pictures!("length(xml)", "instr(xml, CAST('</BINVAL>' AS blob))"),
+            with_pictures!(
+                "CAST(length(xml) AS bigint)",
+                "position(CAST('</BINVAL>' AS bytea) IN xml)"
+            ),
+            with_pictures!("CAST(LENGTH(xml) AS SIGNED)", "INSTR(xml, '</BINVAL>')"),
+        );
+        let rows = self.rows_of(SIZES, accounts).await?;
+        rows.iter()
+            .map(|row| Ok((row.account(0)?, row.int(1)?.unsigned_abs())))
+            .collect()
+    }
+
+    /// Runs a query whose parameters are [`ACCOUNTS_AT_ONCE`] accounts, as often as these need.
+    async fn rows_of(&self, sql: impl Into<Sql>, accounts: &[Account]) -> Result<Vec<Row>, StorageError> {
+        let (sql, mut rows) = (sql.into(), Vec::new());
         for some in accounts.chunks(ACCOUNTS_AT_ONCE) {
             // A short chunk repeats its last account, so that one prepared statement is enough.
             let account = |index: usize| Value::from(some[index.min(some.len() - 1)].id);
             let values: Vec<Value<'_>> = (0..ACCOUNTS_AT_ONCE).map(account).collect();
-            for row in self.db.rows(NAMES, &values).await? {
-                let found = [row.text(1)?, row.text(2)?, row.text(3)?, row.text(4)?];
-                names.insert(row.account(0)?, found);
-            }
+            rows.extend(self.db.rows(sql, &values).await?);
         }
-        Ok(names)
+        Ok(rows)
     }
 
     /// Finds accounts of a host. Returns at most `limit` accounts, in the order of their ids, that come after the account

@@ -21,6 +21,7 @@ pub async fn invite(storage: &Storage, domain: &str, change: impl FnOnce(&mut Ne
         groups: Vec::new(),
         uses: 1,
         expires_at: storage::time(storage.now_micros() + 3_600_000_000),
+        card: None,
     };
     change(&mut new);
     let added = storage.invitations().add(&new).await.expect("the database answers");

@@ -120,7 +120,6 @@ impl Parts {
         let files = testkit::uploads::Uploads::new(&storage).files;
         Services {
             import: ops::imports::RunningImport::default(),
-            account_counts: Default::default(),
             acme: Acme::new(storage.clone(), properties.clone(), Arc::new(NoFiles)),
             certificates: Arc::new(NoFiles),
             chat_page: ChatPage::new(ChatPageParts {

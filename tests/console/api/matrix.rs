@@ -95,6 +95,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/accounts", ALL),
     ("GET", "/search/accounts", ALL),
     ("POST", "/accounts", CHANGE),
+    ("POST", "/bulk/accounts", CHANGE),
     ("GET", "/accounts/{jid}", ALL),
     ("DELETE", "/accounts/{jid}", CHANGE),
     ("PUT", "/accounts/{jid}/password", CHANGE),

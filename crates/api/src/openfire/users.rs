@@ -132,7 +132,7 @@ pub(super) async fn create(call: &Call, user: &Value) -> Result<(), Failure> {
         jid: jid.clone(),
         password,
         allow_lookalike: true,
-        is_administrator: false,
+        ..AddAccount::default()
     })
     .await?;
     set_details(call, &jid, user).await

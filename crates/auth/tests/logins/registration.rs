@@ -42,6 +42,7 @@ impl World {
             groups: Vec::new(),
             uses: 100,
             expires_at: storage::time(self.storage.now_micros() + HOUR),
+            card: None,
         };
         self.storage.invitations().add(&new).await.unwrap();
         new.token_hash

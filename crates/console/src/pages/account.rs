@@ -7,15 +7,15 @@ use ops::{
     Operation as _, OpsError, Role,
     access::ShowRole,
     accounts::{
-        Account, DeleteAccount, Device, DeviceList, ListDevices, LockAccount, Locked, RevokeDevice, SetPassword,
-        ShowAccount, UnlockAccount,
+        Account, DeleteAccount, Device, DeviceList, ListDevices, LockAccount, Locked, PushRegistration, RevokeDevice,
+        SetPassword, ShowAccount, UnlockAccount,
     },
     groups::ListGroupsOfAccount,
     hosts::ListDomains,
     sessions::{FilterSessions, Session, SessionFilter},
 };
 
-use super::{account_nav::AccountNav, blocklist, new_password, roles};
+use super::{account_nav::AccountNav, blocklist, new_password, person, roles};
 use crate::{
     error_page::{self, rendered},
     fields::{Choice, address, segment},
@@ -54,6 +54,7 @@ struct Page {
     sessions: Vec<Session>,
     silent: usize,
     devices: Vec<Device>,
+    push: Vec<PushRegistration>,
     password_error: Option<String>,
     error: Option<String>,
 }
@@ -231,7 +232,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         }),
         request.call(ListDomains),
     );
-    let (groups, DeviceList { devices }, role, hosts) = facts?;
+    let (groups, DeviceList { devices, push }, role, hosts) = facts?;
     let (mut password_error, mut error, mut status) = (None, None, StatusCode::OK);
     match wrong {
         None => {}
@@ -271,10 +272,19 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         sessions: found.sessions,
         silent: found.silent.len(),
         devices,
+        push,
         password_error,
         error,
     };
     Ok((status, rendered(&page)).into_response())
+}
+
+impl Page {
+    /// The name of the device that has a registration, or else its resource.
+    fn device_title<'a>(&'a self, app: &'a PushRegistration) -> &'a str {
+        let device = self.devices.iter().find(|device| device.resource == app.resource);
+        device.map_or(&app.resource, Device::title)
+    }
 }
 
 async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Answer {

@@ -1,34 +1,28 @@
-//! `/accounts`: the accounts of a host, and the form for a new one.
+//! `/accounts`: the list of accounts, with its filters.
 
 use askama::Template;
-use axum::{http::StatusCode, response::IntoResponse};
 use ops::{
-    Operation as _, OpsError,
-    accounts::{
-        Account, AccountOrder, AccountPage, AddAccount, CheckNewAccount, CountAccounts, FindAccounts, ListAccounts,
-        ListRegistrations,
-    },
+    Operation as _,
+    accounts::{AccountOrder, AccountSelection, FindAccounts, FoundAccounts, ListGroupNames, ListRegistrations},
     hosts::ListDomains,
+    sources::ListSources,
 };
 
-use super::new_password;
+use super::{account_bulk::ACTIONS, person};
 use crate::{
-    error_page::{self, rendered},
-    fields::address,
+    error_page::rendered,
+    fields::{Fields, address},
     format,
     frame::Frame,
-    language::{Label, filters, t, translate_message},
+    language::{Label, filters, t},
+    menu,
     page_request::{Answer, PageRequest},
     paging::Paging,
     routes::Route,
 };
 
 pub(crate) fn routes() -> Vec<Route> {
-    vec![
-        Route::get("/accounts", ListAccounts::NEEDS, page),
-        Route::get("/accounts/new", AddAccount::NEEDS, new),
-        Route::post("/accounts/new", AddAccount::NEEDS, add),
-    ]
+    vec![Route::get("/accounts", FindAccounts::NEEDS, page)]
 }
 
 #[derive(Template)]
@@ -36,36 +30,20 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     hosts: Vec<String>,
+    groups: Vec<String>,
+    sources: Vec<String>,
     params: ListQuery,
+    /// Links to the views: address, label, and whether it is the present one.
+    views: Vec<(String, Label, bool)>,
     columns: Vec<Column>,
-    list: List,
+    list: FoundAccounts,
     /// Whether an account waits for approval.
     has_waiting: bool,
     paging: Paging,
 }
 
-/// Fields of the query string.
-struct ListQuery {
-    /// Part of the address, real name or email address. Empty: all accounts.
-    text: String,
-    /// Empty: all hosts.
-    host: String,
-    order: &'static str,
-    by: AccountOrder,
-    is_descending: bool,
-    /// Cursor, or the number of accounts on the previous pages of a search.
-    after: String,
-}
-
-/// A page of accounts.
-struct List {
-    accounts: Vec<Account>,
-    /// Number of accounts on all pages.
-    count: u64,
-    /// Whether more accounts match than a search finds.
-    is_cut: bool,
-    next: Option<String>,
-}
+/// The filters and the order of the list. They are in the query string, or in a form for many accounts.
+pub(super) struct ListQuery(Vec<(&'static str, String)>);
 
 /// A column heading that sorts a list.
 pub(super) struct Column {
@@ -75,138 +53,195 @@ pub(super) struct Column {
     pub(super) sort: &'static str,
 }
 
-#[derive(Template)]
-#[template(path = "account_new.html")]
-struct NewPage {
-    frame: Frame,
-    hosts: Vec<String>,
-    host: String,
-    name: String,
-    name_error: Option<String>,
-    /// Whether to show the checkbox that allows a look-alike name.
-    looks_like_another: bool,
-    is_allowed: bool,
-    password_error: Option<String>,
-    error: Option<String>,
-}
-
 /// Accounts per page.
 const PAGE: u32 = 50;
-const ORDERS: [(&str, AccountOrder, Label); 3] = [
-    ("name", AccountOrder::Name, Label("Account")),
-    ("made", AccountOrder::Created, Label("Created")),
-    ("login", AccountOrder::LastLogin, Label("Last login")),
+/// Days without a session after which an account counts as inactive, unless the user chooses others.
+const INACTIVE_DAYS: u32 = 90;
+/// Names of the fields of [`ListQuery`].
+const FIELDS: [&str; 10] = [
+    "text",
+    "host",
+    "only",
+    "days",
+    "group",
+    "source",
+    "anywhere",
+    "order",
+    "direction",
+    "size",
 ];
+const ORDERS: [(&str, AccountOrder, Label); 3] = [
+    ("", AccountOrder::Name, Label("Account")),
+    ("login", AccountOrder::LastLogin, Label("Last login")),
+    ("made", AccountOrder::Created, Label("Created")),
+];
+/// Views of the list: the value of the field `only`, the label, and the words by which the search box finds it.
+const VIEWS: [(&str, Label, Label); 4] = [
+    (
+        "online",
+        Label("Online"),
+        Label("who accounts users people now##search"),
+    ),
+    (
+        "locked",
+        Label("Locked##accounts"),
+        Label("who accounts users people disabled suspended##search"),
+    ),
+    (
+        "never",
+        Label("Never logged in"),
+        Label("who has have not yet accounts users people unused login signed##search"),
+    ),
+    (
+        "inactive",
+        Label("Inactive##accounts"),
+        Label("who has have not logged in for days long accounts users people unused dormant login##search"),
+    ),
+];
+
+/// The views that have every word of a search: address and label.
+pub(super) fn views_found(text: &str) -> Vec<(String, Label)> {
+    let text = text.to_lowercase().replace(['?', '？'], "");
+    let words = menu::search_words(&text);
+    let found = VIEWS.into_iter().filter(|(_, label, more)| {
+        let known = format!("{label} {more}").to_lowercase();
+        !words.is_empty() && words.iter().all(|word| known.contains(word))
+    });
+    found
+        .map(|(only, label, _)| (address("/accounts", &[("only", only)]), label))
+        .collect()
+}
 
 async fn page(request: PageRequest) -> Answer {
     let hosts = request.call(ListDomains).await?;
-    let params = ListQuery::of(&request, &hosts);
-    let found = if params.is_search() {
-        params.search(&request).await
-    } else {
-        params.list(&request).await
-    };
-    let list = found?;
+    let params = ListQuery::of(&request.query);
+    let search = params.search(request.page("after", PAGE));
+    let host = search.host.clone();
+    let list = request.call(search).await?;
     let waiting = ListRegistrations {
         waiting: true,
         page: ops::Page::first(1),
         ..ListRegistrations::default()
     };
     let waiting = request.call(waiting).await;
+    // Not every role may see the sources.
+    let sources = request.call(ListSources { host: host.clone() }).await;
+    let mut sources: Vec<String> = sources
+        .into_iter()
+        .flat_map(|list| list.sources)
+        .map(|it| it.name)
+        .collect();
+    sources.sort();
+    sources.dedup();
+    let views = [("", Label("All##accounts"))]
+        .into_iter()
+        .chain(VIEWS.map(|(only, label, _)| (only, label)));
+    let view = |(only, label): (&str, Label)| {
+        (
+            params.url(&[("only", only), ("days", "")]),
+            label,
+            params.get("only") == only,
+        )
+    };
+    let paging = request.paging("after", PAGE, list.next.as_deref(), |after| {
+        address(&params.url(&[("size", "")]), &[("after", after)])
+    });
     Ok(rendered(&Page {
         frame: request.frame(t("Accounts")).await,
         has_waiting: waiting.is_ok_and(|found| !found.registrations.is_empty()),
+        groups: request.call(ListGroupNames { host }).await?,
+        views: views.map(view).collect(),
         columns: ORDERS.into_iter().map(|column| params.column(column)).collect(),
-        paging: request.paging("after", PAGE, list.next.as_deref(), |after| {
-            params.url(params.order, params.is_descending, after)
-        }),
+        paging: paging.with_total(list.accounts.len(), list.total as u64, list.is_cut),
         hosts,
+        sources,
         params,
         list,
     }))
 }
 
+fn total(list: &FoundAccounts) -> String {
+    format::count(list.total as u64)
+}
+
 impl ListQuery {
-    fn of(request: &PageRequest, hosts: &[String]) -> Self {
-        let query = &request.query;
-        let named = query.raw("order");
-        let order = ORDERS.into_iter().find(|(name, ..)| *name == named);
-        let (order, by, _) = order.unwrap_or(ORDERS[0]);
-        let host = match (query.get("host"), hosts) {
-            (host, [only]) if host.is_empty() => only.clone(),
-            (host, _) => host,
-        };
-        Self {
-            text: query.get("text"),
-            host,
-            order,
-            by,
-            is_descending: query.raw("direction") == "down",
-            after: query.raw("after").to_owned(),
+    pub(super) fn of(fields: &Fields) -> Self {
+        Self(FIELDS.map(|name| (name, fields.get(name))).into())
+    }
+
+    fn get(&self, name: &str) -> &str {
+        let found = self.0.iter().find(|(known, _)| *known == name);
+        found.map_or("", |(_, value)| value)
+    }
+
+    /// The fields that have a value.
+    pub(super) fn fields(&self) -> Vec<(&str, &str)> {
+        let fields = self.0.iter().map(|(name, value)| (*name, value.as_str()));
+        fields.filter(|(_, value)| !value.is_empty()).collect()
+    }
+
+    /// The request for a page of the list.
+    pub(super) fn search(&self, page: ops::Page) -> FindAccounts {
+        FindAccounts {
+            text: self.get("text").to_owned(),
+            host: self.value("host"),
+            is_quick: self.get("anywhere").is_empty(),
+            order: self.order().1,
+            descending: self.get("direction") == "down",
+            selection: self.selection(),
+            page,
         }
     }
 
-    /// Whether accounts are searched. A complete list has only those of one host.
-    fn is_search(&self) -> bool {
-        !self.text.is_empty() || self.host.is_empty()
+    /// Address of the list with other values in some fields.
+    pub(super) fn url(&self, changed: &[(&str, &str)]) -> String {
+        let mut fields = self.fields();
+        fields.retain(|(name, _)| changed.iter().all(|(other, _)| other != name));
+        address("/accounts", &[&fields[..], changed].concat())
     }
 
-    async fn list(&self, request: &PageRequest) -> Result<List, OpsError> {
-        let list = ListAccounts {
-            host: Some(self.host.clone()),
-            prefix: String::new(),
-            order: self.by,
-            descending: self.is_descending,
-            page: request.page("after", PAGE),
-        };
-        let AccountPage { accounts, next } = request.call(list).await?;
-        let count = request
-            .call(CountAccounts {
-                host: self.host.clone(),
-            })
-            .await?;
-        Ok(List {
-            accounts,
-            count,
-            is_cut: false,
-            next,
-        })
+    fn anywhere_url(&self) -> String {
+        self.url(&[("anywhere", "yes")])
     }
 
-    async fn search(&self, request: &PageRequest) -> Result<List, OpsError> {
-        let search = FindAccounts {
-            text: self.text.clone(),
-            host: Some(self.host.clone()).filter(|host| !host.is_empty()),
-            order: self.by,
-            descending: self.is_descending,
-            page: request.page("after", PAGE),
-        };
-        let found = request.call(search).await?;
-        Ok(List {
-            next: found.next,
-            count: found.total as u64,
-            is_cut: found.is_cut,
-            accounts: found.accounts,
-        })
+    fn is_filtered(&self) -> bool {
+        !self.get("text").is_empty() || self.selection() != AccountSelection::default()
     }
 
-    fn url(&self, order: &str, is_descending: bool, after: &str) -> String {
-        let fields = [
-            ("text", self.text.as_str()),
-            ("host", &self.host),
-            ("order", order),
-            ("direction", if is_descending { "down" } else { "" }),
-            ("after", after),
-        ];
-        address("/accounts", &fields)
+    fn value(&self, name: &str) -> Option<String> {
+        Some(self.get(name).to_owned()).filter(|value| !value.is_empty())
+    }
+
+    fn selection(&self) -> AccountSelection {
+        let only = self.get("only");
+        AccountSelection {
+            locked: only == "locked",
+            online: only == "online",
+            never_logged_in: only == "never",
+            inactive_days: (only == "inactive").then(|| self.days()),
+            group: self.value("group"),
+            source: self.value("source"),
+        }
+    }
+
+    fn days(&self) -> u32 {
+        // The error for 0 says which numbers are allowed.
+        self.value("days")
+            .map_or(INACTIVE_DAYS, |days| days.parse().unwrap_or(0))
+    }
+
+    fn order(&self) -> (&'static str, AccountOrder, Label) {
+        let order = ORDERS.into_iter().find(|(name, ..)| *name == self.get("order"));
+        order.unwrap_or(ORDERS[0])
     }
 
     fn column(&self, (name, _, label): (&'static str, AccountOrder, Label)) -> Column {
-        let is_this = name == self.order;
+        let (is_this, is_descending) = (name == self.order().0, self.get("direction") == "down");
+        let direction = if is_this && !is_descending { "down" } else { "" };
         Column {
             label,
-            address: self.url(name, is_this && !self.is_descending, ""),
-            sort: aria_sort(is_this, self.is_descending),
+            address: self.url(&[("order", name), ("direction", direction)]),
+            sort: aria_sort(is_this, is_descending),
         }
     }
 }
@@ -218,90 +253,4 @@ pub(super) fn aria_sort(is_this: bool, is_descending: bool) -> &'static str {
         (true, false) => "ascending",
         (true, true) => "descending",
     }
-}
-
-/// The form for a new account.
-async fn new(request: PageRequest) -> Answer {
-    show_new(&request, FormErrors::default()).await
-}
-
-/// Creates the account.
-async fn add(request: PageRequest) -> Answer {
-    let form = &request.form;
-    let jid = format!("{}@{}", form.get("name"), form.get("host"));
-    let allow_lookalike = !form.raw("lookalike").is_empty();
-    let check = |password| {
-        request.call(CheckNewAccount {
-            jid: jid.clone(),
-            password,
-            allow_lookalike,
-        })
-    };
-    let password = new_password::read(form);
-    let account = AddAccount {
-        jid: jid.clone(),
-        password: password.clone(),
-        allow_lookalike,
-        is_administrator: false,
-    };
-    match request.call(account).await {
-        Ok(_) => new_password::done(&request, &jid, &password, Label("The account was created.")).await,
-        Err(error) => {
-            // If the name is wrong, the password was not checked yet.
-            let errors = [Some(error), check(password).await?.password].into_iter().flatten();
-            show_new(&request, FormErrors::of(errors)).await
-        }
-    }
-}
-
-/// Reasons why the account was not created, by the place on the page where they are shown.
-#[derive(Default)]
-struct FormErrors {
-    name: Option<OpsError>,
-    password: Option<String>,
-    other: Option<OpsError>,
-}
-
-impl FormErrors {
-    fn of(errors: impl IntoIterator<Item = OpsError>) -> Self {
-        let mut sorted = Self::default();
-        for error in errors {
-            match error {
-                OpsError::Password(_) => sorted.password = Some(translate_message(&error)),
-                OpsError::Exists(_)
-                | OpsError::InSource(_)
-                | OpsError::Reserved(_)
-                | OpsError::LooksLike { .. }
-                | OpsError::NoAccountAddress(_)
-                | OpsError::NoHost { .. } => sorted.name = Some(error),
-                _ => sorted.other = Some(error),
-            }
-        }
-        sorted
-    }
-
-    fn status(&self) -> StatusCode {
-        match (&self.other, &self.name, &self.password) {
-            (Some(error), ..) => error_page::status(error),
-            (None, None, None) => StatusCode::OK,
-            _ => StatusCode::UNPROCESSABLE_ENTITY,
-        }
-    }
-}
-
-async fn show_new(request: &PageRequest, errors: FormErrors) -> Answer {
-    let hosts = request.call(ListDomains).await?;
-    let (status, is_allowed) = (errors.status(), !request.form.raw("lookalike").is_empty());
-    let page = NewPage {
-        frame: request.frame(t("New account")).await,
-        hosts,
-        host: request.form.get("host"),
-        name: request.form.get("name"),
-        looks_like_another: is_allowed || matches!(errors.name, Some(OpsError::LooksLike { .. })),
-        is_allowed,
-        name_error: errors.name.map(translate_message),
-        password_error: errors.password,
-        error: errors.other.map(translate_message),
-    };
-    Ok((status, rendered(&page)).into_response())
 }

@@ -80,9 +80,7 @@ async fn page(request: PageRequest) -> Answer {
     };
     let page = Page {
         frame: request.frame(t("Audit")).await,
-        paging: request.paging("before", PAGE, next, |before| {
-            url("/audit", "before", before)
-        }),
+        paging: request.paging("before", PAGE, next, |before| url("/audit", "before", before)),
         is_filtered: fields.iter().any(|(_, value)| !value.is_empty()),
         csv: url("/audit/export", "form", "csv"),
         json: url("/audit/export", "form", "jsonl"),

@@ -1,16 +1,22 @@
 //! `/groups/{host}/{name}`: a group, its members, and the rosters that show them.
 
+use std::collections::HashMap;
+
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
 use ops::{
     Operation as _, OpsError,
+    accounts::{Account, ListPeople},
     groups::{
         AddMembers, ChangeGroup, DeleteGroup, GrantGroupAdmin, Group, ListMembers, Member, RefusedMember, RemoveMember,
         RevokeGroupAdmin, ShowGroup,
     },
 };
 
-use super::groups::{GroupForm, SHOWN, form, path, shown};
+use super::{
+    groups::{GroupForm, SHOWN, form, path, shown},
+    person,
+};
 use crate::{
     error_page::{self, rendered},
     fields::address,
@@ -49,6 +55,7 @@ struct Page {
     viewers: String,
     viewers_error: Option<String>,
     members: Vec<Member>,
+    people: HashMap<String, Account>,
     prefix: String,
     lines: String,
     lines_error: Option<String>,
@@ -204,7 +211,13 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
     let (members, next) = found?;
     let path = path(host(request), name(request));
     let url = |after: &str| address(&path, &[("prefix", prefix.as_str()), ("after", after)]);
+    let mut paging = request.paging("after", PAGE, next, url);
+    if prefix.is_empty() {
+        paging = paging.with_total(members.len(), group.members, false);
+    }
+    let jids = members.iter().map(|member| member.jid.clone()).collect();
     let mut page = Page {
+        people: request.call(ListPeople { jids }).await?,
         frame: request.frame(&group.name).await,
         shown: shown(&group.sharing),
         form: GroupForm {
@@ -220,7 +233,7 @@ async fn show(request: &PageRequest, wrong: Option<FormError>) -> Answer {
         refused: Vec::new(),
         added: None,
         error: None,
-        paging: request.paging("after", PAGE, next, url),
+        paging,
         prefix: prefix.clone(),
         path: path.clone(),
         group,

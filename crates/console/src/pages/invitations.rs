@@ -72,6 +72,8 @@ pub(super) struct NewLink {
 /// Fields of the form as they were sent.
 struct InvitationForm {
     name: String,
+    full_name: String,
+    email: String,
     contact: String,
     groups: String,
     uses: String,
@@ -100,6 +102,8 @@ async fn make(request: PageRequest) -> Answer {
     let new = CreateInvitation {
         host,
         name: form.get("name"),
+        full_name: form.get("full_name"),
+        email: form.get("email"),
         contact: form.get("contact"),
         groups: groups.filter(|group| !group.is_empty()).map(str::to_owned).collect(),
         // The error for 0 says which numbers are allowed.
@@ -161,6 +165,8 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         Outcome::Made(links) => {
             made = Some(links.into());
             form.name.clear();
+            form.full_name.clear();
+            form.email.clear();
         }
         Outcome::Failed(failed) => {
             status = error_page::status(&failed);
@@ -195,6 +201,8 @@ impl InvitationForm {
         };
         Self {
             name: or("name", ""),
+            full_name: or("full_name", ""),
+            email: or("email", ""),
             contact: or("contact", ""),
             groups: request.form.raw("groups").to_owned(),
             uses: or("uses", "1"),

@@ -2,7 +2,9 @@
 
 pub(crate) mod abuse;
 pub(crate) mod account;
+pub(crate) mod account_bulk;
 pub(crate) mod account_nav;
+pub(crate) mod account_new;
 pub(crate) mod accounts;
 pub(crate) mod acme;
 pub(crate) mod administrators;
@@ -50,6 +52,7 @@ pub(crate) mod node;
 pub(crate) mod offline;
 pub(crate) mod other_domains;
 pub(crate) mod overview;
+pub(crate) mod person;
 pub(crate) mod portable;
 pub(crate) mod profile;
 pub(crate) mod property;

@@ -75,10 +75,13 @@ async fn find(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsErro
 
 fn pages(request: &PageRequest, text: &str) -> Section {
     let found = menu::search(request.actor().role(), text).into_iter();
-    let hits = found.map(|(path, label)| Hit {
+    let pages = found.map(|(path, label)| (path.to_owned(), label, ""));
+    let views = super::accounts::views_found(text).into_iter();
+    let found = pages.chain(views.map(|(path, label)| (path, label, t("Accounts"))));
+    let hits = found.map(|(path, label, about)| Hit {
         label: label.to_string(),
-        about: String::new(),
-        path: Some(path.to_owned()),
+        about: about.to_owned(),
+        path: Some(path),
     });
     Section {
         title: Label("Pages"),
@@ -90,6 +93,7 @@ fn pages(request: &PageRequest, text: &str) -> Section {
 async fn accounts(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
     let search = FindAccounts {
         text: text.to_owned(),
+        is_quick: true,
         page: ops::Page::first(HITS),
         ..FindAccounts::default()
     };

@@ -5,6 +5,7 @@ use axum::{http::StatusCode, response::IntoResponse};
 use jiff::Timestamp;
 use ops::{
     Operation as _,
+    accounts::ListPeople,
     cluster::{ListNodes, Node},
     hosts::ListDomains,
     sessions::{CloseSessions, FilterSessions, SessionFilter, SessionInfo, SessionOrder, Silent, StateFilter},
@@ -46,6 +47,8 @@ struct Page {
 
 struct Row {
     session: SessionInfo,
+    /// Real name of its user.
+    person: Option<String>,
     path: String,
     node: String,
     /// Time since the client's last activity.
@@ -147,8 +150,19 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
     let last = found.sessions.last().filter(|_| found.next.is_some());
     let next = last.map(|on| format!("{}:{}", params.filter.place(&on.info), on.info.jid));
     let url = |after: &str| params.address(params.order, params.direction, &[("after", after)]);
-    let paging = request.paging("after", PAGE, next, url).with_total(found.sessions.len(), found.total, false);
+    let paging = request
+        .paging("after", PAGE, next, url)
+        .with_total(found.sessions.len(), found.total, false);
+    let jids = found.sessions.iter().map(|on| on.info.jid.clone()).collect();
+    // The list is of use also while the database is away.
+    let people = request.call(ListPeople { jids }).await.unwrap_or_default();
     let rows = found.sessions.into_iter().map(|on| Row {
+        person: on
+            .info
+            .jid
+            .split('/')
+            .next()
+            .and_then(|bare| people.get(bare)?.name.clone()),
         path: super::session::path(&on.info.jid),
         node: name(&names, on.node),
         idle: format::span(format::secs_between(on.info.heard_at, now)),

@@ -29,6 +29,7 @@ const PLACEHOLDER: &str = "New message";
 pub(crate) struct Push {
     settings: LiveSettings,
     notifications: Arc<Jobs<PushServiceId>>,
+    successes: Arc<notify::Successes>,
     strangers: StrangerRates,
 }
 
@@ -37,6 +38,7 @@ impl Push {
         Arc::new(Self {
             settings: settings.clone(),
             notifications: Arc::default(),
+            successes: Arc::default(),
             strangers: StrangerRates::default(),
         })
     }
@@ -132,6 +134,7 @@ impl router::Push for Push {
                     cx: cx.on_behalf_of(&account.jid),
                     account: account.clone(),
                     device: device.clone(),
+                    successes: self.successes.clone(),
                 };
                 tokio::spawn(notifier.run(self.notifications.clone(), summary));
             }

@@ -1,13 +1,14 @@
 //! Notifications for the push service of one device, and its answers.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{collections::HashSet, pin::pin, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use protocol::{
     Condition, ErrorType, IqType, Jid, Stanza, StanzaError, ns, stream::tree, xep::push_notifications::Summary,
 };
 use router::{Account, Context, RequestError, Step, Trace};
 use storage::{PushService, PushServiceId};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{can_be_service, jobs::Jobs};
 
@@ -15,6 +16,12 @@ use super::{can_be_service, jobs::Jobs};
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which the next notification waits for the answer to the one before, and again for the database.
 const WAIT_MAX: Duration = Duration::from_millis(500);
+/// Period in which one success of each registration is stored. Most notifications then need no write.
+const SUCCESS_PERIOD: Duration = Duration::from_mins(10);
+
+/// Start of the present period, and the registrations whose success was stored in it.
+#[derive(Default)]
+pub(super) struct Successes(Mutex<Option<(Instant, HashSet<PushServiceId>)>>);
 
 /// Sends the notifications of one registration.
 #[derive(Clone)]
@@ -22,6 +29,7 @@ pub(super) struct Notifier {
     pub(super) cx: Context,
     pub(super) account: Arc<Account>,
     pub(super) device: Arc<PushService>,
+    pub(super) successes: Arc<Successes>,
 }
 
 impl Notifier {
@@ -45,15 +53,12 @@ impl Notifier {
         }
     }
 
-    /// Records the answer of the service in the trace of a message. The text of an error may quote the notification.
+    /// Records the answer of the service in the trace of a message.
     fn trace(&self, trace: Trace, result: &Result<(), RequestError>) {
         let service = &self.device.service;
         let (step, detail) = match result {
             Ok(()) => (Step::PushAccepted, service.clone()),
-            Err(RequestError::Refused(error)) => {
-                (Step::PushFailed, format!("{} ({service})", error.condition.as_str()))
-            }
-            Err(error) => (Step::PushFailed, format!("{error} ({service})")),
+            Err(error) => (Step::PushFailed, format!("{} ({service})", reason(error))),
         };
         self.cx.trace_device(trace, step, &self.device.resource, &detail);
     }
@@ -89,9 +94,14 @@ impl Notifier {
         Some(request.child(&summary.publish_to(&self.device.node, options)))
     }
 
-    /// Counts the answer of the service, and stores it unless all was well before, too.
+    /// Counts the answer of the service, and stores it for administrators.
     async fn record(self, result: Result<(), RequestError>) {
-        let Self { cx, account, device } = &self;
+        let Self {
+            cx,
+            account,
+            device,
+            successes,
+        } = &self;
         let is_refusal = matches!(&result, Err(RequestError::Refused(error)) if !may_pass(error));
         let label = match &result {
             Ok(()) => "accepted",
@@ -101,16 +111,43 @@ impl Notifier {
         monitoring::PUSH_NOTIFICATIONS.with(label).increment();
         let services = cx.storage().push_services();
         let stored = match &result {
-            Ok(()) if self.registration().is_none_or(|device| !device.is_failing) => return,
+            Ok(()) if self.registration().is_none_or(|device| !device.is_failing) => {
+                if !successes.add(device.id) {
+                    return;
+                }
+                // Other nodes need not hear of this.
+                services.succeeded(device.id).await
+            }
             Ok(()) => cx.change_push(account, services.succeeded(device.id)).await,
             Err(error) => {
                 tracing::debug!(target: "push", service = device.service, %error, "a push service was not notified");
-                cx.change_push(account, services.failed(device.id, is_refusal)).await
+                cx.change_push(account, services.failed(device.id, is_refusal, &reason(error)))
+                    .await
             }
         };
         if let Err(error) = stored {
             tracing::warn!(target: "push", %error, "could not store the answer of a push service");
         }
+    }
+}
+
+impl Successes {
+    /// Notes a success. Returns `false` if the registration had one in this period.
+    fn add(&self, id: PushServiceId) -> bool {
+        let mut period = self.0.lock();
+        period.take_if(|(start, _)| start.elapsed() >= SUCCESS_PERIOD);
+        period
+            .get_or_insert_with(|| (Instant::now(), HashSet::new()))
+            .1
+            .insert(id)
+    }
+}
+
+/// The reason of a failure, without the text of the service: that may quote the notification.
+fn reason(error: &RequestError) -> String {
+    match error {
+        RequestError::Refused(error) => error.condition.as_str().to_owned(),
+        error => error.to_string(),
     }
 }
 

@@ -115,6 +115,12 @@ impl Operation for LockAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<Locked, OpsError> {
         in_future(self.until, cx.now(), "until")?;
+        let (jid, _) = account_address(&self.jid)?;
+        if matches!(cx.actor, Actor::Account { jid: own, .. } | Actor::Token { jid: own, .. } if *own == jid) {
+            return Err(OpsError::Refused(text!(
+                "{jid} is your own account; you would lock yourself out"
+            )));
+        }
         if self.remove_waiting {
             return self.stop(cx).await;
         }
@@ -149,11 +155,6 @@ impl LockAccount {
     async fn stop(self, cx: Call<'_>) -> Result<Locked, OpsError> {
         let (jid, _) = account_address(&self.jid)?;
         cx.require_account_change(&jid).await?;
-        if matches!(cx.actor, Actor::Account { jid: own, .. } | Actor::Token { jid: own, .. } if *own == jid) {
-            return Err(OpsError::Refused(text!(
-                "{jid} is your own account; you would lock yourself out"
-            )));
-        }
         let closed = match cx.account(&self.jid).await {
             Ok(found) => {
                 let earlier = found.account.lock.as_ref().and_then(|lock| lock.reason.clone());

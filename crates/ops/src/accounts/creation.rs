@@ -3,7 +3,7 @@
 use protocol::Jid;
 use storage::{AccountId, Creation, Credentials, HostId, Lookalikes, NewAccount, OriginKind};
 
-use super::{Account, ShowAccount};
+use super::{Account, ShowAccount, new_card};
 use crate::{Success, accounts::Password, lookup::account_address, operation::prelude::*};
 
 /// Accounts that an import creates in one transaction. Nobody else can create accounts of the host meanwhile.
@@ -18,6 +18,12 @@ pub struct AddAccount {
     /// Its password.
     #[schema(value_type = String, format = Password)]
     pub password: Password,
+    /// Real name, for its vCard.
+    #[serde(default)]
+    pub full_name: String,
+    /// Email address, for its vCard.
+    #[serde(default)]
+    pub email: String,
     /// Create the account even if its name looks like that of another account of the host.
     #[serde(default)]
     pub allow_lookalike: bool,
@@ -42,8 +48,13 @@ impl Operation for AddAccount {
         let creator = Creator::new(cx, self.allow_lookalike);
         let (jid, local, host) = creator.free_address(&self.jid).await?;
         cx.check_new_password(&local, &self.password, self.is_administrator)?;
+        let card = new_card(&self.full_name, &self.email)?;
         let credentials = cx.authenticator.make_credentials(self.password.reveal()).await?;
-        let made = creator.make(&jid, NewAccount::open(host, &local, &credentials)).await?;
+        let new = NewAccount {
+            card: card.as_ref(),
+            ..NewAccount::open(host, &local, &credentials)
+        };
+        let made = creator.make(&jid, new).await?;
         made.ok_or_else(|| OpsError::Exists(jid.clone()))?;
         cx.sessions.forget(&jid);
         tracing::info!(actor = %cx.actor, account = %jid, "an account was added");

@@ -18,6 +18,25 @@ pub struct ListDevices {
 pub struct DeviceList {
     /// The devices.
     pub devices: Vec<Device>,
+    /// Registrations of apps for push notifications (XEP-0357), the newest first. Left out if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub push: Vec<PushRegistration>,
+}
+
+/// The registration of an app for push notifications.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct PushRegistration {
+    /// Resource of the device.
+    pub resource: String,
+    /// Address of the app's push service.
+    pub service: String,
+    /// Time of the last notification. After one that was accepted, others may have followed for ten minutes. None: there
+    /// was none yet.
+    pub notified_at: Option<Timestamp>,
+    /// Error of that notification. None: the service has accepted it.
+    pub error: Option<String>,
+    /// Number of failures since the last success.
+    pub failures: u64,
 }
 
 /// A client that can log in to an account, or has a session.
@@ -53,8 +72,18 @@ impl Operation for ListDevices {
     type Output = DeviceList;
 
     async fn run(self, cx: Call<'_>) -> Result<DeviceList, OpsError> {
+        let found = cx.account(&self.jid).await?;
+        let push = cx.storage.push_services().states(found.account.id).await?;
+        let push = push.into_iter().map(|state| PushRegistration {
+            resource: state.resource,
+            service: state.service,
+            notified_at: state.notified_at,
+            error: state.error,
+            failures: state.failures,
+        });
         Ok(DeviceList {
-            devices: cx.account(&self.jid).await?.devices(&cx).await?,
+            devices: found.devices(&cx).await?,
+            push: push.collect(),
         })
     }
 }

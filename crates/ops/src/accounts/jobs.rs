@@ -29,6 +29,12 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
             cx.expire_registrations(&Actor::server()).await?;
             Ok(Done::quietly())
         }),
+        Job::new(StaticText("Count the accounts"), 5 * MINUTE, cx(), |cx| async move {
+            for host in cx.storage.hosts().list().await? {
+                cx.storage.accounts().store_count(host.id).await?;
+            }
+            Ok(Done::quietly())
+        }),
         // The index changes with the version of Unicode.
         Job::new(
             StaticText("Update the index of look-alike names"),

@@ -1,15 +1,12 @@
-//! Lists of accounts, the search for them, and one account.
+//! An account as lists and pages show it.
 
 use std::{collections::HashMap, slice};
 
 use protocol::Jid;
-use storage::{AccountFilter, AccountId, Cursor, PersonNames};
+use storage::{AccountId, PersonNames};
 
 use super::AccountOrigin;
-use crate::{lookup::prepared_or_same, operation::prelude::*};
-
-/// Upper limit for the accounts that one search finds.
-pub const FOUND_MAX: u32 = 1_000;
+use crate::operation::prelude::*;
 
 /// An account.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -17,7 +14,7 @@ pub struct Account {
     /// Bare JID.
     #[schema(example = "alice@example.org")]
     pub jid: String,
-    /// Real name in the vCard. None: unknown.
+    /// Real name in the vCard, or at its source. None: unknown.
     pub name: Option<String>,
     /// Email address in the vCard. None: unknown.
     pub email: Option<String>,
@@ -48,6 +45,9 @@ pub struct Account {
     /// Time since which that source does not let the person in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_source_at: Option<Timestamp>,
+    /// Set if its vCard has a picture: a number that is likely to change with it.
+    #[serde(skip)]
+    pub picture: Option<u64>,
 }
 
 /// A failed login.
@@ -77,205 +77,6 @@ pub struct AccountLock {
     pub until: Option<Timestamp>,
 }
 
-/// Sort order of accounts.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-#[serde(rename_all = "kebab-case")]
-pub enum AccountOrder {
-    /// By name.
-    #[default]
-    Name,
-    /// By creation time.
-    Created,
-    /// By last login.
-    LastLogin,
-}
-
-/// List the accounts of one host.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
-pub struct ListAccounts {
-    /// The host. Default: the first one that the token may access.
-    pub host: Option<String>,
-    /// Only user names with this prefix.
-    #[serde(default)]
-    pub prefix: String,
-    /// Sort order. Default: by name.
-    #[serde(default)]
-    #[schema(inline)]
-    pub order: AccountOrder,
-    /// Descending order.
-    #[serde(default)]
-    pub descending: bool,
-    /// The page of the list.
-    #[serde(flatten)]
-    pub page: Page,
-}
-
-/// A page of accounts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct AccountPage {
-    /// The accounts.
-    pub accounts: Vec<Account>,
-    /// Value of `after` for the next page. None after the last page.
-    pub next: Option<String>,
-}
-
-impl Operation for ListAccounts {
-    const NAME: &str = "account.list";
-    const ROUTE: Route = Route::get("/accounts");
-    const NEEDS: Needs = Needs::Login;
-    type Output = AccountPage;
-
-    async fn run(self, cx: Call<'_>) -> Result<AccountPage, OpsError> {
-        let (size, filter) = (self.page.size()?, self.filter()?);
-        let domain = prepared_or_same(&cx.domain_or_first(self.host).await?);
-        let mut stored = cx
-            .storage
-            .accounts()
-            .list(cx.host(&domain).await?, &filter, size + 1)
-            .await?;
-        let next = cut_page(&mut stored, size).map(|account| format_cursor(&filter.cursor(account)));
-        let names = cx.storage.vcards().names_of(&stored).await?;
-        let accounts = stored.iter().map(|account| Account::of(cx, &domain, account, &names));
-        Ok(AccountPage {
-            accounts: accounts.collect(),
-            next,
-        })
-    }
-}
-
-impl ListAccounts {
-    pub(super) fn filter(&self) -> Result<AccountFilter, OpsError> {
-        let after = match (self.page.after.as_str(), self.order) {
-            ("", _) => None,
-            (name, AccountOrder::Name) => Some(Cursor::Name(name.to_owned())),
-            (text, _) => Some(parse_cursor(text).ok_or(OpsError::BadCursor)?),
-        };
-        Ok(AccountFilter {
-            prefix: self.prefix.trim().to_lowercase(),
-            order: match self.order {
-                AccountOrder::Name => storage::AccountOrder::Name,
-                AccountOrder::Created => storage::AccountOrder::Made,
-                AccountOrder::LastLogin => storage::AccountOrder::LastLogin,
-            },
-            is_descending: self.descending,
-            after,
-        })
-    }
-}
-
-/// Cursor as text.
-fn format_cursor(cursor: &Cursor) -> String {
-    match cursor {
-        Cursor::Name(name) => name.clone(),
-        Cursor::Time(time, id) => format!("{}.{}", time.as_microsecond(), id.get()),
-    }
-}
-
-fn parse_cursor(text: &str) -> Option<Cursor> {
-    let (time, id) = text.split_once('.')?;
-    Some(Cursor::Time(
-        storage::time(time.parse().ok()?),
-        AccountId::new(id.parse().ok()?),
-    ))
-}
-
-/// Find accounts by a part of their address, real name or email address, on all hosts.
-#[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
-pub struct FindAccounts {
-    /// Part of the user name, real name or email address, in any case; with an @, also of the account's address.
-    #[serde(default)]
-    pub text: String,
-    /// The host. Default: all hosts that the token may access.
-    #[arg(skip)]
-    pub host: Option<String>,
-    /// Sort order.
-    #[serde(skip)]
-    #[arg(skip)]
-    pub order: AccountOrder,
-    /// Whether the order is descending.
-    #[serde(skip)]
-    #[arg(skip)]
-    pub descending: bool,
-    /// The page of the list.
-    #[serde(flatten)]
-    #[arg(skip)]
-    pub page: Page,
-}
-
-/// A page of found accounts, by host and name.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub struct FoundAccounts {
-    /// The accounts.
-    pub accounts: Vec<Account>,
-    /// Number of found accounts on all pages, at most 1000.
-    pub total: usize,
-    /// Whether more accounts match than the pages show.
-    pub is_cut: bool,
-    /// Value of `after` for the next page. None after the last page.
-    pub next: Option<String>,
-}
-
-impl Operation for FindAccounts {
-    const NAME: &str = "account.find";
-    const ROUTE: Route = Route::get("/search/accounts");
-    const NEEDS: Needs = Needs::Login;
-    type Output = FoundAccounts;
-
-    async fn run(self, cx: Call<'_>) -> Result<FoundAccounts, OpsError> {
-        let (skip, size) = (self.page.number()?.unwrap_or(0), self.page.size()?);
-        let host = cx
-            .only_host(self.host.as_deref().map(prepared_or_same).as_deref())
-            .await?;
-        let mut found = cx
-            .storage
-            .accounts()
-            .search(host, &needle(&self.text), FOUND_MAX + 1)
-            .await?;
-        let is_cut = cut_page(&mut found, FOUND_MAX).is_some();
-        match self.order {
-            // The database sorts by name.
-            AccountOrder::Name => {}
-            AccountOrder::Created => found.sort_by_key(|account| (account.created_at, account.id)),
-            AccountOrder::LastLogin => found.sort_by_key(|account| (account.last_login, account.id)),
-        }
-        if self.descending {
-            found.reverse();
-        }
-        let total = found.len();
-        let page: Vec<_> = found.into_iter().skip(skip).take(size as usize).collect();
-        let end = skip.saturating_add(page.len());
-        let (hosts, names) = (
-            cx.storage.hosts().list().await?,
-            cx.storage.vcards().names_of(&page).await?,
-        );
-        let describe = |account: &storage::Account| {
-            let host = hosts.iter().find(|host| host.id == account.host);
-            Account::of(cx, host.map_or("", |host| &host.domain), account, &names)
-        };
-        Ok(FoundAccounts {
-            accounts: page.iter().map(describe).collect(),
-            total,
-            is_cut,
-            next: (end < total).then(|| end.to_string()),
-        })
-    }
-}
-
-impl Command for FindAccounts {
-    fn print(&self, found: &FoundAccounts) -> Printout {
-        Account::table(&found.accounts)
-    }
-}
-
-/// Text for the database: names are stored in lower case, and an address may have been copied with its resource.
-fn needle(text: &str) -> String {
-    let address = match text.split_once('/') {
-        Some((address, _resource)) if address.contains('@') => address,
-        _ => text,
-    };
-    address.trim().to_lowercase()
-}
-
 /// Show an account, where it came from, and why its last failed login was refused.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ShowAccount {
@@ -292,7 +93,7 @@ impl Operation for ShowAccount {
 
     async fn run(self, cx: Call<'_>) -> Result<Account, OpsError> {
         let found = cx.account(&self.jid).await?;
-        let names = cx.storage.vcards().names_of(slice::from_ref(&found.account)).await?;
+        let cards = Cards::read(cx, slice::from_ref(&found.account)).await?;
         let failed = cx
             .storage
             .failed_logins()
@@ -307,7 +108,7 @@ impl Operation for ShowAccount {
                 last_hour,
             }),
             origin: AccountOrigin::find(cx, found.account.id).await?,
-            ..Account::of(cx, found.jid.domain(), &found.account, &names)
+            ..Account::of(cx, found.jid.domain(), &found.account, &cards)
         })
     }
 }
@@ -356,14 +157,33 @@ impl Operation for ListLockedAccounts {
     }
 }
 
+/// The names and pictures in the vCards of some accounts.
+pub(super) struct Cards {
+    names: HashMap<AccountId, PersonNames>,
+    pictures: HashMap<AccountId, u64>,
+}
+
+impl Cards {
+    pub(super) async fn read(cx: Call<'_>, accounts: &[storage::Account]) -> Result<Self, OpsError> {
+        let vcards = cx.storage.vcards();
+        Ok(Self {
+            names: vcards.names_of(accounts).await?,
+            pictures: vcards.with_pictures(accounts).await?,
+        })
+    }
+}
+
 impl Account {
-    fn of(cx: Call<'_>, domain: &str, account: &storage::Account, names: &HashMap<AccountId, PersonNames>) -> Self {
+    pub(super) fn of(cx: Call<'_>, domain: &str, account: &storage::Account, cards: &Cards) -> Self {
         let jid = Jid::from_parts(Some(&account.localpart), domain, None);
         let source = cx.authenticator.source_of(domain, &account.link);
-        let [first, last, _nickname, email] = names.get(&account.id).cloned().unwrap_or_default();
+        let [first, last, _nickname, email] = cards.names.get(&account.id).cloned().unwrap_or_default();
         Self {
             jid: format!("{}@{domain}", account.localpart),
-            name: Some(format!("{first} {last}").trim().to_owned()).filter(|name| !name.is_empty()),
+            name: [format!("{first} {last}"), account.link.display_name.clone()]
+                .map(|name| name.trim().to_owned())
+                .into_iter()
+                .find(|name| !name.is_empty()),
             email: Some(email).filter(|email| !email.is_empty()),
             created_at: account.created_at,
             last_login: account.last_login,
@@ -379,7 +199,16 @@ impl Account {
             is_waiting: account.lock.as_ref().is_some_and(storage::Lock::is_until_approval),
             source: source.map(str::to_owned),
             left_source_at: account.link.left_at,
+            picture: cards.pictures.get(&account.id).copied(),
         }
+    }
+
+    /// The lock, unless its time is over.
+    #[must_use]
+    pub fn lock_in_force(&self) -> Option<&AccountLock> {
+        self.lock
+            .as_ref()
+            .filter(|lock| lock.until.is_none_or(|until| Timestamp::now() < until))
     }
 
     /// Real name and email address, or the one that is known.

@@ -1,6 +1,7 @@
 //! Operations on accounts and their data.
 
 mod archive;
+mod bulk;
 mod change;
 mod contacts;
 mod count;
@@ -11,16 +12,18 @@ mod jobs;
 mod keys;
 mod list;
 mod offline;
+mod person;
 mod portable;
 mod record;
 mod registrations;
+mod search;
 mod transfer;
 mod vcard;
 
 pub(crate) use self::jobs::jobs;
 pub use self::{
-    archive::*, change::*, contacts::*, count::*, creation::*, devices::*, held::*, keys::*, list::*, offline::*,
-    portable::*, record::*, registrations::*, transfer::*, vcard::*,
+    archive::*, bulk::*, change::*, contacts::*, count::*, creation::*, devices::*, held::*, keys::*, list::*,
+    offline::*, person::*, portable::*, record::*, registrations::*, search::*, transfer::*, vcard::*,
 };
 use crate::operation::prelude::*;
 
@@ -33,6 +36,7 @@ pub(crate) fn declare(table: &mut impl Table) {
     table.add_with_command::<LockAccount>();
     table.add_with_command::<UnlockAccount>();
     table.add::<DeleteAccount>();
+    table.add::<ChangeAccounts>();
     table.add_with_command::<ListDeletedAccounts>();
     table.add_with_command::<ReleaseAccountName>();
     table.add_with_command::<ListDevices>();

@@ -14,7 +14,7 @@ pub use redeem::{InvitationSettings, Invitations, OpenInvitation};
 
 use crate::{
     Success,
-    accounts::ShowVcard,
+    accounts::{ShowVcard, new_card},
     lookup::{FoundAccount, account_address, find_account},
     operation::prelude::*,
 };
@@ -77,6 +77,9 @@ pub struct Invitation {
     pub purpose: InvitationFor,
     /// Name of the new account. None: the invited person chooses it.
     pub name: Option<String>,
+    /// Real name of the invited person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub full_name: Option<String>,
     /// The account that becomes a contact of the invited people, or that gets a new password.
     pub account: Option<String>,
     /// Administrator or user who made it.
@@ -126,6 +129,12 @@ pub struct CreateInvitation {
     /// Name of the new account, without the host. Default: the invited person chooses it.
     #[serde(default)]
     pub name: String,
+    /// Real name of the invited person, for the vCard of the new account.
+    #[serde(default)]
+    pub full_name: String,
+    /// Email address of the invited person, for the vCard of the new account.
+    #[serde(default)]
+    pub email: String,
     /// Account that becomes a contact of the invited people. Default: none.
     #[serde(default)]
     pub contact: String,
@@ -179,7 +188,8 @@ impl Operation for CreateInvitation {
             "" => None,
             name => Some(new_name(cx, host, &format!("{name}@{}", self.host)).await?),
         };
-        if localpart.is_some() && uses != 1 {
+        let card = new_card(&self.full_name, &self.email)?;
+        if (localpart.is_some() || card.is_some()) && uses != 1 {
             return Err(OpsError::Field(text!("an invitation with a name is for one person")));
         }
         let account = match self.contact.trim() {
@@ -202,6 +212,7 @@ impl Operation for CreateInvitation {
             account,
             groups,
             uses,
+            card,
             ..for_one(cx, host, InvitationPurpose::Account, days)
         };
         add(cx, new).await
@@ -436,6 +447,7 @@ fn for_one(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) ->
         account: None,
         groups: Vec::new(),
         uses: 1,
+        card: None,
         expires_at: storage::later(cx.storage.now(), storage::days(days)),
     }
 }
@@ -513,6 +525,7 @@ impl From<storage::Invitation> for Invitation {
                 InvitationPurpose::Password => InvitationFor::Password,
             },
             name: invitation.localpart,
+            full_name: invitation.full_name,
             account: invitation.account.map(|(_, jid)| jid),
             made_by: invitation.made_by,
             uses: invitation.uses,

@@ -364,8 +364,8 @@ fn new_owner(address: &str, password: &Password) -> AddAccount {
     AddAccount {
         jid: address.to_owned(),
         password: password.clone(),
-        allow_lookalike: false,
         is_administrator: true,
+        ..AddAccount::default()
     }
 }
 

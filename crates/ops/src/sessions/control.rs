@@ -26,6 +26,15 @@ pub trait SessionControl: Send + Sync {
         self.list().iter().any(|session| is_own(&session.jid))
     }
 
+    /// Localparts of the accounts of a host that have a session, on any server. Some may come twice.
+    fn online_at(&self, host: &str) -> Vec<String> {
+        let jids = self
+            .list()
+            .into_iter()
+            .filter_map(|session| session.jid.parse::<Jid>().ok());
+        jids.filter_map(|jid| localpart_at(&jid, host)).collect()
+    }
+
     /// Closes the sessions of a bare or full JID. Returns their number.
     fn close(&self, jid: &Jid, why: &CloseReason) -> usize;
 
@@ -192,6 +201,15 @@ impl SessionControl for LocalSessions {
         self.0.directory().has(account.bare_str()) || !self.0.remote_sessions(account).is_empty()
     }
 
+    fn online_at(&self, host: &str) -> Vec<String> {
+        let (here, remote) = (self.0.directory().all(), self.0.remote_sessions_at(host));
+        let jids = here
+            .iter()
+            .map(|session| &session.account.jid)
+            .chain(remote.iter().map(|entry| &entry.jid));
+        jids.filter_map(|jid| localpart_at(jid, host)).collect()
+    }
+
     fn close(&self, jid: &Jid, why: &CloseReason) -> usize {
         let remote = self.0.remote_sessions(jid);
         let matching = remote.iter().filter(|entry| jid.is_bare() || entry.jid == *jid);
@@ -289,6 +307,10 @@ impl SessionControl for LocalSessions {
     fn is_blocked(&self, jid: &Jid) -> bool {
         self.0.blocklist().blocks(jid)
     }
+}
+
+fn localpart_at(jid: &Jid, host: &str) -> Option<String> {
+    jid.local().filter(|_| jid.domain() == host).map(str::to_owned)
 }
 
 /// Text of the error, as a client would see it.

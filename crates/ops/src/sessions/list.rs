@@ -171,7 +171,7 @@ pub struct CloseSessions {
     pub reason: String,
 }
 
-fn default_reason() -> String {
+pub(crate) fn default_reason() -> String {
     "closed by an operator".to_owned()
 }
 

@@ -3,8 +3,8 @@ use jiff::Timestamp;
 use ops::{
     Actor, OpsError, Page, Role,
     accounts::{
-        Account, AccountLock, AccountOrder, AddAccount, DeleteAccount, FindAccounts, ListAccounts, SetPassword,
-        ShowAccount, UnlockAccount,
+        AccountLock, AccountOrder, AddAccount, DeleteAccount, FindAccounts, ListAccounts, SetPassword, ShowAccount,
+        UnlockAccount,
     },
     sessions::CloseReason,
 };
@@ -372,21 +372,29 @@ async fn found_accounts_are_sorted_and_paged() {
     for name in ["b", "c", "a"] {
         fixture.add(&format!("{name}@one.example")).await;
     }
-    let find = async |order: AccountOrder, is_descending: bool, skip: usize| {
-        let search = FindAccounts {
-            order,
-            descending: is_descending,
-            page: Page::after(&skip.to_string(), 2),
-            ..FindAccounts::default()
-        };
-        let found = fixture.call(&local(), search).await.unwrap();
-        assert_eq!(found.total, 3);
-        let name = |account: Account| account.jid.replace("@one.example", "");
-        found.accounts.into_iter().map(name).collect::<Vec<_>>()
-    };
-    assert_eq!(find(AccountOrder::Name, false, 0).await, ["a", "b"]);
-    assert_eq!(find(AccountOrder::Name, true, 2).await, ["a"]);
-    assert_eq!(find(AccountOrder::Created, false, 0).await, ["b", "c"]);
+    fixture.add("b@two.example").await;
+    for (order, mut expected) in [
+        (AccountOrder::Name, ["a@one", "b@one", "c@one", "b@two"]),
+        (AccountOrder::Created, ["b@one", "c@one", "a@one", "b@two"]),
+    ] {
+        for descending in [false, true] {
+            let (mut names, mut next) = (Vec::new(), Some(String::new()));
+            while let Some(after) = next {
+                let search = FindAccounts {
+                    order,
+                    descending,
+                    page: Page::after(&after, 1),
+                    ..FindAccounts::default()
+                };
+                let found = fixture.call(&local(), search).await.unwrap();
+                assert_eq!(found.total, 4);
+                names.extend(found.accounts.iter().map(|account| account.jid.replace(".example", "")));
+                next = found.next;
+            }
+            assert_eq!(names, expected);
+            expected.reverse();
+        }
+    }
     let is_online = async |address: &str| {
         fixture
             .call(

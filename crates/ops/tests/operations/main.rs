@@ -19,6 +19,7 @@ mod hosts;
 mod invitations;
 mod lockouts;
 mod mail;
+mod many_accounts;
 mod other_servers;
 mod passwords;
 mod permissions;

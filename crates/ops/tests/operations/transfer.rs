@@ -229,7 +229,7 @@ async fn look_alike_names_are_refused_unless_allowed() {
         jid: "rnodern@one.example".to_owned(),
         password: secret,
         allow_lookalike: true,
-        is_administrator: false,
+        ..AddAccount::default()
     };
     fixture.call(&local(), add).await.unwrap();
 }

@@ -1,5 +1,8 @@
 //! SQL statements with variants for each database.
 
+use std::collections::BTreeSet;
+
+use parking_lot::Mutex;
 use sqlx::AssertSqlSafe;
 
 /// A statement with `?` for each parameter. SQLite and PostgreSQL share one text, except where it uses the current
@@ -33,6 +36,19 @@ impl From<&'static str> for Sql {
 }
 
 impl Sql {
+    /// A text that was put together from fixed parts, for one kind of database. Each different text stays in memory,
+    /// so it must not contain values.
+    pub(crate) fn assembled(text: String) -> Self {
+        static TEXTS: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+        let mut texts = TEXTS.lock();
+        if let Some(known) = texts.get(text.as_str()) {
+            return Self::from(*known);
+        }
+        let text: &'static str = text.leak();
+        texts.insert(text);
+        Self::from(text)
+    }
+
     /// One text for SQLite and PostgreSQL, one for MySQL and MariaDB.
     pub(crate) const fn differing(standard: &'static str, mysql: &'static str) -> Self {
         Self {

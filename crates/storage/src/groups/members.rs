@@ -4,7 +4,7 @@ use text::StaticText;
 
 use super::{GroupNumber, Groups};
 use crate::db::{Sql, Transaction, args};
-use crate::{AccountId, StorageError};
+use crate::{AccountId, HostId, StorageError};
 
 /// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +48,14 @@ impl Groups {
                 })
             })
             .collect()
+    }
+
+    /// Reads the names of a host's groups, sorted. It does not count their members.
+    #[crate::boxed]
+    pub async fn names(&self, host: HostId) -> Result<Vec<String>, StorageError> {
+        const NAMES: &str = "SELECT name FROM roster_groups WHERE host_id = ? ORDER BY name";
+        let rows = self.db.rows(NAMES, args![host.get()]).await?;
+        rows.iter().map(|row| row.text(0)).collect()
     }
 
     /// Reads the groups of an account, sorted by name.

@@ -1,7 +1,8 @@
 //! Hosts and accounts.
 
 use storage::{
-    AccountFilter, Credentials, HostId, KeyShape, KeyShapeCount, Lock, LogUsage, NewToken, RosterItem, StorageError,
+    Account, AccountFilter, AccountOrder, Credentials, GroupConfig, HostId, KeyShape, KeyShapeCount, Lock, LogUsage,
+    LoginFilter, NewToken, RosterItem, SourceLink, StorageError,
 };
 
 use crate::Fixture;
@@ -25,6 +26,7 @@ on_every_database!(
     wildcards_in_a_prefix_are_taken_literally,
     accounts_are_found_by_any_part_of_their_address,
     accounts_are_found_by_the_name_and_the_email_address_in_their_vcard,
+    filters_select_the_same_accounts_in_every_order,
     a_recreated_account_inherits_nothing,
     logins_and_logouts_are_recorded,
     changes_to_a_missing_account_report_it,
@@ -315,32 +317,25 @@ async fn accounts_are_found_by_any_part_of_their_address(g: Fixture) {
     for name in ["romeo", "petra"] {
         accounts.create(other, name, &credentials(1)).await.unwrap().unwrap();
     }
-    let found = async |host: Option<HostId>, text: &str, limit: u32| {
-        let found = accounts.search(host, text, limit).await.unwrap();
-        let name = |account: storage::Account| (account.host == other, account.localpart);
-        found.into_iter().map(name).collect::<Vec<_>>()
-    };
-    let (here, there) = (
-        |name: &str| (false, name.to_owned()),
-        |name: &str| (true, name.to_owned()),
-    );
-    assert_eq!(found(None, "etr", 9).await, [here("petra"), there("petra")]);
-    assert_eq!(found(Some(g.host), "pet", 9).await, [here("peter"), here("petra")]);
-    assert_eq!(found(None, "pet", 2).await, [here("peter"), here("petra")]);
-    assert_eq!(found(None, "oë", 9).await, [here("zoë")]);
-    // The domain counts only in an address: otherwise its letters would find everybody.
-    assert!(found(None, "montague", 9).await.is_empty());
-    assert_eq!(found(None, "a@monta", 9).await, [there("petra")]);
-    assert_eq!(found(None, "@montague", 9).await, [there("petra"), there("romeo")]);
-    assert!(found(Some(g.host), "@montague", 9).await.is_empty());
-    for (text, name) in [("_", "a_b"), ("%", "a%b")] {
-        assert_eq!(found(None, text, 9).await, [here(name)], "there are no wildcards");
+    for (host, text, expected) in [
+        (g.host, "et", vec!["peter", "petra"]),
+        (other, "et", vec!["petra"]),
+        (g.host, "oë", vec!["zoë"]),
+        // The domain counts only in an address: otherwise its letters would find everybody.
+        (other, "montague", vec![]),
+        (other, "a@monta", vec!["petra"]),
+        (other, "@montague", vec!["petra", "romeo"]),
+        (g.host, "@montague", vec![]),
+        // There are no wildcards.
+        (g.host, "_", vec!["a_b"]),
+        (g.host, "%", vec!["a%b"]),
+    ] {
+        assert_eq!(localparts(&search(&g, host, text, false).await), expected, "{text}");
     }
-    assert_eq!(found(None, "", 99).await.len(), 7);
 }
 
 async fn accounts_are_found_by_the_name_and_the_email_address_in_their_vcard(g: Fixture) {
-    let (accounts, vcards) = (g.storage.accounts(), g.storage.vcards());
+    let vcards = g.storage.vcards();
     let other = g.storage.hosts().add("montague.example").await.unwrap();
     g.account("capulet").await;
     let juliet = ["Juliet", "Capulet", "Jule", "J@home.example"].map(str::to_owned);
@@ -349,28 +344,24 @@ async fn accounts_are_found_by_the_name_and_the_email_address_in_their_vcard(g: 
         vcards.set(id, b"<vCard/>", 100).await.unwrap();
         vcards.set_names(id, &names).await.unwrap();
     }
-    for (text, expected) in [
-        ("capulet", vec!["capulet", "jc"]),
-        ("iet cap", vec!["jc"]),
-        ("j@home", vec!["jc"]),
-        ("oë", vec!["zoë"]),
-        ("%", vec![]),
-        ("montague", vec![]),
+    for (text, is_at_start, expected) in [
+        ("capulet", true, vec!["capulet", "jc"]),
+        ("juliet cap", true, vec!["jc"]),
+        ("iet cap", false, vec!["jc"]),
+        ("j@home", true, vec!["jc"]),
+        ("jc@capulet", true, vec!["jc"]),
+        ("zoë", true, vec!["zoë"]),
+        ("oë", false, vec!["zoë"]),
+        ("%", false, vec![]),
+        ("montague", false, vec![]),
     ] {
-        let found = accounts.search(None, text, 9).await.unwrap();
-        let localparts: Vec<_> = found.iter().map(|account| account.localpart.as_str()).collect();
-        assert_eq!(localparts, expected, "{text}");
-        assert!(
-            accounts.search(Some(other), text, 9).await.unwrap().is_empty(),
-            "{text}"
-        );
+        assert_eq!(localparts(&search(&g, g.host, text, false).await), expected, "{text}");
+        let expected = if is_at_start { expected } else { Vec::new() };
+        assert_eq!(localparts(&search(&g, g.host, text, true).await), expected, "{text}");
+        assert!(search(&g, other, text, is_at_start).await.is_empty(), "{text}");
     }
-    assert_eq!(
-        accounts.search(None, "capulet", 1).await.unwrap()[0].localpart,
-        "capulet"
-    );
 
-    let [without, with] = accounts.search(None, "capulet", 9).await.unwrap().try_into().unwrap();
+    let [without, with] = search(&g, g.host, "capulet", false).await.try_into().unwrap();
     let id = with.id;
     // More than one query reads.
     let mut many = vec![without; 60];
@@ -378,6 +369,165 @@ async fn accounts_are_found_by_the_name_and_the_email_address_in_their_vcard(g: 
     let names = vcards.names_of(&many).await.unwrap();
     assert_eq!(names.into_iter().collect::<Vec<_>>(), [(id, juliet)]);
     assert!(vcards.names_of(&[]).await.unwrap().is_empty());
+    assert!(vcards.with_pictures(&many).await.unwrap().is_empty());
+    vcards.set(id, b"<BINVAL>AA==</BINVAL>", 100).await.unwrap();
+    assert_eq!(vcards.with_pictures(&many).await.unwrap(), [(id, 21)].into());
+}
+
+async fn search(g: &Fixture, host: HostId, text: &str, is_text_at_start: bool) -> Vec<Account> {
+    let filter = AccountFilter {
+        text: text.to_owned(),
+        is_text_at_start,
+        ..AccountFilter::default()
+    };
+    g.storage.accounts().list(host, &filter, 9).await.unwrap()
+}
+
+fn localparts(accounts: &[Account]) -> Vec<&str> {
+    accounts.iter().map(|account| account.localpart.as_str()).collect()
+}
+
+async fn filters_select_the_same_accounts_in_every_order(g: Fixture) {
+    let (accounts, groups) = (g.storage.accounts(), g.storage.groups());
+    let mut ids = Vec::new();
+    for name in ["zoë", "a\\b", "carl", "dora"] {
+        ids.push(g.account(name).await);
+        g.time.advance(SECOND);
+    }
+    let [zoe, ab, carl, dora] = ids.try_into().unwrap();
+    accounts.record_login(dora);
+    g.time.advance(SECOND);
+    let since = g.storage.now();
+    accounts.record_login(carl);
+    g.storage.log().flush().await.unwrap();
+    accounts.set_lock(zoe, Some(&Lock::default())).await.unwrap();
+    let over = Lock {
+        reason: None,
+        until: Some(since),
+    };
+    accounts.set_lock(ab, Some(&over)).await.unwrap();
+    groups.create(g.host, "staff", &GroupConfig::default()).await.unwrap();
+    let staff = groups.get(g.host, "staff").await.unwrap().unwrap().number;
+    groups.add_members(staff, &[zoe, carl]).await.unwrap();
+    assert_eq!(groups.names(g.host).await.unwrap(), ["staff"]);
+    let link = SourceLink {
+        source: Some("ldap".to_owned()),
+        ..SourceLink::default()
+    };
+    assert!(
+        accounts
+            .relink(dora, &SourceLink::default(), &link, false)
+            .await
+            .unwrap()
+    );
+
+    let (all, names) = (AccountFilter::default, || {
+        vec!["zoë".to_owned(), "a\\b".to_owned(), "zoe".to_owned()]
+    });
+    for (filter, passing) in [
+        (all(), vec![zoe, ab, carl, dora]),
+        (
+            AccountFilter {
+                is_locked: true,
+                ..all()
+            },
+            vec![zoe],
+        ),
+        (
+            AccountFilter {
+                login: Some(LoginFilter::Never),
+                ..all()
+            },
+            vec![zoe, ab],
+        ),
+        (
+            AccountFilter {
+                login: Some(LoginFilter::NotSince(since)),
+                ..all()
+            },
+            vec![zoe, ab, dora],
+        ),
+        (
+            AccountFilter {
+                group: Some(staff),
+                ..all()
+            },
+            vec![zoe, carl],
+        ),
+        (
+            AccountFilter {
+                source: link.source.clone(),
+                ..all()
+            },
+            vec![dora],
+        ),
+        (
+            AccountFilter {
+                source: Some(String::new()),
+                ..all()
+            },
+            vec![zoe, ab, carl],
+        ),
+        (
+            AccountFilter {
+                among: Some(names()),
+                ..all()
+            },
+            vec![zoe, ab],
+        ),
+        (
+            AccountFilter {
+                among: Some(Vec::new()),
+                ..all()
+            },
+            vec![],
+        ),
+        (
+            AccountFilter {
+                except: names(),
+                group: Some(staff),
+                ..all()
+            },
+            vec![carl],
+        ),
+    ] {
+        let counted = accounts.count_matching(g.host, &filter).await.unwrap();
+        assert_eq!(
+            (counted.count, counted.is_cut),
+            (passing.len() as u64, false),
+            "{filter:?}"
+        );
+        for (order, sorted) in [
+            (AccountOrder::Name, [ab, carl, dora, zoe]),
+            (AccountOrder::Made, [zoe, ab, carl, dora]),
+            (AccountOrder::LastLogin, [zoe, ab, dora, carl]),
+        ] {
+            let mut expected: Vec<_> = sorted.into_iter().filter(|id| passing.contains(id)).collect();
+            for is_descending in [false, true] {
+                let (mut filter, mut found) = (
+                    AccountFilter {
+                        order,
+                        is_descending,
+                        ..filter.clone()
+                    },
+                    Vec::new(),
+                );
+                while let Some(next) = accounts.list(g.host, &filter, 1).await.unwrap().pop() {
+                    filter.after = Some(filter.cursor(&next));
+                    found.push(next.id);
+                }
+                assert_eq!(found, expected, "{filter:?}");
+                expected.reverse();
+            }
+        }
+    }
+    assert_eq!(accounts.store_count(g.host).await.unwrap(), 4);
+    g.account("eve").await;
+    assert_eq!(
+        accounts.recent_count(g.host).await.unwrap(),
+        5,
+        "a small number is never old"
+    );
 }
 
 async fn pages(g: &Fixture, prefix: &str, size: u32) -> Vec<String> {

@@ -11,7 +11,7 @@ use crate::fixture::{SECOND, START};
 on_every_database!(
     an_invitation_creates_as_many_accounts_as_it_has_uses,
     a_name_is_reserved_for_the_invited_person,
-    new_accounts_join_the_groups_of_their_invitation,
+    new_accounts_get_the_groups_and_the_vcard_of_their_invitation,
     an_invitation_ends_with_its_time_and_its_account,
     a_contact_is_added_once,
     invitations_of_an_account_are_limited,
@@ -33,6 +33,7 @@ fn new(g: &Fixture, token: u8) -> NewInvitation {
         groups: Vec::new(),
         uses: 1,
         expires_at: storage::time(START + HOUR),
+        card: None,
     }
 }
 
@@ -99,7 +100,7 @@ async fn a_name_is_reserved_for_the_invited_person(g: Fixture) {
     made(&register(&g, "nurse", None).await);
 }
 
-async fn new_accounts_join_the_groups_of_their_invitation(g: Fixture) {
+async fn new_accounts_get_the_groups_and_the_vcard_of_their_invitation(g: Fixture) {
     let groups = g.storage.groups();
     for name in ["family", "staff"] {
         assert!(groups.create(g.host, name, &GroupConfig::default()).await.unwrap());
@@ -107,6 +108,11 @@ async fn new_accounts_join_the_groups_of_their_invitation(g: Fixture) {
     let family = groups.get(g.host, "family").await.unwrap().unwrap().number;
     let invitation = NewInvitation {
         groups: vec![family],
+        card: Some(storage::NewCard {
+            xml: b"<vCard/>".to_vec(),
+            full_name: "Juliet".to_owned(),
+            email: "j@example.org".to_owned(),
+        }),
         ..new(&g, 1)
     };
     add(&g, &invitation).await;
@@ -119,6 +125,15 @@ async fn new_accounts_join_the_groups_of_their_invitation(g: Fixture) {
         .map(|membership| membership.group)
         .collect();
     assert_eq!(joined, ["family"]);
+    let (vcards, account) = (
+        g.storage.vcards(),
+        g.storage.accounts().get(juliet).await.unwrap().unwrap(),
+    );
+    assert_eq!(vcards.get(juliet).await.unwrap().unwrap(), b"<vCard/>");
+    assert_eq!(
+        vcards.names_of(&[account]).await.unwrap()[&juliet],
+        ["Juliet", "", "", "j@example.org"]
+    );
 }
 
 async fn an_invitation_ends_with_its_time_and_its_account(g: Fixture) {

@@ -114,6 +114,7 @@ async fn accounts_with_a_name_that_is_not_free_are_not_created(g: Fixture) {
         groups: Vec::new(),
         uses: 1,
         expires_at: storage::time(START + SECOND),
+        card: None,
     };
     g.storage.invitations().add(&invitation).await.unwrap();
     let no_keys = Credentials::default();

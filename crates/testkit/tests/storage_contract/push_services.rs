@@ -54,7 +54,7 @@ async fn a_registration_replaces_the_one_with_the_same_node(g: Fixture) {
     assert_eq!(resources, ["tablet", "new"]);
     assert_eq!(found[1].options, None);
     // A late answer to the old registration does not concern the new one.
-    services.failed(old.id, true).await.unwrap();
+    services.failed(old.id, true, "forbidden").await.unwrap();
     assert_eq!(list(&g, juliet).await, found);
     services.set_resource(found[1].id, "newer").await.unwrap();
     let found = list(&g, juliet).await;
@@ -95,16 +95,26 @@ async fn a_registration_ends_after_many_refusals_or_a_week_of_failures(g: Fixtur
     let fail = async |times, is_refusal| {
         let id = list(&g, juliet).await[0].id;
         for _ in 0..times {
-            services.failed(id, is_refusal).await.unwrap();
+            services.failed(id, is_refusal, "forbidden").await.unwrap();
         }
         list(&g, juliet).await.pop()
     };
     let max = PushServices::FAILURES_MAX;
+    let state = async || {
+        let state = services.states(juliet).await.unwrap().remove(0);
+        (state.notified_at, state.error, state.failures.cast_signed())
+    };
+    assert_eq!(state().await, (None, None, 0));
     assert!(fail(max, false).await.unwrap().is_failing);
+    assert_eq!(
+        state().await,
+        (Some(g.storage.now()), Some("forbidden".to_owned()), max)
+    );
     g.time
         .pass(PushServices::FAILING_MAX.saturating_sub(Duration::from_micros(1)));
     services.succeeded(fail(max - 1, true).await.unwrap().id).await.unwrap();
     assert!(!list(&g, juliet).await[0].is_failing);
+    assert_eq!(state().await, (Some(g.storage.now()), None, 0));
     // The counts and the week begin again.
     g.time.advance(1);
     assert!(fail(1, true).await.is_some());

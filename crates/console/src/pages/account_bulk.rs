@@ -1,0 +1,159 @@
+//! `/accounts/bulk`: one action for many accounts. The first page asks, and fixes the addresses: an account that matches
+//! the filter later is not changed.
+
+use askama::Template;
+use axum::http::StatusCode;
+use ops::{
+    Operation as _, OpsError, PAGE_MAX,
+    accounts::{Account, BULK_ACCOUNTS_MAX, BulkAction, ChangeAccounts, ChangedAccounts, ListGroupNames, ListPeople},
+};
+use text::text;
+
+use super::{accounts::ListQuery, person};
+use crate::{
+    auth::FORM_BYTES_MAX,
+    error_page::rendered_with,
+    fields::address,
+    frame::Frame,
+    language::{Label, filters, n, t, translate_message},
+    page_request::{Answer, PageRequest, Refusal},
+    routes::Route,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::post("/accounts/bulk", ChangeAccounts::NEEDS, ask),
+        Route::post("/accounts/bulk/run", ChangeAccounts::NEEDS, run).with_reauth(),
+    ]
+}
+
+/// The actions with their labels. The first one is harmless, because it is the default.
+pub(super) const ACTIONS: [(BulkAction, Label); 6] = [
+    (BulkAction::AddToGroup, Label("Add to a group")),
+    (BulkAction::RemoveFromGroup, Label("Remove from a group")),
+    (BulkAction::EndSessions, Label("End sessions")),
+    (BulkAction::Lock, Label("Lock")),
+    (BulkAction::Unlock, Label("Unlock")),
+    (BulkAction::Delete, Label("Delete")),
+];
+/// Number of accounts that the question names.
+const NAMED_MAX: usize = 10;
+/// Maximum size of the encoded addresses in a form. The rest is for its other fields.
+const ADDRESSES_BYTES_MAX: usize = FORM_BYTES_MAX - 16 * 1024;
+
+#[derive(Template)]
+#[template(path = "account_bulk.html")]
+struct Page {
+    frame: Frame,
+    /// The list from which the user has come.
+    params: ListQuery,
+    label: Label,
+    /// The request. After a result, it has the accounts that remain.
+    change: ChangeAccounts,
+    named: Vec<Account>,
+    groups: Vec<String>,
+    result: Option<ChangedAccounts>,
+    error: Option<String>,
+}
+
+async fn ask(request: PageRequest) -> Answer {
+    let accounts = match request.form.is_set("all") {
+        true => all_matching(&request).await?,
+        false => request.form.all("jid").into_iter().map(str::to_owned).collect(),
+    };
+    if accounts.is_empty() {
+        return Err(Refusal::new(
+            StatusCode::UNPROCESSABLE_ENTITY,
+            t("No account is selected. Go back, and tick some."),
+        ));
+    }
+    show(&request, read_change(&request, accounts)?, None).await
+}
+
+async fn run(request: PageRequest) -> Answer {
+    let accounts = request.form.raw("accounts").split_whitespace().map(str::to_owned);
+    let change = read_change(&request, accounts.collect())?;
+    let count = change.accounts.len();
+    if change.action == BulkAction::Delete && request.form.get("confirm") != count.to_string() {
+        let error = OpsError::Field(text!("type {count} to confirm"));
+        return show(&request, change, Some(Err(error))).await;
+    }
+    match request.call(change.clone()).await {
+        Ok(result) if result.skipped.is_empty() && result.remaining.is_empty() => {
+            let notice = n(
+                "{0} account was changed.|{0} accounts were changed.",
+                result.changed as u64,
+            );
+            Ok(request.done_saying(&ListQuery::of(&request.form).url(&[]), &notice))
+        }
+        Ok(result) => {
+            let accounts = result.remaining.clone();
+            show(&request, ChangeAccounts { accounts, ..change }, Some(Ok(result))).await
+        }
+        Err(error) => show(&request, change, Some(Err(error))).await,
+    }
+}
+
+/// The addresses on all pages of the list, if a form can hold them.
+async fn all_matching(request: &PageRequest) -> Result<Vec<String>, Refusal> {
+    let (params, mut addresses, mut next) = (ListQuery::of(&request.form), Vec::new(), Some(String::new()));
+    while let Some(after) = next {
+        let found = request.call(params.search(ops::Page::after(&after, PAGE_MAX))).await?;
+        addresses.extend(found.accounts.into_iter().map(|account| account.jid));
+        let bytes = address("", &[("accounts", &addresses.join(" "))]).len();
+        if found.is_cut || found.total.max(addresses.len()) > BULK_ACCOUNTS_MAX || bytes > ADDRESSES_BYTES_MAX {
+            let why = t("These are too many accounts for the console. Narrow the list, or run hearth account bulk.");
+            return Err(Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, why));
+        }
+        next = found.next;
+    }
+    Ok(addresses)
+}
+
+fn read_change(request: &PageRequest, accounts: Vec<String>) -> Result<ChangeAccounts, Refusal> {
+    let form = &request.form;
+    let action = ACTIONS
+        .into_iter()
+        .find(|(action, _)| action.word() == form.raw("action"));
+    let (action, _) = action.ok_or_else(|| Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, t("Choose an action.")))?;
+    Ok(ChangeAccounts {
+        action,
+        accounts,
+        group: form.get("target-group"),
+        reason: Some(form.get("reason")).filter(|reason| !reason.is_empty()),
+    })
+}
+
+async fn show(
+    request: &PageRequest,
+    change: ChangeAccounts,
+    result: Option<Result<ChangedAccounts, OpsError>>,
+) -> Answer {
+    let (result, wrong) = result
+        .transpose()
+        .map_or_else(|error| (None, Some(error)), |result| (result, None));
+    let jids: Vec<String> = change.accounts.iter().take(NAMED_MAX).cloned().collect();
+    let mut people = request.call(ListPeople { jids: jids.clone() }).await?;
+    let (_, label) = ACTIONS
+        .into_iter()
+        .find(|(action, _)| *action == change.action)
+        .unwrap_or(ACTIONS[0]);
+    let host = Some(request.form.get("host")).filter(|host| !host.is_empty());
+    let page = Page {
+        frame: request.frame(label.translate()).await,
+        params: ListQuery::of(&request.form),
+        named: jids.iter().filter_map(|jid| people.remove(jid)).collect(),
+        groups: request.call(ListGroupNames { host }).await?,
+        error: wrong.as_ref().map(translate_message),
+        label,
+        change,
+        result,
+    };
+    Ok(rendered_with(&page, wrong.as_ref()))
+}
+
+impl Page {
+    fn list_url(&self) -> String {
+        self.params.url(&[])
+    }
+}

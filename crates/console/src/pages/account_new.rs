@@ -1,0 +1,132 @@
+//! `/accounts/new`: the form for a new account.
+
+use askama::Template;
+use axum::{http::StatusCode, response::IntoResponse};
+use ops::{
+    Operation as _, OpsError,
+    accounts::{AddAccount, CheckNewAccount},
+    hosts::ListDomains,
+};
+
+use super::new_password;
+use crate::{
+    error_page::{self, rendered},
+    frame::Frame,
+    language::{Label, filters, t, translate_message},
+    page_request::{Answer, PageRequest},
+    routes::Route,
+};
+
+pub(crate) fn routes() -> Vec<Route> {
+    vec![
+        Route::get("/accounts/new", AddAccount::NEEDS, new),
+        Route::post("/accounts/new", AddAccount::NEEDS, add),
+    ]
+}
+
+#[derive(Template)]
+#[template(path = "account_new.html")]
+struct NewPage {
+    frame: Frame,
+    hosts: Vec<String>,
+    host: String,
+    name: String,
+    full_name: String,
+    email: String,
+    name_error: Option<String>,
+    /// Whether to show the checkbox that allows a look-alike name.
+    looks_like_another: bool,
+    is_allowed: bool,
+    password_error: Option<String>,
+    error: Option<String>,
+}
+
+/// The form for a new account.
+async fn new(request: PageRequest) -> Answer {
+    show_new(&request, FormErrors::default()).await
+}
+
+/// Creates the account.
+async fn add(request: PageRequest) -> Answer {
+    let form = &request.form;
+    let jid = format!("{}@{}", form.get("name"), form.get("host"));
+    let allow_lookalike = !form.raw("lookalike").is_empty();
+    let check = |password| {
+        request.call(CheckNewAccount {
+            jid: jid.clone(),
+            password,
+            allow_lookalike,
+        })
+    };
+    let password = new_password::read(form);
+    let account = AddAccount {
+        jid: jid.clone(),
+        password: password.clone(),
+        full_name: form.get("full_name"),
+        email: form.get("email"),
+        allow_lookalike,
+        is_administrator: false,
+    };
+    match request.call(account).await {
+        Ok(_) => new_password::done(&request, &jid, &password, Label("The account was created.")).await,
+        Err(error) => {
+            // If the name is wrong, the password was not checked yet.
+            let errors = [Some(error), check(password).await?.password].into_iter().flatten();
+            show_new(&request, FormErrors::of(errors)).await
+        }
+    }
+}
+
+/// Reasons why the account was not created, by the place on the page where they are shown.
+#[derive(Default)]
+struct FormErrors {
+    name: Option<OpsError>,
+    password: Option<String>,
+    other: Option<OpsError>,
+}
+
+impl FormErrors {
+    fn of(errors: impl IntoIterator<Item = OpsError>) -> Self {
+        let mut sorted = Self::default();
+        for error in errors {
+            match error {
+                OpsError::Password(_) => sorted.password = Some(translate_message(&error)),
+                OpsError::Exists(_)
+                | OpsError::InSource(_)
+                | OpsError::Reserved(_)
+                | OpsError::LooksLike { .. }
+                | OpsError::NoAccountAddress(_)
+                | OpsError::NoHost { .. } => sorted.name = Some(error),
+                _ => sorted.other = Some(error),
+            }
+        }
+        sorted
+    }
+
+    fn status(&self) -> StatusCode {
+        match (&self.other, &self.name, &self.password) {
+            (Some(error), ..) => error_page::status(error),
+            (None, None, None) => StatusCode::OK,
+            _ => StatusCode::UNPROCESSABLE_ENTITY,
+        }
+    }
+}
+
+async fn show_new(request: &PageRequest, errors: FormErrors) -> Answer {
+    let hosts = request.call(ListDomains).await?;
+    let (status, is_allowed) = (errors.status(), !request.form.raw("lookalike").is_empty());
+    let page = NewPage {
+        frame: request.frame(t("New account")).await,
+        hosts,
+        host: request.form.get("host"),
+        name: request.form.get("name"),
+        full_name: request.form.get("full_name"),
+        email: request.form.get("email"),
+        looks_like_another: is_allowed || matches!(errors.name, Some(OpsError::LooksLike { .. })),
+        is_allowed,
+        name_error: errors.name.map(translate_message),
+        password_error: errors.password,
+        error: errors.other.map(translate_message),
+    };
+    Ok((status, rendered(&page)).into_response())
+}

@@ -1,0 +1,118 @@
+//! The person behind an account: real name, email address and picture. All three are in its vCard.
+
+use std::collections::{BTreeMap, HashMap};
+
+use protocol::{Element, ns, stream::tree, xep::avatar::Avatar};
+use storage::{AccountFilter, NewCard};
+
+use super::{Account, list::Cards};
+use crate::{PAGE_MAX, operation::prelude::*};
+
+/// Maximum length of a real name or an email address, in bytes.
+const NAME_BYTES_MAX: usize = 254;
+/// Media types of pictures that cannot contain scripts.
+const PICTURE_TYPES: [&str; 4] = ["image/png", "image/jpeg", "image/gif", "image/webp"];
+
+/// Read the accounts with these addresses, for a page that names them. Unknown ones are left out, and those at hosts that
+/// the actor may not access.
+#[derive(Debug, Default)]
+pub struct ListPeople {
+    /// Bare or full JIDs in their prepared form. Only the first 499 count.
+    pub jids: Vec<String>,
+}
+
+impl Operation for ListPeople {
+    const NAME: &str = "account.people";
+    const NEEDS: Needs = Needs::Login;
+    /// The accounts by their bare JIDs.
+    type Output = HashMap<String, Account>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
+        let mut by_host: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for jid in self.jids.iter().take(PAGE_MAX as usize) {
+            if let Some((name, domain)) = jid.split('/').next().and_then(|bare| bare.split_once('@')) {
+                by_host.entry(domain).or_default().push(name.to_owned());
+            }
+        }
+        let mut people = HashMap::new();
+        for (domain, names) in by_host {
+            let Some(host) = cx
+                .storage
+                .hosts()
+                .find(domain)
+                .await?
+                .filter(|_| cx.actor.reaches(domain))
+            else {
+                continue;
+            };
+            let filter = AccountFilter {
+                among: Some(names),
+                ..AccountFilter::default()
+            };
+            let stored = cx.storage.accounts().list(host, &filter, PAGE_MAX).await?;
+            let cards = Cards::read(cx, &stored).await?;
+            let accounts = stored.iter().map(|account| Account::of(cx, domain, account, &cards));
+            people.extend(accounts.map(|account| (account.jid.clone(), account)));
+        }
+        Ok(people)
+    }
+}
+
+/// Read the picture in an account's vCard.
+#[derive(Debug, Default)]
+pub struct ShowPicture {
+    /// Bare JID of the account.
+    pub jid: String,
+}
+
+impl Operation for ShowPicture {
+    const NAME: &str = "account.picture";
+    const NEEDS: Needs = Needs::Login;
+    /// Media type and content. `None` if there is no picture, or if it is of a type that could contain scripts.
+    type Output = Option<(&'static str, Vec<u8>)>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
+        let xml = cx.storage.vcards().get(cx.account(&self.jid).await?.account.id).await?;
+        let card = xml.and_then(|xml| tree::parse(&xml, "").ok());
+        Ok(card.as_ref().and_then(Avatar::of_vcard).and_then(|avatar| {
+            let kind = PICTURE_TYPES.into_iter().find(|kind| *kind == avatar.kind)?;
+            Some((kind, avatar.image))
+        }))
+    }
+}
+
+/// The first vCard of an account. `None` if both texts are empty.
+pub(crate) fn new_card(full_name: &str, email: &str) -> Result<Option<NewCard>, OpsError> {
+    let (full_name, email) = (full_name.trim(), email.trim());
+    for (field, text) in [("full_name", full_name), ("email", email)] {
+        if text.len() > NAME_BYTES_MAX
+            || text.contains(|it: char| it.is_control() || matches!(it, '\u{fffe}' | '\u{ffff}'))
+        {
+            let why = text!(
+                "a name or an email address has one line of at most {max} bytes",
+                max = NAME_BYTES_MAX
+            );
+            return Err(OpsError::invalid(field, why));
+        }
+    }
+    let has_parts = email
+        .split_once('@')
+        .is_some_and(|(name, domain)| !name.is_empty() && !domain.is_empty());
+    if !email.is_empty() && (!has_parts || email.contains(' ')) {
+        return Err(OpsError::invalid(
+            "email",
+            text!("write an email address such as alice@example.org"),
+        ));
+    }
+    let element = |name: &str| Element::new(name, ns::VCARD);
+    let parts = [
+        (!full_name.is_empty()).then(|| element("FN").text(full_name)),
+        (!email.is_empty()).then(|| element("EMAIL").child(element("USERID").text(email))),
+    ];
+    let parts: Vec<Element> = parts.into_iter().flatten().collect();
+    Ok((!parts.is_empty()).then(|| NewCard {
+        xml: element("vCard").children_from(parts).to_xml().into_bytes(),
+        full_name: full_name.to_owned(),
+        email: email.to_owned(),
+    }))
+}

@@ -1,0 +1,155 @@
+//! The pages of the console do not read all accounts. The work is counted in steps of SQLite's virtual machine.
+#![allow(clippy::unwrap_used)]
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use super::*;
+use crate::db::Connection;
+use crate::{GroupConfig, Options, RegistrationFilter, Storage};
+
+/// Steps between two calls of the counter.
+const STEPS: i32 = 100;
+
+/// Adds the accounts with these numbers. Every second one has never logged in. Some of the first ones are locked, in
+/// a group, or from a source.
+async fn fill(storage: &Storage, host: HostId, [from, to]: [i64; 2]) {
+    const ACCOUNTS: &str = "WITH RECURSIVE n(i) AS (SELECT ? UNION ALL SELECT i + 1 FROM n WHERE i < ?) \
+        INSERT INTO accounts (id, host_id, localpart, created_at, last_login, locked, in_directory) \
+        SELECT i, ?, printf('u%06d', i), i, NULLIF(i % 2 * i, 0), i < 70, i < 90 FROM n";
+    const CARDS: &str = "INSERT INTO vcards (account_id, xml) SELECT id, '' FROM accounts WHERE id >= ?";
+    const NAMES: &str = "INSERT INTO vcard_names SELECT id, '', '', '', '', 'ann', printf('l%06d', id), '', localpart \
+        FROM accounts WHERE id >= ?";
+    let accounts = storage.accounts();
+    accounts
+        .db
+        .execute(ACCOUNTS, args![from, to, host.get()])
+        .await
+        .unwrap();
+    for sql in [CARDS, NAMES] {
+        accounts.db.execute(sql, args![from]).await.unwrap();
+    }
+    accounts.store_count(host).await.unwrap();
+}
+
+fn filters(group: GroupNumber) -> Vec<AccountFilter> {
+    let changes: [&dyn Fn(&mut AccountFilter); 13] = [
+        &|_| {},
+        &|it| it.is_locked = true,
+        &|it| it.login = Some(LoginFilter::Never),
+        &|it| it.login = Some(LoginFilter::NotSince(crate::time(15_000))),
+        &|it| it.group = Some(group),
+        &|it| it.source = Some("ldap".to_owned()),
+        &|it| it.source = Some(String::new()),
+        &|it| it.among = Some(vec!["u000007".to_owned()]),
+        &|it| it.prefix = "u00001".to_owned(),
+        &|it| (it.text, it.is_text_at_start) = ("l00007".to_owned(), true),
+        &|it| (it.text, it.is_text_at_start) = ("ann".to_owned(), true),
+        &|it| (it.text, it.is_text_at_start) = ("nobody".to_owned(), true),
+        &|it| (it.login, it.is_locked) = (Some(LoginFilter::Never), true),
+    ];
+    let filters = changes.map(|change| {
+        let mut filter = AccountFilter::default();
+        change(&mut filter);
+        filter
+    });
+    filters.into()
+}
+
+/// Reads what the pages read. Returns the steps of each read.
+async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &AtomicU64) -> Vec<(String, u64)> {
+    let (accounts, mut found) = (storage.accounts(), Vec::new());
+    let mut note = |name: String| found.push((name, steps.swap(0, Ordering::Relaxed)));
+    steps.store(0, Ordering::Relaxed);
+    for filter in filters(group) {
+        accounts.count_matching(host, &filter).await.unwrap();
+        note(format!("count of {filter:?}"));
+        for order in [AccountOrder::Name, AccountOrder::Made, AccountOrder::LastLogin] {
+            let mut filter = AccountFilter {
+                order,
+                ..filter.clone()
+            };
+            for is_descending in [false, true] {
+                // The newest accounts do not pass this filter, and a list that begins with them has to read them.
+                if is_descending && matches!(filter.login, Some(LoginFilter::NotSince(_))) {
+                    continue;
+                }
+                (filter.is_descending, filter.after) = (is_descending, None);
+                let page = accounts.list(host, &filter, 51).await.unwrap();
+                filter.after = page.last().map(|last| filter.cursor(last));
+                accounts.list(host, &filter, 51).await.unwrap();
+                note(format!("two pages of {filter:?}"));
+            }
+        }
+    }
+    accounts.recent_count(host).await.unwrap();
+    note("number of accounts".to_owned());
+    accounts.count_locked(host).await.unwrap();
+    note("number of locked accounts".to_owned());
+    storage.groups().members(group, "", "", 51).await.unwrap();
+    note("members".to_owned());
+    storage
+        .failed_logins()
+        .count_last_hour(Some(host), storage.now())
+        .await
+        .unwrap();
+    note("failed logins".to_owned());
+    storage.administrators().list().await.unwrap();
+    note("administrators".to_owned());
+    for only in [None, Some(host)] {
+        let filter = RegistrationFilter {
+            host: only,
+            ..RegistrationFilter::default()
+        };
+        accounts.registrations(&filter, 51).await.unwrap();
+        note(format!("{filter:?}"));
+    }
+    storage.files().usage(host).await.unwrap();
+    note("space of files".to_owned());
+    found
+}
+
+#[tokio::test]
+async fn the_work_for_a_page_does_not_grow_with_the_number_of_accounts() {
+    let storage = Storage::open(&Options::new("sqlite::memory:")).await.unwrap();
+    let host = storage.hosts().add("example.org").await.unwrap();
+    fill(&storage, host, [1, 25_000]).await;
+    let groups = storage.groups();
+    groups.create(host, "staff", &GroupConfig::default()).await.unwrap();
+    let group = groups.get(host, "staff").await.unwrap().unwrap().number;
+    groups
+        .add_members(group, &[7, 8, 24_000].map(AccountId::new))
+        .await
+        .unwrap();
+
+    let steps = Arc::new(AtomicU64::new(0));
+    let mut pooled = storage.accounts().db.pool.acquire().await.unwrap();
+    let Connection::Sqlite(connection) = pooled.connection() else {
+        unreachable!("the database is SQLite")
+    };
+    let counter = Arc::clone(&steps);
+    connection
+        .lock_handle()
+        .await
+        .unwrap()
+        .set_progress_handler(STEPS, move || {
+            counter.fetch_add(1, Ordering::Relaxed);
+            true
+        });
+    drop(pooled);
+
+    let before = measure(&storage, host, group, &steps).await;
+    fill(&storage, host, [25_001, 100_000]).await;
+    let after = measure(&storage, host, group, &steps).await;
+    assert!(before[0].1 > 100, "steps are counted");
+    // A read of all accounts takes at least 750 units more.
+    let grown: Vec<_> = before
+        .iter()
+        .zip(&after)
+        .filter(|(before, after)| after.1 > before.1 + 100)
+        .collect();
+    assert!(grown.is_empty(), "{grown:#?}");
+    assert_eq!(storage.accounts().recent_count(host).await.unwrap(), 100_000);
+}
