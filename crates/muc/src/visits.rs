@@ -6,7 +6,10 @@ use std::{sync::Arc, time::Duration};
 use limits::{Batcher, Batches, Bound, Limit, Unit};
 use router::Context;
 use storage::{RoomNumber, RoomVisitor, RoomVisitors, StorageError, VisitorsChange};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use crate::occupants::{Occupant, Occupants};
 
@@ -31,7 +34,10 @@ pub(crate) const UNWRITTEN: Limit = Limit {
 
 /// Changes of all rooms on this node that are not stored yet. Clones share them.
 #[derive(Clone)]
-pub(crate) struct VisitLog(Batcher<VisitorsChange>);
+pub(crate) struct VisitLog(Batcher<Unwritten>);
+
+/// A change, and a receiver that tells its room when it is dropped.
+type Unwritten = (VisitorsChange, watch::Receiver<()>);
 
 /// Occupants of one room, as they were recorded.
 pub(crate) struct Visits {
@@ -40,6 +46,8 @@ pub(crate) struct Visits {
     recorded: Option<Arc<Occupants>>,
     /// Time of the next confirmation that they are there.
     confirm_at: Instant,
+    /// Has a receiver for each change that is not written yet.
+    unwritten: watch::Sender<()>,
 }
 
 impl Visits {
@@ -48,6 +56,7 @@ impl Visits {
             log: log.clone(),
             recorded: None,
             confirm_at: Instant::now(),
+            unwritten: watch::Sender::new(()),
         }
     }
 
@@ -68,11 +77,23 @@ impl Visits {
         let (at, mut writer) = (cx.storage().now(), None);
         for users in changes {
             let bytes = CHANGE_BYTES + size(&users);
-            writer = writer.or(self.log.0.add(VisitorsChange { room, at, users }, bytes));
+            writer = writer.or(self
+                .log
+                .0
+                .add((VisitorsChange { room, at, users }, self.unwritten.subscribe()), bytes));
         }
         if let Some(batches) = writer {
             cx.spawn(write(batches, cx.clone()));
         }
+    }
+
+    /// Records that everybody has left a room that ends. The future completes when all changes of the room are written.
+    pub(crate) fn end(&mut self, cx: &Context, room: RoomNumber) -> impl Future<Output = ()> + use<> {
+        if self.recorded.is_some() {
+            self.update(cx, room, &Arc::default());
+        }
+        let Self { unwritten, .. } = std::mem::replace(self, Self::new(&self.log));
+        async move { unwritten.closed().await }
     }
 
     /// Records nothing until the next update, which begins anew.
@@ -87,9 +108,12 @@ impl Default for VisitLog {
     }
 }
 
-async fn write(mut batches: Batches<VisitorsChange>, cx: Context) {
-    while let Some(changes) = batches.next() {
-        if let Err(error) = store(&cx, &changes).await {
+async fn write(mut batches: Batches<Unwritten>, cx: Context) {
+    while let Some(batch) = batches.next() {
+        let (changes, receivers): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
+        let stored = store(&cx, &changes).await;
+        drop(receivers);
+        if let Err(error) = stored {
             tracing::warn!(target: "muc", %error, "could not store who was in chat rooms");
             sleep(RETRY_DELAY).await;
         } else if !batches.is_empty() {

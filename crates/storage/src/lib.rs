@@ -186,7 +186,8 @@ pub use registrations::{NewRegistration, Registration, RegistrationFilter, Regis
 pub use reported_warnings::ReportedWarnings;
 pub use reports::{Report, Reports, SentReport};
 pub use rooms::{
-    DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange,     RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
+    DestroyedRoom, FoundRoom, GroupAffiliations, GroupBookmark, GroupRoom, ListedRoom, OccupantsChange, PastRoom,
+    RoomAffiliation, RoomConfig, RoomFilter, RoomGroup, RoomHat, RoomList, RoomListUsage, RoomNumber, RoomOccupant,
     RoomOrder, RoomService, RoomServiceConfig, RoomVisit, RoomVisitor, RoomVisitors, Rooms, StoredRoom, VisitFilter,
     VisitorsChange, WebhookRoom,
 };

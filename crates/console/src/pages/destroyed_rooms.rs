@@ -3,7 +3,7 @@
 use askama::Template;
 use ops::{
     Operation as _, OpsError,
-    rooms::{DestroyedRoom, DestroyedRoomPage, ListDestroyedRooms, ReleaseRoom},
+    rooms::{DestroyedRoom, DestroyedRoomPage, FindPastRooms, ListDestroyedRooms, PastRoom, ReleaseRoom},
 };
 
 use crate::{
@@ -30,6 +30,8 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     rooms: Vec<DestroyedRoom>,
+    /// Rooms whose visits are still kept, for those who may see them.
+    past: Vec<PastRoom>,
     paging: Paging,
     error: Option<String>,
 }
@@ -65,10 +67,22 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
             page: request.page("after", PAGE),
         })
         .await?;
+    let mut past = Vec::new();
+    if request.may::<FindPastRooms>() {
+        let (host, text) = (Some(host.clone()), String::new());
+        past = request
+            .call(FindPastRooms {
+                host,
+                text,
+                limit: PAGE,
+            })
+            .await?;
+    }
     let url = |after: &str| address(PATH, &[("host", host.as_str()), ("after", after)]);
     let page = Page {
         frame: request.frame(t("Destroyed chat rooms")).await,
         rooms,
+        past,
         paging: request.paging("after", PAGE, next, url),
         error: wrong.as_ref().map(translate_message),
         hosts,

@@ -28,7 +28,9 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "room_visits.html")]
 struct Page {
     frame: Frame,
-    nav: RoomNav,
+    /// `None` if the room has ended.
+    nav: Option<RoomNav>,
+    path: String,
     /// Contents of the search form.
     with: String,
     since: String,
@@ -39,6 +41,11 @@ struct Page {
 
 /// Visits per page.
 const PAGE: u32 = 100;
+
+/// Path of the page for a room.
+pub(super) fn path(room: &str) -> String {
+    format!("{}/visits", super::room::path(room))
+}
 
 async fn page(request: PageRequest) -> Answer {
     show(&request, None, None).await
@@ -71,9 +78,14 @@ async fn search(request: PageRequest) -> Answer {
 }
 
 async fn show(request: &PageRequest, found: Option<VisitPage>, wrong: Option<OpsError>) -> Answer {
-    let nav = RoomNav::find(request, "/visits").await?;
+    let room = request.param("room");
+    let nav = match RoomNav::find(request, "/visits").await {
+        Err(OpsError::NoRoom(_)) => None,
+        found => Some(found?),
+    };
     let page = Page {
-        frame: request.frame(&nav.room.jid).await,
+        frame: request.frame(room).await,
+        path: path(room),
         nav,
         with: request.form.get("with"),
         since: request.form.get("since"),

@@ -5,14 +5,15 @@ use ops::{
     Operation as _, OpsError,
     accounts::FindAccounts,
     properties::ListProperties,
-    rooms::{ListRooms, RoomPage},
+    rooms::{FindPastRooms, ListRooms, RoomPage},
     sessions::{FilterSessions, SessionFilter},
 };
 
-use super::{account, property, room, session, settings};
+use super::{account, property, room, room_visits, session, settings};
 use crate::{
     error_page::rendered,
     fields::address,
+    format,
     frame::Frame,
     language::{Label, filters, t, t1},
     menu,
@@ -67,6 +68,9 @@ async fn find(request: &PageRequest, text: &str) -> Result<Vec<Section>, OpsErro
         rooms(request, text).await?,
         sessions(request, text).await?,
     ];
+    if request.may::<FindPastRooms>() {
+        sections.push(past_rooms(request, text).await?);
+    }
     if request.may::<ListProperties>() {
         sections.push(found_settings(request, text).await?);
     }
@@ -134,6 +138,24 @@ async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
             about: String::new(),
             path: Some(address("/rooms", &[("text", text)])),
         }),
+    })
+}
+
+async fn past_rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
+    let search = FindPastRooms {
+        host: None,
+        text: text.to_owned(),
+        limit: HITS,
+    };
+    let hits = request.call(search).await?.into_iter().map(|room| Hit {
+        path: Some(room_visits::path(&room.jid)),
+        about: t1("last visit on {0}", format::day(&room.left_at)),
+        label: room.jid,
+    });
+    Ok(Section {
+        title: Label("Visits of rooms that have ended"),
+        hits: hits.collect(),
+        more: None,
     })
 }
 

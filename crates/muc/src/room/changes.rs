@@ -79,9 +79,11 @@ impl Room {
     }
 
     /// Deletes the messages of the destroyed room. There may be millions, so nobody waits for it.
-    fn clear(&self, number: RoomNumber) {
-        let storage = self.cx.storage().clone();
+    fn clear(&mut self, number: RoomNumber) {
+        let (storage, visits_written) = (self.cx.storage().clone(), self.visits.end(&self.cx, number));
         self.cx.spawn(async move {
+            // Visits can be written only while the room has its row.
+            visits_written.await;
             if let Err(error) = storage.rooms().clear(number).await {
                 tracing::warn!(
                     target: "muc", %error,

@@ -1,11 +1,12 @@
 //! Record of who was in a room, and when.
 
-use storage::VisitFilter;
+use storage::{RoomService, VisitFilter};
 
-use super::find_room;
+use super::{locate_room, services::domains_of};
 use crate::{accounts::searched_address, lookup::logged_address, operation::prelude::*};
 
-/// List who was in a room, the latest first. Only owners may do this, and it is recorded in the audit log.
+/// List who was in a room, the latest first, also after the room has ended. Only owners may do this,
+/// and it is recorded in the audit log.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct SearchVisits {
     /// Address of the chat room.
@@ -45,6 +46,9 @@ pub struct Visit {
     pub entered_at: Timestamp,
     /// Time of leaving. None: the person is still there.
     pub left_at: Option<Timestamp>,
+    /// Whether the room has ended since. A later room may have its address.
+    #[serde(default)]
+    pub has_room_ended: bool,
 }
 
 impl Operation for SearchVisits {
@@ -62,7 +66,8 @@ impl Operation for SearchVisits {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<VisitPage, OpsError> {
-        let (size, found) = (Page::size_of(self.limit)?, find_room(cx, &self.room).await?);
+        let (size, (jid, service)) = (Page::size_of(self.limit)?, locate_room(cx, &self.room).await?);
+        let (rooms, name) = (cx.storage.rooms(), jid.local().unwrap_or_default());
         let filter = VisitFilter {
             jid: searched_address(&self.with)?
                 .map(|jid| jid.bare_str().to_owned())
@@ -71,17 +76,76 @@ impl Operation for SearchVisits {
             until: self.until,
             before: self.before.map(|id| parse_id(&id, "before")).transpose()?,
         };
-        let mut stored = cx.storage.rooms().visits(found.number(), &filter, size + 1).await?;
+        let mut stored = rooms.visits(service.clone(), name, &filter, size + 1).await?;
+        if stored.is_empty()
+            && rooms.find(service.clone(), name).await?.is_none()
+            && rooms
+                .visits(service, name, &VisitFilter::default(), 1)
+                .await?
+                .is_empty()
+        {
+            return Err(OpsError::NoRoom(jid));
+        }
         let next = cut_page(&mut stored, size).map(|visit| visit.id.to_string());
         let visits = stored.into_iter().map(|visit| Visit {
             jid: visit.visitor.jid,
             nick: visit.visitor.nick,
             entered_at: visit.entered_at,
             left_at: visit.left_at,
+            has_room_ended: visit.has_room_ended,
         });
         Ok(VisitPage {
             visits: visits.collect(),
             next,
         })
+    }
+}
+
+/// Find the rooms that have ended and whose visits are still kept, the last visited first.
+#[derive(Debug, Default)]
+pub struct FindPastRooms {
+    /// The host. Default: all hosts.
+    pub host: Option<String>,
+    /// Part of the room's name, or its address. Empty: all.
+    pub text: String,
+    /// Maximum number of rooms, 1 to 499.
+    pub limit: u32,
+}
+
+/// A room that has ended.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PastRoom {
+    /// Its address.
+    pub jid: String,
+    /// End of its last visit.
+    pub left_at: Timestamp,
+}
+
+impl Operation for FindPastRooms {
+    const NAME: &str = "room.past.find";
+    const NEEDS: Needs = SearchVisits::NEEDS;
+    type Output = Vec<PastRoom>;
+
+    async fn run(self, cx: Call<'_>) -> Result<Vec<PastRoom>, OpsError> {
+        let (size, only) = (
+            Page::size_of(Some(self.limit))?,
+            cx.only_host(self.host.as_deref()).await?,
+        );
+        let text = self.text.split('@').next().unwrap_or_default().trim().to_lowercase();
+        let (mut hosts, mut found) = (cx.storage.hosts().list().await?, Vec::new());
+        hosts.retain(|host| only.is_none_or(|only| host.id == only));
+        for host in hosts {
+            for room in cx.storage.rooms().past_rooms(host.id, &text, size).await? {
+                let (subdomain, name) = RoomService::split_key(&room.key);
+                let domain = domains_of(cx, &host).find(|(_, service)| service.subdomain == subdomain);
+                found.extend(domain.map(|(domain, _)| PastRoom {
+                    jid: format!("{name}@{domain}"),
+                    left_at: room.left_at,
+                }));
+            }
+        }
+        found.sort_by_key(|room| std::cmp::Reverse(room.left_at));
+        found.truncate(size as usize);
+        Ok(found)
     }
 }

@@ -8,10 +8,10 @@ use ops::{
     Actor, OpsError, Page, Role, Services,
     accounts::MessageSearch,
     rooms::{
-        Affiliation, ConfigureRoom, CreateRoom, DeleteRoomArchive, DestroyRoom, KickOccupant, ListAffiliations,
-        ListOccupants, ListRoomGroups, ListRooms, NoRooms, Occupancy, RetractMessage, Room, RoomAnswer, RoomControl,
-        RoomFuture, RoomOrder, RoomSettingKind, SearchRoomArchive, SearchVisits, SetAffiliation, SetRoomGroup,
-        ShowRoom, ShowRoomArchive, ShowRoomSettings,
+        Affiliation, ConfigureRoom, CreateRoom, DeleteRoomArchive, DestroyRoom, FindPastRooms, KickOccupant,
+        ListAffiliations, ListOccupants, ListRoomGroups, ListRooms, NoRooms, Occupancy, RetractMessage, Room,
+        RoomAnswer, RoomControl, RoomFuture, RoomOrder, RoomSettingKind, SearchRoomArchive, SearchVisits,
+        SetAffiliation, SetRoomGroup, ShowRoom, ShowRoomArchive, ShowRoomSettings,
     },
 };
 use protocol::{Element, IqType, Jid, xep::data_forms::Form};
@@ -913,4 +913,40 @@ async fn owners_of_the_server_see_who_was_in_a_room() {
     };
     let entries = fixture.storage().audit().list(&filter, 10).await.unwrap();
     assert_eq!(entries.len(), 4, "{entries:?}");
+}
+
+#[tokio::test]
+async fn visits_outlast_a_temporary_room() {
+    let fixture = Fixture::open().await;
+    let mut bob = fixture.bob_enters(PARK).await;
+    bob.sends(&format!("<presence type='unavailable' to='{PARK}/bob'/>"))
+        .await;
+    let shown = fixture.call(&local(), ShowRoom { room: PARK.to_owned() }).await;
+    assert!(matches!(shown, Err(OpsError::NoRoom(_))), "{shown:?}");
+    // A later room takes the address.
+    fixture.create(PARK, "").await;
+
+    let search = |room: &str| SearchVisits {
+        room: room.to_owned(),
+        ..SearchVisits::default()
+    };
+    let visits = fixture.call(&local(), search(PARK)).await.unwrap().visits;
+    let visits: Vec<_> = visits
+        .iter()
+        .map(|it| (&*it.jid, it.left_at.is_some(), it.has_room_ended))
+        .collect();
+    assert_eq!(visits, [("bob@localhost", true, true)]);
+    let find = FindPastRooms {
+        host: None,
+        text: "PAR".to_owned(),
+        limit: 9,
+    };
+    assert_eq!(fixture.call(&local(), find).await.unwrap()[0].jid, PARK);
+    let owner_of_the_room = fixture.call(&administrator(ALICE, Role::User), search(PARK)).await;
+    assert!(
+        matches!(owner_of_the_room, Err(OpsError::Denied { .. })),
+        "{owner_of_the_room:?}"
+    );
+    let unknown = fixture.call(&local(), search(OTHER)).await;
+    assert!(matches!(unknown, Err(OpsError::NoRoom(_))), "{unknown:?}");
 }

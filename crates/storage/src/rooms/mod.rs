@@ -46,7 +46,7 @@ pub(crate) use removal::{forget_account, forget_domain};
 pub use search::{FoundRoom, RoomFilter, RoomOrder};
 use services::of_service;
 pub use services::{RoomService, RoomServiceConfig};
-pub use visits::{RoomVisit, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange};
+pub use visits::{PastRoom, RoomVisit, RoomVisitor, RoomVisitors, VisitFilter, VisitorsChange};
 pub use webhooks::WebhookRoom;
 
 use crate::db::{Db, MAX_JID_BYTES, MAX_PART_BYTES, Row, Sql, Transaction, args, key};

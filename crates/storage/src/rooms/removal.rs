@@ -10,7 +10,7 @@ use super::{DestroyedRoom, RoomNumber, RoomService, Rooms};
 use crate::db::{Sql, Transaction, args};
 use crate::{HostId, Hosts, StorageError};
 
-/// Number of rooms, or of affiliations with a room or visits, that are deleted in one step.
+/// Number of rooms, or of affiliations with a room, that are deleted in one step.
 const BATCH_SIZE: i64 = 100;
 /// Time of the destruction of a room whose address is free. Only its messages have to be deleted.
 pub(super) const ADDRESS_IS_FREE: i64 = i64::MIN;
@@ -50,11 +50,12 @@ impl Rooms {
         Ok(())
     }
 
-    /// Deletes the messages of a destroyed room, and the rest of it if its address is free. Takes long if there are
-    /// many. After an interruption, [`Rooms::delete_remains`] does the rest.
+    /// Deletes the messages of a destroyed room, and the rest of it if its address is free. Its visits are kept.
+    /// Takes long if there are many. After an interruption, [`Rooms::delete_remains`] does the rest.
     #[crate::boxed]
     pub async fn clear(&self, room: RoomNumber) -> Result<(), StorageError> {
         const IS_FREE: &str = "SELECT id FROM rooms WHERE id = ? AND destroyed_at = ?";
+        self.move_visits(room).await?;
         self.log.delete_archived(room.into(), None).await?;
         match self.db.row(IS_FREE, args![room.get(), ADDRESS_IS_FREE]).await? {
             Some(_) => self.delete_without_messages(room).await,
@@ -65,21 +66,12 @@ impl Rooms {
     /// Deletes everything of a destroyed room but its messages. When somebody leaves, hundreds of rooms may end at
     /// once, so others write to the database between the steps.
     async fn delete_without_messages(&self, room: RoomNumber) -> Result<(), StorageError> {
-        const LOCK: Sql = Sql::locking("SELECT id FROM rooms WHERE id = ?");
         const AFFILIATIONS: Sql = Sql::differing(
             "DELETE FROM room_affiliations WHERE (room_id, jid) IN \
              (SELECT room_id, jid FROM room_affiliations WHERE room_id = ? LIMIT ?)",
             "DELETE FROM room_affiliations WHERE room_id = ? LIMIT ?",
         );
-        const VISITS: Sql = Sql::differing(
-            "DELETE FROM room_visits WHERE id IN (SELECT id FROM room_visits WHERE room_id = ? LIMIT ?)",
-            "DELETE FROM room_visits WHERE room_id = ? LIMIT ?",
-        );
-        // Waits until `record_visits` has left the room. Otherwise both would lock the same visits in different orders.
-        self.db.row(LOCK, args![room.get()]).await?;
-        for delete in [AFFILIATIONS, VISITS] {
-            while self.db.execute(delete, args![room.get(), BATCH_SIZE]).await? > 0 {}
-        }
+        while self.db.execute(AFFILIATIONS, args![room.get(), BATCH_SIZE]).await? > 0 {}
         self.db
             .execute("DELETE FROM rooms WHERE id = ?", args![room.get()])
             .await
@@ -132,6 +124,7 @@ impl Rooms {
             let rows = self.db.rows(SOME, args![before, BATCH_SIZE]).await?;
             for row in &rows {
                 let room = RoomNumber(row.int(0)?);
+                self.move_visits(room).await?;
                 self.log.delete_archived(room.into(), None).await?;
                 self.delete_without_messages(room).await?;
                 deleted += 1;

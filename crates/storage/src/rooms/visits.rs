@@ -1,14 +1,16 @@
 //! Visits: who was in a room, and when. Only administrators read them.
+//!
+//! The visits of a room that has ended move to a table of their own, where the address of the room finds them.
 
 use std::{collections::HashMap, time::Duration};
 
 use jiff::Timestamp;
 
-use super::{RoomNumber, Rooms, lock_existing};
-use crate::StorageError;
+use super::{RoomNumber, RoomService, Rooms};
 use crate::db::{Row, Sql, Transaction, args};
+use crate::{HostId, StorageError};
 
-/// Number of old visits that are deleted in one step.
+/// Number of visits that are deleted or moved in one step.
 const DELETE_STEP: i64 = 1000;
 
 /// A person in a room.
@@ -45,7 +47,7 @@ pub enum RoomVisitors {
 /// A visit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RoomVisit {
-    /// ID; a greater one began later.
+    /// Position in the list, for [`VisitFilter::before`]. It is negative in the table for rooms that have ended.
     pub id: i64,
     /// The person.
     pub visitor: RoomVisitor,
@@ -53,6 +55,17 @@ pub struct RoomVisit {
     pub entered_at: Timestamp,
     /// End; `None` while the person is there.
     pub left_at: Option<Timestamp>,
+    /// Whether the room has ended. A later one may have its address.
+    pub has_room_ended: bool,
+}
+
+/// The address of a room that has ended, and whose visits are still kept.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PastRoom {
+    /// Subdomain and localpart: see [`RoomService::split_key`].
+    pub key: String,
+    /// End of its last visit.
+    pub left_at: Timestamp,
 }
 
 /// Selection of a room's visits.
@@ -64,7 +77,7 @@ pub struct VisitFilter {
     pub since: Option<Timestamp>,
     /// Only visits that began before this time.
     pub until: Option<Timestamp>,
-    /// Only visits with a lower ID.
+    /// Only visits that come after the one with this ID in the list.
     pub before: Option<i64>,
 }
 
@@ -72,15 +85,21 @@ impl Rooms {
     /// Interval at which a room confirms who is there. Without that, the visits have ended: the server has stopped.
     pub const VISIT_INTERVAL: Duration = Duration::from_secs(300);
 
-    /// Stores changes of the people in rooms, in one transaction. Those of destroyed rooms are left out.
+    /// Stores changes of the people in rooms, in one transaction. Those of deleted rooms are left out.
     #[crate::boxed]
     pub async fn record_visits(&self, changes: &[VisitorsChange]) -> Result<(), StorageError> {
+        // The last changes of a room come after its destruction.
+        const LOCK: Sql = Sql::of_each(
+            "SELECT id FROM rooms WHERE id = ?",
+            "SELECT id FROM rooms WHERE id = ? FOR KEY SHARE",
+            "SELECT id FROM rooms WHERE id = ? LOCK IN SHARE MODE",
+        );
         // Every transaction locks rooms in the same order, so that two never wait for each other.
         let mut changes: Vec<_> = changes.iter().collect();
         changes.sort_by_key(|change| change.room.get());
         let mut tx = self.db.begin().await?;
         for VisitorsChange { room, at, users } in changes {
-            if !lock_existing(&mut tx, *room).await? {
+            if tx.row(LOCK, args![room.get()]).await?.is_none() {
                 continue;
             }
             match users {
@@ -92,49 +111,135 @@ impl Rooms {
         tx.commit().await
     }
 
-    /// Reads visits of a room, the latest first.
+    /// Reads the visits of the room with this localpart, and then those of earlier rooms with it. The latest come first.
     #[crate::boxed]
     pub async fn visits(
         &self,
-        room: RoomNumber,
+        service: impl Into<RoomService> + Send + 'static,
+        name: &str,
         filter: &VisitFilter,
         limit: u32,
     ) -> Result<Vec<RoomVisit>, StorageError> {
-        const PAGE: &str = "SELECT id, jid, nick, entered_at, seen_at, is_present FROM room_visits \
-                            WHERE room_id = ? AND id < ? AND entered_at < ? \
-                            AND (seen_at >= ? OR is_present = 1 AND seen_at >= ?) AND (? = '' OR jid = ?) \
-                            ORDER BY id DESC LIMIT ?";
-        let (since, jid) = (filter.since.unwrap_or(Timestamp::MIN), filter.jid.as_str());
-        let values = args![
-            room.get(),
-            filter.before.unwrap_or(i64::MAX),
+        const PRESENT: &str = "SELECT v.id, v.jid, v.nick, v.entered_at, v.seen_at, v.is_present, r.destroyed_at \
+                               FROM rooms r JOIN room_visits v ON v.room_id = r.id \
+                               WHERE r.host_id = ? AND r.name = ? AND v.id < ? AND v.entered_at < ? \
+                               AND (v.seen_at >= ? OR v.is_present = 1 AND v.seen_at >= ?) AND (? = '' OR v.jid = ?) \
+                               ORDER BY v.id DESC LIMIT ?";
+        const PAST: &str = "SELECT id, jid, nick, entered_at, left_at FROM past_room_visits \
+                            WHERE host_id = ? AND room_name = ? AND id < ? AND entered_at < ? AND left_at >= ? \
+                            AND (? = '' OR jid = ?) ORDER BY id DESC LIMIT ?";
+        let service = service.into();
+        let (host, key, limit) = (service.host.get(), service.key(name), i64::from(limit));
+        let (key, jid) = (key.as_str(), filter.jid.as_str());
+        let (since, until) = (
+            filter.since.unwrap_or(Timestamp::MIN),
             filter.until.unwrap_or(Timestamp::MAX),
+        );
+        let before = filter.before.unwrap_or(i64::MAX);
+        let values = args![
+            host,
+            key,
+            before,
+            until,
             since,
             crate::earlier(since, CONFIRMATION_TIME),
             jid,
             jid,
-            i64::from(limit),
+            limit
         ];
-        let rows = self.db.rows(PAGE, values).await?;
         let confirmed_since = self.clock.now() - CONFIRMATION_TIME;
-        rows.iter().map(|row| RoomVisit::read(row, confirmed_since)).collect()
+        let mut visits = Vec::new();
+        for row in self.db.rows(PRESENT, values).await? {
+            let visit = RoomVisit::read(&row)?;
+            let has_room_ended = row.maybe_int(6)?.is_some();
+            // A visit that was not confirmed in time has ended.
+            let is_present = row.flag(5)? && !has_room_ended && row.time(4)? >= confirmed_since;
+            let left_at = visit.left_at.filter(|_| !is_present);
+            visits.push(RoomVisit {
+                left_at,
+                has_room_ended,
+                ..visit
+            });
+        }
+        let before = if before < 0 { before.saturating_neg() } else { i64::MAX };
+        let rest = limit - i64::try_from(visits.len()).unwrap_or(limit);
+        for row in self
+            .db
+            .rows(PAST, args![host, key, before, until, since, jid, jid, rest])
+            .await?
+        {
+            let visit = RoomVisit::read(&row)?;
+            visits.push(RoomVisit { id: -visit.id, ..visit });
+        }
+        Ok(visits)
+    }
+
+    /// Finds the rooms of a host that have ended and have visits, by a part of their keys. The last visited come first.
+    #[crate::boxed]
+    pub async fn past_rooms(&self, host: HostId, text: &str, limit: u32) -> Result<Vec<PastRoom>, StorageError> {
+        macro_rules! find {
+            ($position:literal) => {
+                concat!(
+                    "SELECT room_name, MAX(left_at) FROM past_room_visits WHERE host_id = ? AND ",
+                    $position,
+                    "(room_name, ?) > 0 GROUP BY room_name ORDER BY 2 DESC, 1 LIMIT ?"
+                )
+            };
+        }
+        const FIND: Sql = Sql::of_each(find!("instr"), find!("strpos"), find!("INSTR"));
+        let rows = self.db.rows(FIND, args![host.get(), text, i64::from(limit)]).await?;
+        let read = |row: &Row| {
+            Ok(PastRoom {
+                key: row.text(0)?,
+                left_at: row.time(1)?,
+            })
+        };
+        rows.iter().map(read).collect()
+    }
+
+    /// Moves the visits of a destroyed room to those of rooms that have ended. Works in small steps.
+    pub(super) async fn move_visits(&self, room: RoomNumber) -> Result<(), StorageError> {
+        const LOCK: Sql = Sql::locking("SELECT id FROM rooms WHERE id = ?");
+        const LAST: &str =
+            "SELECT MAX(id) FROM (SELECT id FROM room_visits WHERE room_id = ? ORDER BY id LIMIT ?) step";
+        const COPY: &str = "INSERT INTO past_room_visits (host_id, room_name, jid, nick, entered_at, left_at) \
+                            SELECT r.host_id, r.name, v.jid, v.nick, v.entered_at, v.seen_at \
+                            FROM rooms r JOIN room_visits v ON v.room_id = r.id WHERE r.id = ? AND v.id <= ? ORDER BY v.id";
+        const DELETE: &str = "DELETE FROM room_visits WHERE room_id = ? AND id <= ?";
+        loop {
+            let mut tx = self.db.begin().await?;
+            // Waits until `record_visits` has left the room. Otherwise both would lock the same visits in different orders.
+            tx.row(LOCK, args![room.get()]).await?;
+            let last = tx.row(LAST, args![room.get(), DELETE_STEP]).await?;
+            let Some(last) = last.map_or(Ok(None), |row| row.maybe_int(0))? else {
+                return tx.commit().await;
+            };
+            for sql in [COPY, DELETE] {
+                tx.execute(sql, args![room.get(), last]).await?;
+            }
+            tx.commit().await?;
+        }
     }
 
     /// Deletes visits that ended before this time. Returns their number. Works in small
     /// steps, and may be cancelled between them.
     #[crate::boxed]
     pub async fn delete_visits(&self, before: Timestamp) -> Result<u64, StorageError> {
-        const SOME: Sql = Sql::differing(
+        const PRESENT: Sql = Sql::differing(
             "DELETE FROM room_visits WHERE id IN (SELECT id FROM room_visits WHERE seen_at < ? LIMIT ?)",
             "DELETE FROM room_visits WHERE seen_at < ? LIMIT ?",
         );
+        const PAST: Sql = Sql::differing(
+            "DELETE FROM past_room_visits WHERE id IN (SELECT id FROM past_room_visits WHERE left_at < ? LIMIT ?)",
+            "DELETE FROM past_room_visits WHERE left_at < ? LIMIT ?",
+        );
         let mut deleted = 0;
-        loop {
-            match self.db.execute(SOME, args![before, DELETE_STEP]).await? {
-                0 => return Ok(deleted),
-                count => deleted += count,
+        for some in [PRESENT, PAST] {
+            while let count @ 1.. = self.db.execute(some, args![before, DELETE_STEP]).await? {
+                deleted += count;
             }
         }
+        Ok(deleted)
     }
 }
 
@@ -201,9 +306,8 @@ async fn confirm(
 }
 
 impl RoomVisit {
-    /// Reads a row. A visit that was not confirmed since this time has ended.
-    fn read(row: &Row, confirmed_since: Timestamp) -> Result<Self, StorageError> {
-        let (seen_at, is_present) = (row.time(4)?, row.int(5)? != 0);
+    /// Reads a row as a visit of a room that has ended.
+    fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.int(0)?,
             visitor: RoomVisitor {
@@ -211,7 +315,8 @@ impl RoomVisit {
                 nick: row.text(2)?,
             },
             entered_at: row.time(3)?,
-            left_at: (!is_present || seen_at < confirmed_since).then_some(seen_at),
+            left_at: Some(row.time(4)?),
+            has_room_ended: true,
         })
     }
 }

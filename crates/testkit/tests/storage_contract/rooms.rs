@@ -620,7 +620,7 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
     };
     // Seconds at which users entered and left.
     let visits = async |filter: VisitFilter| {
-        let found = rooms.visits(hall, &filter, 10).await.unwrap();
+        let found = rooms.visits(g.host, "hall", &filter, 10).await.unwrap();
         let second = |at: jiff::Timestamp| (at.as_microsecond() - START) / SECOND;
         let visits = found
             .into_iter()
@@ -659,9 +659,35 @@ async fn visits_begin_and_end_with_the_people_in_a_room(g: Fixture) {
 
     assert_eq!(rooms.delete_visits(storage::time(START + 3 * SECOND)).await.unwrap(), 1);
     rooms.destroy(hall, false, None).await.unwrap();
+    record(6, RoomVisitors::Left(person("juliet"))).await;
     rooms.clear(hall).await.unwrap();
-    record(6, RoomVisitors::Entered(person("nurse"))).await;
-    assert!(visits(VisitFilter::default()).await.is_empty());
+    record(7, RoomVisitors::Entered(person("nurse"))).await;
+    let kept = [("juliet".to_owned(), 4, Some(6)), ("juliet".to_owned(), 1, Some(3))];
+    assert_eq!(visits(VisitFilter::default()).await, kept);
+    let past = rooms.past_rooms(g.host, "al", 9).await.unwrap();
+    assert_eq!(
+        (&*past[0].key, past[0].left_at, past.len()),
+        ("hall", storage::time(START + 6 * SECOND), 1)
+    );
+    assert!(rooms.past_rooms(g.host, "%", 9).await.unwrap().is_empty());
+
+    // The pages lead from a later room to the earlier one.
+    let (room, at, users) = (
+        room(&g, "hall").await,
+        storage::time(START + 8 * SECOND),
+        RoomVisitors::Entered(person("romeo")),
+    );
+    rooms
+        .record_visits(&[VisitorsChange { room, at, users }])
+        .await
+        .unwrap();
+    let (mut filter, mut ended) = (VisitFilter::default(), Vec::new());
+    while let Some(visit) = rooms.visits(g.host, "hall", &filter, 1).await.unwrap().pop() {
+        filter.before = Some(visit.id);
+        ended.push(visit.has_room_ended);
+    }
+    assert_eq!(ended, [false, true, true]);
+    assert_eq!(rooms.delete_visits(at).await.unwrap(), 2);
 }
 
 async fn a_visit_whose_end_was_not_stored_ends_before_the_next(g: Fixture) {
@@ -682,7 +708,7 @@ async fn a_visit_whose_end_was_not_stored_ends_before_the_next(g: Fixture) {
         users,
     });
     rooms.record_visits(&changes).await.unwrap();
-    let visits = rooms.visits(hall, &VisitFilter::default(), 10).await.unwrap();
+    let visits = rooms.visits(g.host, "hall", &VisitFilter::default(), 10).await.unwrap();
     let times: Vec<_> = visits.iter().map(|visit| (visit.entered_at, visit.left_at)).collect();
     let at = |n| storage::time(at(n));
     assert_eq!(times, [(at(3), Some(at(4))), (at(1), Some(at(1)))]);
@@ -696,7 +722,7 @@ async fn a_room_is_deleted_while_its_visits_are_recorded(g: Fixture) {
         nick: number.to_string(),
     });
     let users: Vec<RoomVisitor> = users.collect();
-    for _ in 0..3 {
+    for round in 1..=3 {
         let hall = room(&g, "hall").await;
         let change = |users| VisitorsChange {
             room: hall,
@@ -714,8 +740,11 @@ async fn a_room_is_deleted_while_its_visits_are_recorded(g: Fixture) {
         });
         recorded.unwrap();
         deleted.unwrap();
-        let visits = rooms.visits(hall, &VisitFilter::default(), 1).await.unwrap();
-        assert!(visits.is_empty(), "{visits:?}");
+        let visits = rooms
+            .visits(g.host, "hall", &VisitFilter::default(), 400)
+            .await
+            .unwrap();
+        assert_eq!(visits.len(), round * users.len(), "each visit is kept once");
     }
 }
 
