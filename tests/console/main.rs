@@ -82,6 +82,7 @@ mod logs;
 mod manual;
 mod matrix;
 mod pages;
+mod pictures;
 mod published;
 mod registrations;
 mod reports;

@@ -1,5 +1,5 @@
-//! Development tasks: `cargo xtask run`, `verify`, `fix`, `xeps`, `manual`, `test`, `soak`, `cluster`, `web-client`
-//! and `package`.
+//! Development tasks: `cargo xtask run`, `verify`, `fix`, `xeps`, `manual`, `pictures`, `test`, `soak`, `cluster`,
+//! `web-client` and `package`.
 
 mod cluster;
 mod command;
@@ -27,6 +27,7 @@ cargo xtask verify           check formatting, lints, documentation, dependencie
 cargo xtask fix              apply automatic fixes of lints, and format the code
 cargo xtask xeps             update the list of XEPs in the manual and in the DOAP file
 cargo xtask manual           build the manual, which the console then shows at /manual/
+cargo xtask pictures         make the pictures of the README and the manual anew; takes ten minutes
 cargo xtask test [FILTER]…   run all tests, or those whose name, file or crate contains a FILTER; first installs what
                              they need: database servers and a terminal client from Debian (apt, as root or with
                              sudo), everything else in target/tools
@@ -58,6 +59,7 @@ const TASKS: &[&str] = &[
     "fix",
     "xeps",
     "manual",
+    "pictures",
     "test",
     "soak",
     "cluster",
@@ -82,6 +84,7 @@ fn main() -> ExitCode {
         ["fix"] => status(verify::fix()),
         ["xeps"] => status(xeps::write()),
         ["manual"] => status(manual::manual()),
+        ["pictures"] => status(test::pictures()),
         ["test", filters @ ..] => status(test::test(filters)),
         ["soak"] => status(test::soak(None, &[]).and_then(|has_passed| Ok(test::fuzz(&[])? && has_passed))),
         ["soak", "fuzz", targets @ ..] => status(test::fuzz(targets)),

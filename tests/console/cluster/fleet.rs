@@ -54,7 +54,7 @@ impl Fleet {
         browser
     }
 
-    pub(super) fn console(&self, server: usize) -> String {
+    pub(crate) fn console(&self, server: usize) -> String {
         format!("http://{}", self.servers[server].addresses().admin.unwrap())
     }
 

@@ -122,6 +122,15 @@ pub(crate) fn soak(earlier: Option<&str>, filters: &[&str]) -> Result<bool> {
     Ok(tests.succeeded)
 }
 
+/// Makes the pictures of the manual, with a test that no other run includes; true if it passes.
+pub(crate) fn pictures() -> Result<bool> {
+    let Some(setup) = Setup::prepare("debug")? else {
+        return Ok(false);
+    };
+    let arguments = ["test", "--workspace", "--test", "console"];
+    Ok(run_cargo_test(&arguments, &["--ignored", "pictures::"], &setup.environment)?.succeeded)
+}
+
 /// Everything that a test run needs.
 struct Setup {
     metadata: Metadata,

@@ -1,0 +1,92 @@
+//! The pictures of the README and the manual. They show a real cluster, whose clients chat for some minutes.
+
+use std::{fs, time::Duration};
+
+use anyhow::{Result, anyhow};
+use testkit::client::{Client, Connect};
+use tests::support::{
+    markdown::{CHAPTERS, repository},
+    process::{DOMAIN, Server},
+};
+
+use crate::{
+    authority::Authority,
+    chromium::{Chromium, DESKTOP},
+    cluster::Fleet,
+    fixture::PASSWORD,
+};
+
+const PEOPLE: [&str; 12] = [
+    "Amara Okafor", "Ben Carter", "Chen Wei", "Dana Levi", "Elif Kaya", "Felix Braun", "Grace Kim", "Hugo Martin",
+    "Ines Silva", "Jonas Berg", "Li Na", "Maria Novak",
+];
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by `cargo xtask pictures`"]
+async fn make_the_pictures_of_the_manual() -> Result<()> {
+    let mut fleet = Fleet::with(3, |number, home| {
+        home.with("HEARTH_NODE_NAME", &format!("chat{number}"))
+            .with("HEARTH_PROPERTIES__BACKUP__EVERY_DAYS", "1")
+    })
+    .await?;
+    let (home, issued) = (fleet.servers[0].home(), Authority::new()?.issue(&[DOMAIN])?);
+    home.hearth(&["cluster", "enable"], "")?;
+    for person in PEOPLE {
+        let add = ["account", "add", &name_of(person), "--name", person, "--password-stdin"];
+        home.hearth(&add, PASSWORD)?;
+    }
+    let certificate = [("chain", issued.chain.as_str()), ("key", &issued.key), ("everywhere", "yes")];
+    fleet.logged_in(0).post("/", "/certificates/import", &certificate);
+    let mut clients = Vec::new();
+    for (server, count) in fleet.servers.iter().zip([11, 7, 9]) {
+        clients.push(connect(server, count, "laptop").await?);
+    }
+    let (browser, console) = (Chromium::start().await?, fleet.console(0));
+    browser.emulate(DESKTOP).await?;
+    browser.log_in(&console, "owner").await?;
+
+    chat(&mut clients, 6).await;
+    save(&browser, &format!("{console}/cluster"), "clustering").await?;
+    save(&browser, &format!("{console}/accounts"), "accounts").await?;
+    drop(fleet.servers.remove(2).kill());
+    clients[2] = connect(&fleet.servers[1], 9, "phone").await?;
+    chat(&mut clients, 4).await;
+    save(&browser, &console, "overview").await?;
+    save(&browser, &format!("{console}/cluster/charts"), "charts").await?;
+    browser.end().await
+}
+
+fn name_of(person: &str) -> String {
+    person.to_lowercase().replace(' ', ".")
+}
+
+/// Connects the first people to this server.
+async fn connect(server: &Server, count: usize, device: &str) -> Result<Vec<Client>> {
+    let mut clients = Vec::new();
+    for person in &PEOPLE[..count] {
+        let jid = format!("{}@{DOMAIN}", name_of(person)).parse()?;
+        let unbound = Connect::DirectTls(server.addresses().c2s_tls).log_in(&jid, PASSWORD).await;
+        let unbound = unbound.map_err(|error| anyhow!("{error:?}"))?;
+        let client = unbound.bind(&format!("{device}.{}", server.id())).await;
+        clients.push(client.map_err(|error| anyhow!("{error:?}"))?);
+    }
+    Ok(clients)
+}
+
+/// Lets the clients write to themselves, more in some minutes than in others.
+async fn chat(clients: &mut [Vec<Client>], minutes: usize) {
+    for second in 0..minutes * 60 {
+        for client in clients.iter_mut().flatten().step_by(1 + second / 90 % 3) {
+            let to = client.jid.clone();
+            client.send(format!("<message to='{to}' type='headline'><body>Hello</body></message>")).await;
+            client.message().await;
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn save(browser: &Chromium, url: &str, name: &str) -> Result<()> {
+    browser.open(url).await?;
+    let path = repository(CHAPTERS).join(format!("images/{name}.png"));
+    Ok(fs::write(path, browser.page.screenshot().await?)?)
+}
