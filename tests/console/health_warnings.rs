@@ -53,7 +53,7 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     until(&mut owner, "/", "Last checked: just now", TIMEOUT)?;
     let page = owner.get("/");
-    page.says(200, "Self-signed certificate for")
+    page.says(200, " is self-signed.")
         .says(200, "href=\"/certificates\">Get a certificate</a>");
     // DNS says nothing about private names, and nobody can change that.
     ensure!(!page.body.contains("is a private name"), "{}", page.body);
@@ -85,7 +85,7 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
 fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
     let fixture = Fixture::start()?;
     let (mut owner, mut reader) = (fixture.logged_in("owner"), fixture.logged_in("reader"));
-    let message = format!("Self-signed certificate for {DOMAIN}");
+    let message = format!("certificate for {DOMAIN} is self-signed");
     let shown = until_warnings(&mut owner, |shown| shown.contains(&message))?;
     let (_, rest) = shown.split_once("name=\"warning\" value=\"").context("a button")?;
     let id = rest.split('"').next().unwrap_or_default();
@@ -116,7 +116,7 @@ fn a_warning_can_be_dismissed_by_each_administrator() -> Result<()> {
 fn warnings_follow_a_changed_certificate_and_the_checks_can_be_repeated() -> Result<()> {
     let (fixture, authority) = (Fixture::start()?, Authority::new()?);
     let mut owner = fixture.logged_in("owner");
-    let message = format!("Self-signed certificate for {DOMAIN}");
+    let message = format!("certificate for {DOMAIN} is self-signed");
     until_warnings(&mut owner, |shown| shown.contains(&message))?;
     let issued = authority.issue(&[DOMAIN])?;
     let fields = [("chain", issued.chain.as_str()), ("key", &issued.key)];

@@ -62,6 +62,8 @@ fn the_overview_shows_the_state_of_the_server() -> Result<()> {
         "Self-signed",
         "<span>Accounts</span> <strong>5</strong>",
         "1 of 1 up",
+        "Not run yet",
+        "None yet",
         "Clustering is off",
         "<span>Failed logins</span> <strong>0</strong>",
         "No server has been down",

@@ -17,8 +17,18 @@ use crate::{
 };
 
 const PEOPLE: [&str; 12] = [
-    "Amara Okafor", "Ben Carter", "Chen Wei", "Dana Levi", "Elif Kaya", "Felix Braun", "Grace Kim", "Hugo Martin",
-    "Ines Silva", "Jonas Berg", "Li Na", "Maria Novak",
+    "Amara Okafor",
+    "Ben Carter",
+    "Chen Wei",
+    "Dana Levi",
+    "Elif Kaya",
+    "Felix Braun",
+    "Grace Kim",
+    "Hugo Martin",
+    "Ines Silva",
+    "Jonas Berg",
+    "Li Na",
+    "Maria Novak",
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,7 +45,11 @@ async fn make_the_pictures_of_the_manual() -> Result<()> {
         let add = ["account", "add", &name_of(person), "--name", person, "--password-stdin"];
         home.hearth(&add, PASSWORD)?;
     }
-    let certificate = [("chain", issued.chain.as_str()), ("key", &issued.key), ("everywhere", "yes")];
+    let certificate = [
+        ("chain", issued.chain.as_str()),
+        ("key", &issued.key),
+        ("everywhere", "yes"),
+    ];
     fleet.logged_in(0).post("/", "/certificates/import", &certificate);
     let mut clients = Vec::new();
     for (server, count) in fleet.servers.iter().zip([11, 7, 9]) {
@@ -65,7 +79,9 @@ async fn connect(server: &Server, count: usize, device: &str) -> Result<Vec<Clie
     let mut clients = Vec::new();
     for person in &PEOPLE[..count] {
         let jid = format!("{}@{DOMAIN}", name_of(person)).parse()?;
-        let unbound = Connect::DirectTls(server.addresses().c2s_tls).log_in(&jid, PASSWORD).await;
+        let unbound = Connect::DirectTls(server.addresses().c2s_tls)
+            .log_in(&jid, PASSWORD)
+            .await;
         let unbound = unbound.map_err(|error| anyhow!("{error:?}"))?;
         let client = unbound.bind(&format!("{device}.{}", server.id())).await;
         clients.push(client.map_err(|error| anyhow!("{error:?}"))?);
@@ -78,7 +94,11 @@ async fn chat(clients: &mut [Vec<Client>], minutes: usize) {
     for second in 0..minutes * 60 {
         for client in clients.iter_mut().flatten().step_by(1 + second / 90 % 3) {
             let to = client.jid.clone();
-            client.send(format!("<message to='{to}' type='headline'><body>Hello</body></message>")).await;
+            client
+                .send(format!(
+                    "<message to='{to}' type='headline'><body>Hello</body></message>"
+                ))
+                .await;
             client.message().await;
         }
         tokio::time::sleep(Duration::from_secs(1)).await;

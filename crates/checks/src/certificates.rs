@@ -56,7 +56,8 @@ fn stored(origins: &Origins, domain: &str, ordered: &OrderedCertificates) -> Vec
 fn self_signed(origins: &Origins, domain: &str) -> Finding {
     let folder = origins.folder.display();
     let message = if origins.folder.exists() {
-        text!("self-signed certificate for {domain}, in {folder}, is used")
+        // Without the folder, the servers of a cluster have one warning for it.
+        text!("the certificate for {domain} is self-signed")
     } else {
         text!("self-signed certificate for {domain}, in {folder}, will be created when the server starts")
     };

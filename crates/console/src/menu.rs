@@ -91,6 +91,11 @@ const SERVERS: &[Section] = &[
         pages: &[("/logs", Label("Logs"))],
     },
     Section {
+        label: Label("Backups"),
+        icon: "M3 4.5h18V9H3zM5 9v11h14V9M10 13h4",
+        pages: &[("/backups", Label("Backups"))],
+    },
+    Section {
         label: Label("Domains"),
         icon: "M12 3a9 9 0 1 0 .01 0M3 12h18M12 3c-5 5-5 13 0 18 5-5 5-13 0-18",
         pages: &[
@@ -136,7 +141,6 @@ const ADMINISTRATION: &[Section] = &[
 
 /// Pages that only the search box finds.
 const OTHERS: &[Page] = &[
-    ("/backups", Label("Backups")),
     ("/sessions/announce", Label("Announcement")),
     ("/chat", Label("Chat page")),
     ("/me", Label("Your account")),

@@ -21,6 +21,8 @@ pub(crate) struct SettingField {
     /// Name and id of the input element.
     pub(crate) id: String,
     pub(crate) label: String,
+    /// Whether its name is shown, as a link to its history.
+    pub(crate) has_link: bool,
     pub(crate) is_switch: bool,
     /// Whether the value may have several lines.
     pub(crate) has_lines: bool,
@@ -56,6 +58,7 @@ impl SettingField {
         let mut field = Self {
             id: id.to_owned(),
             label: translate_message(&info.label),
+            has_link: false,
             is_switch,
             has_lines: (info.has_lines || is_long_list(&info.value)) && !info.is_secret,
             choices: if is_switch { Vec::new() } else { choices(&info, &was) },

@@ -253,7 +253,7 @@ fn a_short_lived_certificate_is_no_warning_while_its_renewal_is_not_late() -> Re
     let pebble = Pebble::start(&authority, port, json!({ "certificateValidityPeriod": 6 * 86_400 }))?;
     let fixture = fixture(&authority, Some(port))?;
     let mut owner = fixture.logged_in("owner");
-    until(&mut owner, "/", "Self-signed certificate for", TIMEOUT)?;
+    until(&mut owner, "/", " is self-signed.", TIMEOUT)?;
     enable_acme(&mut owner, &pebble.directory());
     let overview = monitoring::until(|| {
         let page = owner.get("/").body;

@@ -7,9 +7,10 @@ use jiff::Timestamp;
 use ops::{
     Operation as _,
     accounts::{CountAccounts, CountFailedLogins},
+    backup::{LastBackup, ReadLastBackup},
     certificates::Severity,
     cluster::{ClusterSnapshot, ListOutages, Outage, ReadHistory, TakeSnapshot},
-    server::{Certificate, NotReady, Server, ShowServer},
+    server::{Certificate, NotReady, ReadSelfTest, SelfTest, Server, ShowServer, TestOutcome},
     sessions::{FilterSessions, SessionFilter},
 };
 
@@ -37,6 +38,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     server: Server,
+    has_chat: bool,
     now: Now,
     ranges: &'static [Range],
     range: Range,
@@ -108,6 +110,7 @@ async fn page(request: PageRequest) -> Answer {
     Ok(rendered(&Page {
         frame: request.frame(t("Overview")).await,
         server,
+        has_chat: request.services().chat_page.package().await.is_some(),
         now,
         ranges: RANGES,
         range: cluster_history::range(&request),
@@ -125,8 +128,10 @@ async fn charts(request: &PageRequest) -> Option<Charts> {
 impl Now {
     async fn of(request: &PageRequest, server: &Server) -> Self {
         let limit = Some(OUTAGES_SHOWN);
-        let (snapshot, outages, warnings, usage) = tokio::join!(
+        let (snapshot, self_test, backup, outages, warnings, usage) = tokio::join!(
             request.call(TakeSnapshot),
+            request.call(ReadSelfTest {}),
+            request.call(ReadLastBackup {}),
             request.call(ListOutages { limit }),
             WarningsView::of(request),
             usage(request, server),
@@ -134,6 +139,8 @@ impl Now {
         let snapshot = snapshot.ok();
         let health = [
             snapshot.as_ref().map(servers_tile),
+            self_test.ok().as_ref().map(self_test_tile),
+            backup.ok().as_ref().map(backup_tile),
             certificate_tile(&server.certificates),
         ];
         Self {
@@ -165,6 +172,39 @@ fn servers_tile(snapshot: &ClusterSnapshot) -> Tile {
         path: "/cluster",
         value: t2("{0} of {1} up##servers", working, working + summary.failed.len()),
         detail,
+        severity: Some(severity),
+    }
+}
+
+fn self_test_tile(test: &SelfTest) -> Tile {
+    let (severity, value) = match (test.tested_at, test.outcome) {
+        (None, _) => ("calm", t("Not run yet")),
+        (_, TestOutcome::Passed) => ("good", t("Passed##the self-test")),
+        (_, TestOutcome::Failed) => ("bad", t("Failed##the self-test")),
+        (_, TestOutcome::Skipped) => ("calm", t("Skipped##the self-test")),
+    };
+    Tile {
+        label: Label("Self-test"),
+        path: "/self-test",
+        value: value.to_owned(),
+        detail: test.tested_at.as_ref().map(format::ago).unwrap_or_default(),
+        severity: Some(severity),
+    }
+}
+
+fn backup_tile(last: &LastBackup) -> Tile {
+    let (severity, value) = match (&last.failed, &last.good) {
+        (Some(_), _) => ("bad", t("Failed##a backup")),
+        _ if last.is_overdue => ("warn", t("Overdue##a backup")),
+        (None, Some(_)) => ("good", t("Good##a backup")),
+        (None, None) => ("calm", t("None yet##no backup")),
+    };
+    let shown = last.failed.as_ref().or(last.good.as_ref());
+    Tile {
+        label: Label("Last backup"),
+        path: "/backups",
+        value: value.to_owned(),
+        detail: shown.map(|backup| format::ago(&backup.started_at)).unwrap_or_default(),
         severity: Some(severity),
     }
 }

@@ -158,6 +158,7 @@ async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> An
 fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> SettingField {
     let name = info.name.clone();
     let mut field = SettingField::new(info, &name);
+    field.has_link = true;
     field.locked = match field.info.source {
         PropertySource::Pinned => field
             .info

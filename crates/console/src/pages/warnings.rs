@@ -50,7 +50,7 @@ const SOURCES: &str = "source of accounts";
 /// Pages that help with the warnings of a topic, each with the text of its button.
 const CURES: &[(&str, &str, Label)] = &[
     ("abuse", "/abuse", Label("Show the senders")),
-    ("backup", "/database", Label("Go to backups")),
+    ("backup", "/backups", Label("Go to backups")),
     ("certificate", "/certificates", Label("Get a certificate")),
     ("cluster", "/cluster", Label("Go to clustering")),
     ("connections", "/settings/connections", Label("Change the limits")),
@@ -59,6 +59,7 @@ const CURES: &[(&str, &str, Label)] = &[
     ("failover", "/manual/failover.html", Label("Read about failover")),
     ("integration", "/integrations", Label("Go to integrations")),
     ("logins", "/lockouts", Label("Show blocked logins")),
+    ("self-test", "/self-test", Label("Show the steps")),
     (SOURCES, "/sources", Label("Go to the sources")),
 ];
 
