@@ -39,7 +39,7 @@ const SURPLUS_WIDTH: &str = "
     const parts = Array.from(document.querySelectorAll('html, main'));
     return Math.max(...parts.map((it) => it.scrollWidth - it.clientWidth))";
 /// Returns the words of tables, headings, cards, labels and buttons that break over two lines. Words of more than 20
-/// characters may.
+/// characters may, and so may Chinese, which has no spaces.
 const BROKEN_WORDS: &str = r"
     const broken = [];
     const places = 'th, td, dt, h1, h2, h3, label, legend, button, .topics a, .tiles li';
@@ -52,7 +52,7 @@ const BROKEN_WORDS: &str = r"
                 place.setStart(text, index);
                 place.setEnd(text, index + word.length);
                 const lines = new Set([...place.getClientRects()].map((it) => Math.round(it.top)));
-                if (word.length <= 20 && lines.size > 1) broken.push(word);
+                if (word.length <= 20 && !/\p{Script=Han}/u.test(word) && lines.size > 1) broken.push(word);
             }
         }
     }

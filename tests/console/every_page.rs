@@ -9,7 +9,7 @@ use testkit::client::{Client, Connect};
 use tests::support::process::{DOMAIN, Server};
 
 use crate::{
-    chromium::{Chromium, DARK_DESKTOP, LAPTOP, PHONE, SCREENS, Screen, https},
+    chromium::{Chromium, DARK_DESKTOP, DESKTOP, LAPTOP, PHONE, SCREENS, Screen, https},
     fixture::PASSWORD,
     published::ask,
 };
@@ -106,6 +106,11 @@ const PAGES: &[(&str, &str)] = &[
     ("audit", "/audit"),
 ];
 
+/// The pages that people see most.
+const MAIN_PAGES: [&str; 10] = [
+    "overview", "accounts", "account", "sessions", "rooms", "abuse", "clustering", "logs", "backups", "settings-login",
+];
+
 /// Downloads, and the page of the second factor, which `wizard` checks.
 const NOT_HERE: &[&str] = &[
     "/chat",
@@ -189,9 +194,9 @@ async fn english_pages_fit_every_screen() -> Result<()> {
 }
 
 /// Chooses German in the footer, and checks all pages again. German has longer words. One screen of each width is
-/// enough.
+/// enough. Chinese is shorter, so its main pages are enough.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn german_pages_fit_a_phone_and_a_desktop() -> Result<()> {
+async fn translated_pages_fit_a_phone_and_a_desktop() -> Result<()> {
     let server = TestServer::start().await?;
     let console = &server.console;
     let browser = Chromium::start_trusting(&server.process).await?;
@@ -209,6 +214,12 @@ async fn german_pages_fit_a_phone_and_a_desktop() -> Result<()> {
     for words in ["Weiter", "Anhalten"] {
         browser.click("[data-pause]").await?;
         browser.until(words).await?;
+    }
+    browser.click(".foot button[value=zh-CN]").await?;
+    browser.until("概览").await?;
+    for (name, path) in PAGES.iter().filter(|(name, _)| MAIN_PAGES.contains(name)) {
+        browser.open(&format!("{console}{path}")).await?;
+        browser.check_layout(&[PHONE, DESKTOP], &format!("{name}.zh")).await?;
     }
     browser.end().await
 }

@@ -13,7 +13,7 @@ use data_encoding::BASE64;
 use sha2::{Digest, Sha256};
 use tokio::fs;
 
-use crate::{Console, error_page, language::t, static_files};
+use crate::{Console, error_page, language::{self, t}, static_files};
 
 const FIRST_PAGE: &str = "index.html";
 
@@ -92,6 +92,9 @@ const CHAPTERS: &[(&str, &str)] = &[
     ("/", "first-start.html#the-console"),
 ];
 
+/// Chapters that exist in another language, in the directory with its tag.
+const TRANSLATED: &[(&str, &str)] = &[("zh-CN", "first-start.html"), ("zh-CN", "cluster.html"), ("zh-CN", "openfire.html")];
+
 /// Content security policy of the manual's pages, without that for scripts. They have the console's origin, so they may
 /// send neither requests nor forms. mdBook uses style attributes, and a frame for browsers without scripts.
 const POLICY: &str = "default-src 'none'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; font-src 'self'; \
@@ -105,7 +108,13 @@ pub(crate) fn chapter(path: &str) -> String {
         pattern.split('/').all(is_next)
     };
     let found = CHAPTERS.iter().find(|(pattern, _)| fits(pattern));
-    format!("/manual/{}", found.map_or(FIRST_PAGE, |(_, chapter)| chapter))
+    let place = found.map_or(FIRST_PAGE, |(_, place)| place);
+    let (file, language) = (place.split('#').next().unwrap_or(place), language::current().tag);
+    if TRANSLATED.contains(&(language, file)) {
+        // Its headings have other anchors.
+        return format!("/manual/{language}/{file}");
+    }
+    format!("/manual/{place}")
 }
 
 /// Handler for `/manual`.

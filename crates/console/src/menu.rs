@@ -350,9 +350,16 @@ pub(crate) fn search(role: &Role, text: &str) -> Vec<Page> {
         let words = SEARCH_WORDS.iter().find(|(page, _)| page == path);
         let known = words.map_or_else(|| label.to_string(), |(_, words)| format!("{label} {words}"));
         let known = known.to_lowercase();
-        allowed.contains(path) && search_words(&text).into_iter().all(|word| known.contains(word))
+        // Chinese has no spaces between its words, so the known ones are looked for in the text.
+        let is_in_text = |word: &str| is_chinese_word(word) && text.contains(word);
+        let has_all = search_words(&text).into_iter().all(|word| known.contains(word));
+        allowed.contains(path) && (has_all || known.split(' ').any(is_in_text))
     };
     pages().filter(is_found).copied().collect()
+}
+
+fn is_chinese_word(word: &str) -> bool {
+    word.chars().filter(|letter| ('\u{4e00}'..='\u{9fff}').contains(letter)).count() > 1
 }
 
 /// Paths of all pages that this role may open.
@@ -390,6 +397,12 @@ mod tests {
             assert_eq!(marked.map(|item| item.path).collect::<Vec<_>>(), [section], "{path}");
             assert_eq!(tabs.iter().find(|tab| tab.is_here).map(|tab| tab.path), tab, "{path}");
         }
+    }
+
+    #[tokio::test]
+    async fn a_question_in_chinese_finds_its_page() {
+        let found = crate::language::Locale::of("zh-CN", "").scope(async { search(&Role::Owner, "谁在发垃圾消息") });
+        assert!(found.await.iter().any(|(path, _)| *path == "/abuse"));
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub(crate) struct Language {
 }
 
 /// All languages. The first one is the default.
-static LANGUAGES: [Language; 2] = [
+static LANGUAGES: [Language; 3] = [
     Language::new("en", "English", |count| usize::from(count != 1), ""),
     Language::new(
         "de",
@@ -51,6 +51,7 @@ static LANGUAGES: [Language; 2] = [
         |count| usize::from(count != 1),
         include_str!("../../../../web/locales/de.po"),
     ),
+    Language::new("zh-CN", "简体中文", |_| 0, include_str!("../../../../web/locales/zh-CN.po")),
 ];
 
 /// A text in a constant. It is translated when it is displayed.
@@ -117,11 +118,10 @@ fn capitalized(message: &str) -> String {
 
 /// Writes a message with a capital letter and a full stop.
 fn sentence(message: &str) -> String {
-    let mut sentence = capitalized(message);
-    if !message.ends_with(['.', '?', '!']) {
-        sentence.push('.');
+    if message.ends_with(['.', '?', '!', '。', '？', '！']) {
+        return capitalized(message);
     }
-    sentence
+    t1("{0}.##the end of a sentence", capitalized(message))
 }
 
 /// The singular or plural form of a text.

@@ -122,7 +122,8 @@ fn preferred(headers: &HeaderMap, channel: Channel) -> &'static Language {
     let accepted = || {
         let ranges = headers.get(ACCEPT_LANGUAGE)?.to_str().ok()?;
         // Browsers list the preferred language first (RFC 9110 §12.5.4).
-        ranges.split(',').find_map(|range| Language::with_tag(primary(range)))
+        let spoken = |range| LANGUAGES.iter().find(|it| primary(it.tag).eq_ignore_ascii_case(primary(range)));
+        ranges.split(',').find_map(spoken)
     };
     chosen.or_else(accepted).unwrap_or(&LANGUAGES[0])
 }
@@ -150,6 +151,8 @@ mod tests {
         check("", "de-CH,de;q=0.9,en;q=0.8", "de");
         check("", "fr,de;q=0.5", "de");
         check("", "fr", "en");
+        check("", "zh-Hans-CN,zh;q=0.9,en;q=0.8", "zh-CN");
+        check("hearth-console-language=zh-CN", "en", "zh-CN");
         check("hearth-console-language=en", "de", "en");
         check("hearth-console-language=de", "en", "de");
         check("hearth-console-language=xx", "de", "de");

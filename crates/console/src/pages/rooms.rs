@@ -73,7 +73,7 @@ struct NewPage {
 const PAGE: u32 = 50;
 const ORDERS: [(&str, RoomOrder, Label); 4] = [
     ("name", RoomOrder::Name, Label("Room")),
-    ("people", RoomOrder::Occupants, Label("People")),
+    ("people", RoomOrder::Occupants, Label("Occupants")),
     ("message", RoomOrder::LastMessage, Label("Last message")),
     ("made", RoomOrder::Created, Label("Created")),
 ];

@@ -52,6 +52,17 @@ async fn a_text_is_translated_to_the_language_of_its_task() {
     assert_eq!(t("Read##verb"), "Read");
 }
 
+#[tokio::test]
+async fn chinese_has_one_form_and_its_own_full_stop_and_falls_back_to_english() {
+    let chinese = Locale::of("zh-CN", "").scope(async {
+        assert_eq!(n("{0} minute ago|{0} minutes ago", 2), "2 分钟前");
+        assert_eq!(["完成", "完成。"].map(sentence), ["完成。", "完成。"]);
+        assert_eq!(t("Nobody has translated this##a note"), "Nobody has translated this");
+        assert_eq!(n("{0} new word|{0} new words", 2), "2 new words");
+    });
+    chinese.await;
+}
+
 #[test]
 fn pages_replace_the_apostrophe_in_messages_but_not_in_their_values() {
     let message = text!("{who} has the server's key", who = "o'neill");
