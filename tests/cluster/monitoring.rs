@@ -122,7 +122,7 @@ async fn metrics_count_sessions_rooms_and_messages_and_a_full_address_is_a_warni
     for _ in 3..=9 {
         idle.push(tokio::net::TcpStream::connect(fleet.address(1)?).await?);
     }
-    warned_everywhere(&fleet, "connections", "127.0.0.1 has reached the limit")?;
+    warned_everywhere(&fleet, "connections", "connections from 127.0.0.1 were refused")?;
     romeo.leave().await?;
     everywhere(&fleet, "hearth_sessions ", 1)?;
     everywhere(&fleet, "hearth_muc_rooms ", 0)?;

@@ -22,11 +22,11 @@ fn expect_check(fleet: &Fleet, words: &str) -> Result<()> {
 async fn the_check_names_each_risk_for_a_failover() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
     let fleet = Fleet::prepare_on(&pair.url(), 1)?;
-    expect_check(&fleet, "all database hosts let this server in")?;
+    expect_check(&fleet, "all database hosts accept connections from this server")?;
     pair.stop_replication()?;
     expect_check(&fleet, "does not wait for its standby")?;
     pair.promote()?;
-    expect_check(&fleet, "accepts writes again")?;
+    expect_check(&fleet, "is accepting writes again")?;
     pair.standby().kill()?;
     expect_check(
         &fleet,

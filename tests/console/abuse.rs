@@ -38,7 +38,7 @@ async fn a_warning_names_an_account_that_writes_to_many_strangers_until_it_is_lo
     }
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
-        let warning = format!("{carol} writes to many strangers");
+        let warning = format!("{carol} is messaging many strangers");
         let shown = until_warnings(&mut owner, |shown| shown.contains(&warning))?;
         ensure!(shown.contains("href=\"/abuse\"") && !shown.contains(&alice), "{shown}");
         let metrics = fixture.stranger().get("/metrics").body;

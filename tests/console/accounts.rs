@@ -137,7 +137,7 @@ fn errors_in_account_forms_are_shown_at_the_field() -> Result<()> {
         owner.post("/", "/accounts/new", &fields)
     };
     new(&mut owner, "alice", "x")
-        .says(422, "id=\"name-error\">There is an account alice@localhost already")
+        .says(422, "id=\"name-error\">The account alice@localhost already exists")
         .says(422, "id=\"password-error\">The password is too short");
     new(&mut owner, "eve", "").says(422, "id=\"password-error\">");
     new(&mut owner, "a b", "x").says(422, "id=\"name-error\">");

@@ -56,7 +56,7 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
     owner.post("/", "/administrators/revoke", &[("address", alice.as_str())]);
     owner
         .post("/", "/cluster/switch", &[("to", "on")])
-        .says(422, "SQLite is for one server alone");
+        .says(422, "SQLite supports only one server");
     owner.post("/", &format!("{page}/delete"), &[("confirm", alice.as_str())]);
     fixture.hearth(&["account", "lock", &format!("bob@{DOMAIN}"), "--reason", "by hand"])?;
 
@@ -90,7 +90,7 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
         !after.body.contains("geheim") && !after.body.contains(PASSWORD),
         "no password is recorded"
     );
-    for words in ["from 127.0.0.1", "local:", "on the server itself", "by hand", "77"] {
+    for words in ["from 127.0.0.1", "local:", "locally on", "by hand", "77"] {
         assert!(after.body.contains(words), "{words} is missing: {}", after.body);
     }
 
@@ -104,7 +104,7 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
     assert_eq!(of_bob.len(), 1, "{of_bob:?}");
     owner
         .get("/audit?actor=%25")
-        .says(200, "Nothing in the audit log matches that.");
+        .says(200, "No matching audit log entries.");
     Ok(())
 }
 

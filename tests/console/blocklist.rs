@@ -89,7 +89,7 @@ async fn the_server_fetches_a_shared_list_by_itself() -> Result<()> {
         page.says(200, "the list is up to date")
             .says(200, "blocked by the shared list bans");
         let removed = owner.post("/", "/blocklist/unfollow", &[("service", &service), ("node", "bans")]);
-        removed.confirms("/blocklist", "The server does not follow the list any more.");
+        removed.confirms("/blocklist", "The server no longer follows the list.");
         assert!(
             fixture
                 .hearth(&["blocklist", "check", "eve@spam.example"])?

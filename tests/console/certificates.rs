@@ -141,7 +141,7 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
             "five hyphens and a line break",
         ),
         (&good.chain, no_key, "", "key", "is damaged, or it is not ECDSA"),
-        (&good.chain, &other.key, "", "key", "does not belong"),
+        (&good.chain, &other.key, "", "key", "does not match"),
         (&upside_down, &good.key, "", "key", "must come first"),
         (&good.chain, "nonsense", "", "key", "holds no PRIVATE KEY block"),
         (&good.chain, &good.chain, "", "key", "did you swap"),
@@ -157,8 +157,8 @@ fn an_unusable_certificate_or_key_is_refused_with_an_error_at_its_field() -> Res
             "signatures in the certificate chain",
         ),
         (&expired.chain, &expired.key, "", "chain", "has expired: renew it"),
-        (&other.chain, &other.key, "", "chain", "for none of the hosts"),
-        (&good.chain, &good.key, OTHER, "chain", "is not for other.test"),
+        (&other.chain, &other.key, "", "chain", "covers none of the hosts"),
+        (&good.chain, &good.key, OTHER, "chain", "does not cover other.test"),
         (
             &good.chain,
             &good.key,
@@ -196,11 +196,11 @@ fn errors_of_an_import_are_in_the_chosen_language() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     choose(&mut owner, "de", "/");
     for (chain, key, words) in [
-        ("nonsense", &good.key[..], "Die Kette enthält keinen Block CERTIFICATE."),
+        ("nonsense", &good.key[..], "Die Kette enthält keinen CERTIFICATE-Block."),
         (
             &good.key,
             &good.key,
-            "Die Kette enthält keinen Block CERTIFICATE, sondern einen",
+            "Die Kette enthält keinen CERTIFICATE-Block, sondern einen",
         ),
         (
             &good.chain[..300],
@@ -210,12 +210,12 @@ fn errors_of_an_import_are_in_the_chosen_language() -> Result<()> {
         (
             &good.chain,
             "nonsense",
-            "Der Schlüssel enthält keinen Block PRIVATE KEY.",
+            "Der Schlüssel enthält keinen PRIVATE-KEY-Block.",
         ),
         (
             &good.chain,
             &good.chain,
-            "Der Schlüssel enthält keinen Block PRIVATE KEY, sondern ein",
+            "Der Schlüssel enthält keinen PRIVATE-KEY-Block, sondern ein",
         ),
         (
             &good.chain,
@@ -257,7 +257,7 @@ fn a_signed_request_is_imported_without_a_key() -> Result<()> {
     assert!(!shown.contains("PRIVATE KEY"));
     let key = fixture.server.home().data().join("certs/localhost.csr.key");
     assert_eq!(fs::metadata(&key)?.permissions().mode() & 0o777, 0o600);
-    owner.get("/certificates").says(200, "signing request open");
+    owner.get("/certificates").says(200, "signing request pending");
 
     let issued = authority.sign(request)?;
     import(&mut owner, &issued).confirms("/certificates", "The certificate is installed. New connections use it.");
@@ -267,7 +267,7 @@ fn a_signed_request_is_imported_without_a_key() -> Result<()> {
         print
     );
     owner.get(&page).says(200, "RSA 3072").says(200, "*.localhost");
-    assert!(!owner.get("/certificates").body.contains("signing request open"));
+    assert!(!owner.get("/certificates").body.contains("signing request pending"));
     assert!(!key.exists());
 
     // Renewal with the same key: the authority signs the same request again.
@@ -312,7 +312,7 @@ fn certificates_can_be_managed_by_command_with_and_without_a_running_server() ->
     );
     let refused = home.hearth(&["certificate", "import", "--chain", &chain, "--host", DOMAIN], "");
     let refused = format!("{:#}", refused.unwrap_err());
-    assert!(refused.contains("is not for localhost"), "{refused}");
+    assert!(refused.contains("does not cover localhost"), "{refused}");
 
     let (home, _) = fixture.server.stop()?;
     let list = home.hearth(&["cert", "list"], "")?;
@@ -405,7 +405,7 @@ async fn an_import_can_apply_to_all_servers_of_a_cluster() -> Result<()> {
         until(&mut owner, "/certificates", other, Duration::from_secs(30))?;
     }
     let list = owner.get("/certificates");
-    list.says(200, "other servers of the cluster");
+    list.says(200, "Other servers in the cluster");
     owner.get(IMPORT).says(200, "On all servers");
     let issued = authority.issue(&[DOMAIN])?;
     let print = authority.fingerprint(&issued.certificate)?;
@@ -515,7 +515,7 @@ fn revoked_certificates_of_others_are_listed() -> Result<()> {
     fixture
         .logged_in("owner")
         .get("/certificates")
-        .says(200, "1 certificate, in the list of")
+        .says(200, "1 certificate, list issued")
         .says(200, "<code>1a:2b</code> (2026-03-01)");
     Ok(())
 }

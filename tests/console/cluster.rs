@@ -89,12 +89,12 @@ async fn enabling_clustering_updates_the_pages_of_other_servers_live() -> Result
     // Clustering can be disabled on another server's page, which asks first.
     browsers[1].click("#switch").await?;
     browsers[1]
-        .until("Users on different servers do not see each other online any more.")
+        .until("Users on different servers no longer see each other online.")
         .await?;
     browsers[1].check_layout(&[DESKTOP], "clustering.off").await?;
     browsers[1].click("#off").await?;
     browsers[1]
-        .until("servers share this PostgreSQL database, each by itself")
+        .until("servers share this PostgreSQL database but run independently")
         .await?;
     for browser in browsers {
         browser.end().await?;
@@ -297,7 +297,8 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
         }
         println!("the slowest page was {slowest:.1?}");
         let node = second.get(&page);
-        node.says(200, "Its caches are unknown").says(200, "No metrics: ");
+        node.says(200, "Could not load this server’s caches")
+            .says(200, "No metrics: ");
         until(&mut second, "/cluster", " is down", within)?;
         until(&mut second, "/cluster", "one of 2 members", within)?;
         fleet.signal(2, Signal::SIGCONT)?;

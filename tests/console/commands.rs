@@ -312,7 +312,7 @@ async fn the_message_of_the_day_can_be_set_changed_and_deleted() -> Result<()> {
     let form = Form::find_in(payload(&form)).unwrap();
     assert_eq!(form.values("motd"), ["Tea time:", "back at ten"]);
     let empty = owner.runs(&admin("edit-motd"), &[("motd", &[""])]).await.to_xml();
-    assert!(empty.contains("the text is empty"), "{empty}");
+    assert!(empty.contains("the text must not be empty"), "{empty}");
     expect_completed(&owner.run_single_step(&admin("delete-motd")).await);
     let (form, _) = owner.begin(&admin("edit-motd")).await;
     assert!(Form::find_in(payload(&form)).unwrap().values("motd").is_empty());

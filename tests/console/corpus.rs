@@ -213,7 +213,7 @@ fn markup_that_is_stored_stays_text() -> Result<()> {
     for payload in MARKUP {
         owner
             .post("/", &format!("{alice}/lock"), &[("reason", payload)])
-            .confirms(&alice, "The account is locked; its sessions end.");
+            .confirms(&alice, "The account is locked. Its sessions are being closed.");
         let page = owner.get(&alice);
         assert_escaped(&page, payload, "a reason");
         let escaped = payload
@@ -431,13 +431,13 @@ async fn expect_injections_without_effect(kind: Kind) -> Result<()> {
             if !payload.contains('\0') {
                 owner
                     .get(&with_parameter("/accounts", "text", payload))
-                    .says(200, "No account here matches that.");
+                    .says(200, "No matching accounts.");
                 owner
                     .get(&with_parameter(&format!("/groups/{DOMAIN}/staff"), "prefix", payload))
-                    .says(200, "No member matches that.");
+                    .says(200, "No matching members.");
                 owner
                     .get(&with_parameter("/groups", "text", payload))
-                    .says(200, "No group here matches that.");
+                    .says(200, "No matching groups.");
             }
         }
         owner.get("/accounts?text=al").says(200, "alice@");

@@ -9,7 +9,7 @@ use crate::fixture::Fixture;
 async fn the_database_page_describes_sqlite() -> Result<()> {
     expect_page(
         Kind::Sqlite,
-        &["SQLite is for one server alone", "Write-ahead log", "hearth.db"],
+        &["SQLite supports only a single server", "Write-ahead log", "hearth.db"],
     )
     .await
 }
@@ -33,10 +33,7 @@ async fn expect_page(kind: Kind, words: &[&str]) -> Result<()> {
     tokio::task::block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
         let page = owner.get("/database");
-        for words in words
-            .iter()
-            .chain(&["message_log", "first tables", "0 of at most 50000"])
-        {
+        for words in words.iter().chain(&["message_log", "first tables", "0 (limit 50000)"]) {
             page.says(200, words);
         }
         ensure!(!page.body.contains("unknown"), "{}", page.body);
@@ -70,7 +67,10 @@ async fn expect_page(kind: Kind, words: &[&str]) -> Result<()> {
             .logged_in("reader")
             .get("/database")
             .says(200, "Slow statements");
-        fixture.logged_in("chief").get("/database").says(403, "may not do this");
+        fixture
+            .logged_in("chief")
+            .get("/database")
+            .says(403, "does not have permission to do this");
         Ok(())
     })
 }

@@ -38,7 +38,7 @@ async fn administrators_log_a_device_out() -> Result<()> {
         let page = format!("/accounts/{address}");
         owner.get(&page).says(200, "knows the password");
         let revoked = owner.post("/", &format!("{page}/devices/revoke"), &[("id", id)]);
-        let notice = "The device was logged out. It knows the password: set a new one to keep it out.";
+        let notice = "The device was logged out, but it still has the password. Set a new password to keep it out.";
         revoked.confirms(&page, notice);
         let again = program.delete(&format!("{devices}/{id}"));
         assert_eq!(again.json(), json!({ "knows_password": true }));

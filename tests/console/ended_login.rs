@@ -39,7 +39,7 @@ fn a_form_can_be_sent_again_after_a_new_login() -> Result<()> {
     ];
     let asked = submit(&mut owner, FORM, &announcement);
     asked
-        .says(401, "Your login has ended")
+        .says(401, "Your login has expired")
         .says(401, "name=\"kept:body\" value=\"Tea &#38; &#60;cake&#62; at 4\"");
     let login = [
         ("csrf", asked.field("csrf")),
@@ -106,13 +106,13 @@ async fn an_open_page_says_that_its_login_has_ended() -> Result<()> {
     let jid = format!("owner@{DOMAIN}");
     let change = ["account", "password", &jid, "--password-stdin"];
     block_in_place(|| fixture.server.home().hearth(&change, &input))?;
-    browser.until("Your login has ended. Log in").await?;
+    browser.until("Your login has expired. Log in").await?;
     let text = browser.text().await?;
     ensure!(!text.contains("not connected to the server"), "{text}");
     // The link opens in another window, so that the text stays in this one.
     browser.until_selector("#login-ended a[target=_blank]").await?;
     browser.click("main form button").await?;
-    browser.until("then continue with what you typed").await?;
+    browser.until("Log in to continue with what you typed").await?;
     browser.type_into("#address", "owner").await?;
     browser.type_into("#password", input.trim_end()).await?;
     browser.click(".panel button").await?;

@@ -108,7 +108,16 @@ const PAGES: &[(&str, &str)] = &[
 
 /// The pages that people see most.
 const MAIN_PAGES: [&str; 10] = [
-    "overview", "accounts", "account", "sessions", "rooms", "abuse", "clustering", "logs", "backups", "settings-login",
+    "overview",
+    "accounts",
+    "account",
+    "sessions",
+    "rooms",
+    "abuse",
+    "clustering",
+    "logs",
+    "backups",
+    "settings-login",
 ];
 
 /// Downloads, and the page of the second factor, which `wizard` checks.
@@ -185,7 +194,7 @@ async fn english_pages_fit_every_screen() -> Result<()> {
     check_local_time(&browser, console).await?;
     check_inspector(&browser, console, &mut server.juliet).await?;
     browser.open(&format!("{console}/cluster")).await?;
-    browser.until("SQLite is for one server alone").await?;
+    browser.until("SQLite supports only a single server").await?;
     // In a single call: a live update may replace the element at any moment.
     let ask = "return document.getElementById('switch').disabled";
     let is_off = browser.page.execute(ask, Vec::new()).await?;
@@ -275,7 +284,7 @@ async fn check_inspector(browser: &Chromium, console: &str, juliet: &mut Client)
     browser
         .click_live(Locator::Css("[data-live=inspection] button"))
         .await?;
-    browser.until("message texts are hidden").await?;
+    browser.until("Message text is hidden").await?;
     let before = juliet.jid.clone();
     juliet
         .send(format!(

@@ -59,12 +59,11 @@ async fn a_group_created_in_the_console_appears_in_rosters_at_once() -> Result<(
             .says(422, "id=\"viewers-error\">There is no group nowhere");
         // The field for other groups is hidden now, and still filled in.
         create_group(&mut owner, DOMAIN, "The team", "members", "nowhere").confirms(&path, "The group was created.");
-        create_group(&mut owner, DOMAIN, "The team", "members", "")
-            .says(422, "id=\"name-error\">There is a group The team");
+        create_group(&mut owner, DOMAIN, "The team", "members", "").says(422, "id=\"name-error\">The group The team");
         owner.get("/groups?text=TEAM").says(200, "its members");
         let lines = format!("alice\nbob@{DOMAIN}\nnobody\ncarol@{OTHER}");
         let page = owner.post("/", &format!("{path}/members"), &[("lines", &lines)]);
-        page.says(422, "Added: 2; members already: 0.");
+        page.says(422, "Added: 2. Already members: 0.");
         page.says(422, "<li><code>nobody</code>: there is no account nobody@");
         page.says(
             422,
@@ -143,7 +142,7 @@ async fn changes_to_contacts_blocks_and_vcard_reach_the_users_client() -> Result
         owner.get(&contacts).says(200, "Servants, Old friends");
         owner
             .get(&format!("{contacts}?text=nobody"))
-            .says(200, "No contact matches that.");
+            .says(200, "No matching contacts.");
         owner
             .post("/", &contacts, &[("contact", "@@"), ("name", "kept")])
             .says(422, "value=\"kept\"");
@@ -177,7 +176,7 @@ async fn changes_to_contacts_blocks_and_vcard_reach_the_users_client() -> Result
         owner.post("/", &format!("{path}/blocked/remove"), &[("jid", "spam.example")]);
         owner
             .get(&format!("{path}/blocked"))
-            .says(200, "This account blocks nobody.");
+            .says(200, "This account has not blocked anyone.");
     });
     let item = push(&mut alice, "nurse@example.net").await;
     assert!(item.contains("subscription='remove'"), "{item}");

@@ -66,7 +66,7 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
         .post("/", "/hosts/add", &[("domain", "chat.example.org")])
         .confirms(
             "/hosts",
-            "The host was added. All running servers serve it within seconds.",
+            "The host was added. It will be available on all running servers within seconds.",
         );
     let began = Instant::now();
     owner.get("/").says(200, "id=\"warnings\"");
@@ -153,7 +153,7 @@ fn the_overview_says_that_the_last_backup_failed() -> Result<()> {
 
 #[test]
 fn a_server_with_people_on_it_is_advised_to_make_backups() -> Result<()> {
-    const ADVICE: &str = "this server makes no backups by itself";
+    const ADVICE: &str = "Automatic backups are off";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     until_warnings(&mut owner, |shown| shown.contains("Last checked"))?;

@@ -54,7 +54,7 @@ fn disable(owner: &mut Browser) {
         .post("/", &format!("{page}/disable"), &[("confirm", "yes")])
         .confirms(
             "/hosts",
-            "The host is disabled: every server closes its sessions within seconds.",
+            "The host is disabled. Its sessions will be closed on all servers within seconds.",
         );
 }
 
@@ -112,10 +112,11 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         );
         owner
             .post("/", &format!("/hosts/{DOMAIN}/disable"), &[("confirm", "yes")])
-            .says(422, "is the only host that is served");
-        owner
-            .post("/", &format!("{page}/enable"), &[])
-            .confirms("/hosts", "The host is enabled: every server serves it within seconds.");
+            .says(422, "is the only enabled host");
+        owner.post("/", &format!("{page}/enable"), &[]).confirms(
+            "/hosts",
+            "The host is enabled. It will be available on all servers within seconds.",
+        );
         eventually(|| Ok(!stream_response(addresses.c2s, OTHER)?.contains("host-unknown")))
     })?;
     // Enabled again, the host works as before.
@@ -149,7 +150,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         );
         owner
             .post("/", &format!("/hosts/{DOMAIN}/delete"), &[("domain", DOMAIN)])
-            .says(422, "is the only host that is served");
+            .says(422, "is the only enabled host");
         Ok(())
     })?;
     let error = carol.end().await.expect("the stream ends with an error");
@@ -182,19 +183,22 @@ fn the_host_of_all_owners_cannot_be_deleted() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     owner
         .post("/", &format!("/hosts/{DOMAIN}/delete"), &[("domain", DOMAIN)])
-        .says(422, "Every owner is an account of localhost");
+        .says(422, "All owners have their accounts on localhost");
     owner.get("/hosts").says(200, DOMAIN);
     // An administrator of a disabled host can still log in to the console, and so can enable the host.
     owner
         .post("/", &format!("/hosts/{DOMAIN}/disable"), &[("confirm", "yes")])
         .confirms(
             "/hosts",
-            "The host is disabled: every server closes its sessions within seconds.",
+            "The host is disabled. Its sessions will be closed on all servers within seconds.",
         );
     fixture
         .logged_in("owner")
         .post("/", &format!("/hosts/{DOMAIN}/enable"), &[])
-        .confirms("/hosts", "The host is enabled: every server serves it within seconds.");
+        .confirms(
+            "/hosts",
+            "The host is enabled. It will be available on all servers within seconds.",
+        );
     Ok(())
 }
 

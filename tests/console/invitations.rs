@@ -25,7 +25,7 @@ fn an_administrator_makes_and_revokes_an_invitation() -> Result<()> {
     let token = shown_token(&page);
     page.says(200, "QR code of the link");
     page.says(200, "data-copy=\"link\"")
-        .says(200, "Only browsers on the server");
+        .says(200, "This link works only in browsers on the server");
 
     let list = chief.get("/invitations");
     list.says(200, "a new account").says(200, "becomes a contact of alice@");

@@ -87,7 +87,7 @@ async fn the_console_can_be_used_by_keyboard_alone() -> Result<()> {
     browser.until("Overview").await?;
     browser.press(&tab).await?;
     let first = browser.page.active_element().await?.text().await?;
-    ensure!(first == "Skip to the content", "the first tab stop is {first}");
+    ensure!(first == "Skip to content", "the first tab stop is {first}");
     browser.press(&enter).await?;
     let place = browser.focused().await?;
     ensure!(place == "main", "the link that skips the menu leads to {place}");

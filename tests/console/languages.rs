@@ -73,20 +73,22 @@ fn error_messages_are_in_the_chosen_language() -> Result<()> {
         .says(422, "id=\"name-error\">Es gibt schon ein Konto alice@localhost");
     owner
         .post("/", "/properties/roster.max_items", &[("value", "many")])
-        .says(422, "Nicht erlaubt; erlaubt: ganze Zahlen von ");
+        .says(422, "Ungültiger Wert (erwartet: ganze Zahlen von ");
     owner
         .get("/hosts/nowhere")
         .says(404, "Dieser Server hat keinen Host nowhere");
     fixture.logged_in("reader");
     let mut reader = fixture.logged_in("reader");
     choose(&mut reader, "de", "/");
-    reader.get("/accounts/new").says(403, "(nur lesend) darf das nicht");
+    reader
+        .get("/accounts/new")
+        .says(403, "(nur lesend) hat dafür keine Berechtigung");
     let mut stranger = fixture.stranger();
     choose(&mut stranger, "de", "/login");
     let wrong = [("address", "owner"), ("password", "wrong")];
     stranger
         .post("/login", "/login", &wrong)
-        .says(401, "Nicht angemeldet: diese Adresse und dieses Passwort");
+        .says(401, "Anmeldung fehlgeschlagen: diese Adresse und dieses Passwort");
     stranger.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
     Ok(())
 }
@@ -98,7 +100,7 @@ fn live_updates_are_in_the_chosen_language() -> Result<()> {
     choose(&mut owner, "de", "/");
     for (path, visible_texts) in [
         ("/banner/events", "Der Cluster ist ausgeschaltet"),
-        ("/cluster/events", "Ein Server benutzt"),
+        ("/cluster/events", "Ein Server verwendet"),
     ] {
         let mut lines = crate::sessions::events(&owner, path)?;
         assert!(lines.any(|line| line.contains(visible_texts)), "{path}");

@@ -56,7 +56,7 @@ fn every_login_gets_a_new_token_and_logout_invalidates_it() -> Result<()> {
     assert!(!browser.cookies.contains_key(LOGIN));
     copy.get("/").redirects_to("/login");
     let answer = copy.post_raw("/sessions/close", &[("jid", "x@y")]);
-    answer.says(401, "Nothing was done");
+    answer.says(401, "Nothing was changed");
     Ok(())
 }
 
@@ -158,7 +158,7 @@ fn a_blocked_address_can_be_let_in_again() -> Result<()> {
     let address = [("address", "127.0.0.1")];
     browser
         .post("/", "/lockouts/clear", &address)
-        .confirms("/lockouts", "The address can log in again.");
+        .confirms("/lockouts", "Logins from this address are allowed again.");
     browser.get("/lockouts").says(200, "No address is blocked.");
     stranger.log_in(&chief, PASSWORD).redirects_to("/");
     browser.get("/audit?act=lockout.clear").says(200, "127.0.0.1");
@@ -231,7 +231,9 @@ fn losing_the_role_or_changing_the_password_ends_the_login() -> Result<()> {
     host_admin.get("/accounts").says(200, "alice@");
     let jid = format!("chief@{DOMAIN}");
     fixture.hearth(&["admin", "grant", &jid, "--role", "read-only"])?;
-    host_admin.get("/accounts/new").says(403, "may not do this");
+    host_admin
+        .get("/accounts/new")
+        .says(403, "does not have permission to do this");
     fixture.hearth(&["admin", "revoke", &jid])?;
     host_admin.get("/accounts").redirects_to("/login?next=%2Faccounts");
 
@@ -294,7 +296,7 @@ fn forged_forms_are_refused() -> Result<()> {
         .says(200, "</span>active<");
     owner.post_raw(&path, &[("csrf", &own)]).confirms(
         &format!("/accounts/alice@{DOMAIN}"),
-        "The account is locked; its sessions end.",
+        "The account is locked. Its sessions are being closed.",
     );
     owner.get(&format!("/accounts/alice@{DOMAIN}")).says(200, "locked");
     Ok(())

@@ -80,8 +80,11 @@ fn log_lines_can_be_filtered_by_level_target_and_text() -> Result<()> {
     shows(&mut owner, "text=no+such+text", false);
     owner.get("/logs?level=loud").says(400, "must be error, warn, info");
     owner.get("/logs?node=x").says(404, "No server that shares");
-    fixture.logged_in("reader").get("/logs").says(200, "As configured");
-    fixture.logged_in("chief").get("/logs").says(403, "may not do this");
+    fixture.logged_in("reader").get("/logs").says(200, "Configured level");
+    fixture
+        .logged_in("chief")
+        .get("/logs")
+        .says(403, "does not have permission to do this");
     Ok(())
 }
 
@@ -160,9 +163,9 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
         ),
         ("c2s=trace,sqlx", "debug", "5", "The part must be one of"),
         ("c2s", "loud", "5", "The level must be error"),
-        ("c2s", "debug", "0", "a number of minutes from 1 to 1440"),
-        ("c2s", "debug", "1441", "a number of minutes from 1 to 1440"),
-        ("c2s", "debug", "x", "a number of minutes from 1 to 1440"),
+        ("c2s", "debug", "0", "must be from 1 to 1440 minutes"),
+        ("c2s", "debug", "1441", "must be from 1 to 1440 minutes"),
+        ("c2s", "debug", "x", "must be from 1 to 1440 minutes"),
     ] {
         let refused = switch(&mut owner, target, level, minutes);
         refused.says(422, words);
@@ -187,7 +190,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
         "<li class=\"debug\">",
         TIMEOUT,
     )?;
-    owner.get("/logs").says(200, "from debug on, for");
+    owner.get("/logs").says(200, ": debug and above, for another");
     // The same log goes to standard error.
     ensure!(
         fixture.server.home().log().contains("DEBUG c2s"),
@@ -195,7 +198,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
     );
     switch(&mut owner, "c2s", "as-configured", "")
         .confirms(&format!("/logs?node={node}"), "The log level was changed.");
-    owner.get("/logs").says(200, "No part has another level");
+    owner.get("/logs").says(200, "No temporary levels are set");
     let record = owner.get("/audit?act=log.level");
     record
         .says(200, &format!("c2s of server {node}"))
@@ -204,7 +207,7 @@ fn a_log_level_can_be_changed_for_some_minutes_and_is_audited() -> Result<()> {
     fixture
         .logged_in("reader")
         .get("/logs")
-        .says(200, "No part has another level");
+        .says(200, "No temporary levels are set");
     Ok(())
 }
 
@@ -253,7 +256,7 @@ async fn the_log_and_the_backups_of_another_server_can_be_used() -> Result<()> {
             .confirms(&format!("/logs?node={node}"), "The log level was changed.");
         third.get("/logs").says(200, "<code>router</code> from debug on");
         let own = first.get("/logs?node=n1");
-        own.says(200, "No part has another level");
+        own.says(200, "No temporary levels are set");
         first
             .get("/logs?node=4711")
             .says(404, "No server that shares this database");

@@ -314,7 +314,7 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
                 if *may {
                     has_access
                 } else {
-                    answer.status == 403 && answer.body.contains("may not do this")
+                    answer.status == 403 && answer.body.contains("does not have permission to do this")
                 },
                 "{name}: {method} {path}: {} {}",
                 answer.status,

@@ -16,7 +16,7 @@ fn a_property_can_be_set_and_unset_but_not_while_pinned() -> Result<()> {
     owner.get("/settings?text=max_items").says(200, "roster.max_items");
     owner
         .get("/settings?text=nosuchthing")
-        .says(200, "No setting matches that.");
+        .says(200, "No matching settings.");
     owner
         .post("/", page, &[("value", "many")])
         .says(422, "id=\"value-error\"")
@@ -44,10 +44,10 @@ fn a_property_can_be_set_and_unset_but_not_while_pinned() -> Result<()> {
     owner.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
     owner
         .get(page)
-        .says(200, "Locked: it is pinned by HEARTH_PROPERTIES__ROSTER__MAX_ITEMS");
+        .says(200, "This value is locked by HEARTH_PROPERTIES__ROSTER__MAX_ITEMS");
     owner
         .post("/", page, &[("value", "5")])
-        .says(422, "Locked: it is pinned");
+        .says(422, "This value is locked");
     Ok(())
 }
 

@@ -65,7 +65,7 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
         }
 
         let (mut chief, waiting) = (fixture.logged_in("chief"), "/registrations?waiting=yes");
-        chief.get("/accounts").says(200, "New accounts wait for approval.");
+        chief.get("/accounts").says(200, "New accounts are awaiting approval.");
         let list = chief.get(waiting);
         assert!(!list.says(200, &ann).body.contains(&eve), "she is of another host");
         chief.get("/registrations?network=nonsense").says(422, "192.0.2.0/24");
@@ -77,9 +77,12 @@ async fn administrators_see_where_accounts_came_from_and_decide_about_them() -> 
             |action: &str, jid: &str| chief.post("/", &format!("/registrations/{action}"), &[("jid", jid)]);
         assert_eq!(decide("approve", &eve).status, 403);
         decide("approve", &ann).confirms(waiting, "The account was approved.");
-        assert!(decide("reject", &ann).body.contains("does not wait for approval"));
+        assert!(decide("reject", &ann).body.contains("is not waiting for approval"));
         decide("reject", &bot).confirms(waiting, "The account was rejected and deleted.");
-        decide("lift-limits", &ann).confirms(&format!("/accounts/{ann}"), "The account has the usual limits now.");
+        decide("lift-limits", &ann).confirms(
+            &format!("/accounts/{ann}"),
+            "The normal limits now apply to this account.",
+        );
         fixture.hearth(&["registration", "approve", &eve])?;
         let owner = fixture.program("owner", &["owner"]);
         assert_eq!(

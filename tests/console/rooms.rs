@@ -25,7 +25,7 @@ async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
     let room = format!("garden@{domain}");
     let path = format!("/rooms/{room}");
     block_in_place(|| {
-        owner.get("/rooms").says(200, "No chat room was found.");
+        owner.get("/rooms").says(200, "No chat rooms found.");
         let own = format!("owner@{DOMAIN}");
         owner.get("/rooms/new").says(200, &format!("value=\"{own}\""));
         let mut create = |owner_of_room: &str| {
@@ -39,7 +39,7 @@ async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
         };
         create("nobody@localhost").says(422, "id=\"owner-error\">There is no account nobody@");
         create(&bob).confirms(&path, "The room was created.");
-        create(&bob).says(422, "id=\"name-error\">There is a chat room garden@");
+        create(&bob).says(422, "id=\"name-error\">The chat room garden@");
     });
 
     let connect = Connect::DirectTls(fixture.server.addresses().c2s_tls);
@@ -78,7 +78,7 @@ async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
             .confirms(&archive, "The message was deleted.");
         owner
             .post("/", &format!("{path}/kick"), &[("nick", "alice")])
-            .confirms(&path, "This person had to leave the room.");
+            .confirms(&path, "The occupant was removed from the room.");
     });
     expect(&mut alice, "message", &["urn:xmpp:message-retract:1"]).await;
     expect(&mut alice, "presence", &["unavailable", "307"]).await;
@@ -144,11 +144,11 @@ fn a_room_whose_owner_is_gone_can_be_taken_over() -> Result<()> {
     fixture.hearth(&["room", "create", &room, "--owner", &format!("bob@{DOMAIN}")])?;
     let mut owner = fixture.logged_in("owner");
     let without_owner = "/rooms?owner=none";
-    owner.get(without_owner).says(200, "No chat room was found.");
+    owner.get(without_owner).says(200, "No chat rooms found.");
     fixture.hearth(&["account", "delete", &format!("bob@{DOMAIN}"), "--yes"])?;
     owner.get(without_owner).says(200, &room);
     let path = format!("/rooms/{room}");
-    let button = "Become its owner";
+    let button = "Become owner";
     let page = owner.get(&path);
     page.says(200, button);
     let (person, affiliation) = (page.field("person"), page.field("affiliation"));
@@ -162,7 +162,7 @@ fn a_room_whose_owner_is_gone_can_be_taken_over() -> Result<()> {
             &[("person", &person), ("affiliation", &affiliation)],
         )
         .confirms(&path, "The affiliation was saved.");
-    owner.get(without_owner).says(200, "No chat room was found.");
+    owner.get(without_owner).says(200, "No chat rooms found.");
     Ok(())
 }
 
@@ -196,13 +196,13 @@ fn groups_that_exist_are_offered_as_administrators() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let path = format!("/rooms/administrators?host={DOMAIN}");
-    owner.get(&path).says(200, "There is no group to add");
+    owner.get(&path).says(200, "There are no groups to add");
     fixture.hearth(&["group", "add", "gardeners", "--host", DOMAIN])?;
     owner.get(&path).says(200, "<option>gardeners</option>");
     let add = [("host", DOMAIN), ("group", "gardeners"), ("act", "add")];
     owner
         .post("/", "/rooms/administrators", &add)
         .confirms(&path, "The administrators of chat rooms were changed.");
-    owner.get(&path).says(200, "There is no group to add");
+    owner.get(&path).says(200, "There are no groups to add");
     Ok(())
 }

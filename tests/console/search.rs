@@ -49,7 +49,7 @@ async fn one_box_finds_what_the_role_may_see() -> Result<()> {
             ),
             ("audit", "<h2>Pages</h2>".to_owned()),
             ("carol@other", format!("carol@{OTHER}</a>")),
-            ("nosuchthing", "Nothing matches that.".to_owned()),
+            ("nosuchthing", "No results.".to_owned()),
         ] {
             owner
                 .get(&format!("/search?text={}", percent(text)))
@@ -64,7 +64,7 @@ async fn one_box_finds_what_the_role_may_see() -> Result<()> {
         for text in ["carol", "roster.max_bytes", "audit"] {
             of_one_host
                 .get(&format!("/search?text={text}"))
-                .says(200, "Nothing matches that.");
+                .says(200, "No results.");
         }
     });
     Ok(())

@@ -106,7 +106,7 @@ fn a_required_second_factor_must_be_set_up_first() -> Result<()> {
     let lock = format!("/accounts/alice@{DOMAIN}/lock");
     host_admin
         .post_raw(&lock, &[("csrf", &csrf)])
-        .says(403, "set yours up first");
+        .says(403, "Set up yours first");
     host_admin.post("/me/second-factor", "/me/second-factor", &[]);
     let page = host_admin.get("/me/second-factor");
     let app = AuthenticatorApp::from_text(between(&page.body, "Secret: <code>", "</code>"));
@@ -132,7 +132,7 @@ fn a_critical_action_is_done_after_entering_the_password_again() -> Result<()> {
         owner.post("/", path, &fields)
     };
     let asked = grant(&mut owner, &[]);
-    asked.says(403, "Nothing was done yet");
+    asked.says(403, "Enter your password again to confirm that it is you");
     assert_eq!(asked.field("role"), "read-only", "the form keeps its values");
     grant(&mut owner, &[("proof-password", "wrong")]).says(403, "the password is wrong");
     assert!(!fixture.hearth(&["admin", "list"])?.contains("alice"));
@@ -142,7 +142,7 @@ fn a_critical_action_is_done_after_entering_the_password_again() -> Result<()> {
     let alice = format!("/accounts/alice@{DOMAIN}");
     owner
         .post("/", &format!("{alice}/lock"), &[])
-        .confirms(&alice, "The account is locked; its sessions end.");
+        .confirms(&alice, "The account is locked. Its sessions are being closed.");
     Ok(())
 }
 
@@ -152,7 +152,7 @@ fn with_a_second_factor_critical_actions_require_a_code_too() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     let (_, codes) = enrol(&mut owner);
     let remove = |owner: &mut Browser, more: &[(&str, &str)]| owner.post("/me", "/me/second-factor/remove", more);
-    remove(&mut owner, &[]).says(403, "Code of your second factor");
+    remove(&mut owner, &[]).says(403, "Code from your app");
     remove(&mut owner, &[("proof-password", PASSWORD)]).says(403, "this code is wrong");
     remove(&mut owner, &[("proof-password", PASSWORD), ("proof-code", &codes[0])])
         .confirms("/me", "The second factor was removed.");

@@ -58,7 +58,7 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
         .says(404, "Not done");
     alice
         .post_raw("/account/devices/end", &device)
-        .says(401, "nothing was done");
+        .says(401, "nothing was changed");
     alice
         .post("/account", "/account/devices/end", &device)
         .redirects_to("/account?done=known-device");
@@ -97,7 +97,7 @@ async fn a_user_ends_a_device_exports_the_data_and_changes_the_password() -> Res
     );
     alice
         .get("/account?done=password")
-        .says(200, "Your password is changed");
+        .says(200, "Your password was changed");
     thief.get("/account").says(200, "I forgot my password");
     assert!(fixture.alices_phone(PASSWORD).await.is_none() && fixture.alices_phone(NEW_PASSWORD).await.is_some());
 

@@ -124,13 +124,11 @@ async fn the_inspector_shows_only_later_stanzas_and_hides_texts() -> Result<()> 
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");
         for minutes in ["0", "31", "-1", "x", ""] {
-            begin(&mut owner, &[("to", "begin"), ("minutes", minutes)]).says(422, "a number of minutes from 1 to 30");
+            begin(&mut owner, &[("to", "begin"), ("minutes", minutes)]).says(422, "must be from 1 to 30 minutes");
         }
         owner.get(&session_page(&alice.jid)).says(200, "Start</button>");
         begin(&mut owner, &[("to", "begin"), ("minutes", "5")]);
-        owner
-            .get(&session_page(&alice.jid))
-            .says(200, "message texts are hidden");
+        owner.get(&session_page(&alice.jid)).says(200, "Message text is hidden");
         for name in ["chief", "reader"] {
             let mut browser = fixture.logged_in(name);
             let page = browser.get(&session_page(&alice.jid));
@@ -195,8 +193,8 @@ async fn an_announcement_reaches_available_sessions() -> Result<()> {
         say(&mut owner, "accounts", &format!("bob@{DOMAIN}"), "three")
             .redirects_to("/sessions/announce?reached=1&silent=0");
         say(&mut owner, "accounts", "nobody here", "four").says(422, "it must look like user@host");
-        say(&mut owner, "everybody", "", " ").says(422, "the text is empty");
-        say(&mut owner, "", "", "five").says(422, "choose who should receive it");
+        say(&mut owner, "everybody", "", " ").says(422, "the text must not be empty");
+        say(&mut owner, "", "", "five").says(422, "choose the recipients");
         for to in ["everybody", "host other.test", "server 1"] {
             assert_eq!(say(&mut host_admin, to, "", "six").status, 403, "{to}");
         }
@@ -284,7 +282,7 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
         owner.get(&format!("{failures}?text=127.0.0")).says(200, "127.0.0.1");
         owner
             .get(&format!("{failures}?text=10.9.9"))
-            .says(200, "No entry matches that.");
+            .says(200, "No matching entries.");
         for payload in ["\"><script>alert(1)</script>", "'; DROP TABLE x; --"] {
             let found = owner.get(&format!(
                 "{failures}?text={}&after={}",
@@ -309,7 +307,7 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
             .says(422, "tick the box");
         owner
             .post("/", &format!("{failures}/clear"), &[("confirm", "yes")])
-            .confirms(&failures, "The cache was cleared, on all servers.");
+            .confirms(&failures, "The cache was cleared on all servers.");
         owner.get(&failures).says(200, "The cache is empty.");
         owner
             .get("/audit?act=cache.clear")
@@ -392,7 +390,7 @@ async fn sessions_and_caches_of_one_server_can_be_managed_from_another() -> Resu
         let confirm = [("confirm", "yes")];
         second
             .post("/", &format!("{page}/remove"), &confirm)
-            .says(422, "n3 is not removed: it is a member of the cluster");
+            .says(422, "n3 cannot be removed: it is a member of the cluster");
         // On a busy machine the third server may just be joining again. Then its cache is empty for a moment.
         let cache = format!("{page}/caches/sessions");
         until(&mut second, &cache, "alice@localhost/phone", within)?;
@@ -458,7 +456,7 @@ async fn the_session_list_can_be_filtered_by_server() -> Result<()> {
         }
         first
             .get("/sessions?node=4711")
-            .says(200, "Sessions of one server are unknown");
+            .says(200, "Sessions on one server could not be loaded");
         first.get("/sessions?node=x").says(200, "2 sessions");
         Ok(())
     })

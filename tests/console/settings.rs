@@ -56,12 +56,12 @@ fn a_settings_form_is_saved_completely_or_not_at_all() -> Result<()> {
     let untouched = [("was:roster.max_items", "123"), ("roster.max_items", "123")];
     owner
         .post(LIMITS, LIMITS, &untouched)
-        .confirms(LIMITS, "Nothing was changed, so there was nothing to save.");
+        .confirms(LIMITS, "No changes to save.");
     fixture.hearth(&["property", "set", "--node", "roster.max_items", "9"])?;
     owner.get(LIMITS).says(200, "This server has its own value");
     let mut reader = fixture.logged_in("reader");
     let page = reader.get(LIMITS);
-    page.says(200, "Owners can change these.");
+    page.says(200, "Only owners can change these settings.");
     assert!(!page.body.contains("<button>Save"), "{}", page.body);
     Ok(())
 }
@@ -132,7 +132,7 @@ fn a_setting_has_a_label_a_switch_or_a_unit() -> Result<()> {
     let login = "/settings/login";
     owner
         .get(login)
-        .says(200, "Clients can replace the password by a token")
+        .says(200, "Clients can log in with a token")
         .says(
             200,
             "id=\"fast.lifetime_secs\" name=\"fast.lifetime_secs\" value=\"21\"",
@@ -154,7 +154,7 @@ fn a_setting_has_a_label_a_switch_or_a_unit() -> Result<()> {
     let too_long = [("fast.lifetime_secs", "99999"), ("unit:fast.lifetime_secs", "86400")];
     owner
         .post(login, login, &too_long)
-        .says(422, "Not allowed; allowed: from 1 h to 365 d")
+        .says(422, "Invalid value (expected: from 1 h to 365 d)")
         .says(422, "<a href=\"#fast.lifetime_secs\">Unused tokens expire after</a>")
         .says(422, "aria-invalid=\"true\" autofocus");
     owner
@@ -191,7 +191,7 @@ fn the_mail_settings_say_why_a_test_mail_was_not_sent() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     owner
         .post(MAIL, "/settings/mail/test", &[("address", "romeo@example.net")])
-        .says(422, "The test mail was not sent: this server sends no mail")
+        .says(422, "The test mail was not sent: no mail server is configured")
         .says(422, "id=\"mail.server\"")
         .says(422, "value=\"romeo@example.net\"");
     Ok(())
@@ -299,11 +299,11 @@ fn the_audit_log_can_be_filtered_and_exported() -> Result<()> {
     owner.get("/audit?text=elsewhere").says(200, "carol@other.test");
     owner
         .get("/audit?until=2020-01-01")
-        .says(200, "Nothing in the audit log matches that.");
+        .says(200, "No matching audit log entries.");
     owner
         .get("/audit?act=account.lock&since=2020-01-01")
         .says(200, "alice@");
-    owner.get("/audit?since=yesterday").says(400, "Write a date like");
+    owner.get("/audit?since=yesterday").says(400, "Enter a date like");
 
     let csv = owner.get("/audit/export?form=csv&act=account.lock&host=localhost");
     assert_eq!(csv.header("content-type"), "text/csv; charset=utf-8");
@@ -332,7 +332,7 @@ async fn a_new_host_is_served_without_a_restart() -> Result<()> {
         add(&mut owner, DOMAIN).says(422, "is a host of this server already");
         add(&mut owner, "New.TEST").confirms(
             "/hosts",
-            "The host was added. All running servers serve it within seconds.",
+            "The host was added. It will be available on all running servers within seconds.",
         );
         let fields = [("name", "eve"), ("host", NEW), ("password", PASSWORD)];
         owner

@@ -160,7 +160,7 @@ fn setup_is_in_the_chosen_language() -> Result<()> {
     browser.post("/setup", "/language", &[("language", "de"), ("next", "/setup")]);
     begin(&mut browser, &token);
     browser.get("/setup/domain").says(200, "Schritt 1 von 2");
-    browser.get("/setup/account").says(200, "Verwalter anlegen");
+    browser.get("/setup/account").says(200, "Administrator anlegen");
     Ok(())
 }
 

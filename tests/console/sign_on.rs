@@ -244,7 +244,7 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
         .get(&format!("{back}&repeated=yes"))
         .says(400, "another browser");
     organisation.authorize(&mut stranger, "ada", "/")?;
-    stranger.get(&back).says(403, "belongs to another login");
+    stranger.get(&back).says(403, "belongs to a different login");
     kim.address = web(second).address;
     kim.get(&back).redirects_to("/");
     replay.get(&back).says(403, "used already");
@@ -296,7 +296,7 @@ async fn a_login_may_end_at_another_node_but_not_twice_or_in_another_browser() -
     organisation.provider.set_person("kim", json!({}))?;
     organisation
         .sign_on(&mut web(first), "kim", "/")?
-        .says(403, "another person has had this name");
+        .says(403, "this name used to belong to someone else");
     Ok(())
 }
 
@@ -319,7 +319,12 @@ async fn roles_follow_the_claims_and_the_provider_confirms_critical_actions() ->
     };
     let compare = |browser: &mut Browser| browser.post("/", "/sources/compare", &[("host", DOMAIN), ("name", "oidc")]);
     lasts("0")?;
-    until(&mut browser, "/me/confirmed", "nothing is confirmed", TIMEOUT)?;
+    until(
+        &mut browser,
+        "/me/confirmed",
+        "Your identity was not confirmed",
+        TIMEOUT,
+    )?;
     compare(&mut browser).says(403, "Confirm with Staff");
     let begun = browser.get(&format!("/sign-on?host={DOMAIN}&source=oidc&confirm=yes"));
     assert!(begun.header("location").contains("max_age=0"), "{begun:?}");

@@ -29,7 +29,7 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
     let list = format!("/sources?host={DOMAIN}");
     owner
         .get(&list)
-        .says(200, "have their passwords on this server")
+        .says(200, "on localhost are stored on this server")
         .says(200, "kind=sql");
     owner.get("/sources/edit?kind=sql").says(200, "Query for the password");
     let mut send = |path: &str, more: &[(&str, &str)]| {
@@ -54,10 +54,10 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
         )
         .says(
             200,
-            "<code>&#60;b&#62;</code>: the name cannot be a part of a chat address",
+            "<code>&#60;b&#62;</code>: the name cannot be used in a chat address",
         )
         .says(200, "SELECT name FROM users</textarea>");
-    send("/sources/test", &[("position", "1")]).says(200, "It takes over 1 existing account");
+    send("/sources/test", &[("position", "1")]).says(200, "This source takes over 1 existing account");
     send("/sources/test", &[("test-person", "o'brien"), ("test-password", "x")]).says(200, "Wrong password");
     send(
         "/sources/test",
@@ -65,7 +65,7 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
     )
     .says(200, "no such column");
     send("/sources/edit", &[("password_query", "")]).says(422, "the setting password_query is missing");
-    send("/sources/edit", &[("name", "My shop")]).says(422, "small letters");
+    send("/sources/edit", &[("name", "My shop")]).says(422, "lowercase letters");
     assert!(
         !fixture.hearth(&["source", "list"])?.contains("shop"),
         "tests and errors change nothing"
@@ -76,7 +76,7 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
     let source = [("host", DOMAIN), ("name", "shop")];
     owner
         .post("/", "/sources/compare", &source)
-        .confirms(&list, "The comparison has ended. Its result is below.");
+        .confirms(&list, "The comparison is complete. See the result below.");
     owner.get(&list).says(200, "2. shop").says(200, "1 person");
     owner
         .get("/accounts?text=brien")
@@ -86,9 +86,11 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
     eventually(|| {
         fixture
             .hearth(&["warning", "list"])
-            .is_ok_and(|list| list.contains("the source shop of localhost does not answer"))
+            .is_ok_and(|list| list.contains("the source shop of localhost is not responding"))
     })?;
-    owner.get(&list).says(200, "It does not answer this server");
+    owner
+        .get(&list)
+        .says(200, "The source is not responding to this server");
     owner
         .post("/", "/sources/remove", &source)
         .confirms(&list, "The source was removed.");

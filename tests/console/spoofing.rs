@@ -72,7 +72,7 @@ fn hsts_is_not_sent_without_tls() -> Result<()> {
 
 #[test]
 fn a_link_cannot_show_a_notice_of_its_own() -> Result<()> {
-    const NOTICE: &str = "The account is locked; its sessions end.";
+    const NOTICE: &str = "The account is locked. Its sessions are being closed.";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let alice = format!("/accounts/alice@{DOMAIN}");

@@ -85,12 +85,12 @@ async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<
         let mut owner = fixture.logged_in("owner");
         owner.get(&format!("/accounts/{bob}")).says(200, "href=\"/trace?to=bob");
         let page = owner.post("/trace", "/trace/search", &fields);
-        page.says(200, "A device of the recipient has it")
+        page.says(200, "Delivered to one of the recipient’s devices")
             .says(200, "&#60;b&#62;");
         ensure!(!page.body.contains("Top secret"));
         let long_ago = [fields[0], fields[1], ("day", "2020-01-01"), ("time", "12:00")];
         let page = owner.post("/trace", "/trace/search", &long_ago);
-        page.says(200, "No message between").says(200, "not kept that long");
+        page.says(200, "No messages between").says(200, "not kept that long");
         owner
             .post("/trace", "/trace/search", &[("from", "@")])
             .says(422, "not an address");

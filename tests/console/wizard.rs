@@ -91,7 +91,7 @@ async fn a_domain_and_database_chosen_in_the_wizard_apply_after_a_restart() -> R
         browser.type_into(field, "hearth").await?;
     }
     browser.click("button[value=go]").await?;
-    browser.until("nothing answers at 127.0.0.1:1").await?;
+    browser.until("no response from 127.0.0.1:1").await?;
     browser.check_layout(&[DESKTOP], "setup-database-silent").await?;
     browser.type_into("#server", database.url()).await?;
     browser.click("button[value=check]").await?;

@@ -61,15 +61,23 @@ fn every_chapter_with_commands_has_a_test() -> Result<()> {
 fn translated_chapters_have_the_commands_of_their_originals() -> Result<()> {
     let commands = |chapter: &Path| -> Result<Vec<String>> {
         let parts = markdown::read(chapter)?.into_iter();
-        let blocks = parts.filter(|part| matches!(part.kind, Kind::Block(_))).map(|part| part.text);
+        let blocks = parts
+            .filter(|part| matches!(part.kind, Kind::Block(_)))
+            .map(|part| part.text);
         let without_comment = |line: &str| line.split(" #").next().unwrap_or(line).trim_end().to_owned();
-        Ok(blocks.flat_map(|block| block.lines().map(without_comment).collect::<Vec<_>>()).collect())
+        Ok(blocks
+            .flat_map(|block| block.lines().map(without_comment).collect::<Vec<_>>())
+            .collect())
     };
     for chapter in crate::documents_in(&repository(CHAPTERS).join("zh-CN"))? {
         let original = commands(&repository(CHAPTERS).join(chapter.file_name().unwrap_or_default()))?;
         // A translation may lack what was added later.
         for line in commands(&chapter)? {
-            ensure!(original.contains(&line), "{}: the original does not have `{line}`", chapter.display());
+            ensure!(
+                original.contains(&line),
+                "{}: the original does not have `{line}`",
+                chapter.display()
+            );
         }
     }
     Ok(())

@@ -169,7 +169,7 @@ fn the_wizard_can_choose_postgresql_and_a_cluster_starts_in_the_sandbox() -> Res
             browser.click("#kind option[value=postgres]").await?;
             browser.type_into("#server", LOCAL_DATABASE).await?;
             browser.click("button[value=go]").await?;
-            browser.until("Add these lines at its beginning").await?;
+            browser.until("Add these lines at the top of the file").await?;
             let lines = browser.page.find(Locator::Css("pre")).await?.text().await?;
             browser.end().await.map(|()| lines)
         })?;

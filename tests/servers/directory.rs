@@ -209,7 +209,7 @@ impl<D: Directory> Office<D> {
     }
 
     async fn the_directory_goes_away_and_comes_back(&mut self, ann: &mut Client) -> Result<()> {
-        let warning = format!("the source ldap of {DOMAIN} does not answer");
+        let warning = format!("the source ldap of {DOMAIN} is not responding");
         self.directory.stop();
         for _ in 0..3 {
             assert_eq!(
@@ -218,10 +218,7 @@ impl<D: Directory> Office<D> {
             );
         }
         assert!(self.log_in("carol", PASSWORD).await.is_ok());
-        assert_has(
-            &self.compare().unwrap_err().to_string(),
-            "there is no connection to ldap://",
-        );
+        assert_has(&self.compare().unwrap_err().to_string(), "cannot connect to ldap://");
         while !self.hearth(&["warning", "list"], "")?.contains(&warning) {
             sleep(POLL_INTERVAL).await;
         }

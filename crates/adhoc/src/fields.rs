@@ -88,7 +88,7 @@ pub(super) fn silent(servers: &[Silent]) -> impl Iterator<Item = Note> {
 pub(super) fn password_of(form: &Form) -> Result<Password, OpsError> {
     let password = form.get("password").unwrap_or_default();
     match form.get("password-verify") {
-        Some(again) if again != password => Err(OpsError::Field(text!("the two passwords differ"))),
+        Some(again) if again != password => Err(OpsError::Field(text!("the passwords do not match"))),
         _ => Ok(Password::new(password.to_owned())),
     }
 }

@@ -80,7 +80,7 @@ async fn present(caller: &Caller, name: &str) -> Result<String, OpsError> {
 
 async fn set(caller: &Caller, name: &str, text: &str) -> Result<(), OpsError> {
     if text.trim().is_empty() {
-        return Err(OpsError::Field(text!("the text is empty: write something")));
+        return Err(OpsError::Field(text!("the text must not be empty")));
     }
     caller.call(SetProperty::of(name, text)).await?;
     Ok(())

@@ -60,7 +60,7 @@ fn contact(caller: &Caller) -> Result<String, OpsError> {
     match &caller.actor {
         Actor::Account { jid, .. } if jid.domain() == caller.host => Ok(jid.to_string()),
         _ => Err(OpsError::Field(text!(
-            "you can become a contact only of new users of your own host"
+            "you can only become a contact of new users on your own host"
         ))),
     }
 }

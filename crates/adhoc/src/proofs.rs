@@ -76,7 +76,7 @@ pub(super) fn has_only_code(form: &Form) -> bool {
 /// The field for the code.
 pub(super) fn code_field() -> Field {
     Field::new(CODE, FieldKind::TextSingle)
-        .label("Code of your second factor, or a recovery code")
+        .label("Code from your app, or a recovery code")
         .required()
 }
 

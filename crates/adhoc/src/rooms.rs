@@ -71,8 +71,8 @@ pub(super) async fn ask_deleted(_: Caller, _: Filled) -> Result<Form, OpsError> 
     Ok(empty_form("Delete a chat room")
         .instruction("Its messages and settings are deleted too. This cannot be undone.")
         .field(Field::new("room", FieldKind::JidSingle).label("Address").required())
-        .field(Field::new("reason", FieldKind::TextSingle).label("Reason, for the people in the room"))
-        .field(Field::new("alternate", FieldKind::JidSingle).label("Address of another room for them")))
+        .field(Field::new("reason", FieldKind::TextSingle).label("Reason (shown to occupants)"))
+        .field(Field::new("alternate", FieldKind::JidSingle).label("Address of a replacement room")))
 }
 
 pub(super) async fn delete(caller: Caller, filled: Filled) -> Result<Report, OpsError> {

@@ -112,9 +112,9 @@ fn line(message: &HeldMessage) -> String {
 fn label(policy: StrangerPolicy) -> &'static str {
     match policy {
         StrangerPolicy::Deliver => "Deliver all",
-        StrangerPolicy::HoldRemote => "Hold those from other servers",
+        StrangerPolicy::HoldRemote => "Hold if from other servers",
         StrangerPolicy::Hold => "Hold all",
-        StrangerPolicy::RefuseRemote => "Refuse those from other servers",
+        StrangerPolicy::RefuseRemote => "Refuse if from other servers",
         StrangerPolicy::Refuse => "Refuse all",
     }
 }

@@ -33,12 +33,12 @@ impl Translatable for PasswordError {
             Self::Bad(error) => error.text(),
             Self::TooShort(min) => text!("the password is too short: it needs at least {min} characters"),
             Self::Common => {
-                text!("this password is one of the most common ones, which attackers try first: choose another one")
+                text!("this password is too common and easy to guess; choose another one")
             }
-            Self::Name => text!("the password must not be the name of the account: choose another one"),
-            Self::Busy => text!("the server is checking many other passwords; try again later"),
+            Self::Name => text!("the password must not be the same as the account name"),
+            Self::Busy => text!("the server is busy checking other passwords; try again later"),
             Self::NoAccount => text!("there is no such account"),
-            Self::OutdatedLogin => text!("the password was changed since this login; log in again"),
+            Self::OutdatedLogin => text!("the password has changed since you logged in; log in again"),
             Self::InSource(source) => {
                 text!("this account belongs to the source {source}: change its password there")
             }

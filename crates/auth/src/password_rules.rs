@@ -8,16 +8,16 @@ use crate::{Authenticator, PasswordError};
 /// Rules for new passwords.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PasswordRules {
-    /// Minimum number of characters of a new password.
-    #[property("passwords.min_length", "Minimum length of a password", range = 1..=100)]
+    /// New passwords with fewer characters than this are refused.
+    #[property("passwords.min_length", "Minimum password length", range = 1..=100)]
     #[default(8)]
     pub min_length: usize,
-    /// Minimum number of characters of an administrator's new password. It also must not be a refused password with
-    /// digits or signs before or after it.
-    #[property("passwords.admin_min_length", "Minimum length of an administrator’s password", range = 8..=100)]
+    /// An administrator's new password needs at least this many characters. It also must not be a refused password with
+    /// digits or symbols added before or after it.
+    #[property("passwords.admin_min_length", "Minimum password length for administrators", range = 8..=100)]
     #[default(12)]
     pub admin_min_length: usize,
-    /// Passwords that nobody may choose, whatever their case. The default has the most common ones.
+    /// Nobody can choose these passwords, in upper or lower case. The default list contains the most common passwords.
     #[property("passwords.refused", "Refused passwords", list = PASSWORDS)]
     #[default(COMMON.map(str::to_owned).into())]
     pub refused: Vec<String>,
@@ -145,9 +145,8 @@ mod tests {
     fn short_and_common_passwords_are_refused() {
         const SHORT: &str = "the password is too short: it needs at least 8 characters";
         const SHORT_FOR_ADMINISTRATORS: &str = "the password is too short: it needs at least 12 characters";
-        const COMMON: &str =
-            "this password is one of the most common ones, which attackers try first: choose another one";
-        const NAME: &str = "the password must not be the name of the account: choose another one";
+        const COMMON: &str = "this password is too common and easy to guess; choose another one";
+        const NAME: &str = "the password must not be the same as the account name";
         for (password, for_users, for_administrators) in [
             ("", SHORT, SHORT_FOR_ADMINISTRATORS),
             ("a", SHORT, SHORT_FOR_ADMINISTRATORS),

@@ -48,43 +48,43 @@ pub(crate) const WAITING: Limit = Limit {
 pub struct RegistrationSettings {
     /// Registrations in one hour.
     #[property(
-        "registration.max_per_address", "Registrations in an hour from one address", part = per_address, range = 1..=1_000_000,
-        description = "Registrations in one hour from one IPv4 address or one IPv6 /64. Those with an administrator's \
-            invitation do not count."
+        "registration.max_per_address", "Registrations per hour from one address", part = per_address, range = 1..=1_000_000,
+        description = "Counted per IPv4 address or IPv6 /64. Registrations with an administrator's invitation do not \
+             count."
     )]
     #[property(
-        "registration.max_per_network", "Registrations in an hour from one network", part = per_network, range = 1..=1_000_000,
-        description = "Registrations in one hour from one IPv4 /24 or one IPv6 /48."
+        "registration.max_per_network", "Registrations per hour from one network", part = per_network, range = 1..=1_000_000,
+        description = "Registrations are counted per IPv4 /24 or IPv6 /48."
     )]
     #[property(
-        "registration.max_per_hour", "Registrations in an hour from everywhere", part = per_server, range = 1..=1_000_000,
-        description = "Registrations in one hour from everywhere, at all hosts and on all servers of a cluster. The \
-            last quarter is kept for people whom users invite."
+        "registration.max_per_hour", "Total registrations per hour", part = per_server, range = 1..=1_000_000,
+        description = "Counted across all hosts and all servers in a cluster. The last quarter of this limit is \
+             reserved for people invited by users."
     )]
     // A family behind one router, and a few of them at one provider.
     #[default(RegistrationQuota { per_address: 3, per_network: 10, per_server: 100 })]
     pub quota: RegistrationQuota,
-    /// Whether a registered account waits until an administrator approves it. One with an administrator's invitation
-    /// never waits.
+    /// An administrator must approve each registered account. Accounts created with an administrator's invitation need
+    /// no approval.
     #[property("registration.approval", "New accounts wait for approval")]
     pub needs_approval: bool,
-    /// Days for which a newly registered account has lower limits on recipients, rooms and uploads. A change applies to
-    /// later registrations.
-    #[property("registration.young_days", "A registered account is young for", range = 0..=365)]
+    /// For this many days, a newly registered account has lower limits on recipients, rooms and uploads. Changes apply
+    /// to future registrations.
+    #[property("registration.young_days", "New accounts count as young for", range = 0..=365)]
     #[default(3)]
     pub young_days: u32,
-    /// New recipients in one hour for a young account, and for all guests of one IP address. Contacts do not count. A
-    /// change applies at the next login.
-    #[property("registration.young_recipients", "New recipients of a young account in an hour", range = 1..=100_000)]
+    /// Applies to each young account, and to all guests from one IP address together. Contacts do not count as new
+    /// recipients. Changes apply at the next login.
+    #[property("registration.young_recipients", "New recipients per hour for young accounts", range = 1..=100_000)]
     #[default(30)]
     pub young_recipients: u32,
-    /// Days for which the IP address of a registration is kept.
-    #[property("registration.address_days", "The IP address of a registration is kept for", range = 1..=3650)]
+    /// After this many days, the IP address an account was registered from is deleted.
+    #[property("registration.address_days", "Keep registration IP addresses for", range = 1..=3650)]
     #[default(30)]
     pub address_days: u32,
-    /// Days for which nobody can register the name of a deleted account, or one that looks like it. Administrators can
-    /// create such an account.
-    #[property("registration.reserved_days", "The name of a deleted account is reserved for", range = 0..=36_500)]
+    /// For this many days, nobody can register the name of a deleted account or a lookalike. Administrators can still
+    /// create such accounts.
+    #[property("registration.reserved_days", "Reserve names of deleted accounts for", range = 0..=36_500)]
     // Rights in rooms of other servers do not expire.
     #[default(3_650)]
     pub reserved_days: u32,
@@ -319,8 +319,8 @@ impl RegistrationSettings {
 impl Translatable for RegistrationError {
     fn text(&self) -> Text {
         match self {
-            Self::Taken => text!("somebody has that name already"),
-            Self::LooksLike => text!("somebody has a name that looks like that one; choose another"),
+            Self::Taken => text!("that name is already taken"),
+            Self::LooksLike => text!("that name looks too much like an existing one; choose another"),
             Self::NotInvited => text!("the invitation is not valid any more, or is for another name"),
             Self::TooMany(RegistrationLimit::Address | RegistrationLimit::Network) => {
                 text!("too many accounts were registered from your network: try again in an hour")
@@ -329,7 +329,7 @@ impl Translatable for RegistrationError {
                 text!("too many accounts were registered at this server: try again in an hour")
             }
             Self::TooMany(RegistrationLimit::Waiting) => {
-                text!("too many accounts wait for approval: try again in a few days")
+                text!("too many accounts are waiting for approval: try again in a few days")
             }
             Self::NoSource => text!("the server cannot reach its source of accounts: try again later"),
             Self::Refused(refusal) => Text::untranslated(&refusal.text),

@@ -16,93 +16,93 @@ use crate::{RegistrationSettings, new_names};
 /// Settings for mechanisms, password keys, tokens and the limits on password guessing.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Names that people cannot choose for an account that they make themselves, and those that look like them.
-    /// Administrators can create such accounts, and invite people to them.
-    #[property("registration.reserved_names", "Names that people cannot choose", list = NAMES)]
+    /// People cannot register these names or lookalikes. Administrators can still create accounts with these names, or
+    /// invite people to use them.
+    #[property("registration.reserved_names", "Reserved names", list = NAMES)]
     #[default(new_names::RESERVED.map(str::to_owned).into())]
     pub reserved_names: Vec<String>,
-    /// Whether the server refuses a new account whose name looks like that of another account of the host (UTS #39),
-    /// for example because of a letter from another alphabet. Administrators can allow such an account.
+    /// Refuses a new account if its name looks like another on the same host (UTS #39), for example because it uses a
+    /// letter from another alphabet. Administrators can make exceptions.
     #[property("accounts.refuse_lookalikes", "Refuse names that look like an existing one")]
     #[default(true)]
     pub refuses_lookalikes: bool,
     /// Rules for accounts that people create themselves.
     #[properties]
     pub registration: RegistrationSettings,
-    /// Whether clients may exchange their password for a token (XEP-0484).
-    #[property("fast.enabled", "Clients can replace the password by a token")]
+    /// After logging in with a password, a client can get a token for later logins (XEP-0484).
+    #[property("fast.enabled", "Clients can log in with a token")]
     #[default(true)]
     pub fast: bool,
-    /// Time after which an unused token expires.
+    /// A client that has not used its token for this long must log in with the password again.
     #[property("fast.lifetime_secs", "Unused tokens expire after", range = 3600..=365 * DAY)]
     #[default(Duration::from_hours(21 * 24))]
     pub token_lifetime: Duration,
-    /// Age at which a token is replaced. Its client gets the new one at the next login.
+    /// Once a token is this old, the client gets a new one at its next login.
     #[property("fast.rotation_secs", "Tokens are renewed after", range = 60..=365 * DAY)]
     #[default(Duration::from_hours(24))]
     pub token_rotation: Duration,
-    /// Whether PLAIN is offered, inside TLS only. Turn it off if every client supports SCRAM.
+    /// PLAIN is only ever offered over TLS. Turn it off if all clients support SCRAM.
     #[property("sasl.plain", "Offer PLAIN")]
     #[default(true)]
     pub plain: bool,
-    /// Whether SCRAM-SHA-1 is offered, for clients that have no SHA-256.
+    /// Lets clients that do not support SHA-256 log in with SCRAM.
     #[property("sasl.scram_sha_1", "Offer SCRAM-SHA-1")]
     #[default(true)]
     pub scram_sha_1: bool,
-    /// Hosts that offer SCRAM-SHA-1 instead of SCRAM-SHA-256. They need it while they have accounts that were imported
-    /// with SCRAM-SHA-1 keys only: many clients try no second mechanism. Set it before the first logins, because
-    /// clients may refuse a weaker mechanism than before.
+    /// These hosts offer SCRAM-SHA-1 instead of SCRAM-SHA-256. List a host while it has accounts imported with
+    /// SCRAM-SHA-1 keys only, because many clients do not try a second mechanism. Set this before the first logins:
+    /// clients may refuse a weaker mechanism than they used before.
     #[property("sasl.scram_sha_1_hosts", "Hosts with SCRAM-SHA-1 only", list = DOMAINS)]
     pub scram_sha_1_hosts: Vec<String>,
-    /// Iterations of the password hash for new passwords (SCRAM). More iterations make it harder to guess passwords
-    /// from a stolen database, but also make each login slower.
+    /// Applies to new passwords (SCRAM). More iterations make it harder to guess passwords from a stolen database, but
+    /// also make each login slower.
     ///
     /// Each password guess with a stolen database costs this many iterations. So does each login without a token, but
     /// on the client: some need a second for 10,000. The server pays only for PLAIN, registration and password changes:
     /// 10,000 take 1 ms. XEP-0438 requires at least 10,000. Accounts with fewer are upgraded when their client supports
     /// XEP-0480, or uses PLAIN.
-    #[property("sasl.scram_iterations", "Iterations of the password hash", range = 4096..=1_000_000)]
+    #[property("sasl.scram_iterations", "Password hash iterations", range = 4096..=1_000_000)]
     #[default(10_000)]
     pub iterations: u32,
-    /// Whether clients may log in by a certificate that names their account. An authority in tls.trust must have signed
-    /// it.
+    /// The client certificate must name the account and be signed by a certificate authority in tls.trust.
     #[property("sasl.external", "Clients can log in with a certificate")]
     #[default(true)]
     pub external: bool,
-    /// Accounts for client certificates without an XMPP address.
-    #[property("sasl.certificate_accounts", "Accounts of other certificates", list = MAPPED)]
+    /// Maps client certificates that contain no XMPP address to accounts.
+    #[property("sasl.certificate_accounts", "Certificate-to-account mapping", list = MAPPED)]
     pub certificate_accounts: Vec<CertificateAccount>,
-    /// Hosts at which guests may log in without an account.
+    /// Guests can log in to these hosts without an account.
     #[property("sasl.anonymous_hosts", "Hosts for guests", list = DOMAINS)]
     pub anonymous_hosts: Vec<String>,
-    /// Number of different accounts with failed logins from one address after which the address is blocked until the
-    /// time window ends. Accounts that have logged in from there before are not blocked.
+    /// When logins to this many different accounts fail from one address, the address is blocked until the time window
+    /// ends. Accounts that have logged in from there before are not blocked.
     #[property(
-        "lockout.failures_per_address", "Accounts with failed logins until their address is blocked", range = 1..=1_000_000
+        "lockout.failures_per_address", "Accounts with failed logins before an address is blocked", range = 1..=1_000_000
     )]
     #[default(20)]
     pub failures_per_address: u32,
-    /// Number of different wrong passwords for one account from one address after which further tries from there are
+    /// After this many different wrong passwords for one account from one address, further attempts from there are
     /// delayed. After ten times as many, they are blocked until the time window ends.
-    #[property("lockout.failures_per_account", "Wrong passwords until logins are delayed", range = 1..=1_000_000)]
+    #[property("lockout.failures_per_account", "Wrong passwords before logins are delayed", range = 1..=1_000_000)]
     #[default(10)]
     pub failures_per_account: u32,
-    /// Maximum delay for tries at an account after many wrong passwords. Logins from other addresses are not delayed.
-    #[property("lockout.account_delay_secs", "Longest delay of a login", range = 0..=30)]
+    /// After many wrong passwords, login attempts for an account are delayed by up to this long. Logins from other
+    /// addresses are not delayed.
+    #[property("lockout.account_delay_secs", "Maximum login delay", range = 0..=30)]
     #[default(Duration::from_secs(5))]
     pub account_delay: Duration,
-    /// Length of the time window for failed logins.
-    #[property("lockout.window_secs", "Failed logins are counted for", range = 60..=DAY)]
+    /// Failed logins are counted within this time window. Blocks are lifted when it ends.
+    #[property("lockout.window_secs", "Time window for failed logins", range = 60..=DAY)]
     #[default(Duration::from_hours(1))]
     pub failure_window: Duration,
-    /// Networks that are never blocked after failed logins. Those in connections.trusted are not, either.
+    /// Failed logins never cause these networks to be blocked. Networks in connections.trusted are also exempt.
     #[property("lockout.exempt", "Networks that are never blocked", list = Network::CHECK)]
     pub exempt_addresses: Vec<Network>,
-    /// Networks without any limit by address, such as that of an office: on connections, failed logins, registrations
-    /// and guests. Accounts that are registered from there are not young.
-    #[property("connections.trusted", "Networks without any limit by address", list = Network::CHECK)]
+    /// These networks, such as your office network, are exempt from all per-address limits on connections, failed
+    /// logins, registrations and guests. Accounts registered from them do not count as young.
+    #[property("connections.trusted", "Trusted networks", list = Network::CHECK)]
     pub trusted_networks: Vec<Network>,
-    /// Logins that may wait for the password hash; further clients are told to try again later.
+    /// When this many logins are waiting for password hashing, further clients are told to try again later.
     #[property("sasl.password_queue", "Logins waiting for password hashing", range = 1..=10_000)]
     #[default(256)]
     pub password_queue: usize,
@@ -189,7 +189,7 @@ const MAPPED: Check = Check {
     is_allowed: |text| text.parse::<CertificateAccount>().is_ok(),
 };
 const NAMES: Check = Check {
-    allowed: StaticText("names of accounts, without a domain"),
+    allowed: StaticText("account names without a domain"),
     is_allowed: |text| Jid::from_parts(Some(text), "localhost", None).is_ok(),
 };
 

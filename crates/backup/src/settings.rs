@@ -14,23 +14,23 @@ use url::{Host, Url};
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct BackupSettings {
     /// Days between two automatic backups. 0: none. In a cluster, only its senior server makes them.
-    #[property("backup.every_days", "Time between two backups", range = 0..=365)]
+    #[property("backup.every_days", "Backup interval", range = 0..=365)]
     pub every_days: u32,
-    /// Hour of the day for automatic backups, in UTC.
-    #[property("backup.hour", "Hour of the day for backups, in UTC", range = 0..=23)]
+    /// Automatic backups run at this hour of the day, in UTC.
+    #[property("backup.hour", "Backup hour (UTC)", range = 0..=23)]
     #[default(2)]
     pub hour: u32,
     /// Directory for backups. Empty: the folder backups in the data directory. The user of the server must be
     /// able to write there. In a cluster, all servers should share it.
-    #[property("backup.directory", "Directory for backups", text = DIRECTORY)]
+    #[property("backup.directory", "Backup directory", text = DIRECTORY)]
     pub directory: Option<PathBuf>,
     /// Number of automatic backups to keep. Older ones are deleted. Those that administrators have started are counted
     /// separately.
-    #[property("backup.keep", "Number of backups that are kept", range = 1..=1000)]
+    #[property("backup.keep", "Backups to keep", range = 1..=1000)]
     #[default(7)]
     pub keep: usize,
     /// Whether backups contain the uploaded files.
-    #[property("backup.files", "Backups have the uploaded files")]
+    #[property("backup.files", "Include uploaded files in backups")]
     #[default(true)]
     pub with_files: bool,
     /// A bucket in place of the directory.
@@ -55,7 +55,7 @@ pub struct BucketSettings {
     /// ID of the access key for the bucket.
     #[property("backup.s3_access_key", "S3 access key", text = SHORT)]
     pub access_key: String,
-    /// Secret of the access key for the bucket.
+    /// The secret that belongs to the access key.
     #[property("backup.s3_secret", "S3 secret", text = SHORT)]
     pub secret: String,
 }

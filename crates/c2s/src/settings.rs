@@ -15,49 +15,49 @@ const SKIPPED_BYTES: usize = 16 << 20;
 /// Rules and limits of client streams. Changes apply to new connections.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Whether anybody may register an account (XEP-0077).
+    /// Lets people create their own account without an invitation (XEP-0077).
     #[property("registration.enabled", "Anybody can register an account")]
     pub is_registration_open: bool,
-    /// Whether apps can register an account with the link of an invitation (XEP-0445). The web page of an invitation
-    /// can always do that.
+    /// Lets people use an invitation link to register directly in their app (XEP-0445). Registering on the invitation's
+    /// web page always works.
     #[property("registration.by_invitation", "Apps can register an account with an invitation")]
     #[default(true)]
     pub accepts_invitations: bool,
-    /// Time that a person has to fill in the registration form.
+    /// The registration form must be submitted within this time.
     #[property("registration.form_timeout_secs", "Time to fill in the registration form", range = 30..=3600)]
     #[default(300)]
     pub registration_secs: u64,
-    /// Number of failed logins after which a stream is closed.
-    #[property("c2s.sasl_tries", "Login attempts on one connection", range = 1..=10)]
+    /// The connection is closed after this many failed logins.
+    #[property("c2s.sasl_tries", "Login attempts per connection", range = 1..=10)]
     // Some clients fail with all SCRAM mechanisms, because they know only `tls-unique`, and then try PLAIN.
     #[default(5)]
     pub sasl_tries: u32,
-    /// When a resource is already in use: how often the new session is refused before the old one is closed. 0 closes
-    /// the old one at once, -1 never.
-    #[property("c2s.conflict_policy", "Refusals of a second session with the same resource", range = -1..=100)]
+    /// If a resource is already in use, the new session is refused this many times before the old session is closed. 0
+    /// closes the old session immediately; -1 never closes it.
+    #[property("c2s.conflict_policy", "Refusals on a resource conflict", range = -1..=100)]
     #[default(ConflictPolicy::Kick)]
     pub conflict_policy: ConflictPolicy,
-    /// Whether a client's stream must be encrypted before anything else.
+    /// Clients must encrypt the connection before they can do anything else.
     #[property("c2s.tls_required", "Require encryption")]
     #[default(true)]
     pub is_tls_required: bool,
-    /// Networks from which users can log in, such as that of a company. Empty: all networks. Sessions that are open
-    /// stay.
+    /// Restricts logins to these networks, such as your company network. Leave empty to allow all networks. Open
+    /// sessions are not affected.
     #[property("c2s.allowed", "Networks from which users can log in", list = Network::CHECK)]
     pub allowed: Vec<Network>,
-    /// Clients that may be connected without having logged in, over all addresses. Each takes up to 40 KB. A further
-    /// one takes the place of a client from the address with the most.
+    /// Counted across all addresses. Each client that has not logged in uses up to 40 KB. At the limit, a new client
+    /// replaces one from the address with the most such clients.
     #[property("c2s.max_pending_logins", "Maximum number of clients that have not logged in", range = 100..=1_000_000)]
     #[default(5_000)]
     pub pending_logins: usize,
     /// Bytes per second accepted from a client. The rest waits in the network. A client that connects again gets no new
     /// burst.
     #[property(
-        "c2s.bytes_per_second", "Maximum data of a client", part = amount, range = 0..=1_000_000_000,
-        description = "Bytes per second that a client may send on average; further data waits. 0 means no limit."
+        "c2s.bytes_per_second", "Maximum data rate per client", part = amount, range = 0..=1_000_000_000,
+        description = "Average bytes per second that a client may send. Anything more is delayed. 0 means no limit."
     )]
     #[property(
-        "c2s.burst_bytes", "Maximum data of a client at once", part = burst, range = 10_000..=1_000_000_000,
+        "c2s.burst_bytes", "Maximum burst per client", part = burst, range = 10_000..=1_000_000_000,
         description = "Bytes that a client may send at once after an idle period."
     )]
     #[default(Rate::per_second(64 * 1024, 512 * 1024))]
@@ -65,57 +65,59 @@ pub struct Settings {
     /// Parser limits for authenticated clients; announced by XEP-0478.
     #[property(
         "c2s.stanza_bytes", "Maximum size of a stanza", part = stanza_bytes, range = 10_000..=10_485_760,
-        description = "Maximum size of a stanza from an authenticated client, in bytes (announced by XEP-0478)."
+        description = "Applies to stanzas from logged-in clients, in bytes. The limit is announced to clients \
+             (XEP-0478)."
     )]
     #[default(Limits { skipped_bytes: SKIPPED_BYTES, ..Limits::client() })]
     pub limits: Limits,
-    /// Time that a session waits for its client to resume it; 0 means not at all.
+    /// How long a session waits for its client to reconnect and resume it. 0 turns resumption off.
     #[property("sm.resume_secs", "Time to resume a lost connection", range = 0..=DAY)]
     #[default(300)]
     pub resume_secs: u32,
-    /// Time that the session of a device with push notifications lasts without a connection. It stays in its rooms, and
-    /// their messages wake the device. With 0 it ends like any other session.
-    #[property("sm.sleep_secs", "Time that a phone may sleep", range = 0..=30 * DAY)]
+    /// How long a device with push notifications keeps its session without a connection. It stays in its rooms, and
+    /// room messages wake it. With 0, the session ends like any other.
+    #[property("sm.sleep_secs", "Keep sleeping sessions for", range = 0..=30 * DAY)]
     #[default(72 * 60 * 60)]
     pub sleep_secs: u32,
-    /// Time that a draining server keeps sessions, so that their clients can resume them on another server of the
-    /// cluster. It counts from the last client that has done so; 0 closes them at once.
-    #[property("sm.hand_over_secs", "Time to change to another server", range = 0..=15)]
+    /// How long a draining server keeps sessions so that clients can resume them on another server in the cluster. The
+    /// timer restarts each time a client does so. 0 closes sessions immediately.
+    #[property("sm.hand_over_secs", "Time to move to another server", range = 0..=15)]
     #[default(3)]
     pub hand_over_secs: u32,
-    /// Stanzas that a client may leave unacknowledged.
+    /// How many stanzas the server keeps for a client that has not yet confirmed receiving them.
     #[property("sm.max_unacked", "Maximum number of unacknowledged stanzas", range = 10..=100_000)]
     #[default(1000)]
     pub unacked_stanzas: usize,
-    /// Bytes that a client may leave unacknowledged.
+    /// How many bytes the server keeps for a client that has not yet confirmed receiving them.
     #[property("sm.max_unacked_bytes", "Maximum size of unacknowledged stanzas", range = 65_536..=1_073_741_824)]
     #[default(1 << 20)]
     pub unacked_bytes: usize,
-    /// Time that a client may read nothing while its queue is full and further stanzas wait in the message log.
+    /// How long a client may go without reading while its queue is full and more stanzas are waiting in the message
+    /// log.
     #[property("sm.behind_timeout_secs", "Time to catch up with waiting messages", range = 1..=600)]
     #[default(30)]
     pub behind_timeout_secs: u64,
-    /// Presences held back for an inactive client.
+    /// The server holds back up to this many presence updates while a client is inactive.
     #[property("csi.max_held", "Presences held back for an inactive client", range = 0..=10_000)]
     #[default(500)]
     pub held_presences: usize,
-    /// Time without data after which the server pings a client.
-    #[property("c2s.idle_timeout_secs", "Silent clients get a ping after", range = 10..=DAY)]
+    /// If a client sends nothing for this long, the server pings it to check the connection.
+    #[property("c2s.idle_timeout_secs", "Ping idle clients after", range = 10..=DAY)]
     #[default(300)]
     pub idle_timeout_secs: u64,
-    /// Time that a client has to answer a ping of the server.
+    /// If a client does not answer a ping within this time, its connection is considered lost.
     #[property("c2s.ping_timeout_secs", "Time to answer a ping", range = 5..=3600)]
     #[default(60)]
     pub ping_timeout_secs: u64,
-    /// Time that a client has to authenticate and bind.
+    /// A client must authenticate and bind a resource within this time.
     #[property("c2s.negotiation_secs", "Time to log in", range = 5..=300)]
     #[default(30)]
     pub negotiation_secs: u64,
-    /// Time that a client may take to read sent data before its connection is closed.
-    #[property("c2s.write_timeout_secs", "Time to read what was sent", range = 5..=3600)]
+    /// If a client takes longer than this to read the data sent to it, its connection is closed.
+    #[property("c2s.write_timeout_secs", "Time to read sent data", range = 5..=3600)]
     #[default(60)]
     pub write_timeout_secs: u64,
-    /// Time that a client may take to send one complete stanza.
+    /// Once a client starts sending a stanza, it must finish within this time.
     #[property("c2s.stanza_timeout_secs", "Time to send one stanza", range = 5..=3600)]
     #[default(60)]
     pub stanza_timeout_secs: u64,

@@ -96,8 +96,8 @@ impl CertificateManager {
         let config = tls_client_config(&anchors).map_err(Text::untranslated)?;
         config.ok_or_else(|| {
             text!(
-                "this machine has no root certificates: install ca-certificates, or name the authority's root \
-                 certificate in tls.trust"
+                "this machine has no root certificates: install ca-certificates, or add the CA's root certificate to \
+                 tls.trust"
             )
         })
     }
@@ -242,7 +242,7 @@ impl CertificateManager {
         if let Some(host) = requested {
             let host = self.changeable_host(host)?;
             if !pair.is_for(&host) {
-                let why = text!("the certificate is not for {host}: its names are {names}");
+                let why = text!("the certificate does not cover {host}, only {names}");
                 return Err(CertificateRefusal::of("chain", why));
             }
             return Ok(vec![host]);
@@ -251,7 +251,7 @@ impl CertificateManager {
         let covered: Vec<&String> = domains.iter().filter(|host| pair.is_for(host)).collect();
         let Some(first) = covered.first() else {
             let why = text!(
-                "the certificate is for none of the hosts, {hosts}: its names are {names}",
+                "the certificate covers none of the hosts ({hosts}), only {names}",
                 hosts = domains.join(", ")
             );
             return Err(CertificateRefusal::of("chain", why));
@@ -325,7 +325,7 @@ impl CertificateManager {
         for name in names {
             if !is_domain(name.strip_prefix("*.").unwrap_or(name)) {
                 let why = text!(
-                    "{name} is not a domain: it must look like chat.example.org or *.example.org",
+                    "{name} is not a valid domain: use a name like chat.example.org or *.example.org",
                     name = quoted(name)
                 );
                 return Err(CertificateRefusal::of("names", why));
@@ -363,8 +363,9 @@ impl CertificateManager {
     /// Loads the certificate files into the running server.
     fn activate(&self, hosts: Vec<String>) -> Outcome {
         let files = self.origins.load().files(&self.domains.load());
-        let not_loaded =
-            |error: CertificateError| refuse_without_field(text!("it was saved, but could not be loaded: {error}"));
+        let not_loaded = |error: CertificateError| {
+            refuse_without_field(text!("the certificate was saved, but could not be loaded: {error}"))
+        };
         if let Some(served) = &self.served {
             files.and_then(|files| served.reload(&files)).map_err(not_loaded)?;
         }

@@ -41,7 +41,10 @@ pub(super) fn refuse(error: CertificateError) -> CertificateRefusal {
             text!("the key is damaged, or it is not ECDSA (P-256, P-384), RSA (2048 bits or more) or Ed25519")
         }
         CertificateError::Mismatch { .. } => {
-            text!("the key does not belong to the first certificate of the chain: the server's own must come first")
+            text!(
+                "the key does not match the first certificate in the chain: the server certificate must come \
+                 first"
+            )
         }
         CertificateError::Unreadable(_, why) => text!("the first certificate of the chain cannot be read: {why}"),
         CertificateError::Nameless(_) => text!("the first certificate of the chain names no domain"),

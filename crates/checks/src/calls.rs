@@ -70,15 +70,15 @@ pub(super) async fn allocate(
 /// The server at its first IPv4 address and at its first IPv6 address: at least one of them.
 async fn targets(server: &ExternalService) -> Result<Vec<Target<'_>>, Finding> {
     if matches!(server.kind, ServiceKind::Stuns | ServiceKind::Turns) {
-        let message = text!("{server} was not tried, because this check has no TLS");
-        return Err(Finding::note(SUBJECT, message, text!("try it with a call")));
+        let message = text!("{server} was not tested, because this check does not support TLS");
+        return Err(Finding::note(SUBJECT, message, text!("make a test call")));
     }
     let addresses = addresses_of(&server.host).await;
     if addresses.is_empty() {
         return Err(Finding::error(
             SUBJECT,
             text!("{server} has no address (A, AAAA) that this machine can resolve"),
-            text!("add one, or correct external_services.servers"),
+            text!("add a DNS record, or correct the server name in external_services.servers"),
         ));
     }
     let first_of = |is_ipv4| addresses.iter().copied().find(|address| address.is_ipv4() == is_ipv4);
@@ -124,7 +124,7 @@ impl Target<'_> {
     /// Finds out what is wrong with a relay that the server has allocated.
     async fn problems(self, client: &mut Client, relayed: IpAddr) -> Result<Vec<Finding>, TurnError> {
         let Self { server, address } = self;
-        let setup = text!("run hearth calls setup on its machine");
+        let setup = text!("reconfigure the relay server: run hearth calls setup on its machine");
         let mut findings = Vec::new();
         if !client.has_logged_in() {
             let message = text!("{server} relays for everybody, without credentials");
@@ -132,7 +132,10 @@ impl Target<'_> {
         }
         if is_private(relayed) {
             let message = text!("{server} relays at the private address {relayed}, which other networks cannot reach");
-            let advice = text!("run hearth calls setup with --public-address, or set external-ip in coturn");
+            let advice = text!(
+                "give the relay its public address: run hearth calls setup with --public-address, or set \
+                 external-ip in coturn"
+            );
             // A server with a private address may be meant for one network.
             findings.push(match is_private(address) {
                 true => Finding::warning(SUBJECT, message, advice),
@@ -143,7 +146,10 @@ impl Target<'_> {
             findings.push(Finding::error(
                 SUBJECT,
                 text!("{server} does not relay to its own address {relayed}, so calls fail if both sides need it"),
-                text!("run hearth calls setup, or add the local address of coturn to its allowed-peer-ip"),
+                text!(
+                    "let the relay reach its own address: run hearth calls setup, or add coturn's local address \
+                     to its allowed-peer-ip"
+                ),
             ));
         }
         for peer in PRIVATE_PEERS {
@@ -180,20 +186,26 @@ impl Target<'_> {
             }
             TurnError::Refused(ErrorCode::UNAUTHORIZED, _) => Finding::error(
                 SUBJECT,
-                text!("{server} refuses the credentials: its secret is not that in external_services.secret"),
-                text!("run hearth calls setup on its machine; if the secrets are equal, compare the clocks"),
+                text!("{server} refuses the credentials: its secret does not match external_services.secret"),
+                text!(
+                    "run hearth calls setup on the relay's machine; if the secrets already match, check the \
+                     clocks of both machines"
+                ),
             ),
             TurnError::Refused(ErrorCode::ALLOCATION_QUOTA_REACHED | ErrorCode::INSUFFICIENT_CAPACITY, _) => {
                 Finding::error(
                     SUBJECT,
                     text!("{server} has no free relay: {error}"),
-                    text!("run hearth calls setup again: with more --relay-ports, or because the address has changed"),
+                    text!(
+                        "add relay ports (--relay-ports) or update a changed address by running hearth calls \
+                         setup again"
+                    ),
                 )
             }
             TurnError::Refused(..) | TurnError::Invalid => Finding::error(
                 SUBJECT,
                 text!("{server} answers at {address} with an error: {error}"),
-                text!("see the log of that server, or correct external_services.servers"),
+                text!("check that server's log, or correct its entry in external_services.servers"),
             ),
         }
     }

@@ -33,7 +33,7 @@ pub(super) fn check(origins: &Origins, domains: &[String], ordered: &OrderedCert
         Err(error) => vec![Finding::error(
             SUBJECT,
             error.text(),
-            text!("check tls.certificate and tls.key"),
+            text!("check the certificate and key files (tls.certificate and tls.key)"),
         )],
     }
 }
@@ -48,7 +48,7 @@ fn stored(origins: &Origins, domain: &str, ordered: &OrderedCertificates) -> Vec
         Err(error) => vec![Finding::error(
             SUBJECT,
             error.text(),
-            text!("import it again (hearth certificate import)"),
+            text!("import the certificate again"),
         )],
     }
 }
@@ -59,12 +59,10 @@ fn self_signed(origins: &Origins, domain: &str) -> Finding {
         // Without the folder, the servers of a cluster have one warning for it.
         text!("the certificate for {domain} is self-signed")
     } else {
-        text!("self-signed certificate for {domain}, in {folder}, will be created when the server starts")
+        text!("a self-signed certificate for {domain} will be created in {folder} when the server starts")
     };
-    let advice = text!(
-        "clients warn of it: get one from an authority, automatically (hearth certificate acme on) or by hand (hearth \
-         certificate csr, then import); or name its files in tls.certificate and tls.key"
-    );
+    let advice =
+        text!("to avoid warnings in clients, turn on automatic certificates (ACME) or import a CA-signed certificate");
     Finding::warning(SUBJECT, message, advice)
 }
 
@@ -75,7 +73,7 @@ fn configured(file: &str, pair: &CertificateAndKey, domains: &[String], ordered:
         findings.push(Finding::warning(
             SUBJECT,
             text!("{file} is self-signed"),
-            text!("clients will ask whether to trust it"),
+            text!("use a CA-signed certificate, or clients will ask whether to trust it"),
         ));
     }
     findings
@@ -92,11 +90,23 @@ fn dates(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> F
         );
     }
     if now > info.not_after {
-        return Finding::error(SUBJECT, text!("{file} expired on {until}"), text!("renew it"));
+        return Finding::error(
+            SUBJECT,
+            text!("{file} expired on {until}"),
+            text!("renew the certificate"),
+        );
     }
     match ordered.describe(info).expiry().severity(timestamp(now)) {
-        Severity::Bad => Finding::error(SUBJECT, text!("{file} expires on {until}"), text!("renew it now")),
-        Severity::Warn => Finding::warning(SUBJECT, text!("{file} expires on {until}"), text!("renew it soon")),
+        Severity::Bad => Finding::error(
+            SUBJECT,
+            text!("{file} expires on {until}"),
+            text!("renew the certificate now"),
+        ),
+        Severity::Warn => Finding::warning(
+            SUBJECT,
+            text!("{file} expires on {until}"),
+            text!("renew the certificate soon"),
+        ),
         Severity::Good => Finding::ok(SUBJECT, text!("{file} is valid until {until}")),
     }
 }
@@ -111,7 +121,7 @@ fn name(file: &str, info: &CertificateInfo, domain: &str) -> Finding {
     Finding::error(
         SUBJECT,
         text!("{file} is not valid for {domain}, only for {names}"),
-        text!("get a certificate that names all hosts"),
+        text!("get a certificate that covers all hosts"),
     )
 }
 

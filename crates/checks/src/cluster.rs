@@ -31,10 +31,11 @@ fn member_status(status: &Cluster) -> Finding {
         }
         (Some(state), Some(why)) => text!("clustering is on, but this server is {state}: {why}"),
         (Some(state), None) => text!("clustering is on, but this server is {state}"),
-        (None, Some(why)) => text!("clustering is on, but this server does not run: {why}"),
-        (None, None) => text!("clustering is on, but this server does not run"),
+        (None, Some(why)) => text!("clustering is on, but this server is not running: {why}"),
+        (None, None) => text!("clustering is on, but this server is not running"),
     };
-    let advice = text!("see `hearth cluster nodes`, and the log of the running server");
+    let advice =
+        text!("check the state of the cluster's servers (`hearth cluster nodes`) and the running server's log");
     Finding::error(SUBJECT, message, advice)
 }
 
@@ -45,7 +46,7 @@ fn port(config: &Config) -> Finding {
         Err(error) => Finding::error(
             SUBJECT,
             text!("no port free in {ports} (cluster.ports): {error}"),
-            text!("free one of them, or change cluster.ports or cluster.interfaces"),
+            text!("free one of these ports, or change cluster.ports or cluster.interfaces"),
         ),
     }
 }

@@ -68,16 +68,15 @@ fn evaluate(config: &Config, settings: &Settings, hosts: &[(&str, bool)]) -> Vec
         login(settings).map(|cure| Finding::warning(SUBJECT, text!("the compliance tester cannot log in"), cure));
     let mut findings: Vec<_> = no_login.into_iter().collect();
     findings.extend(counted.into_iter().filter_map(|(test, cure)| {
-        let message = text!("the compliance tester would miss {test}");
+        let message = text!("the compliance test for {test} would fail");
         Some(Finding::warning(SUBJECT, message, cure?))
     }));
     if findings.is_empty() {
-        let message =
-            text!("the settings pass all tests that the compliance tester counts, given a trusted certificate");
+        let message = text!("with a trusted certificate, these settings pass all scored compliance tests");
         findings.push(Finding::ok(SUBJECT, message));
     }
     findings.extend(informational.into_iter().filter_map(|(test, cure)| {
-        let message = text!("the compliance tester would miss {test}, which does not count for the score");
+        let message = text!("the compliance test for {test} would fail, but it does not affect the score");
         Some(Finding::note(SUBJECT, message, cure?))
     }));
     findings
@@ -87,9 +86,11 @@ fn counted(config: &Config, settings: &Settings) -> Vec<Test> {
     let calls = &settings.features.external_services;
     let has_stun = calls.servers.iter().any(|server| !server.is_relay());
     let has_turn = calls.servers.iter().any(ExternalService::is_relay) && calls.secret.is_some();
-    let setup = text!("run hearth calls setup");
-    let proxy =
-        text!("set proxy65.listen = [\"0.0.0.0:7777\", \"[::]:7777\"] in the configuration file, and open that port");
+    let setup = text!("set up calls with hearth calls setup");
+    let proxy = text!(
+        "turn on the file transfer proxy: set proxy65.listen = [\"0.0.0.0:7777\", \"[::]:7777\"] in the \
+             configuration file, and open that port"
+    );
     let archive = turn_on("archive.enabled", settings.features.archive.is_enabled);
     let room_archive = turn_on("muc.default_archived", settings.muc.defaults.is_archived);
     vec![
@@ -112,7 +113,7 @@ fn counted(config: &Config, settings: &Settings) -> Vec<Test> {
 
 fn informational(config: &Config, settings: &Settings) -> Vec<Test> {
     let can_register = settings.c2s.is_registration_open || settings.c2s.accepts_invitations;
-    let abuse = text!("run hearth property set contacts.abuse mailto:ADDRESS");
+    let abuse = text!("add a contact address for abuse reports (contacts.abuse), such as mailto:abuse@example.org");
     vec![
         (
             "XEP-0077 (registration)",
@@ -127,31 +128,34 @@ fn informational(config: &Config, settings: &Settings) -> Vec<Test> {
 }
 
 fn turn_on(property: &str, is_on: bool) -> Option<Text> {
-    (!is_on).then(|| text!("run hearth property set {property} true"))
+    (!is_on).then(|| text!("turn on the setting {property}"))
 }
 
 /// The tester knows no newer mechanism than SCRAM-SHA-1.
 fn login(settings: &Settings) -> Option<Text> {
     let has_mechanism = settings.auth.scram_sha_1 || settings.auth.plain;
-    let network = text!("add its network to c2s.allowed, or unset that property");
+    let network = text!("allow logins from the tester's network, or from all networks (c2s.allowed)");
     turn_on("sasl.scram_sha_1", has_mechanism).or((!settings.c2s.allowed.is_empty()).then_some(network))
 }
 
 fn rooms(settings: &Settings) -> Option<Text> {
-    let cure = text!("run hearth property unset muc.subdomain");
+    let cure = text!("turn on chat rooms by resetting muc.subdomain to its default");
     settings.muc.subdomain.is_empty().then_some(cure)
 }
 
 /// Two tests create a room.
 fn new_room(settings: &Settings) -> Option<Text> {
-    let cure = text!("run hearth property unset muc.creation, or add the tester's account to muc.creators");
+    let cure = text!(
+        "let the tester create rooms: reset muc.creation to its default, or add the tester's account to \
+         muc.creators"
+    );
     rooms(settings).or((settings.muc.creation == Creation::Administrators).then_some(cure))
 }
 
 fn upload(config: &Config, settings: &Settings) -> Option<Text> {
     let (files, (bytes, media_type)) = (&settings.files, UPLOAD);
     let is_allowed = files.largest_file() >= bytes && files.allows(media_type);
-    let limits = text!("let files.types and the limits of uploads allow {bytes} bytes of the type {media_type}");
+    let limits = text!("allow {media_type} uploads of {bytes} bytes: check files.types and the upload limits");
     let cure = turn_on("files.enabled", files.is_enabled).or((!is_allowed).then_some(limits));
     cure.or_else(|| web_listener(config, settings))
 }
@@ -159,17 +163,19 @@ fn upload(config: &Config, settings: &Settings) -> Option<Text> {
 /// With a public address, a proxy may be in front of a local listener.
 fn web_listener(config: &Config, settings: &Settings) -> Option<Text> {
     let is_reachable = !settings.http.public_url.is_empty() || public_ports(&config.http.tls_listen).next().is_some();
-    (!is_reachable).then(|| text!("set http.tls_listen = [\"0.0.0.0:7443\", \"[::]:7443\"] in the configuration file"))
+    (!is_reachable).then(|| {
+        text!("make HTTPS reachable: set http.tls_listen = [\"0.0.0.0:7443\", \"[::]:7443\"] in the configuration file")
+    })
 }
 
 fn direct_tls(config: &Config, domain: &str, has_record: bool) -> Option<Text> {
     match config.c2s.tls_listen.first().map(SocketAddr::port) {
         None => Some(text!(
-            "set c2s.tls_listen = [\"0.0.0.0:5223\", \"[::]:5223\"] in the configuration file"
+            "turn on direct TLS: set c2s.tls_listen = [\"0.0.0.0:5223\", \"[::]:5223\"] in the configuration file"
         )),
         Some(_) if has_record => None,
         Some(port) => Some(text!(
-            "add {service}.{domain}. SRV 0 5 {port} <this server's name>.",
+            "add the DNS record {service}.{domain}. SRV 0 5 {port} <this server's name>.",
             service = "_xmpps-client._tcp"
         )),
     }
@@ -187,7 +193,8 @@ fn host_meta(config: &Config, settings: &Settings, domain: &str) -> Option<Text>
             "add port 443 to http.tls_listen, or let the web server of {domain} forward /.well-known/host-meta"
         ));
     }
-    (!settings.http.origins.is_empty()).then(|| text!("run hearth property unset http.origins"))
+    (!settings.http.origins.is_empty())
+        .then(|| text!("allow requests from all websites by resetting http.origins to its default"))
 }
 
 fn public_ports(addresses: &[SocketAddr]) -> impl Iterator<Item = u16> {

@@ -49,15 +49,20 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
         return only(will_be_created(SUBJECT, path));
     }
     if let Some(why) = unreachable(config).await {
-        let advice =
-            text!("check the address, whether the database runs there, and whether it listens for other machines");
+        let advice = text!(
+            "check that the address is correct, and that the database is running and accepts connections \
+                 from other machines"
+        );
         return only(Finding::error(SUBJECT, why, advice));
     }
     match tokio::time::timeout(TIMEOUT, open(configuration)).await {
         Ok(Ok(Tables::ReadOnly(error))) => only(Finding::error(
             SUBJECT,
             text!("{shown} answers, but cannot be written to: {error}"),
-            text!("set database.url to the primary database, not a standby, and to a user who may change its tables"),
+            text!(
+                "connect to the primary database, not a standby, as a user who can change its tables \
+                 (database.url)"
+            ),
         )),
         Ok(Ok(Tables::Older(Inspection { found: 0, .. }))) => {
             let message = text!("{shown} answers; the first start will create its tables");
@@ -68,7 +73,7 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
             text!(
                 "{shown} answers; its tables have version {found}, the next start will upgrade them to version {known}"
             ),
-            text!("back up the database before the start, to be able to go back"),
+            text!("back up the database before starting the server, so that you can roll back"),
         )),
         Ok(Ok(Tables::Current(contents))) => current(configuration, &shown, contents),
         Ok(Err(StorageError::Schema(why))) => only(Finding::error(
@@ -80,7 +85,7 @@ pub(super) async fn check(configuration: &Configuration, is_running: bool) -> Fo
             let advice = if is_running {
                 text!("see the log of the running server")
             } else {
-                text!("check database.url, and whether the database runs")
+                text!("check that the database is running and that database.url is correct")
             };
             only(Finding::error(SUBJECT, text!("{shown}: {error}"), advice))
         }
@@ -150,7 +155,7 @@ async fn unreachable(config: &Config) -> Option<Text> {
         Ok(Err(error)) => Text::untranslated(error),
         Err(_) => text!("no answer for {secs} s", secs = CONNECT_TIMEOUT.as_secs()),
     };
-    Some(text!("nothing answers at {place}: {why}", place = addresses.join(", ")))
+    Some(text!("no response from {place}: {why}", place = addresses.join(", ")))
 }
 
 fn current(configuration: &Configuration, shown: &str, contents: Contents) -> Found {
@@ -253,8 +258,8 @@ fn challenges_unanswered(configuration: &Configuration, settings: &Values) -> Op
     Some(Finding::warning(
         StaticText("certificate"),
         text!(
-            "certificates are ordered (acme.enabled), but acme.listen is empty: this server does not answer the \
-             authority's challenges"
+            "automatic certificates are on, but this server cannot answer the CA's challenges because acme.listen is \
+             empty"
         ),
         text!("set acme.listen = [\"0.0.0.0:80\"] here, or on another server that shares the database"),
     ))
@@ -276,7 +281,7 @@ async fn secret_findings(configuration: &Configuration, storage: &Storage) -> Ve
         return vec![Finding::warning(
             SUBJECT,
             text!("this server does not have the key for login tokens, so its clients always need their passwords"),
-            text!("it gets the key when it joins the cluster; or copy secret.key from another server"),
+            text!("let this server join the cluster to receive the key, or copy secret.key from another server"),
         )];
     }
     let (properties, _) = configuration.properties(storage, &sealing);
@@ -303,13 +308,16 @@ fn hosts_differ(configuration: &Configuration, hosts: &[String]) -> Option<Findi
         return None;
     }
     let message = text!(
-        "the configuration names {missing}, the database has {hosts}",
+        "the configuration lists {missing}, but the database has {hosts}",
         missing = missing.join(", "),
         hosts = hosts.join(", ")
     );
     Some(Finding::warning(
         StaticText("hosts"),
         message,
-        text!("configured hosts are added at the first start only; later use `hearth host add`"),
+        text!(
+            "add the missing hosts yourself (`hearth host add`); hosts in the configuration are only added at \
+             the first start"
+        ),
     ))
 }

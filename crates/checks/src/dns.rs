@@ -155,14 +155,14 @@ impl Service<'_> {
         {
             return Finding::ok(SUBJECT, message);
         }
-        let advice = text!("none of these is a port that this server listens on");
+        let advice = text!("check the ports in the record: this server listens on none of them");
         Finding::warning(SUBJECT, message, advice)
     }
 
     /// Finding for a missing SRV record. Without one, the domain's own address is used, if it has one.
     async fn missing(&self, resolver: &TokioResolver, domain: &str, is_found: bool) -> Finding {
         let (service, port) = (self.name, self.ports[0].port());
-        let advice = text!("add {service}.{domain}. SRV 0 5 {port} <this server's name>.");
+        let advice = text!("add the DNS record {service}.{domain}. SRV 0 5 {port} <this server's name>.");
         let Some(default_port) = self.default_port else {
             return self.missing_direct_tls(domain, advice, is_found);
         };
@@ -173,10 +173,10 @@ impl Service<'_> {
         if has_address && self.ports.iter().any(|address| address.port() == default_port) {
             return Finding::ok(
                 SUBJECT,
-                text!("{domain} has no record {service}, but an address, which is used instead"),
+                text!("{domain} has no {service} record, so its address is used instead"),
             );
         }
-        let message = text!("{domain} has neither a record {service} nor an address with port {default_port}");
+        let message = text!("{domain} has neither a {service} record nor an address with port {default_port}");
         Finding::warning(SUBJECT, message, advice)
     }
 
@@ -187,10 +187,10 @@ impl Service<'_> {
         if is_found {
             return Finding::ok(
                 SUBJECT,
-                text!("{domain} has no record {service}, which is optional: STARTTLS is used instead"),
+                text!("{domain} has no {service} record (optional), so STARTTLS is used instead"),
             );
         }
-        let message = text!("{domain} has no record {service}: nobody will use direct TLS");
+        let message = text!("{domain} has no {service} record, so direct TLS will not be used");
         Finding::warning(SUBJECT, message, advice)
     }
 }

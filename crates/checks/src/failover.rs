@@ -13,7 +13,10 @@ pub(super) async fn check(config: &Config) -> Vec<Finding> {
         return Vec::new();
     }
     match Storage::inspect_standbys(&config.storage_options()).await {
-        Ok(risks) if risks.is_empty() => vec![Finding::ok(SUBJECT, text!("all database hosts let this server in"))],
+        Ok(risks) if risks.is_empty() => vec![Finding::ok(
+            SUBJECT,
+            text!("all database hosts accept connections from this server"),
+        )],
         Ok(risks) => risks.iter().map(finding).collect(),
         // The check of the database reports that.
         Err(_) => Vec::new(),
@@ -24,15 +27,18 @@ pub(super) fn finding(risk: &FailoverRisk) -> Finding {
     let (message, advice) = match risk {
         FailoverRisk::Unusable { host, reason } => (
             text!("the database host {host} cannot take over: {reason}"),
-            text!("start it and let this server in, or correct database.url"),
+            text!("start that database host and allow this server to connect, or correct database.url"),
         ),
         FailoverRisk::FormerPrimary(host) => (
-            text!("the former primary {host} accepts writes again"),
-            text!("stop it, and make it a standby of the new primary"),
+            text!("the former primary {host} is accepting writes again"),
+            text!("stop the former primary and make it a standby of the new one"),
         ),
         FailoverRisk::Asynchronous => (
             text!("the database does not wait for its standby, so a failover can lose acknowledged messages"),
-            text!("set synchronous_standby_names on the primary, and leave synchronous_commit on"),
+            text!(
+                "make replication synchronous: set synchronous_standby_names on the primary, and leave \
+                 synchronous_commit on"
+            ),
         ),
     };
     Finding::warning(SUBJECT, message, advice)

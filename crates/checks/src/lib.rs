@@ -162,7 +162,7 @@ pub async fn names(configuration: &Configuration, domains: &[String]) -> Vec<Fin
 /// Finding for a certificate order with problems.
 pub(crate) fn certificate_order(message: Text, is_bad: bool) -> Finding {
     const SUBJECT: StaticText = StaticText("certificate");
-    let advice = text!("see the certificates page, or hearth certificate acme status");
+    let advice = text!("check the status of automatic certificates (ACME)");
     if is_bad {
         Finding::error(SUBJECT, message, advice)
     } else {
@@ -183,8 +183,8 @@ pub(crate) fn failed_backup(why: &str) -> Finding {
 pub(crate) fn no_backups() -> Finding {
     Finding::warning(
         StaticText("backup"),
-        text!("this server makes no backups by itself"),
-        text!("set backup.every_days to 1, or dismiss this warning if another program makes backups"),
+        text!("automatic backups are off"),
+        text!("turn on daily backups, or dismiss this warning if another program makes backups"),
     )
 }
 
@@ -196,7 +196,7 @@ pub(crate) fn separate_servers() -> Finding {
             "other servers use this database, too, but clustering is off: users on different servers do not see each \
              other online, and get messages only at their next login"
         ),
-        text!("run hearth cluster enable, or stop the other servers"),
+        text!("turn on clustering, or stop the other servers"),
     )
 }
 
@@ -205,11 +205,11 @@ pub(crate) fn lost_commits(at: jiff::Timestamp) -> Finding {
     Finding::error(
         StaticText("database"),
         text!(
-            "the database has lost changes shortly before {time}, probably in a failover: messages, accounts and settings \
-             of that time may be missing",
+            "the database lost changes made shortly before {time}, probably in a failover: messages, accounts and \
+             settings from that time may be missing",
             time = ops::time_text(at)
         ),
-        text!("repeat the changes of that time, and make the replication to the standby synchronous"),
+        text!("redo the changes made at that time, and switch the standby to synchronous replication"),
     )
 }
 
@@ -217,8 +217,11 @@ pub(crate) fn lost_commits(at: jiff::Timestamp) -> Finding {
 pub(crate) fn blocked_addresses() -> Finding {
     Finding::warning(
         StaticText("logins"),
-        text!("addresses are blocked after failed logins to many accounts"),
-        text!("see hearth lockout list; add the address of an office to lockout.exempt"),
+        text!("some addresses are blocked after failed logins to many accounts"),
+        text!(
+            "review the blocked logins; if an address belongs to an office, add it to the networks that are \
+             never blocked (lockout.exempt)"
+        ),
     )
 }
 
@@ -226,10 +229,8 @@ pub(crate) fn blocked_addresses() -> Finding {
 pub(crate) fn address_at_limit(address: IpAddr) -> Finding {
     Finding::warning(
         StaticText("connections"),
-        text!("{address} has reached the limit for one address, and connections were refused"),
-        text!(
-            "if many people share this address, add it to connections.unlimited, or raise connections.max_per_address"
-        ),
+        text!("connections from {address} were refused because it reached the per-address limit"),
+        text!("if many people share this address, exempt it from the limit (connections.unlimited) or raise the limit"),
     )
 }
 
@@ -249,7 +250,7 @@ pub fn invalid_configuration(problems: &Problems, output: Output) -> Failure {
         Finding::error(
             CONFIGURATION,
             Text::untranslated(problem),
-            text!("fix it; nothing else was checked"),
+            text!("fix the configuration first; all other checks were skipped"),
         )
     };
     print(&problems.0.iter().map(finding).collect::<Vec<_>>(), output);
@@ -278,7 +279,7 @@ fn print(findings: &[Finding], output: Output) {
 fn configured(configuration: &Configuration) -> Vec<Finding> {
     let from = match &configuration.file {
         Some(file) => text!("read from {file}", file = file.display()),
-        None => text!("no file: defaults, environment and flags"),
+        None => text!("no file; using defaults, environment variables and flags"),
     };
     let warning = |text: String| Finding {
         level: Level::Warning,
@@ -315,7 +316,7 @@ fn data_dir(configuration: &Configuration, running: Option<&RunningServer>) -> F
         );
     }
     if let Some(holder) = DataDir::new(path).holder() {
-        let advice = text!("wait until it has started or stopped; if it hangs, kill it");
+        let advice = text!("wait for that process to finish starting or stopping; if it hangs, kill it");
         return Finding::error(
             SUBJECT,
             text!("{shown} is in use by {holder}, which does not answer"),
@@ -328,7 +329,7 @@ fn data_dir(configuration: &Configuration, running: Option<&RunningServer>) -> F
     match test_write(path) {
         Ok(()) => Finding::ok(SUBJECT, Text::untranslated(shown)),
         Err(error) => {
-            let advice = text!("change its owner to the user that runs the server");
+            let advice = text!("make the user that runs the server the owner of this directory");
             Finding::error(SUBJECT, text!("{shown} cannot be written to: {error}"), advice)
         }
     }
@@ -342,7 +343,7 @@ fn will_be_created(subject: StaticText, path: &Path) -> Finding {
         Err(error) => Finding::error(
             subject,
             text!("{shown} cannot be created: {error}"),
-            text!("let the user that runs the server write there, or choose another directory"),
+            text!("give write access to the user that runs the server, or choose another directory"),
         ),
     }
 }

@@ -17,7 +17,10 @@ pub(super) fn check() -> Finding {
 fn evaluate(hard: u64) -> Finding {
     const SUBJECT: StaticText = StaticText("file limit");
     let message = text!("{hard} open files; each client needs one");
-    let advice = text!("raise it: LimitNOFILE= in a systemd unit, `ulimit -Hn` in a shell, --ulimit for a container");
+    let advice = text!(
+        "raise the limit with LimitNOFILE= in a systemd unit, `ulimit -Hn` in a shell, or --ulimit for a \
+         container"
+    );
     match hard {
         ..ERROR_BELOW => Finding::error(SUBJECT, message, advice),
         ERROR_BELOW..WARN_BELOW => Finding::warning(SUBJECT, message, advice),

@@ -381,7 +381,7 @@ async fn certificate_orders(acme: &Acme) -> Vec<Finding> {
     let troubles = acme.failing_hosts().await.unwrap_or_default();
     let said = troubles.iter().map(|host| {
         let (severity, state) = host.describe(&ops::time_text);
-        let message = text!("{host} by ACME: {state}", host = host.host);
+        let message = text!("ACME certificate for {host}: {state}", host = host.host);
         crate::certificate_order(message, severity == Severity::Bad)
     });
     said.collect()

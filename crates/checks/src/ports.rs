@@ -43,15 +43,17 @@ pub(super) fn check(config: &Config, running: Option<&RunningServer>) -> Vec<Fin
 
 fn port(key: &str, address: SocketAddr, running: Option<&RunningServer>) -> Finding {
     if running.is_some_and(|status| status.listeners.contains(&address)) {
-        return Finding::ok(SUBJECT, text!("{address} ({key}): this server listens there"));
+        return Finding::ok(SUBJECT, text!("this server is listening on {address} ({key})"));
     }
     match TcpListener::bind(address) {
         Ok(_) => Finding::ok(SUBJECT, text!("{address} ({key}) is free")),
         Err(error) => {
             let advice = match error.kind() {
-                ErrorKind::AddrInUse => text!("stop the program that listens there, or change {key}"),
-                ErrorKind::PermissionDenied => text!("ports below 1024 need a privilege: CAP_NET_BIND_SERVICE"),
-                ErrorKind::AddrNotAvailable => text!("this machine has no such address: change {key}"),
+                ErrorKind::AddrInUse => text!("stop the program that is using this port, or change {key}"),
+                ErrorKind::PermissionDenied => {
+                    text!("give the server the CAP_NET_BIND_SERVICE capability, which ports below 1024 require")
+                }
+                ErrorKind::AddrNotAvailable => text!("change {key} to an address that belongs to this machine"),
                 _ => text!("change {key}"),
             };
             Finding::error(SUBJECT, text!("cannot listen on {address} ({key}): {error}"), advice)
@@ -63,6 +65,6 @@ fn exposed(address: &SocketAddr) -> Finding {
     Finding::warning(
         SUBJECT,
         text!("{address} (admin.listen) can be reached from other machines"),
-        text!("keep it on 127.0.0.1, or allow only your monitoring to connect"),
+        text!("listen on 127.0.0.1 only, or allow only your monitoring system to connect"),
     )
 }

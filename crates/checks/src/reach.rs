@@ -37,7 +37,10 @@ pub(super) async fn check(config: &Config, domains: &[String]) -> Vec<Finding> {
         findings.push(Finding::warning(
             SUBJECT,
             text!("clients on other machines cannot connect: c2s.listen has only loopback addresses"),
-            text!("set c2s.listen = [\"0.0.0.0:{port}\", \"[::]:{port}\"] in the configuration file"),
+            text!(
+                "listen on all addresses: set c2s.listen = [\"0.0.0.0:{port}\", \"[::]:{port}\"] in the \
+                 configuration file"
+            ),
         ));
     }
     findings
@@ -52,7 +55,7 @@ async fn check_domain(domain: &str, port: u16) -> Vec<Finding> {
     let found = timeout(TIMEOUT, resolver.lookup_ip(format!("{domain}."))).await;
     let Ok(Ok(found)) = found else {
         let message = text!("{domain} has no address (A, AAAA) that this machine can resolve");
-        let advice = text!("add one, or an SRV record that names this server");
+        let advice = text!("add an A or AAAA record, or an SRV record that points to this server");
         return vec![Finding::warning(SUBJECT, message, advice)];
     };
     let mut findings = Vec::new();

@@ -37,7 +37,7 @@ async fn test(server: &mut Client, Source { host, name, .. }: Source) -> Finding
 
 /// The finding for a source that is away, or was not fully taken over.
 pub(crate) fn warning(message: Text, is_away: bool) -> Finding {
-    let advice = text!("open the page Sources of accounts and press Test, or run hearth source test");
+    let advice = text!("test the source on the Sources of accounts page, or with hearth source test");
     Finding {
         level: if is_away { Level::Error } else { Level::Warning },
         ..Finding::error(SUBJECT, message, advice)

@@ -55,7 +55,7 @@ impl Handmade for Add {
         match client.try_call(&ShowAccount { jid: jid.clone() }).await? {
             Ok(account) => {
                 return Err(Failure::Operation(format!(
-                    "there is an account {} already",
+                    "the account {} already exists",
                     account.jid
                 )));
             }

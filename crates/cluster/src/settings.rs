@@ -6,53 +6,48 @@ use setting::{DAY, Properties};
 /// Cluster settings. They are system properties, the same on every node.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Whether the servers that share the database are one cluster; set once, for all of them. It needs PostgreSQL or
-    /// MariaDB. Replaces Openfire's clustering.enabled, which had to be set on each server.
+    /// Set this once for all servers that share the database. Clustering requires PostgreSQL or MariaDB. Replaces
+    /// Openfire's clustering.enabled, which had to be set on each server.
     #[property("cluster.enabled", "Servers with this database form a cluster")]
     pub is_enabled: bool,
     /// Discovery of other nodes.
     #[properties]
     pub discovery: discovery::Settings,
-    /// Time that a server waits after its start before it joins. Replaces Openfire's hazelcast.startup.delay.seconds.
-    #[property("cluster.start.delay_secs", "Time between start and joining", range = 0..=3600)]
+    /// How long a server waits after starting before it joins the cluster. Replaces Openfire's
+    /// hazelcast.startup.delay.seconds.
+    #[property("cluster.start.delay_secs", "Delay before joining", range = 0..=3600)]
     pub start_delay_secs: u32,
-    /// Further attempts to join when the cluster port, the keys or discovery do not work. Replaces Openfire's
+    /// How many times a server retries joining if the cluster port, the keys or discovery fail. Replaces Openfire's
     /// hazelcast.startup.retry.count.
-    #[property("cluster.start.retry_count", "Further attempts to join", range = 0..=1000)]
+    #[property("cluster.start.retry_count", "Join retries", range = 0..=1000)]
     #[default(1)]
     pub start_retry_count: u32,
-    /// Time before each further attempt to join. Replaces Openfire's hazelcast.startup.retry.seconds.
-    #[property("cluster.start.retry_secs", "Time between these attempts", range = 1..=3600)]
+    /// How long a server waits before it tries to join again. Replaces Openfire's hazelcast.startup.retry.seconds.
+    #[property("cluster.start.retry_secs", "Time between join retries", range = 1..=3600)]
     #[default(10)]
     pub start_retry_secs: u32,
-    /// Time that other servers may take to answer a task. Replaces Openfire's hazelcast.max.execution.seconds.
+    /// How long a server waits for the result of a task it sent to other servers. Replaces Openfire's
+    /// hazelcast.max.execution.seconds.
     #[property("cluster.task.timeout_secs", "Time for other servers to answer", range = 1..=600)]
     #[default(30)]
     pub task_timeout_secs: u32,
-    /// Whether a refused connection proves that a server has failed, so that the others take over without waiting for
-    /// its time limit. Turn it off if a firewall refuses connections for hosts that do not answer.
-    #[property(
-        "cluster.trust_refused",
-        "A refused connection proves that a server has failed",
-        restart
-    )]
+    /// If a server refuses a connection, the others take over without waiting for its timeout. Turn this off if a
+    /// firewall refuses connections on behalf of hosts that do not answer.
+    #[property("cluster.trust_refused", "Treat a refused connection as a server failure", restart)]
     #[default(true)]
     pub trust_refused: bool,
-    /// Maximum time that a cluster continues to work while none of its servers can reach the database.
+    /// The cluster keeps working for up to this long when none of its servers can reach the database.
     #[property("cluster.database_away_secs", "Time to continue without the database", range = 0..=DAY, restart)]
     #[default(600)]
     pub database_away_secs: u32,
-    /// Time that a server which is cut off from its cluster keeps its clients waiting before it sends them to another
+    /// How long a server that is cut off from its cluster keeps its clients waiting before it sends them to another
     /// server.
-    #[property("cluster.fence_grace_secs", "Time that a cut off server keeps its clients", range = 0..=600)]
+    #[property("cluster.fence_grace_secs", "Grace period for a cut-off server", range = 0..=600)]
     #[default(10)]
     pub fence_grace_secs: u32,
-    /// Whether a server sends its clients away before that time is over, as soon as it knows that the cluster goes on
-    /// without it and that it cannot join again.
-    #[property(
-        "cluster.send_clients_away",
-        "A server that is left out sends its clients away at once"
-    )]
+    /// A cut-off server skips the rest of its grace period as soon as it knows that the cluster is continuing without
+    /// it and that it cannot rejoin.
+    #[property("cluster.send_clients_away", "An excluded server sends its clients away immediately")]
     #[default(true)]
     pub sends_clients_away: bool,
 }

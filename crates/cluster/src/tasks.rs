@@ -54,7 +54,7 @@ impl Translatable for TaskError {
         match self {
             Self::Timeout => text!("it did not answer in time"),
             Self::Gone => text!("it is not a member of the cluster"),
-            Self::Unknown => text!("its version does not know this request"),
+            Self::Unknown => text!("its version does not support this request"),
             Self::Failed(why) => why.clone(),
         }
     }

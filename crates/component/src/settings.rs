@@ -17,17 +17,17 @@ const SECRET_BYTES_MAX: usize = 200;
 /// Components that may connect, and their limits.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Components that may connect (XEP-0114), each with its secret. The page Components and the command hearth
-    /// component add make secrets.
+    /// Only these components may connect (XEP-0114), each with its own secret. To generate a secret, use the Components
+    /// page or hearth component add.
     #[property("components.secrets", "Components and their secrets", list = COMPONENTS)]
     pub components: Vec<ComponentSecret>,
-    /// Domains of the components that guests can write to.
+    /// Enter the domain of each component that guests may use.
     #[property("components.for_guests", "Components that guests can write to", list = router::DOMAINS)]
     pub for_guests: Vec<String>,
-    /// Components that act for users (XEP-0356), each with its privileges: gateway, roster, roster-get, message, presence,
-    /// upload, iq:NAMESPACE, iq-get:NAMESPACE. They hold for the host above the component, unless host:DOMAIN or host:* names
-    /// others.
-    #[property("components.privileges", "Privileges of components", list = PRIVILEGES)]
+    /// Lets components act on behalf of users (XEP-0356). The privileges are gateway, roster, roster-get, message,
+    /// presence, upload, iq:NAMESPACE and iq-get:NAMESPACE. They apply to the component's parent host, unless
+    /// host:DOMAIN or host:* names other hosts.
+    #[property("components.privileges", "Component privileges", list = PRIVILEGES)]
     pub privileges: Vec<Privileges>,
     /// Time for a component to answer a ping (1 s to 1 min). Default 5 s.
     #[default(Duration::from_secs(5))]

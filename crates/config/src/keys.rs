@@ -331,11 +331,11 @@ const fn key(
 }
 
 const LISTEN: Kind = Kind::List(Check {
-    allowed: StaticText("IP addresses with a port, as \"127.0.0.1:5222\" or \"[::]:5222\""),
+    allowed: StaticText("IP addresses with a port, such as \"127.0.0.1:5222\" or \"[::]:5222\""),
     is_allowed: |text| text.parse::<SocketAddr>().is_ok(),
 });
 const DOMAINS: Check = Check {
-    allowed: StaticText("domain names, as \"example.org\""),
+    allowed: StaticText("domain names, such as \"example.org\""),
     is_allowed: |text| Jid::from_parts(None, text, None).is_ok(),
 };
 const FILE: Check = Check {
@@ -351,7 +351,7 @@ const NAME: Check = Check {
     is_allowed: |text| (1..=63).contains(&text.len()) && text.bytes().all(is_name_byte),
 };
 const SERVER_ID: Check = Check {
-    allowed: StaticText("texts of up to 200 letters, digits and signs"),
+    allowed: StaticText("strings of up to 200 letters, digits and symbols"),
     is_allowed: |text| text.len() <= 200 && text.bytes().all(|byte| byte.is_ascii_graphic()),
 };
 const DATABASE: Check = Check {
@@ -365,17 +365,17 @@ const DATABASE: Check = Check {
     },
 };
 const PORTS: Check = Check {
-    allowed: StaticText("ports and ranges of ports, as \"5701\" or \"5701-5800\""),
+    allowed: StaticText("ports and port ranges, such as \"5701\" or \"5701-5800\""),
     is_allowed: |text| text.parse::<Ports>().is_ok(),
 };
 const INTERFACES: Check = Check {
-    allowed: StaticText("addresses, as \"10.0.0.7\" or \"10.0.*\", and names of interfaces, as \"eth0\""),
+    allowed: StaticText("addresses, such as \"10.0.0.7\" or \"10.0.*\", and interface names, such as \"eth0\""),
     is_allowed: |text| {
         (1..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'/')
     },
 };
 const HOST_AND_PORT: Check = Check {
-    allowed: StaticText("host:port, as \"chat1.example.org:5701\""),
+    allowed: StaticText("host:port, such as \"chat1.example.org:5701\""),
     is_allowed: |text| text.is_empty() || is_host_and_port(text),
 };
 const SECRET: Check = Check {

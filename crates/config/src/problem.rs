@@ -78,7 +78,7 @@ impl fmt::Display for ProblemKind {
                 write!(f, "there is no property {name}{}", hint(nearest.as_deref(), list))
             }
             Self::BadValue { name, value, allowed } => {
-                write!(f, "{name} = {value} is not allowed: allowed are {allowed}")
+                write!(f, "{name} = {value} is not allowed (expected: {allowed})")
             }
             Self::Twice { name, singular } => write!(f, "{singular} and {name} mean the same: give only one of them"),
             Self::WithoutPartner { name, missing } => write!(f, "{name} needs {missing}: set both or neither"),

@@ -242,7 +242,7 @@ fn pinned_properties_have_their_origin() {
 
 #[test]
 fn errors_name_the_origin_the_key_the_value_and_the_allowed_values() {
-    let addresses = "lists of IP addresses with a port, as \"127.0.0.1:5222\" or \"[::]:5222\"";
+    let addresses = "lists of IP addresses with a port, such as \"127.0.0.1:5222\" or \"[::]:5222\"";
     for (fixture, expected) in [
         (fixture("\n\nc2s.lisen = []", &[], &[]), "test.toml:3: there is no key c2s.lisen; did you mean c2s.listen?".to_owned()),
         (
@@ -256,25 +256,25 @@ fn errors_name_the_origin_the_key_the_value_and_the_allowed_values() {
         (fixture("zzz = 1", &[], &[]), "test.toml:1: there is no key zzz; `hearth config sample` shows all keys".to_owned()),
         (
             fixture("", &[("HEARTH_DATABASE__MAX_CONNECTIONS", "x")], &[]),
-            "HEARTH_DATABASE__MAX_CONNECTIONS: database.max_connections = \"x\" is not allowed: allowed are whole numbers from 5 to 1000".to_owned(),
+            "HEARTH_DATABASE__MAX_CONNECTIONS: database.max_connections = \"x\" is not allowed (expected: whole numbers from 5 to 1000)".to_owned(),
         ),
         (
             fixture("[database]\nmax_connections = 0", &[], &[]),
-            "test.toml:2: database.max_connections = 0 is not allowed: allowed are whole numbers from 5 to 1000".to_owned(),
+            "test.toml:2: database.max_connections = 0 is not allowed (expected: whole numbers from 5 to 1000)".to_owned(),
         ),
         (
             fixture("", &[], &[("database.max_connections", "many")]),
-            "--database-max-connections: database.max_connections = \"many\" is not allowed: allowed are whole numbers from 5 to 1000".to_owned(),
+            "--database-max-connections: database.max_connections = \"many\" is not allowed (expected: whole numbers from 5 to 1000)".to_owned(),
         ),
         (
             fixture("[c2s]\nlisten = [\n  \"localhost:5222\"\n]", &[], &[]),
-            format!("test.toml:2: c2s.listen = [\"localhost:5222\"] is not allowed: allowed are {addresses}"),
+            format!("test.toml:2: c2s.listen = [\"localhost:5222\"] is not allowed (expected: {addresses})"),
         ),
-        (fixture("c2s.listen = [1]", &[], &[]), format!("test.toml:1: c2s.listen = [1] is not allowed: allowed are {addresses}")),
-        (fixture("log.format = 1.5", &[], &[]), "test.toml:1: log.format = 1.5 is not allowed: allowed are human, json".to_owned()),
+        (fixture("c2s.listen = [1]", &[], &[]), format!("test.toml:1: c2s.listen = [1] is not allowed (expected: {addresses})")),
+        (fixture("log.format = 1.5", &[], &[]), "test.toml:1: log.format = 1.5 is not allowed (expected: human, json)".to_owned()),
         (
             fixture("domain = \"a b\"", &[], &[]),
-            "test.toml:1: domain = [\"a b\"] is not allowed: allowed are lists of domain names, as \"example.org\"".to_owned(),
+            "test.toml:1: domain = [\"a b\"] is not allowed (expected: lists of domain names, such as \"example.org\")".to_owned(),
         ),
         (
             fixture("domain = \"a.example\"\ndomains = [\"b.example\"]", &[], &[]),
@@ -291,11 +291,11 @@ fn errors_name_the_origin_the_key_the_value_and_the_allowed_values() {
         ),
         (
             fixture("[properties]\nsm.resume_secs = 9999", &[], &[]),
-            "test.toml:2: sm.resume_secs = 9999 is not allowed: allowed are whole numbers from 0 to 3600".to_owned(),
+            "test.toml:2: sm.resume_secs = 9999 is not allowed (expected: whole numbers from 0 to 3600)".to_owned(),
         ),
         (
             fixture("[properties]\nregistration.enabled = \"yes\"", &[], &[]),
-            "test.toml:2: registration.enabled = \"yes\" is not allowed: allowed are true and false".to_owned(),
+            "test.toml:2: registration.enabled = \"yes\" is not allowed (expected: true and false)".to_owned(),
         ),
     ] {
         refused(&fixture, &expected);
@@ -304,9 +304,8 @@ fn errors_name_the_origin_the_key_the_value_and_the_allowed_values() {
 
 #[test]
 fn clustering_cannot_be_pinned_on_where_the_database_is_sqlite() {
-    let why = "clustering needs a database that several servers can share, and SQLite is for one server alone: \
-               set database.url to a PostgreSQL or MariaDB database first. hearth backup and hearth restore move the \
-               data";
+    let why = "clustering needs a shared database, and SQLite supports only one server. Set database.url to a \
+               PostgreSQL or MariaDB database first. Use hearth backup and hearth restore to move the data";
     let pinned = "[properties]\n\"cluster.enabled\" = true";
     refused(
         &fixture(pinned, &[], &[]),

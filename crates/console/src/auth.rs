@@ -108,7 +108,8 @@ impl CurrentUser {
 
 fn redirect_to_enrolment(request: &Request) -> Response {
     if request.method() == Method::POST || wants_events(request) {
-        let why = t("Every administrator of this server needs a second factor: set yours up first. Nothing was done.");
+        let why =
+            t("This server requires a second factor for all administrators. Set up yours first. Nothing was done.");
         return PlainError(StatusCode::FORBIDDEN, why).into_response();
     }
     Redirect::to("/me/second-factor").into_response()
@@ -190,7 +191,7 @@ async fn check_role(needs: Needs, request: Request, next: Next) -> Response {
         Some(user) => error_page::bare(
             StatusCode::FORBIDDEN,
             &t2(
-                "{0} ({1}) may not do this.",
+                "{0} ({1}) does not have permission to do this.",
                 &user.actor,
                 translate_message(user.actor.role()),
             ),

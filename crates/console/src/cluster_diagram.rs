@@ -104,7 +104,7 @@ impl Line {
     fn description(&self) -> String {
         let names = t2("{0} and {1}", &self.names.0, &self.names.1);
         match self.state {
-            "cut" => t1("{0}: the link is cut.", names),
+            "cut" => t1("{0}: the link is down.", names),
             _ => t3("{0}: round trip {1}, {2}.", names, &self.round_trip, &self.traffic),
         }
     }

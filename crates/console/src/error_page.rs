@@ -106,7 +106,7 @@ fn title(status: StatusCode) -> &'static str {
         StatusCode::UNAUTHORIZED => t("Please log in"),
         StatusCode::FORBIDDEN => t("Not allowed"),
         StatusCode::NOT_FOUND => t("Not found"),
-        StatusCode::SERVICE_UNAVAILABLE => t("The database does not answer"),
+        StatusCode::SERVICE_UNAVAILABLE => t("The database is not responding"),
         _ => t("The request failed"),
     }
 }

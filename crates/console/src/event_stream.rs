@@ -109,7 +109,7 @@ fn open_stream(request: PageRequest, source: impl Source, limit: &Arc<Semaphore>
     let Ok(permit) = Arc::clone(limit).try_acquire_owned() else {
         return PlainError(
             StatusCode::SERVICE_UNAVAILABLE,
-            t("Too many pages update themselves already; reload this one to see changes."),
+            t("Too many pages are already receiving live updates. Reload this page to see changes."),
         )
         .into_response();
     };

@@ -107,14 +107,14 @@ impl Banner {
             (NodeState::Joining, ..) => ("warn", because(t("This server is joining the cluster"))),
             (NodeState::Fenced, ..) => (
                 "bad",
-                because(t("This server is cut off from its cluster and serves no clients")),
+                because(t("This server is cut off from its cluster and is not serving clients")),
             ),
             (NodeState::Draining, ..) => (
                 "warn",
-                t("This server hands over its sessions and then stops").to_owned(),
+                t("This server is handing over its sessions and will then stop").to_owned(),
             ),
             (NodeState::Silent | NodeState::Unknown, ..) => {
-                ("bad", because(t("The state of this server in its cluster is unknown")))
+                ("bad", because(t("This server’s cluster state is unknown")))
             }
         };
         match slow_servers(&headline.slow) {
@@ -218,7 +218,7 @@ mod tests {
                 NodeState::Fenced,
                 1,
                 "bad",
-                "This server is cut off from its cluster and serves no clients",
+                "This server is cut off from its cluster and is not serving clients",
             ),
         ] {
             let banner = Banner::of(&ClusterSummary {

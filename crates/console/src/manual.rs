@@ -13,7 +13,11 @@ use data_encoding::BASE64;
 use sha2::{Digest, Sha256};
 use tokio::fs;
 
-use crate::{Console, error_page, language::{self, t}, static_files};
+use crate::{
+    Console, error_page,
+    language::{self, t},
+    static_files,
+};
 
 const FIRST_PAGE: &str = "index.html";
 
@@ -93,7 +97,11 @@ const CHAPTERS: &[(&str, &str)] = &[
 ];
 
 /// Chapters that exist in another language, in the directory with its tag.
-const TRANSLATED: &[(&str, &str)] = &[("zh-CN", "first-start.html"), ("zh-CN", "cluster.html"), ("zh-CN", "openfire.html")];
+const TRANSLATED: &[(&str, &str)] = &[
+    ("zh-CN", "first-start.html"),
+    ("zh-CN", "cluster.html"),
+    ("zh-CN", "openfire.html"),
+];
 
 /// Content security policy of the manual's pages, without that for scripts. They have the console's origin, so they may
 /// send neither requests nor forms. mdBook uses style attributes, and a frame for browsers without scripts.
@@ -138,8 +146,8 @@ pub(crate) async fn file(State(console): State<Console>, Path(path): Path<String
         None => error_page::bare(
             StatusCode::NOT_FOUND,
             t(
-                "The manual is not installed. The packages of Hearth contain it. If you run Hearth from its source \
-                 code, build it with: cargo xtask manual",
+                "The manual is not installed. It is included in Hearth’s packages. If you run Hearth from source, \
+                 build it with: cargo xtask manual",
             ),
         ),
     }

@@ -345,21 +345,28 @@ pub(crate) fn search_words(text: &str) -> Vec<&str> {
 /// Pages for this role that have every word of the text in their name or search words, in any case.
 pub(crate) fn search(role: &Role, text: &str) -> Vec<Page> {
     let allowed = paths(role);
-    let text = text.to_lowercase();
     let is_found = |(path, label): &&Page| {
         let words = SEARCH_WORDS.iter().find(|(page, _)| page == path);
         let known = words.map_or_else(|| label.to_string(), |(_, words)| format!("{label} {words}"));
-        let known = known.to_lowercase();
-        // Chinese has no spaces between its words, so the known ones are looked for in the text.
-        let is_in_text = |word: &str| is_chinese_word(word) && text.contains(word);
-        let has_all = search_words(&text).into_iter().all(|word| known.contains(word));
-        allowed.contains(path) && (has_all || known.split(' ').any(is_in_text))
+        allowed.contains(path) && is_about(text, &known)
     };
     pages().filter(is_found).copied().collect()
 }
 
+/// Whether a search is about something with these known words.
+pub(crate) fn is_about(text: &str, known: &str) -> bool {
+    let (text, known) = (text.to_lowercase().replace(['?', '？'], ""), known.to_lowercase());
+    let words = search_words(&text);
+    // Chinese has no spaces between its words, so the known ones are looked for in the text.
+    let is_in_text = |word: &str| is_chinese_word(word) && text.contains(word);
+    !words.is_empty() && words.iter().all(|word| known.contains(word)) || known.split(' ').any(is_in_text)
+}
+
 fn is_chinese_word(word: &str) -> bool {
-    word.chars().filter(|letter| ('\u{4e00}'..='\u{9fff}').contains(letter)).count() > 1
+    word.chars()
+        .filter(|letter| ('\u{4e00}'..='\u{9fff}').contains(letter))
+        .count()
+        > 1
 }
 
 /// Paths of all pages that this role may open.
@@ -401,7 +408,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_question_in_chinese_finds_its_page() {
-        let found = crate::language::Locale::of("zh-CN", "").scope(async { search(&Role::Owner, "谁在发垃圾消息") });
+        let found =
+            crate::language::Locale::of("zh-CN", "").scope(async { search(&Role::Owner, "谁在发垃圾消息") });
         assert!(found.await.iter().any(|(path, _)| *path == "/abuse"));
     }
 

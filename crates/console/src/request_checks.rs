@@ -49,8 +49,9 @@ async fn handle(State(console): State<Console>, request: Request, next: Next) ->
         None if !is_known_host(&console, host).await => error_page::bare(
             StatusCode::MISDIRECTED_REQUEST,
             t(
-                "This console does not accept this host name, as a protection against DNS rebinding. Use the server’s \
-                 address, or add the name to the property console.hosts: hearth property set console.hosts <name>",
+                "The console does not accept this host name. This protects against DNS rebinding. Use the server’s \
+                 address instead, or allow the name by running this on the server: hearth property set console.hosts \
+                 <name>",
             ),
         ),
         None => match without_last_slash(&request) {
@@ -192,8 +193,8 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(
-                "Without encryption, only browsers on the server’s own machine may use the console. Use its HTTPS \
-                 address (admin.tls_listen), or a tunnel to this one.",
+                "Unencrypted access to the console is only allowed from the server’s own machine. Use the HTTPS \
+                 address (admin.tls_listen), or connect through a tunnel.",
             ),
         ));
     }
@@ -201,9 +202,9 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(
-                "This request came through a proxy that is not listed, or that does not name your address. Run on the \
-                 server: hearth property set http.proxies <addresses>. The proxy must send \
-                 X-Forwarded-For or Forwarded, not both.",
+                "This request came through a proxy that is not listed or does not pass on your address. Run on the \
+                 server: hearth property set http.proxies <addresses>. The proxy must send X-Forwarded-For or \
+                 Forwarded, not both.",
             ),
         ));
     };
@@ -211,8 +212,8 @@ fn rejection(console: &Console, request: &Request) -> Option<Response> {
         return Some(error_page::bare(
             StatusCode::FORBIDDEN,
             t(
-                "Your network may not use this console. To allow it, run on the server: hearth property set \
-                 console.allowed <networks>",
+                "Access to this console is not allowed from your network. To allow it, run on the server: hearth \
+                 property set console.allowed <networks>",
             ),
         ));
     }

@@ -113,7 +113,7 @@ impl SettingField {
     /// Text for an error, which stands beside the field.
     pub(crate) fn error_text(&self, error: &OpsError) -> String {
         match (error, &self.allowed) {
-            (OpsError::BadValue { .. }, Some(allowed)) => t1("not allowed; allowed: {0}", allowed),
+            (OpsError::BadValue { .. }, Some(allowed)) => t1("invalid value (expected: {0})", allowed),
             (error, _) => translate_message(error),
         }
     }

@@ -187,7 +187,7 @@ fn refusal(Attempt { host, source, .. }: &Attempt, error: &SourceError) -> Respo
             tracing::info!(target: "sources", ?host, ?source, %error, "a single sign-on was refused");
             error_page::bare(
                 StatusCode::FORBIDDEN,
-                &t1("Not logged in: {0}.", translate_message(error)),
+                &t1("Login failed: {0}.", translate_message(error)),
             )
         }
         // Its text is for administrators. The log and the warnings of the console have it.
@@ -195,7 +195,10 @@ fn refusal(Attempt { host, source, .. }: &Attempt, error: &SourceError) -> Respo
             tracing::warn!(target: "sources", ?host, ?source, %error, "a single sign-on has failed");
             error_page::bare(
                 StatusCode::BAD_GATEWAY,
-                t("The server gets no usable answer from the provider. Try again later, or tell an administrator."),
+                t(
+                    "The login provider did not send a valid response. Try again later, or contact an \
+                     administrator.",
+                ),
             )
         }
     }

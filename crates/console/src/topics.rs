@@ -25,7 +25,7 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "login",
         title: Label("Passwords and login"),
-        about: Label("Rules for passwords, and ways to log in."),
+        about: Label("Password rules and login methods."),
         prefixes: &[
             "passwords.",
             "registration.password_change",
@@ -37,7 +37,7 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "sources",
         title: Label("Sources of accounts, as they are stored"),
-        about: Label("The page Sources of accounts has a form for each source."),
+        about: Label("To edit a source in a form, use the Sources of accounts page."),
         prefixes: &["sources.", "ldap."],
     },
     Topic {
@@ -67,19 +67,19 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "archive",
         title: Label("Message archive"),
-        about: Label("How long the conversations of users are kept, and which ones."),
+        about: Label("Which conversations are kept, and for how long."),
         prefixes: &["archive."],
     },
     Topic {
         slug: "rooms",
         title: Label("Chat rooms"),
-        about: Label("Who may create rooms, limits for their traffic, and how long messages are kept."),
+        about: Label("Who can create rooms, traffic limits, and how long messages are kept."),
         prefixes: &["muc."],
     },
     Topic {
         slug: "domains",
         title: Label("Other domains"),
-        about: Label("Whether users can talk to people at other domains, and how their servers prove who they are."),
+        about: Label("Whether users can chat with people at other domains, and how those servers are verified."),
         prefixes: &["s2s.", "components."],
     },
     Topic {
@@ -142,19 +142,22 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "proxies",
         title: Label("Proxies and web addresses"),
-        about: Label("What stands in front of this server, and how browsers reach it."),
+        about: Label("Proxies in front of this server, and how browsers reach it."),
         prefixes: &["http.", "proxy_protocol."],
     },
     Topic {
         slug: "cluster",
         title: Label("Clustering"),
-        about: Label("Discovery of the other servers, joining, and timeouts."),
+        about: Label("How servers find each other and join, and their timeouts."),
         prefixes: &["cluster."],
     },
     Topic {
         slug: "acme",
         title: Label("Automatic certificates (ACME)"),
-        about: Label("The certificate authority, and the hosts to order for. The certificates page shows the state."),
+        about: Label(
+            "The certificate authority, and which hosts get certificates. See the Certificates page for their \
+             status.",
+        ),
         prefixes: &["acme."],
     },
     Topic {
@@ -166,7 +169,7 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "mail",
         title: Label("Mail"),
-        about: Label("The server that sends mail: warnings, and links for new passwords."),
+        about: Label("The mail server that sends warnings and password reset links."),
         prefixes: &["mail."],
     },
     Topic {
@@ -178,7 +181,7 @@ pub(crate) const TOPICS: &[Topic] = &[
     Topic {
         slug: "administration",
         title: Label("Administration"),
-        about: Label("The console, and how long the audit log, the history and the traces of messages are kept."),
+        about: Label("The console, and how long the audit log, settings history and message traces are kept."),
         prefixes: &[
             "console.",
             "openfire_api.",

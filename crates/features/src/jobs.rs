@@ -53,7 +53,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
         .not_at_start()
         .woken_by(changes),
         Job::new(
-            StaticText("Tell users of a compliance archive"),
+            StaticText("Notify users about the compliance archive"),
             Duration::from_secs(2),
             (Arc::clone(router), Arc::default()),
             crate::compliance_notice::tell_online_users,
@@ -61,7 +61,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
         .on_every_server(),
         // Not more often, because each removal reads all undelivered messages.
         Job::new(
-            StaticText("Remove what blocked senders have left"),
+            StaticText("Clean up after blocked senders"),
             MINUTE,
             (Arc::clone(router), Arc::default()),
             remove_blocked,

@@ -78,32 +78,32 @@ impl Settings {
 /// Limits of rosters.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct RosterSettings {
-    /// Contacts in one roster.
+    /// Applies to each account's contact list (roster).
     #[property("roster.max_items", "Maximum number of contacts", range = 1..=100_000)]
     #[default(2000)]
     pub max_items: usize,
-    /// Groups of one contact.
+    /// How many groups a user can put the same contact in.
     #[property("roster.max_groups", "Maximum number of groups of a contact", range = 0..=1000)]
     #[default(50)]
     pub max_groups: usize,
-    /// Bytes of one roster: the addresses, names and groups of all contacts. Each further group of a contact adds 64.
+    /// Counts the addresses, names and groups of all contacts. Each additional group of a contact adds 64 bytes.
     #[property("roster.max_bytes", "Maximum size of a contact list", range = 16_384..=16_777_216)]
     #[default(1024 * 1024)]
     pub max_bytes: usize,
-    /// Maximum size of a contact's name and of a group's name, in bytes.
+    /// Measured in bytes. Also applies to group names in a contact list.
     #[property("roster.name_bytes", "Maximum size of a contact’s name", range = 1..=10_000)]
     #[default(1023)]
     pub name_bytes: usize,
-    /// Contact requests from strangers that may wait for an account's answer; more are refused. Other servers may use
-    /// three quarters, one domain a fifth.
-    #[property("roster.max_requests", "Maximum number of waiting contact requests", range = 1..=10_000)]
+    /// How many requests from strangers can wait for an account's answer. Further requests are refused. Other servers
+    /// can use three quarters of this limit, and a single domain one fifth.
+    #[property("roster.max_requests", "Maximum pending incoming contact requests", range = 1..=10_000)]
     #[default(200)]
     pub max_requests: usize,
-    /// Contact requests of one account that may wait for an answer.
-    #[property("roster.max_asks", "Maximum number of own unanswered requests", range = 1..=100_000)]
+    /// How many requests an account can have sent that are still unanswered.
+    #[property("roster.max_asks", "Maximum pending outgoing contact requests", range = 1..=100_000)]
     #[default(500)]
     pub max_asks: usize,
-    /// Maximum bytes of a contact request that is stored in full; a larger one is stored without its content.
+    /// Larger contact requests are stored without their content.
     #[property("roster.request_bytes", "Maximum size of a stored contact request", range = 256..=65_536)]
     #[default(4096)]
     pub request_bytes: usize,
@@ -130,34 +130,35 @@ impl Choice for OfflinePolicy {
         (
             Self::StoreOrBounce,
             "store-or-bounce",
-            StaticText("Store them, and return those over the limit"),
+            StaticText("Store, and return to sender when over the limit"),
         ),
-        (Self::Always, "always", StaticText("Store them without a limit")),
+        (Self::Always, "always", StaticText("Store without a limit")),
         (
             Self::StoreOrDrop,
             "store-or-drop",
-            StaticText("Store them, and discard those over the limit"),
+            StaticText("Store, and discard when over the limit"),
         ),
-        (Self::Bounce, "bounce", StaticText("Return them to the sender")),
-        (Self::Drop, "drop", StaticText("Discard them")),
+        (Self::Bounce, "bounce", StaticText("Return to sender")),
+        (Self::Drop, "drop", StaticText("Discard")),
     ];
 }
 
 /// Settings of offline messages.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct OfflineSettings {
-    /// Messages that no session of the account accepts are stored up to the quota. Beyond it, they are returned
-    /// (store-or-bounce) or discarded (store-or-drop). always ignores the quota; bounce and drop store nothing.
+    /// Messages that no session accepts are stored up to the account's limit. Beyond that, they are returned
+    /// (store-or-bounce) or discarded (store-or-drop). The value always ignores the limit; bounce and drop store
+    /// nothing.
     #[property("offline.policy", "Messages for users who are offline")]
     pub policy: OfflinePolicy,
-    /// Messages stored for one account: offline messages, and those that its clients have not acknowledged. One sender
-    /// may use half of this number, strangers of other servers a quarter, those of one domain a twentieth.
-    #[property("offline.quota_messages", "Maximum number of stored messages of an account", range = 1..=1_000_000)]
+    /// Counts offline messages and messages that clients have not acknowledged. One sender can use half of this limit,
+    /// strangers from other servers a quarter, and strangers from a single domain one twentieth.
+    #[property("offline.quota_messages", "Maximum stored messages per account", range = 1..=1_000_000)]
     #[default(1000)]
     pub max_messages: u64,
-    /// Bytes of the messages stored for one account. They are divided like their number.
+    /// This space is shared among senders in the same proportions as the number of stored messages.
     #[property(
-        "offline.quota_bytes", "Maximum size of the stored messages of an account", range = 1024..=1_073_741_824
+        "offline.quota_bytes", "Maximum size of stored messages per account", range = 1024..=1_073_741_824
     )]
     #[default(4 * 1024 * 1024)]
     pub max_bytes: u64,
@@ -166,62 +167,61 @@ pub struct OfflineSettings {
 /// Settings of archives.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ArchiveSettings {
-    /// Whether the messages of users are archived, so that all their devices have the same conversations (XEP-0313).
+    /// Lets users see the same conversations on all their devices (XEP-0313).
     #[property("archive.enabled", "Archive the messages of users")]
     #[default(true)]
     pub is_enabled: bool,
-    /// Default for users who have not set what to archive. always: all messages; never: no messages; roster: messages
-    /// with contacts.
-    #[property("archive.default", "Archived messages of users who have not chosen")]
+    /// Applies to users who have not chosen what to archive: all messages (always), none (never), or only messages with
+    /// contacts (roster).
+    #[property("archive.default", "Messages archived by default")]
     pub default: ArchiveRule,
     /// Limits of archives without limits of their own.
     #[property(
         "archive.keep_days", "Archived messages are kept for", part = max_days, range = 0..=36_500,
-        description = "Age at which messages are deleted from the archives permanently. Hosts and accounts may have \
-            limits of their own. 0: never."
+        description = "Older messages are permanently deleted from the archives. Hosts and accounts can have their \
+             own limits. 0: never delete."
     )]
     #[property(
-        "archive.max_messages", "Maximum number of archived messages of an account", part = max_messages, range = 0..=100_000_000,
-        description = "Maximum number of messages in the archive of one account. The oldest messages are deleted \
-            first. Hosts and accounts may have limits of their own. 0: no limit."
+        "archive.max_messages", "Maximum archived messages per account", part = max_messages, range = 0..=100_000_000,
+        description = "When an archive is full, the oldest messages are deleted first. Hosts and accounts can have \
+             their own limits. 0: no limit."
     )]
     // Long enough for a new device to have the conversations of the last months, but not for ever.
     #[default(ArchiveLimits { max_days: 365, max_messages: 100_000 })]
     pub limits: ArchiveLimits,
-    /// Maximum size of the archive of one account, in bytes, without the messages of strangers. The oldest messages are
-    /// deleted as new ones arrive. 0: no limit.
-    #[property("archive.max_bytes", "Maximum size of the archive of an account", range = 0..=1 << 40)]
+    /// Messages from strangers do not count. When the archive is full, new messages replace the oldest. 0: no limit.
+    #[property("archive.max_bytes", "Maximum archive size per account", range = 0..=1 << 40)]
     pub max_bytes: u64,
-    /// Maximum size of the messages of strangers in the archive of one account, in bytes. One remote domain or local
-    /// account gets a quarter of it. Those with the most lose their oldest messages.
-    #[property("archive.stranger_bytes", "Space for strangers in the archive of an account", range = 1 << 20..=1 << 40)]
+    /// A single remote domain or local account can use a quarter of this space. When it is full, the senders using the
+    /// most lose their oldest messages.
+    #[property("archive.stranger_bytes", "Archive space for strangers per account", range = 1 << 20..=1 << 40)]
     #[default(32 << 20)]
     pub stranger_bytes: u64,
-    /// Maximum size of the archive of one room, in bytes, without the messages of strangers. The oldest messages are
-    /// deleted as new ones arrive. 0: no limit.
-    #[property("archive.room_max_bytes", "Maximum size of the archive of a room", range = 0..=1 << 40)]
+    /// Messages from strangers do not count. When the room's archive is full, new messages replace the oldest. 0: no
+    /// limit.
+    #[property("archive.room_max_bytes", "Maximum archive size per room", range = 0..=1 << 40)]
     pub room_max_bytes: u64,
-    /// Maximum size of the messages in the archive of one room that are from users of other domains who are no members,
-    /// in bytes. One domain gets a quarter of it. Those with the most lose their oldest messages.
+    /// For messages from users of other domains who are not members. A single domain can use a quarter of this space.
+    /// When it is full, the domains using the most lose their oldest messages.
     #[property(
-        "archive.room_stranger_bytes", "Space for strangers in the archive of a room", range = 1 << 20..=1 << 40
+        "archive.room_stranger_bytes", "Archive space for strangers per room", range = 1 << 20..=1 << 40
     )]
     // In a public room, or one with a partner company, most occupants are strangers.
     #[default(1 << 30)]
     pub room_stranger_bytes: u64,
-    /// Maximum size of the messages in the compliance archive of a host that are from strangers at other servers, in
-    /// bytes. One domain gets a quarter of it. Those with the most lose their oldest messages.
+    /// Per host, for messages from strangers on other servers. A single domain can use a quarter of this space. When it
+    /// is full, the domains using the most lose their oldest messages.
     #[property(
         "archive.compliance_stranger_bytes", "Space for strangers in a compliance archive", range = 1 << 20..=1 << 40
     )]
     #[default(4 << 30)]
     pub compliance_stranger_bytes: u64,
-    /// Maximum number of messages in one answer to a client that reads an archive.
-    #[property("archive.page_messages", "Messages that a client gets from an archive at once", range = 10..=1000)]
+    /// The most messages that a client gets in one response when it reads an archive.
+    #[property("archive.page_messages", "Messages per archive page", range = 10..=1000)]
     #[default(250)]
     pub page_messages: u32,
-    /// Whether users can search their archives for words (XEP-0431). The index of words needs about as much space as
-    /// the messages. Encrypted messages are not found.
+    /// The full-text index takes about as much space as the messages themselves. Encrypted messages cannot be searched
+    /// (XEP-0431).
     #[property("archive.full_text", "Users can search their archives for words")]
     pub has_full_text: bool,
 }
@@ -229,7 +229,7 @@ pub struct ArchiveSettings {
 /// Limit of stanzas for several recipients.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct MulticastSettings {
-    /// Recipients that a client may list in one message (XEP-0033). 0: clients cannot do this.
+    /// Clients can address one message to several recipients (XEP-0033). 0: turns this off.
     #[property("multicast.max_recipients", "Maximum number of recipients of a message", range = 0..=1000)]
     #[default(50)]
     pub max_recipients: usize,
@@ -258,11 +258,11 @@ impl Choice for PushText {
 /// Contents of push notifications. The provider of the client's app can read them.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PushSettings {
-    /// Text of the last message in push notifications (XEP-0357), which the provider of the app can read. Some apps for
-    /// iOS show a notification at once only if it has a text; placeholder sends "New message".
+    /// The app's provider can read this text (XEP-0357). Some iOS apps show a notification right away only if it
+    /// contains text. The value placeholder sends "New message".
     #[property("push.message_text", "Text in push notifications")]
     pub message_text: PushText,
-    /// Whether push notifications contain the address of the sender.
+    /// Adds the sender's address to each push notification.
     #[property("push.sender", "Show the sender in push notifications")]
     pub has_sender: bool,
 }
@@ -270,11 +270,11 @@ pub struct PushSettings {
 /// Limits of block lists.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct BlockingSettings {
-    /// Addresses on one block list (XEP-0191).
+    /// Applies to each account's own block list (XEP-0191).
     #[property("blocking.max_items", "Maximum number of blocked addresses", range = 1..=100_000)]
     #[default(10_000)]
     pub max_items: usize,
-    /// Bytes of all addresses on one block list.
+    /// Counts all addresses that one account has blocked.
     #[property("blocking.max_bytes", "Maximum size of a block list", range = 4096..=16_777_216)]
     #[default(256 * 1024)]
     pub max_bytes: usize,
@@ -300,10 +300,10 @@ impl Choice for VcardAudience {
 /// Settings of vCards.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct VcardSettings {
-    /// Who may see an account's vCard. With everybody, strangers can find out that an account with a vCard exists.
+    /// If everybody can see vCards, strangers can find out that an account with a vCard exists.
     #[property("vcard.audience", "Who can see vCards")]
     pub audience: VcardAudience,
-    /// Bytes of one vCard, photo included (XEP-0054).
+    /// Includes the photo (XEP-0054).
     #[property("vcard.max_bytes", "Maximum size of a vCard", range = 1024..=1_048_576)]
     #[default(192 * 1024)]
     pub max_bytes: usize,
@@ -312,7 +312,7 @@ pub struct VcardSettings {
 /// Settings of the search for people.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct SearchSettings {
-    /// Whether users find each other by the names of their accounts and by those in their vCards (XEP-0055).
+    /// The search covers account names and the names in vCards (XEP-0055).
     #[property("search.enabled", "Users can find each other by name")]
     #[default(true)]
     pub is_enabled: bool,
@@ -321,7 +321,7 @@ pub struct SearchSettings {
 /// Limit of private XML storage.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PrivateSettings {
-    /// Bytes of all private XML of one account (XEP-0049).
+    /// Counts all private XML that clients store for one account (XEP-0049).
     #[property("private.max_bytes", "Maximum size of private data", range = 1024..=16_777_216)]
     #[default(512 * 1024)]
     pub max_bytes: usize,
@@ -330,7 +330,7 @@ pub struct PrivateSettings {
 /// Settings of the software version.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct VersionSettings {
-    /// Whether the server reports its version, not only its name (XEP-0092).
+    /// When off, the server reports only its name (XEP-0092).
     #[property("version.shown", "Report the version of this server")]
     #[default(true)]
     pub is_shown: bool,
@@ -339,25 +339,25 @@ pub struct VersionSettings {
 /// Contact addresses of this server, as URIs (`xmpp:…`, `mailto:…`, `https:…`), by purpose.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ContactSettings {
-    /// Addresses for support (XEP-0157).
-    #[property("contacts.support", "Contacts for support", list = URIS)]
+    /// Where users can get help. Published to clients and other servers (XEP-0157).
+    #[property("contacts.support", "Support contacts", list = URIS)]
     pub support: Vec<String>,
-    /// Addresses of the administrators (XEP-0157).
-    #[property("contacts.admin", "Contacts of the administrators", list = URIS)]
+    /// How to reach the people who run this server (XEP-0157).
+    #[property("contacts.admin", "Administrator contacts", list = URIS)]
     pub admin: Vec<String>,
-    /// Addresses for abuse reports (XEP-0157).
+    /// Where to report spam and other abuse (XEP-0157).
     #[property("contacts.abuse", "Contacts for abuse reports", list = URIS)]
     pub abuse: Vec<String>,
-    /// Addresses for security reports (XEP-0157).
+    /// Where to report vulnerabilities (XEP-0157).
     #[property("contacts.security", "Contacts for security reports", list = URIS)]
     pub security: Vec<String>,
-    /// Addresses for feedback about this server (XEP-0157).
+    /// Where to send comments and suggestions about this server (XEP-0157).
     #[property("contacts.feedback", "Contacts for feedback", list = URIS)]
     pub feedback: Vec<String>,
-    /// Addresses for sales (XEP-0157).
+    /// Where to send business enquiries (XEP-0157).
     #[property("contacts.sales", "Contacts for sales", list = URIS)]
     pub sales: Vec<String>,
-    /// Addresses of this server's status page (XEP-0157).
+    /// Where users can check whether this server is up (XEP-0157).
     #[property("contacts.status", "Status pages", list = URIS)]
     pub status: Vec<String>,
 }
@@ -365,15 +365,15 @@ pub struct ContactSettings {
 /// STUN and TURN servers, which clients need for calls.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ExternalServiceSettings {
-    /// STUN and TURN servers that clients use for calls, for example "turn:turn.example.org" (XEP-0215). Only users of
-    /// this server can read this list.
+    /// Clients use these servers for calls (XEP-0215). Example: "turn:turn.example.org". Only users of this server can
+    /// see the list.
     #[property("external_services.servers", "STUN and TURN servers", list = CALL_SERVERS)]
     pub servers: Vec<ExternalService>,
-    /// Secret that the TURN servers share with this server, as coturn's static-auth-secret. Empty: they need no
+    /// Must match the secret on the TURN servers (static-auth-secret in coturn). Leave empty if they need no
     /// credentials.
-    #[property("external_services.secret", "Secret of the TURN servers", text = SHORT)]
+    #[property("external_services.secret", "TURN shared secret", text = SHORT)]
     pub secret: Option<String>,
-    /// Time for which a client can use the credentials for the TURN servers.
+    /// How long a client can use the TURN credentials it was given.
     #[property("external_services.credentials_secs", "Credentials are valid for", range = 60..=7 * DAY)]
     #[default(Duration::from_secs(86_400))]
     pub credentials_lifetime: Duration,
@@ -382,18 +382,17 @@ pub struct ExternalServiceSettings {
 /// Address at which clients read about an outage.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct OutageStatusSettings {
-    /// Addresses of JSON files in which clients read about an outage when they cannot connect (XEP-0455). The files
-    /// belong on another machine.
-    #[property("outage_status.files", "Files about outages", list = WEB_ADDRESSES)]
+    /// Addresses of JSON files that tell clients about an outage when they cannot connect (XEP-0455). Keep these files
+    /// on another machine.
+    #[property("outage_status.files", "Outage status files", list = WEB_ADDRESSES)]
     pub files: Vec<String>,
 }
 
 /// Clients that have logged in to an account.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct DeviceSettings {
-    /// Days that a device which is not used stays in the list of its account (XEP-0494). 0: no devices are stored, and
-    /// there is no list.
-    #[property("devices.keep_days", "Unused devices leave the list after", range = 0..=3650)]
+    /// Applies to each account's device list (XEP-0494). 0: devices are not stored, and there is no list.
+    #[property("devices.keep_days", "Unused devices are removed after", range = 0..=3650)]
     #[default(180)]
     pub keep_days: u32,
 }
@@ -401,10 +400,10 @@ pub struct DeviceSettings {
 /// Messages that each user gets once. Empty: none.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct GreetingSettings {
-    /// Message for new users, when they are online for the first time.
+    /// Sent to new users the first time they come online.
     #[property("greetings.welcome_message", "Welcome message", text = MESSAGE, lines)]
     pub welcome_message: String,
-    /// Message that each user gets one time: now if the user is online, otherwise as soon as the user is online.
+    /// Each user gets this message once: right away if they are online, otherwise when they next come online.
     #[property("greetings.message_of_the_day", "Message of the day", text = MESSAGE, lines)]
     pub message_of_the_day: String,
 }
@@ -412,18 +411,20 @@ pub struct GreetingSettings {
 /// Changes that users may make to their own accounts.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct RegistrationSettings {
-    /// Whether accounts may remove themselves (XEP-0077).
+    /// Lets users delete their account from a chat app (XEP-0077).
     #[property("registration.account_removal", "Users can delete their own account")]
     #[default(true)]
     pub account_removal: bool,
-    /// Whether accounts may change their password themselves (XEP-0077).
+    /// Lets users set a new password themselves, for example in a chat app (XEP-0077).
     #[property("registration.password_change", "Users can change their password")]
     #[default(true)]
     pub password_change: bool,
 }
 
 const CALL_SERVERS: Check = Check {
-    allowed: StaticText("addresses as \"turn:turn.example.org:3478?transport=udp\", with turn, turns, stun or stuns"),
+    allowed: StaticText(
+        "addresses such as \"turn:turn.example.org:3478?transport=udp\", beginning with turn, turns, stun or stuns",
+    ),
     is_allowed: |text| text.parse::<ExternalService>().is_ok(),
 };
 const MESSAGE: Check = Check {

@@ -8,37 +8,38 @@ use storage::FileQuota;
 /// Limits and store for uploaded files. Changes apply to new uploads.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Whether users may upload files to share them (XEP-0363). Without it, few apps can send pictures.
+    /// Most apps need file uploads to send pictures (XEP-0363).
     #[property("files.enabled", "Users can share files")]
     #[default(true)]
     pub is_enabled: bool,
-    /// Maximum size of one file, in bytes.
+    /// Larger files cannot be uploaded.
     #[property("files.max_bytes", "Maximum size of a file", range = 1024..=4096 << 20)]
     // OMEMO adds 16 bytes to a file of 100 MiB.
     #[default(100 * 1024 * 1024 + 16)]
     pub max_bytes: u64,
-    /// Types of files that users may upload. Empty: all. Encrypted files have the type application/octet-stream.
+    /// Leave empty to allow all types. Encrypted files have the type application/octet-stream.
     #[property("files.types", "Allowed types of files", list = TYPES)]
     pub types: Vec<String>,
-    /// Days until an uploaded file is deleted. A change applies to new files.
+    /// Counted from the upload. A change applies only to new files.
     #[property("files.keep_days", "Files are deleted after", range = 1..=36_500)]
     #[default(30)]
     pub keep_days: u32,
-    /// Files that one account may upload in 24 hours.
-    #[property("files.per_day", "Maximum number of files of an account per day", range = 1..=1_000_000)]
+    /// How many files one account can upload within 24 hours.
+    #[property("files.per_day", "Daily file limit per account", range = 1..=1_000_000)]
     #[default(1000)]
     pub day_files: u64,
-    /// Bytes that one account may upload in 24 hours.
-    #[property("files.bytes_per_day", "Maximum uploads of an account per day", range = 1024..=1_048_576 << 20)]
+    /// How much data one account can upload within 24 hours.
+    #[property("files.bytes_per_day", "Daily upload volume per account", range = 1024..=1_048_576 << 20)]
     #[default(1024 * 1024 * 1024)]
     pub day_bytes: u64,
-    /// Maximum size of all files of this server together, in bytes. When it is reached, nobody can upload a file.
+    /// When the files on this server reach this total, nobody can upload more.
     #[property("files.total_bytes", "Maximum size of all files", range = 1024..=1_073_741_824 << 20)]
     #[default(100 * 1024 * 1024 * 1024)]
     pub total_bytes: u64,
-    /// Place for new files. directory: the folder files in the data directory; in a cluster, all servers must share it.
-    /// database: all servers have them. s3: a server with the protocol of Amazon S3. auto: the directory with SQLite,
-    /// otherwise the database. Older files stay where they are.
+    /// Applies to new files; existing files stay where they are. Folder (directory) uses the "files" folder in the data
+    /// directory, which all servers of a cluster must share. Database (database) makes files available to all servers.
+    /// S3 (s3) works with any server compatible with Amazon S3. Automatic (auto) uses the folder with SQLite, and the
+    /// database otherwise.
     #[property("files.store", "Where files are stored")]
     pub store: StoreChoice,
     /// Server with the protocol of S3, for [`StoreChoice::S3`].
@@ -73,20 +74,20 @@ impl Choice for StoreChoice {
 /// A bucket on a server with the protocol of Amazon S3.
 #[derive(Clone, PartialEq, Eq, Properties)]
 pub struct S3Settings {
-    /// Address of the server for files.store = s3. Empty: Amazon.
+    /// Only used when files are stored in S3. Leave empty for Amazon S3.
     #[property("files.s3_endpoint", "Address of the S3 server", text = ENDPOINT)]
     pub endpoint: String,
     /// Region of the bucket. Most servers other than Amazon ignore it.
     #[property("files.s3_region", "S3 region", text = SHORT)]
     #[default("us-east-1".to_owned())]
     pub region: String,
-    /// Name of the bucket. It must exist, and should not be public.
+    /// The bucket must already exist and should not be public.
     #[property("files.s3_bucket", "S3 bucket", text = SHORT)]
     pub bucket: String,
     /// ID of the access key for the bucket.
     #[property("files.s3_access_key", "S3 access key", text = SHORT)]
     pub access_key: String,
-    /// Secret of the access key for the bucket.
+    /// The secret that belongs to the access key.
     #[property("files.s3_secret", "S3 secret", text = SHORT)]
     pub secret: String,
 }
@@ -136,7 +137,7 @@ const ENDPOINT: Check = Check {
     },
 };
 const TYPES: Check = Check {
-    allowed: StaticText("types in lower case, as \"image/png\" or \"image/*\""),
+    allowed: StaticText("lower-case types such as \"image/png\" or \"image/*\""),
     is_allowed: |text| {
         let is_part = |part: &str| {
             let is_allowed =

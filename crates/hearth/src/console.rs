@@ -129,7 +129,7 @@ fn listeners(addresses: &Addresses) -> Vec<Listener> {
             &addresses.components,
         ),
         each(
-            StaticText("files between clients"),
+            StaticText("file transfers between clients"),
             StaticText("SOCKS5"),
             &addresses.proxy65,
         ),

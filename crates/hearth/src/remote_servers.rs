@@ -55,10 +55,10 @@ impl RemoteServerControl for LocalRemoteServers {
 fn explain(domain: &str, reason: NoAnswer) -> Text {
     match reason {
         NoAnswer::Local => text!("{domain} is a domain of this server"),
-        NoAnswer::Unreachable(why) => text!("this server cannot connect to that of {domain}: {why}"),
+        NoAnswer::Unreachable(why) => text!("cannot connect to the server of {domain}: {why}"),
         NoAnswer::Silent => text!(
-            "the server of {domain} can be reached, but does not answer. Probably it cannot connect to this server: \
-             `hearth check` examines the DNS records, the port and the certificate"
+            "the server of {domain} can be reached, but does not answer. It probably cannot connect back to this \
+             server. Check this server's DNS records, port and certificate with `hearth check`"
         ),
     }
 }

@@ -31,11 +31,11 @@ pub(crate) const STORED: Limit = Limit {
 /// How long events are kept.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Days for which events wait for webhooks and feeds, and can be sent again.
+    /// During this time, events wait for webhooks and feeds and can be sent again.
     #[property("events.keep_days", "Events are kept for", range = 1..=365)]
     #[default(7)]
     pub keep_days: u32,
-    /// Size of all stored events, in bytes. With more, the oldest are deleted.
+    /// When stored events exceed this size, the oldest are deleted.
     #[property("events.max_bytes", "Space for events", range = 65_536..=1 << 40)]
     #[default(1 << 30)]
     pub max_bytes: u64,
@@ -331,17 +331,17 @@ impl Conditions {
             let is_network = network.strip_prefix('!').unwrap_or(network).parse::<Network>().is_ok();
             is_network
                 .then(|| network.to_owned())
-                .ok_or_else(|| text!("{network} is no network. Write one such as 10.0.0.0/8."))
+                .ok_or_else(|| text!("{network} is not a valid network. Use the format 10.0.0.0/8."))
         })?;
         normalise_all("words", &mut self.words, |word| {
             words::is_word(word)
                 .then(|| word.to_owned())
-                .ok_or_else(|| text!("{word} is no word or phrase of at most 100 bytes."))
+                .ok_or_else(|| text!("{word} is not valid. Enter a word or phrase of up to 100 bytes."))
         })?;
         normalise_all("allowed_links", &mut self.allowed_links, |domain| {
             Host::parse(domain)
                 .map(|host| host.to_string())
-                .map_err(|_| text!("{domain} is no domain."))
+                .map_err(|_| text!("{domain} is not a valid domain."))
         })?;
         if author != Author::Owner {
             // The hits would tell what users write.
@@ -351,7 +351,7 @@ impl Conditions {
                 || text!("Only an owner can look for words and links in messages and contact requests."),
             )?;
             require(self.words.len() <= WORDS_OF_HOST_MAX, "words", || {
-                text!("Only an owner can name more than 200 words.")
+                text!("Only an owner can enter more than 200 words.")
             })?;
         }
         let all = |has: fn(Action) -> bool| self.actions.iter().copied().all(has);
@@ -367,7 +367,7 @@ impl Conditions {
             text!("A login has no text.")
         })?;
         require(self.links || self.allowed_links.is_empty(), "allowed_links", || {
-            text!("Allowed links need the condition that the text has a link.")
+            text!("To list allowed links, also choose the condition that the text contains a link.")
         })
     }
 }
@@ -378,7 +378,7 @@ impl Configuration for Subscription {
     fn normalise(&mut self, author: Author<'_>) -> Result<(), Invalid> {
         normalise_all("types", &mut self.types, |name| match EventTypes::matching(name).0 {
             0 => Err(text!(
-                "{name} is no type of event. Write one such as account.created, room.* or *."
+                "{name} is not an event type. Examples: account.created, room.* or *."
             )),
             _ => Ok(name.to_owned()),
         })?;
@@ -471,7 +471,7 @@ impl Configuration for RuleSettings {
 }
 
 fn only_owners_reveal() -> Text {
-    text!("Only an owner can let a program read the texts of messages.")
+    text!("Only an owner can let a program read message text.")
 }
 
 fn require(is_valid: bool, field: &'static str, why: impl FnOnce() -> Text) -> Result<(), Invalid> {
@@ -495,7 +495,7 @@ fn normalise_all(
 fn normal_pattern(pattern: &str, author: Author<'_>) -> Result<String, Text> {
     match (Pattern::parse(pattern), author) {
         (None, _) => Err(text!(
-            "{pattern} is not valid. Write an address, a domain, group:NAME@HOST, local or remote."
+            "{pattern} is not valid. Enter an address, a domain, group:NAME@HOST, local or remote."
         )),
         (Some((Pattern::Group { host, .. }, _)), Author::Host(own)) if host != own => {
             Err(text!("{pattern} is a group of another host."))
@@ -512,7 +512,7 @@ fn normal_url(url: &str, author: Author<'_>) -> Result<String, Text> {
             && url.as_str().parse::<hyper::Uri>().is_ok()
     };
     let url = Url::parse(url.trim()).ok().filter(is_usable);
-    let url = url.ok_or_else(|| text!("This is no address that begins with https:// or http://."))?;
+    let url = url.ok_or_else(|| text!("Enter an address that begins with https:// or http://."))?;
     if !url.username().is_empty() || url.password().is_some() {
         return Err(text!(
             "The address cannot have a user name or a password. Check the signature of the requests instead."
@@ -526,7 +526,7 @@ fn normal_url(url: &str, author: Author<'_>) -> Result<String, Text> {
     };
     if author != Author::Owner && !(is_public && url.scheme() == "https") {
         return Err(text!(
-            "Use an https:// address in the public internet. Only an owner can set others."
+            "Use an https:// address on the public internet. Only an owner can set other addresses."
         ));
     }
     Ok(url.into())

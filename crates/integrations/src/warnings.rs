@@ -55,7 +55,7 @@ impl Integrations {
                     warnings.push(Warning {
                         is_serious: false,
                         message: text!("the hook {name} has failed in the last five minutes"),
-                        advice: text!("open the page Integrations, which shows the reason"),
+                        advice: text!("see the Integrations page for the reason"),
                     });
                 }
                 IntegrationKind::Hook | IntegrationKind::Rule => {}
@@ -73,17 +73,20 @@ impl Integrations {
                 .is_some_and(|since| since < earlier(self.storage.now(), time))
         };
         let (is_serious, message, advice) = if backlog.expired.is_some() || it.lost_at.is_some() {
-            let advice = text!("repair its program, and let it continue on the page Integrations");
+            let advice = text!("fix the receiving program, then let the integration continue on the Integrations page");
             (true, text!("events have expired before {name} got them"), advice)
         } else if backlog.bytes > settings.max_bytes / 2 || has_waited(storage::days(settings.keep_days) / 2) {
-            let advice = text!("repair its program, or raise events.keep_days and events.max_bytes");
+            let advice = text!(
+                "fix the receiving program, or give events more time and space (events.keep_days, \
+                 events.max_bytes)"
+            );
             (
                 true,
-                text!("the events that wait for {name} have used half of their time or space"),
+                text!("events waiting for {name} have used half of their retention time or space"),
                 advice,
             )
         } else if it.kind == IntegrationKind::Webhook && has_waited(LATE) {
-            let advice = text!("open the page Integrations, which shows the reason");
+            let advice = text!("see the Integrations page for the reason");
             (
                 false,
                 text!("events have waited for the webhook {name} for more than ten minutes"),

@@ -34,7 +34,7 @@ impl Levels {
         let Some(level) = params.level else { return Ok(()) };
         if self.switched.len() == SWITCHED_LEVELS_MAX {
             return Err(text!(
-                "the levels of {max} parts are changed already: reset one of them first",
+                "{max} parts already have their own log level: reset one of them first",
                 max = SWITCHED_LEVELS_MAX
             ));
         }

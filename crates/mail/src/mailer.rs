@@ -67,7 +67,7 @@ impl Mailer {
         let settings = self.settings();
         let server = &settings.server;
         if server.is_empty() {
-            return Err(MailError(text!("this server sends no mail: set mail.server first")));
+            return Err(MailError(text!("no mail server is configured: set mail.server first")));
         }
         let sender = address(&settings.sender)?;
         let to: Vec<Address> = to.iter().map(|text| address(text)).collect::<Result<_, _>>()?;
@@ -79,7 +79,8 @@ impl Mailer {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(refusal(server, &error)),
             Err(_) => Err(MailError(text!(
-                "the mail server {server} takes too long to answer: see mail.encryption and mail.port"
+                "the mail server {server} did not answer in time: check the encryption and port (mail.encryption, \
+                 mail.port)"
             ))),
         }
     }
@@ -127,7 +128,8 @@ fn refusal(server: &str, error: &smtp::Error) -> MailError {
         return MailError(text!("the mail server {server} did not take the mail: {error}"));
     }
     MailError(text!(
-        "the mail server {server} did not take the mail: {error}; see mail.encryption and mail.port"
+        "the mail server {server} did not accept the mail: {error}; check the encryption and port (mail.encryption, \
+         mail.port)"
     ))
 }
 

@@ -11,23 +11,23 @@ pub struct Settings {
     /// Name or IP address of the server for outgoing mail (SMTP). Empty: no mail is sent.
     #[property("mail.server", "Mail server", text = SHORT)]
     pub server: String,
-    /// Port of the mail server. 0: the usual one, which is 465 with tls, 587 with starttls and 25 with none.
+    /// 0: uses the standard port, which is 465 for TLS, 587 for STARTTLS and 25 without encryption.
     #[property("mail.port", "Port of the mail server", range = 0..=65_535)]
     pub port: u16,
-    /// Encryption of the connection to the mail server: tls from the start, or starttls. Choose none only for a mail
-    /// server on this machine.
-    #[property("mail.encryption", "Encryption of mail")]
+    /// Protects the connection to the mail server (tls or starttls). Turn encryption off (none) only if the mail server
+    /// runs on this machine.
+    #[property("mail.encryption", "Mail server encryption")]
     pub encryption: Encryption,
-    /// User name for the login at the mail server. Empty: no login.
+    /// Leave empty if the mail server requires no login.
     #[property("mail.user", "User name at the mail server", text = LINE)]
     pub user: String,
-    /// Password for the login at the mail server.
+    /// Only needed if the mail server requires a login.
     #[property("mail.password", "Password at the mail server", text = LINE)]
     pub password: String,
-    /// Mail address from which this server writes, such as chat@example.org.
-    #[property("mail.sender", "Sender of mail", text = SENDER)]
+    /// The From address of mail that this server sends, such as chat@example.org.
+    #[property("mail.sender", "Sender address", text = SENDER)]
     pub sender: String,
-    /// Mail addresses that get new serious warnings, such as those of failed servers and backups.
+    /// These addresses are notified of each new serious warning, such as a failed server or backup.
     #[property("mail.warn", "Mail addresses for serious warnings", list = ADDRESSES)]
     pub warn: Vec<String>,
 }
@@ -84,7 +84,7 @@ const ADDRESSES: Check = Check {
     is_allowed: is_mail_address,
 };
 const LINE: Check = Check {
-    allowed: StaticText("texts of one line, with up to 200 characters"),
+    allowed: StaticText("single lines of up to 200 characters"),
     is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
 };
 const SENDER: Check = Check {

@@ -207,7 +207,7 @@ impl Rooms {
     #[must_use]
     pub fn job(&self, router: &Arc<Router>) -> Job {
         Job::new(
-            StaticText("Delete the remains of chat rooms"),
+            StaticText("Delete leftover chat room data"),
             HOUR,
             (self.clone(), router.context()),
             |(rooms, cx)| async move {

@@ -15,60 +15,60 @@ pub type LiveSettings = setting::Live<Settings>;
 /// Settings of the room service.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Who may create rooms: everybody, users of this server, or its administrators.
+    /// Choose everybody (including users of other domains), users of this server, or only its administrators.
     #[property("muc.creation", "Who can create rooms")]
     pub creation: Creation,
-    /// Accounts and domains whose users may create rooms, whatever muc.creation says.
+    /// These accounts, and the users of these domains, can create rooms even if muc.creation does not allow it.
     #[property("muc.creators", "Others who can create rooms", list = CREATORS)]
     pub creators: Vec<String>,
-    /// First part of the rooms' domain: with conference, the rooms of the host example.org are at
-    /// conference.example.org. If it is empty, there are no rooms.
-    #[property("muc.subdomain", "First part of the rooms’ domain", text = SUBDOMAIN)]
+    /// With "conference", the rooms of the host example.org are at conference.example.org. Leave empty to turn chat
+    /// rooms off.
+    #[property("muc.subdomain", "Subdomain for rooms", text = SUBDOMAIN)]
     #[default("conference".to_owned())]
     pub subdomain: String,
-    /// Rooms that one user may create; destroyed ones do not count. Administrators of the server have no maximum.
-    #[property("muc.rooms_per_creator", "Maximum number of rooms that a user creates", range = 1..=100_000)]
+    /// Deleted rooms do not count. Server administrators have no limit.
+    #[property("muc.rooms_per_creator", "Maximum rooms created per user", range = 1..=100_000)]
     #[default(100)]
     pub rooms_per_creator: u32,
-    /// People in one room. Administrators of the room may always enter.
+    /// A room's administrators can enter even when it is full.
     #[property("muc.max_occupants", "Maximum number of people in a room", range = 2..=100_000)]
     #[default(2000)]
     pub occupants: u32,
     /// Configuration of new rooms.
     #[properties]
     pub defaults: RoomDefaults,
-    /// Time after which messages of rooms are deleted. With 0 they stay as long as the room.
+    /// Older room messages are deleted. 0: messages are kept as long as the room exists.
     #[property("muc.archive_days", "Messages are kept for", range = 0..=36_500)]
     #[default(365)]
     pub archive_days: u32,
-    /// Time for which owners of the server can see who was in a room, and when. With 0, this is not recorded.
+    /// How long the server's owners can see who was in a room and when. 0: visits are not recorded.
     #[property("muc.visit_days", "Visits are kept for", range = 0..=36_500)]
     #[default(30)]
     pub visit_days: u32,
-    /// Time for which the address of a destroyed permanent room is reserved for its former owners.
-    #[property("muc.reserved_days", "Addresses of destroyed rooms are reserved for", range = 0..=36_500)]
+    /// After a permanent room is deleted, only its former owners can reuse the address during this time.
+    #[property("muc.reserved_days", "Addresses of deleted rooms are reserved for", range = 0..=36_500)]
     #[default(30)]
     pub reserved_days: u32,
-    /// Time after which an empty room is removed from memory. It stays in the database.
-    #[property("muc.unload_secs", "Empty rooms leave the memory after", range = 1..=DAY)]
+    /// Frees memory. The room stays in the database.
+    #[property("muc.unload_secs", "Empty rooms are unloaded after", range = 1..=DAY)]
     #[default(300)]
     pub unload_after_secs: u32,
-    /// Messages and changes that one user may send to one room.
-    #[property("muc.user_rate_per_second", "Maximum messages of one user", range = 1..=100_000)]
+    /// Counts the messages and changes that one user sends to one room.
+    #[property("muc.user_rate_per_second", "Message rate limit per user", range = 1..=100_000)]
     #[default(10)]
     pub user_rate: u32,
-    /// Bytes that one user may send to one room.
-    #[property("muc.user_bytes_per_second", "Maximum data of one user", range = 1000..=100_000_000)]
+    /// Counts the data that one user sends to one room.
+    #[property("muc.user_bytes_per_second", "Data rate limit per user", range = 1000..=100_000_000)]
     #[default(65_536)]
     pub user_bytes: u32,
-    /// Messages and changes that one room passes on for its members, and as many for other local users. Strangers have
-    /// half of it, and those of one domain an eighth.
-    #[property("muc.room_rate_per_second", "Maximum messages in one room", range = 10..=100_000)]
+    /// How many messages and changes a room relays from its members. Other local users get the same amount again.
+    /// Strangers get half as much, and strangers from a single domain one eighth.
+    #[property("muc.room_rate_per_second", "Message rate limit per room", range = 10..=100_000)]
     #[default(200)]
     pub room_rate: u32,
-    /// Bytes that one room passes on for its members, and as many for other local users. Strangers have half of it, and
-    /// those of one domain an eighth.
-    #[property("muc.room_bytes_per_second", "Maximum data in one room", range = 10_000..=100_000_000)]
+    /// How much data a room relays from its members. Other local users get the same amount again. Strangers get half as
+    /// much, and strangers from a single domain one eighth.
+    #[property("muc.room_bytes_per_second", "Data rate limit per room", range = 10_000..=100_000_000)]
     #[default(131_072)]
     pub room_bytes: u32,
     /// Maximum size of the last messages that all rooms of one node have in memory, in bytes. No property changes it.
@@ -79,34 +79,34 @@ pub struct Settings {
 /// Configuration of new rooms. Their owners can change it.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct RoomDefaults {
-    /// Whether new rooms are in the public list. The owner of a room can change this and the other defaults.
+    /// A room's owner can change this and the other defaults for new rooms.
     #[property("muc.default_public", "New rooms are in the public list")]
     #[default(true)]
     pub is_public: bool,
-    /// Whether new rooms stay when everybody has left.
+    /// When off, a new room is deleted once the last occupant leaves.
     #[property("muc.default_persistent", "New rooms stay when everybody has left")]
     pub is_persistent: bool,
-    /// Whether only members may enter new rooms.
+    /// People must be made members before they can enter.
     #[property("muc.default_members_only", "New rooms are for members only")]
     pub is_members_only: bool,
-    /// Whether members may invite others to new rooms that are for members only.
+    /// Only matters in members-only rooms.
     #[property("muc.default_invites", "Members can invite others to new rooms")]
     pub members_may_invite: bool,
-    /// Whether only people with voice may speak in new rooms. Moderators give it.
+    /// Only people with voice can speak. Moderators grant voice.
     #[property("muc.default_moderated", "New rooms are moderated")]
     pub is_moderated: bool,
-    /// Whether everybody with voice may change the subject of new rooms.
+    /// Applies to everybody with voice, not to visitors.
     #[property("muc.default_subject_changes", "Everybody can change the subject of new rooms")]
     pub participants_may_change_subject: bool,
-    /// Whether everybody sees the real addresses of the others in new rooms. Otherwise only moderators do.
+    /// When off, only moderators see the real addresses of occupants.
     #[property("muc.default_addresses", "Everybody sees real addresses in new rooms")]
     pub shows_addresses: bool,
-    /// Whether the messages of new rooms are archived.
+    /// Lets people read earlier messages later on.
     #[property("muc.default_archived", "Archive the messages of new rooms")]
     #[default(true)]
     pub is_archived: bool,
-    /// Old messages that people get when they enter a new room.
-    #[property("muc.default_history", "Old messages for people who enter a new room", range = 0..=200)]
+    /// How many earlier messages people receive when they enter.
+    #[property("muc.default_history", "Recent messages shown in new rooms", range = 0..=200)]
     #[default(25)]
     pub history_max: u32,
 }
@@ -150,11 +150,11 @@ impl Settings {
 }
 
 const CREATORS: Check = Check {
-    allowed: StaticText("accounts or domains, as \"alice@example.org\" or \"example.org\""),
+    allowed: StaticText("accounts or domains, such as \"alice@example.org\" or \"example.org\""),
     is_allowed: |text| text.parse::<Jid>().is_ok_and(|jid| jid.is_bare()),
 };
 const SUBDOMAIN: Check = Check {
-    allowed: StaticText("single parts of a host name, such as \"conference\""),
+    allowed: StaticText("a single part of a host name, such as \"conference\""),
     is_allowed: |text| {
         let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         text.len() <= 63 && text.bytes().all(is_letter) && !text.starts_with('-') && !text.ends_with('-')

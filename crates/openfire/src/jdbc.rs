@@ -9,7 +9,7 @@ use url::Url;
 pub(crate) fn to_url(jdbc: &str, user: &str, password: &str) -> Result<(String, String), Text> {
     let unknown = || {
         let address = without_secrets(jdbc);
-        text!("{address} is no database of PostgreSQL or MySQL: move the data to one of them first")
+        text!("{address} is not a PostgreSQL or MySQL database: move the data to one of these first")
     };
     let (kind, rest) = jdbc
         .trim()

@@ -201,11 +201,11 @@ fn schema_of(tables: &Tables) -> Result<i64, Text> {
     {
         Some(schema) if SCHEMAS.contains(&schema) => Ok(schema),
         Some(schema) if schema > *SCHEMAS.end() => Err(text!(
-            "the database has the unknown schema {schema}, and the newest known one is {known}: update Hearth",
+            "the database has schema {schema}, but the newest supported schema is {known}: update Hearth",
             known = *SCHEMAS.end()
         )),
         None if tables.len("jiveversion") == 0 => Err(text!(
-            "this is not a whole database of Openfire, because the table ofVersion does not name its schema: make a new \
+            "this Openfire database is incomplete, because the table ofVersion has no schema version: make a new \
              dump of all tables, with their data"
         )),
         _ => Err(text!(

@@ -6,11 +6,11 @@ use text::{Text, text};
 pub(crate) fn fate(name: &str) -> Text {
     match name.split(['-', '.']).next().unwrap_or_default() {
         "monitoring" => {
-            text!("its archive is taken over; its statistics and its lists of conversations without texts are not")
+            text!("the archive is imported; statistics and conversation lists without message text are not")
         }
         "bookmarks" | "clientcontrol" => text!(
-            "its bookmarks become those of the users; for later users, give a group an affiliation with the room. Its \
-             settings for Spark are left out"
+            "bookmarks are added to each user's own; for future users, give a group an affiliation with the room. \
+             Settings for Spark are left out"
         ),
         "hazelcast" | "clustering" => text!("built in: connect the servers to one database, and enable clustering"),
         "restapi" | "userservice" => text!("its paths are built in: see the properties that begin with openfire_api"),
@@ -34,10 +34,10 @@ pub(crate) fn fate(name: &str) -> Text {
         | "xmldebugger"
         | "threaddump"
         | "heapdump" => {
-            text!("it has no data to take over; the manual names its counterpart, if there is one")
+            text!("no data to import; see the manual for an equivalent, if there is one")
         }
         "broadcast" | "motd" | "registration" | "subscription" | "emaillistener" | "blacklistspam" | "mucrtbl" => {
-            text!("its settings are left out; the manual names its counterpart")
+            text!("its settings are left out; see the manual for the equivalent")
         }
         "packetfilter" | "contentfilter" => {
             text!("built in, but its rules are left out: enter them on the page Integrations")

@@ -158,5 +158,8 @@ fn looks_encrypted(value: &str) -> bool {
 
 /// The error for a database that does not name its domain.
 pub(crate) fn no_domain() -> Text {
-    text!("the property xmpp.domain is missing in the database, or is no valid domain: name one with --host")
+    text!(
+        "the property xmpp.domain is missing from the database or is not a valid domain: specify a domain with \
+         --host"
+    )
 }

@@ -81,13 +81,13 @@ impl Security {
     pub(crate) fn wrong_key(&self, what: Text) -> Text {
         match &self.path {
             Some(path) => text!(
-                "{what} cannot be decrypted with the key in {file}: name the security.xml of this Openfire with --security, \
-                 or go on with --without-key",
+                "{what} cannot be decrypted with the key in {file}: specify this Openfire's security.xml with \
+                 --security, or continue with --without-key",
                 file = path.display()
             ),
             None => text!(
-                "{what} cannot be decrypted without Openfire's key: name its file conf/security.xml with --security, or go \
-                 on with --without-key"
+                "{what} cannot be decrypted without Openfire's key: specify its conf/security.xml with --security, \
+                 or continue with --without-key"
             ),
         }
     }

@@ -395,8 +395,8 @@ fn directory() -> PathBuf {
 #[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn no_space(error: io::Error) -> Text {
     text!(
-        "a temporary copy of Openfire's data cannot be kept in {directory}: {error}. Make room there, or name another \
-         directory in the variable TMPDIR",
+        "a temporary copy of Openfire's data cannot be stored in {directory}: {error}. Free up space there, or set \
+         TMPDIR to another directory",
         directory = directory().display()
     )
 }

@@ -278,8 +278,8 @@ impl<T: Target> Transfer<'_, T> {
         let mut outcome = stored.map_err(|why| match is_rehearsal {
             true => why,
             false => text!(
-                "the import has stopped: {why}. What it has stored is whole. If the disk of Hearth's database is full, make \
-                 room there. Then import again, which goes on from here"
+                "the import has stopped: {why}. The data imported so far is intact. If the disk of Hearth's database \
+                 is full, free up space. Then import again to continue where it stopped"
             ),
         })?;
         self.report.add(&mut outcome);

@@ -17,11 +17,11 @@ pub(crate) fn declare(table: &mut impl Table) {
 /// Retention times of the audit log and the property history.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct KeepSettings {
-    /// Days that actions of administrators stay in the audit log.
+    /// Older records of administrators' actions are deleted.
     #[property("audit.keep_days", "The audit log is kept for", range = 1..=36_500)]
     #[default(365)]
     pub audit_days: u32,
-    /// Days that changes of system properties stay in their history, and can be undone.
+    /// Changes to system properties can be undone as long as they are in the history.
     #[property("properties.history_keep_days", "The history of settings is kept for", range = 1..=36_500)]
     #[default(365)]
     pub history_days: u32,

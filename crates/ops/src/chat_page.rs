@@ -30,8 +30,7 @@ pub struct ChatPageParts {
 /// Settings of the chat page.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ChatPageSettings {
-    /// Whether there is a chat page at /chat, on the listeners for web clients. People can chat there without
-    /// installing a program.
+    /// Lets people chat without installing an app. The page is served at /chat on the listeners for web clients.
     #[property("http.chat_page", "Offer a chat page in the browser")]
     #[default(true)]
     pub is_enabled: bool,

@@ -18,15 +18,15 @@ impl Translatable for OpsError {
             Self::NoHost { domain, hosts } => text!("this server has no host {domain}; its hosts are {hosts}"),
             Self::HostExists(domain) => text!("{domain} is a host of this server already"),
             Self::LastHost(domain) => {
-                text!("{domain} is the only host that is served: add or enable another one first")
+                text!("{domain} is the only enabled host: add or enable another one first")
             }
             Self::LastOwnerHost(domain) => {
-                text!("every owner is an account of {domain}: make an account of another host an owner first")
+                text!("all owners have their accounts on {domain}: first make an account on another host an owner")
             }
             Self::NoAccount(account) => text!("there is no account {account}"),
-            Self::Exists(account) => text!("there is an account {account} already"),
+            Self::Exists(account) => text!("the account {account} already exists"),
             Self::InSource(account) => {
-                text!("a source of accounts has {account}: its user logs in with the password from there")
+                text!("{account} comes from a source of accounts: the user logs in with the password stored there")
             }
             Self::NoSource(name) => text!("this host has no source of accounts with the name {name}"),
             Self::Reserved(account) => {
@@ -44,9 +44,9 @@ impl Translatable for OpsError {
                 "{address} is not the address of a chat room: it must look like name@conference.example.org",
                 address = quoted(address)
             ),
-            Self::RoomExists(room) => text!("there is a chat room {room} already"),
+            Self::RoomExists(room) => text!("the chat room {room} already exists"),
             Self::NoGroup(group) => text!("there is no group {group}"),
-            Self::GroupExists(group) => text!("there is a group {group} already"),
+            Self::GroupExists(group) => text!("the group {group} already exists"),
             Self::BadGroupName => text!(
                 "a group name must not be empty or only dots, begin or end with a space, or contain control characters"
             ),
@@ -66,7 +66,7 @@ impl Translatable for OpsError {
             Self::NoScope(scope) => text!("this needs a token with the scope {scope}"),
             Self::EventsExpired(cursor) => {
                 text!(
-                    "events have expired before they were read: continue without them, with after={cursor}",
+                    "events expired before they were read: to continue without them, use after={cursor}",
                     cursor = cursor.to_string()
                 )
             }
@@ -74,17 +74,20 @@ impl Translatable for OpsError {
             Self::InDoubt => text!("the message may still be sent: repeat the request with the same idempotency key"),
             Self::TooFast => text!("there are too many requests: try again in a second"),
             Self::NoToken(name) => text!("there is no token {name}"),
-            Self::TokenExists(name) => text!("there is a token {name} already"),
+            Self::TokenExists(name) => text!("the token {name} already exists"),
             Self::TokenName => text!("a token name has 1 to 64 characters: letters a to z, digits, and - _ ."),
             Self::TokenOutlives => {
-                text!("a token cannot create one that expires later than itself: log in to the console for that")
+                text!(
+                    "a token cannot create another token that expires later than it does: log in to the console \
+                     to do this"
+                )
             }
             Self::TokenExpires => {
-                text!("a token that expires cannot give rights that last: log in to the console for that")
+                text!("an expiring token cannot grant permanent rights: log in to the console to do this")
             }
             Self::TokenWithoutOwner => text!("name the administrator that the token acts for"),
-            Self::TooManyTokens(count) => text!("there are {count} tokens already: revoke those that nobody uses"),
-            Self::AlreadySetUp => text!("this server has an administrator already"),
+            Self::TooManyTokens(count) => text!("there are already {count} tokens: revoke any that are not in use"),
+            Self::AlreadySetUp => text!("this server already has an administrator"),
             Self::WrongToken => {
                 text!("wrong token: copy it from the server's terminal; a restart of the server prints a new one")
             }
@@ -97,7 +100,10 @@ impl Translatable for OpsError {
                 text!("this database is not supported: the address must begin with sqlite:, postgres:// or mysql://")
             }
             Self::WrongCode => {
-                text!("this code is wrong: the clocks of the app and the server may differ by 30 seconds at most")
+                text!(
+                    "this code is wrong: check that the clocks of the app and the server differ by no more than \
+                     30 seconds"
+                )
             }
             Self::TooManyCodes => text!("too many wrong codes: try again in 15 minutes"),
             Self::NoSecondFactor(account) => text!("{account} has no second factor"),
@@ -105,9 +111,12 @@ impl Translatable for OpsError {
                 text!("every administrator needs a second factor here: log in to the console and set it up first")
             }
             Self::AddressNotAllowed(address) => {
-                text!("the property console.allowed does not let administrators in from your address {address}")
+                text!(
+                    "administrator access is not allowed from your address {address} (see the property \
+                     console.allowed)"
+                )
             }
-            Self::HasSecondFactor => text!("there is a second factor already: remove it first"),
+            Self::HasSecondFactor => text!("a second factor is already set up: remove it first"),
             Self::BadCursor => text!("this place in the list is not valid: start again at the first page"),
             Self::Password(error) => error.text(),
             Self::NoProperty { name, nearest: None } => text!("there is no property {name}"),
@@ -116,7 +125,7 @@ impl Translatable for OpsError {
                 nearest: Some(nearest),
             } => text!("there is no property {name}; did you mean {nearest}?"),
             Self::BadValue { name, value, allowed } => text!(
-                "{name} = {value} is not allowed: allowed are {allowed}",
+                "{name} = {value} is not allowed (expected: {allowed})",
                 value = quoted(value)
             ),
             Self::Pinned { name, by } => text!("{name} is pinned by {by}: change it there"),
@@ -155,8 +164,8 @@ impl Translatable for OpsError {
                 text!("clustering is off, but this server has not left the cluster within {secs} s: {why}")
             }
             Self::NoAnswer { node, why } => text!("server {node} does not answer: {why}"),
-            Self::NotDrained { name, why } => text!("{name} is not drained: {why}"),
-            Self::StillRunning { name, why } => text!("{name} is not removed: {why}"),
+            Self::NotDrained { name, why } => text!("{name} cannot be drained: {why}"),
+            Self::StillRunning { name, why } => text!("{name} cannot be removed: {why}"),
             Self::NoCache(name) => text!("there is no cache {name}"),
             Self::NotCleared { name, why } => text!("{name} cannot be cleared: {why}"),
             Self::Placeholder(name) => {

@@ -69,7 +69,7 @@ fn result(row: &StoredMessage) -> Option<String> {
 pub fn read_archive(xml: &str, account: &Jid, left_out: &mut Omissions) -> Result<Vec<ArchivedMessage>, Text> {
     match tree::parse_within(xml.as_bytes(), "", limits()) {
         Ok(archive) if archive.is("archive", ns::PORTABLE_ARCHIVE) => Ok(read(&archive, account, left_out)),
-        _ => Err(text!("this is not a message archive of XEP-0227")),
+        _ => Err(text!("this is not an XEP-0227 message archive")),
     }
 }
 

@@ -219,7 +219,7 @@ fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, left_out: &m
             let read = read(entry);
             if read.is_none() {
                 let (kind, node) = (shown(&entry.name), shown(list.get("node").unwrap_or_default()));
-                left_out.add(text!("an element {kind} of the node {node} that is not valid"));
+                left_out.add(text!("an invalid element {kind} of the node {node}"));
             }
             read
         });

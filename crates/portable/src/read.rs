@@ -70,8 +70,8 @@ fn check_includes(parent: &Element) -> Result<(), Text> {
     match parent.find("include", ns::XINCLUDE) {
         None => Ok(()),
         Some(_) => Err(text!(
-            "this document includes other files: import it on the server, with hearth account import and the name of \
-             its file"
+            "this document includes other files: import it on the server by running hearth account import with its \
+             file name"
         )),
     }
 }

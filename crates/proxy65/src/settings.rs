@@ -6,15 +6,14 @@ use setting::{Check, Properties, StaticText};
 /// Settings of the proxy.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// Name or IP address at which clients reach the proxy for files between them (XEP-0065). Empty: the domain of
-    /// their host. In a cluster, each server needs an address of its own. The setting proxy65.listen turns the proxy
-    /// on.
-    #[property("proxy65.address", "Address of the proxy for files between clients", text = PROXY)]
+    /// Host name or IP address at which clients reach the proxy (XEP-0065). Empty: the domain of their host. In a
+    /// cluster, each server needs its own address. To turn the proxy on, set proxy65.listen.
+    #[property("proxy65.address", "File transfer proxy address", text = PROXY)]
     pub address: String,
     /// Bytes per second of one file.
     #[property(
-        "proxy65.bytes_per_second", "Maximum speed of a file between clients", part = amount, range = 0..=1_073_741_824,
-        description = "Bytes per second of one file that the proxy passes on. 0 means no limit."
+        "proxy65.bytes_per_second", "Maximum file transfer speed", part = amount, range = 0..=1_073_741_824,
+        description = "Bytes per second for each file that passes through the proxy. 0 means no limit."
     )]
     #[default(Rate::per_second(0, 1 << 20))]
     pub rate: Rate,

@@ -11,21 +11,20 @@ pub struct Settings {
     /// Trust.
     #[properties]
     pub trust: TrustSettings,
-    /// Domains that are on the block list in addition to its entries, with their subdomains. This is for configuration
-    /// files; otherwise use the page Block list, or hearth blocklist.
+    /// These domains and their subdomains are blocked in addition to the entries on the block list. Intended for
+    /// configuration files. Otherwise, use the Block list page or hearth blocklist.
     #[property("s2s.blocked", "Blocked domains", list = DOMAINS)]
     pub blocked_domains: Vec<Jid>,
-    /// Sessions that one account may have at a time. A further login replaces the session that has been without a
-    /// connection for longest.
-    #[property("sessions.max_per_account", "Maximum number of sessions of an account", range = 1..=100, restart)]
+    /// At this limit, a new login replaces the session that has been disconnected the longest.
+    #[property("sessions.max_per_account", "Maximum sessions per account", range = 1..=100, restart)]
     #[default(10)]
     pub sessions_per_account: usize,
-    /// Maximum number of stanzas that wait in memory for one session. Further messages wait in the message log. If a
-    /// stanza cannot wait there, the session is closed, because its client reads too slowly.
+    /// Above this limit, messages wait in the message log. If a stanza cannot wait there, the session is closed because
+    /// its client reads too slowly.
     #[property("sessions.inbox_stanzas", "Stanzas waiting in memory for a session", range = 100..=100_000, restart)]
     #[default(4096)]
     pub inbox_stanzas: usize,
-    /// Maximum number of accounts without a session that are kept in memory.
+    /// This limit counts only accounts without a session.
     #[property("accounts.cached", "Accounts kept in memory", range = 0..=1_000_000, restart)]
     #[default(10_000)]
     pub cached_accounts: usize,
@@ -47,21 +46,21 @@ impl Router {
 /// Settings of [trust](crate::Trust).
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct TrustSettings {
-    /// Addresses and domains that are strangers to nobody, such as bots and the server of a partner. A domain does not
-    /// include its subdomains.
+    /// Addresses and domains that are never treated as strangers, such as bots or a partner's server. Subdomains are
+    /// not included.
     #[property("trust.senders", "Trusted senders", list = SENDERS)]
     pub senders: Vec<Jid>,
-    /// Senders whose requests (IQs) reach a user's client, such as calls and file transfers. usual: contacts, users of
-    /// the same host, and others who cannot have guessed the client's address.
+    /// Applies to requests (IQs) such as calls and file transfers. The default (usual) allows contacts, users of the
+    /// same host, and others who cannot have guessed the client's address.
     #[property("trust.iq_senders", "Calls and other requests reach a client from")]
     pub iq_senders: IqSenders,
-    /// Accounts and hosts whose clients get requests (IQs) from everybody, such as bots. Everybody can then find out
-    /// whether they are online.
+    /// For example, bots. Their clients receive requests (IQs) from anyone, so anyone can find out whether they are
+    /// online.
     #[property("trust.iq_recipients", "Accounts and hosts that get requests from everybody", list = SENDERS)]
     pub iq_recipients: Vec<Jid>,
     /// Messages and contact requests that another domain and its subdomains may send in one hour to users who do not
     /// know the sender. Half of them may come at once. 0 means no limit.
-    #[property("s2s.stranger_messages", "Messages of another domain to strangers in an hour", range = 0..=10_000_000)]
+    #[property("s2s.stranger_messages", "Messages to strangers per domain and hour", range = 0..=10_000_000)]
     #[default(5_000)]
     pub domain_messages: u32,
 }

@@ -18,84 +18,83 @@ pub type LiveSettings = setting::Live<Settings>;
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[allow(clippy::struct_excessive_bools, reason = "each is a property")]
 pub struct Settings {
-    /// Whether users can talk to people at other domains. The servers of those domains must be able to connect to this
-    /// one, too: see s2s.listen in the configuration file.
+    /// The servers of other domains must also be able to connect to this server: see s2s.listen in the configuration
+    /// file.
     #[property("s2s.enabled", "Users can talk to people at other domains")]
     #[default(true)]
     pub is_enabled: bool,
-    /// The only domains that users can talk to, with their subdomains. If the list is empty, all are allowed.
+    /// Users can talk only to these domains and their subdomains. Empty: all domains are allowed.
     #[property("s2s.allowed", "Only these domains", list = router::DOMAINS)]
     pub allowed: Vec<DomainName>,
-    /// Whether connections with the servers of other domains must be encrypted.
+    /// Servers of other domains that do not use TLS are refused.
     #[property("s2s.tls_required", "Require encryption with other domains")]
     #[default(true)]
     pub is_tls_required: bool,
-    /// Whether the server of another domain needs a valid certificate. Without one, only DNS proves its identity, and
-    /// an attacker in the network could read all messages.
-    #[property("s2s.certificates_required", "Require valid certificates of other domains")]
+    /// Without a valid certificate, only DNS proves the other server's identity, and an attacker on the network could
+    /// read all messages.
+    #[property("s2s.certificates_required", "Require valid certificates from other domains")]
     #[default(true)]
     pub needs_certificates: bool,
-    /// Domains whose servers need no valid certificate, with their subdomains.
+    /// The exception also applies to their subdomains.
     #[property("s2s.certificate_exceptions", "Domains that need no valid certificate", list = router::DOMAINS)]
     pub certificate_exceptions: Vec<DomainName>,
-    /// Addresses of servers that are not looked up in DNS, for example of one in the same building. A domain can have
-    /// several.
+    /// Fixed server addresses for other domains, for example for a server in the same building. A domain can have
+    /// several addresses.
     #[property("s2s.routes", "Addresses that are not looked up in DNS", list = ROUTES)]
     pub routes: Vec<Route>,
-    /// Private networks that the DNS records of other domains may point to. Without an entry, this server connects only
-    /// to public addresses of other machines, and to those in s2s.routes.
+    /// The DNS records of other domains may point to these networks. Empty: this server connects only to public
+    /// addresses of other machines and to the addresses in s2s.routes.
     #[property("s2s.private_networks", "Private networks with servers of other domains", list = Network::CHECK)]
     pub private_networks: Vec<Network>,
-    /// Whether guests can write to other domains. Anybody can then send spam in the name of this server.
+    /// If on, anyone can send spam in this server's name.
     #[property("s2s.guests_allowed", "Guests can write to other domains")]
     pub allows_guests: bool,
-    /// Time until a connection with another domain must be open. After that, the senders get their messages back.
-    #[property("s2s.timeout_secs", "Time to connect to another domain", range = 1..=300)]
+    /// If the connection is not open within this time, messages are returned to their senders.
+    #[property("s2s.timeout_secs", "Timeout for connecting to another domain", range = 1..=300)]
     #[default(30)]
     pub timeout_secs: u64,
-    /// Time between a failed attempt to connect and the next one. Until then, messages to that domain come back
-    /// immediately.
+    /// Starts when a connection attempt fails. During this time, messages to that domain are returned immediately.
     #[property("s2s.retry_secs", "Time until the next attempt to connect", range = 0..=3600)]
     #[default(10)]
     pub retry_secs: u64,
-    /// Time after which an unused connection to another domain is closed.
+    /// Applies to connections to other domains.
     #[property("s2s.idle_secs", "Unused connections are closed after", range = 10..=DAY)]
     #[default(1800)]
     pub idle_secs: u64,
     /// Limits for the stanzas that wait for one stream.
     #[property(
         "s2s.max_waiting", "Maximum number of waiting stanzas", part = stanzas, range = 1..=100_000,
-        description = "Stanzas that may wait for one connection to another domain."
+        description = "Applies to each connection to another domain."
     )]
     #[property(
         "s2s.max_waiting_bytes", "Maximum size of waiting stanzas", part = bytes, range = 65_536..=1_073_741_824,
-        description = "Bytes that may wait for one connection to another domain."
+        description = "In bytes, for each connection to another domain."
     )]
     #[default(QueueLimits { stanzas: 10_000, bytes: 8 << 20 })]
     pub queue: QueueLimits,
-    /// Bytes of one user that can wait to be sent to other domains, in total. Invitations to rooms count, too.
+    /// Total bytes that one user can have waiting to be sent to other domains. Room invitations count too.
     #[property(
-        "s2s.user_max_waiting_bytes", "Maximum size of waiting stanzas of one user", range = 1_048_576..=33_554_432
+        "s2s.user_max_waiting_bytes", "Maximum size of waiting stanzas per user", range = 1_048_576..=33_554_432
     )]
     #[default(4 << 20)]
     pub account_bytes: usize,
-    /// Connections to other domains that one user can start. Near this limit, the user's least used connection is
-    /// closed. If none can be closed, messages to further domains are refused.
-    #[property("s2s.user_max_connections", "Maximum number of connections for one user", range = 6..=5_000)]
+    /// Counts the connections to other domains that a user starts. Near this limit, the user's least used connection is
+    /// closed. If none can be closed, messages to additional domains are refused.
+    #[property("s2s.user_max_connections", "Maximum connections per user", range = 6..=5_000)]
     #[default(200)]
     pub account_links: usize,
-    /// Maximum size of a stanza from another domain, in bytes (announced by XEP-0478).
+    /// In bytes. This limit is announced to other servers (XEP-0478).
     #[property("s2s.stanza_bytes", "Maximum size of a stanza from another domain", range = 10_000..=10_485_760)]
     #[default(Limits::server().stanza_bytes)]
     pub stanza_bytes: usize,
     /// Bytes per second accepted from one domain and its subdomains, on all of their streams.
     #[property(
-        "s2s.bytes_per_second", "Maximum data of another domain", part = amount, range = 0..=1_073_741_824,
-        description = "Bytes that another domain and its subdomains may send on all their connections; more wait in \
-            the network. 0 means no limit."
+        "s2s.bytes_per_second", "Maximum data rate from another domain", part = amount, range = 0..=1_073_741_824,
+        description = "Bytes per second that a domain and its subdomains may send over all their connections. \
+             Additional data is delayed. 0 means no limit."
     )]
     #[property(
-        "s2s.burst_bytes", "Maximum data of another domain at once", part = burst, range = 0..=1_073_741_824,
+        "s2s.burst_bytes", "Maximum data burst from another domain", part = burst, range = 0..=1_073_741_824,
         description = "Bytes that the server of another domain may send at once after an idle period."
     )]
     #[default(Rate::per_second(2 << 20, 16 << 20))]

@@ -44,7 +44,7 @@ pub struct BadValue {
 
 impl Translatable for BadValue {
     fn text(&self) -> Text {
-        text!("not allowed: allowed are {allowed}", allowed = self.allowed)
+        text!("this setting accepts only {allowed}", allowed = self.allowed)
     }
 }
 
@@ -182,7 +182,7 @@ mod tests {
             .map_err(|refusal| refusal.to_string());
         assert_eq!(
             refusal,
-            Err("not allowed: allowed are whole numbers from 1 to 5".to_owned())
+            Err("this setting accepts only whole numbers from 1 to 5".to_owned())
         );
     }
 }

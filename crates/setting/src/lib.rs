@@ -37,6 +37,6 @@ pub const DAY: i64 = 86_400;
 
 /// Check for names, keys and similar texts.
 pub const SHORT: Check = Check {
-    allowed: StaticText("texts of up to 200 letters, digits and signs"),
+    allowed: StaticText("strings of up to 200 letters, digits and symbols"),
     is_allowed: |text| text.len() <= 200 && text.bytes().all(|byte| byte.is_ascii_graphic()),
 };

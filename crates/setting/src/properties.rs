@@ -144,9 +144,9 @@ mod tests {
             )
         });
         let expected = [
-            "2 addresses =  (lists of texts of up to 200 letters, digits and signs; Live; false): Addresses.",
+            "2 addresses =  (lists of strings of up to 200 letters, digits and symbols; Live; false): Addresses.",
             "1 low = 0 (whole numbers from 0 to 9; Live; false): The low one.",
-            "3 secret =  (texts of up to 200 letters, digits and signs; Live; true): A secret.",
+            "3 secret =  (strings of up to 200 letters, digits and symbols; Live; true): A secret.",
             "4 side = left (left, right; Live; false): A side.",
             "0 wait_secs = 5 (whole numbers from 1 to 60; Restart; false): Time to wait. In seconds.",
         ];

@@ -110,7 +110,7 @@ impl SourceError {
     }
 
     pub(crate) fn too_many() -> Self {
-        Self::Failed(text!("it has more than {max} entries", max = ENTRIES_MAX))
+        Self::Failed(text!("the source has more than {max} entries", max = ENTRIES_MAX))
     }
 }
 

@@ -284,7 +284,7 @@ impl Remembered {
         match person.subject.clone() {
             Some((issuer, id)) if *self.subjects.entry(issuer.clone()).or_insert_with(|| id.clone()) != id => {
                 Err(SourceError::Entry(text!(
-                    "another person has had this name: an administrator must delete the old account first"
+                    "this name used to belong to someone else: an administrator must delete the old account first"
                 )))
             }
             _ => Ok(()),
@@ -298,7 +298,7 @@ pub(crate) fn digest(text: &str) -> String {
 }
 
 pub(crate) fn reserved() -> text::Text {
-    text!("an invitation reserves the name")
+    text!("the name is reserved by an invitation")
 }
 
 fn changed_meanwhile() -> SourceError {

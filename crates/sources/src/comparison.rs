@@ -154,7 +154,7 @@ impl<'a> Comparison<'a> {
             (Some(issuer), Some(token)) => person_in_token(source, issuer, token).await?.1,
             _ if !source.checks_passwords => {
                 return Err(text!(
-                    "this source cannot be asked about a name; if it has an audience, enter a token as the password"
+                    "this source cannot look up names; if it has an audience, enter a token as the password"
                 )
                 .into());
             }
@@ -162,7 +162,7 @@ impl<'a> Comparison<'a> {
                 Answer::Accepted(person) => *person,
                 Answer::Wrong => return Err(text!("wrong password").into()),
                 Answer::Disabled => return Err(disabled().into()),
-                Answer::Unknown => return Err(text!("the source has nobody with this name").into()),
+                Answer::Unknown => return Err(text!("this name was not found in the source").into()),
             },
         };
         let jid = source.address_of(&person.name)?;
@@ -178,7 +178,7 @@ impl<'a> Comparison<'a> {
         self.report.add_person(&jid, &person);
         self.report.verdict = Some(match password {
             Some(_) => text!("this login works"),
-            None => text!("the source has this person; no password was tried"),
+            None => text!("this person was found in the source; no password was tested"),
         });
         let stored = self
             .sources
@@ -204,7 +204,9 @@ impl<'a> Comparison<'a> {
         match before(self.deadline.map(|end| end - TEST_READ_TIME / 3), list).await {
             Some(Ok(())) => {}
             Some(Err(error)) if listing.is_complete => self.report.add_problem(error.text()),
-            Some(Err(error)) => self.report.add_problem(text!("its list is not complete: {error}")),
+            Some(Err(error)) => self
+                .report
+                .add_problem(text!("the source's list is incomplete: {error}")),
             None => self.report.is_sample = true,
         }
         self.report.is_complete = listing.is_complete;
@@ -219,8 +221,10 @@ impl<'a> Comparison<'a> {
         .await;
         self.report.is_sample |= asked.is_none();
         if self.people.is_empty() && listing.disabled.is_empty() && !self.report.is_sample {
-            let nobody =
-                text!("it has nobody who may log in: check its settings, and the rights of the account that reads it");
+            let nobody = text!(
+                "the source lists nobody who may log in: check its settings and the permissions of the \
+                     account that reads it"
+            );
             if self.refused.len() > VANISHED_MAX {
                 return Err(nobody.into());
             } else if listing.is_complete {
@@ -381,7 +385,7 @@ impl<'a> Comparison<'a> {
                 count += 1;
                 if count > Groups::MAX_PER_HOST {
                     report.add_problem(text!(
-                        "a host can have only {max} groups: let the source return fewer",
+                        "a host can have at most {max} groups: set up the source to return fewer",
                         max = Groups::MAX_PER_HOST
                     ));
                     return false;
@@ -389,7 +393,7 @@ impl<'a> Comparison<'a> {
             }
             if members.len() > Groups::MAX_MEMBERS {
                 report.add_problem(text!(
-                    "only {max} members of the group {name} are taken over",
+                    "only {max} members of the group {name} are imported",
                     max = Groups::MAX_MEMBERS
                 ));
             }

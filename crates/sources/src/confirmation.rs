@@ -142,7 +142,8 @@ impl Sources {
     ) -> Result<Option<Claims>, SourceError> {
         let Some(sealed) = &sign_on.refresh_token else {
             return Err(SourceError::Entry(text!(
-                "the provider gives no refresh tokens, so device passwords end 7 days after the last sign-on: allow offline_access there"
+                "the provider issues no refresh tokens, so device passwords expire 7 days after the last sign-on: \
+                 allow offline_access at the provider"
             )));
         };
         let token = self.sealing.open(&context(source, sign_on.account), sealed).await;

@@ -26,11 +26,11 @@ const KEYS_MAX: usize = 50;
 /// Settings that all sources with tokens have.
 #[derive(Clone, Properties)]
 pub(crate) struct ClaimSettings {
-    /// Only people with this claim may log in, as in groups=chat. Empty: everybody of the issuer.
+    /// Only people with this claim can log in, for example groups=chat. Empty: everyone the issuer knows.
     #[property("required_claim", "Required claim", text = CONDITION)]
     required_claim: String,
-    /// Such as groups. Members of a group see each other in their rosters. Empty: groups are not taken over.
-    #[property("groups_claim", "Claim with the groups", text = TEXT)]
+    /// For example, groups. Members of a group see each other in their rosters. Empty: groups are not imported.
+    #[property("groups_claim", "Groups claim", text = TEXT)]
     groups_claim: String,
     /// Other sources of this host that have the same people under the same names, such as ldap or local. People can
     /// then log in to those accounts through this issuer.
@@ -41,7 +41,7 @@ pub(crate) struct ClaimSettings {
 }
 
 const CONDITION: Check = Check {
-    allowed: StaticText("texts of the form claim=value"),
+    allowed: StaticText("values in the form claim=value"),
     is_allowed: |text| text.is_empty() || text.contains('='),
 };
 
@@ -139,7 +139,7 @@ impl Issuer {
             result = self.fetch().await?.decode(token, &header, &rules);
         }
         result
-            .unwrap_or_else(|| Err(text!("the token has no signature of its issuer")))
+            .unwrap_or_else(|| Err(text!("the token is not signed by its issuer")))
             .map_err(SourceError::Entry)
     }
 
@@ -181,7 +181,7 @@ impl Issuer {
             metadata = self.client.send(&url, None, None).await?.success()?;
             if metadata.issuer != self.id {
                 return Err(text!(
-                    "the issuer calls itself \"{name}\": the setting issuer must be exactly that",
+                    "the issuer identifies itself as \"{name}\": the issuer setting must match exactly",
                     name = metadata.issuer
                 ));
             }
@@ -227,7 +227,7 @@ impl Issuer {
             return Err(text!("the issuer has not verified the email address"));
         }
         let name = Some(claims.text(claim)).filter(|name| !name.is_empty());
-        name.ok_or_else(|| text!("the issuer has not sent the claim {claim} with the name"))
+        name.ok_or_else(|| text!("the issuer did not send the account name claim {claim}"))
     }
 
     /// Fails unless these claims allow a login.

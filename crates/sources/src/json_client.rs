@@ -26,8 +26,8 @@ pub(crate) const URL: Check = Check {
 /// Settings of every connection that can be without TLS.
 #[derive(Clone, Copy, setting::Properties)]
 pub(crate) struct Encryption {
-    /// Without encryption, everybody on the way can read passwords and forge answers. Connections within this machine
-    /// are always allowed.
+    /// Without encryption, anyone on the network path can read passwords and forge responses. Connections within this
+    /// machine are always allowed.
     #[property("allow_unencrypted", "Allow connections without encryption")]
     pub(crate) is_optional: bool,
 }
@@ -103,7 +103,7 @@ impl Reply {
     pub(crate) fn success<T: DeserializeOwned>(&self) -> Result<T, Text> {
         if self.status != StatusCode::OK {
             return Err(text!(
-                "{url} answers with the status {status}",
+                "{url} returned status {status}",
                 url = self.url,
                 status = self.status.as_u16()
             ));
@@ -115,7 +115,7 @@ impl Reply {
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Text> {
         let url = &self.url;
         let Ok(object @ Value::Object(_)) = serde_json::from_slice(&self.body) else {
-            return Err(text!("the answer of {url} is not the expected JSON"));
+            return Err(text!("the response from {url} is not the expected JSON"));
         };
         serde_path_to_error::deserialize(object).map_err(|error| {
             let (field, error) = (error.path().to_string(), error.into_inner().to_string());
@@ -124,7 +124,7 @@ impl Reply {
             } else {
                 "wrong type or value"
             };
-            text!("the answer of {url} is not the expected JSON: {why} at {field}")
+            text!("the response from {url} is not the expected JSON: {why} at {field}")
         })
     }
 }

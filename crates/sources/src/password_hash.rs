@@ -70,7 +70,8 @@ impl PasswordChecker {
 
 pub(crate) fn unknown_form() -> text::Text {
     text!(
-        "the stored password has an unknown form, or is too expensive to check: is it the first column, and is password_type right?"
+        "the stored password has an unknown format or is too expensive to verify: check that it is in the first \
+         column and that password_type is correct"
     )
 }
 

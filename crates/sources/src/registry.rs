@@ -210,7 +210,8 @@ impl Sources {
         }
         if self.is_protected(account).await? {
             return Err(SourceError::Entry(text!(
-                "an administrator has this name: the source gets the account only if its role is revoked"
+                "this name belongs to an administrator: the source can take over the account only after the role is \
+                 revoked"
             )));
         }
         for earlier in order.before(source).filter(|earlier| earlier.checks_passwords) {

@@ -67,7 +67,7 @@ impl Sources {
             },
         );
         let probe = Job::new(
-            StaticText("Check that the sources of accounts answer"),
+            StaticText("Check that the sources of accounts respond"),
             PROBE_INTERVAL,
             Arc::clone(self),
             |sources| async move {
@@ -80,7 +80,7 @@ impl Sources {
             },
         );
         let clean_up = Job::new(
-            StaticText("Delete expired logins of browsers"),
+            StaticText("Delete expired browser logins"),
             HOUR,
             self.storage.clone(),
             |storage| async move {
@@ -140,7 +140,7 @@ impl Sources {
         let warning = |source: &Source| {
             let (host, name) = (source.host(), source.name());
             if let Some(why) = source.outage() {
-                return Some((text!("the source {name} of {host} does not answer: {why}"), true));
+                return Some((text!("the source {name} of {host} is not responding: {why}"), true));
             }
             let why = state_of(&stored, host, name).1?.report.problems.into_iter().next()?;
             Some((

@@ -13,19 +13,19 @@ use crate::Kind;
 /// The sources of all hosts.
 #[derive(Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// The sources of accounts of all hosts, as JSON. The page Sources of accounts and the command hearth source set them.
+    /// Contains the sources of all hosts. To change them, use the Sources of accounts page or hearth source.
     #[property("sources.list", "Sources, as JSON", text = LIST)]
     list: String,
-    /// Secrets of the sources, as JSON: an object with names of the form host/source/setting.
+    /// An object whose keys have the form host/source/setting.
     #[property("sources.secrets", "Secrets of sources, as JSON", text = SECRETS)]
     secrets: String,
-    /// Set by earlier versions. The next change of a source moves it to the list of sources.
+    /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
     #[property("ldap.directories", "Directories, as JSON", text = DIRECTORIES)]
     directories: String,
-    /// Set by earlier versions. The next change of a source moves it to the list of sources.
+    /// Set by earlier versions. The next time a source is changed, this value moves to the list of sources.
     #[property("ldap.secrets", "Passwords for searches, as JSON", text = SECRETS)]
     directory_passwords: String,
-    /// Only for the directories of earlier versions. Each source has such a setting of its own.
+    /// Applies only to directories set up by earlier versions. Each source now has its own setting.
     #[property("ldap.refresh_secs", "Time between two comparisons", range = 60..=DAY)]
     #[default(900)]
     directory_refresh_secs: u32,
@@ -52,7 +52,7 @@ const LIST: Check = Check {
     is_allowed: |text| parse::<Vec<SourceConfig>>(text).is_some(),
 };
 const SECRETS: Check = Check {
-    allowed: StaticText("objects in JSON whose values are texts"),
+    allowed: StaticText("JSON objects with string values"),
     is_allowed: |text| parse::<Secrets>(text).is_some(),
 };
 const DIRECTORIES: Check = Check {

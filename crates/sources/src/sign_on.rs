@@ -165,7 +165,7 @@ fn code_in(query: &str, attempt: &Attempt, provider: &Provider) -> Result<String
         .into();
     // RFC 9207: one provider must not get the code of another.
     if !is_own || field("iss").is_some_and(|issuer| issuer != provider.issuer.id) {
-        return Err(text!("the answer of the provider belongs to another login"));
+        return Err(text!("the provider's response belongs to a different login"));
     }
     field("code").map(Into::into).ok_or_else(|| {
         let error = clean(&field("error_description").or(field("error")).unwrap_or_default());

@@ -65,30 +65,31 @@ const TLS_AGE_MAX: Duration = Duration::from_secs(600);
 /// Settings of every source.
 #[derive(Properties)]
 pub(crate) struct CommonSettings {
-    /// With corp.example here, kim@corp.example gets the account kim. The domain of the host is always cut off.
-    #[property("cut_domains", "Domains to cut off from names", list = SHORT)]
+    /// For example, with corp.example in this list, kim@corp.example gets the account kim. The host's own domain is
+    /// always removed.
+    #[property("cut_domains", "Domains to remove from names", list = SHORT)]
     cut_domains: Vec<String>,
-    /// The comparison takes over people, profiles and groups. It ends the sessions of people who have left.
+    /// Each comparison imports people, profiles and groups, and ends the sessions of people who have left.
     #[property("refresh_secs", "Time between two comparisons", range = 10..=DAY)]
     #[default(Duration::from_mins(15))]
     pub(crate) refresh_interval: Duration,
-    /// Whether the members of a new group of this source see each other in their rosters. Groups with more than 1,000
-    /// members are not shown in any case. The page of a group changes this for that group.
+    /// Members of a new group from this source see each other in their rosters. Groups with more than 1,000 members are
+    /// never shown. You can change this for each group on its page.
     #[property("share_groups", "Show new groups in rosters")]
     #[default(true)]
     pub(crate) shares_groups: bool,
-    /// After this time, a login gets a temporary error.
-    #[property("timeout_secs", "Time for an answer", range = 1..=15)]
+    /// After this time, the login fails with a temporary error.
+    #[property("timeout_secs", "Response timeout", range = 1..=15)]
     #[default(Duration::from_secs(8))]
     timeout: Duration,
-    /// For a source whose certificate is from a private authority. Empty: the authorities of this machine. A database
-    /// takes its authority in its address.
+    /// Needed if the source's certificate is from a private certificate authority. Empty: the authorities that this
+    /// machine trusts. For a database, specify the authority in its address.
     #[property("authorities", "Trusted certificate authorities", text = AUTHORITIES, lines)]
     authorities: String,
 }
 
 const AUTHORITIES: Check = Check {
-    allowed: StaticText("certificates in PEM"),
+    allowed: StaticText("certificates in PEM format"),
     is_allowed: |text| text.is_empty() || (!text.contains("PRIVATE KEY") && trusting(text).is_some()),
 };
 
@@ -216,7 +217,7 @@ impl Source {
         let jid = Jid::from_parts(Some(&escaping::escape(name)), self.host(), None).ok();
         // XEP-0106 §4.1: no space at either end. Databases would ignore it.
         jid.filter(|_| name.trim() == name)
-            .ok_or_else(|| text!("the name cannot be a part of a chat address"))
+            .ok_or_else(|| text!("the name cannot be used in a chat address"))
     }
 
     fn domains(&self) -> impl Iterator<Item = &str> {
@@ -268,7 +269,7 @@ impl Source {
         let turn = async { (own.acquire().await, self.passwords.acquire().await) };
         let _turn = timeout(self.common.timeout, turn).await.map_err(|_| {
             REQUESTS.count_refusal();
-            SourceError::Failed(text!("too many logins wait for the source"))
+            SourceError::Failed(text!("too many logins are waiting for the source"))
         })?;
         self.find(jid, known_name, Some(password)).await
     }
@@ -341,13 +342,13 @@ pub(crate) async fn guarded<T>(
             Err(text!("{why}; if the certificate is from a private authority, add it to the trusted certificate authorities (setting: authorities)").into())
         }
         Ok(Ok(result)) => result,
-        Ok(Err(_)) => Err(text!("its answer cannot be read").into()),
+        Ok(Err(_)) => Err(text!("the response cannot be read").into()),
         Err(_) => Err(too_slow(limit).into()),
     }
 }
 
 pub(crate) fn too_slow(limit: Duration) -> Text {
-    text!("it has not answered within {secs} s", secs = limit.as_secs())
+    text!("no response within {secs} s", secs = limit.as_secs())
 }
 
 /// TLS settings that trust only these authorities. `None` if there are none.

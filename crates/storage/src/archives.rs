@@ -31,7 +31,7 @@ impl Choice for ArchiveRule {
     const ALL: &[(Self, &str, StaticText)] = &[
         (Self::Always, "always", StaticText("All messages")),
         (Self::Never, "never", StaticText("No messages")),
-        (Self::Roster, "roster", StaticText("Messages of contacts")),
+        (Self::Roster, "roster", StaticText("Messages with contacts")),
     ];
 }
 

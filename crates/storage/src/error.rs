@@ -67,13 +67,13 @@ impl Translatable for StorageError {
             Self::Conflict(why) => text!("the database refuses the change: {why}", why = reason(why)),
             Self::Corrupt(why) => text!("the database is damaged: {why}", why = reason(why)),
             Self::NoDatabase(why) => text!(
-                "{why}: create it on the database server, or use another name",
+                "{why}: create the database on the database server, or use another name",
                 why = reason(why)
             ),
             Self::Schema(why) => why.text(),
-            Self::TooLarge { what, limit } => text!("{what} is too large: at most {limit} are allowed"),
+            Self::TooLarge { what, limit } => text!("{what} is too large: the limit is {limit}"),
             Self::Nul => text!("a text to be stored or looked up contains U+0000"),
-            Self::Full => text!("too many messages wait for the database"),
+            Self::Full => text!("too many messages are waiting for the database"),
             Self::Closed => text!("the storage is closed"),
             Self::Database(why) => text!("the database reports: {why}", why = reason(why)),
         }

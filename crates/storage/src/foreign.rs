@@ -136,7 +136,7 @@ impl ForeignDatabase {
                     failure = match tokio::time::timeout(CONNECT_TIMEOUT, connect_to(endpoint)).await {
                         Ok(Ok(connection)) => return Ok(connection),
                         Ok(Err(error)) => encryption::explain(&self.url, endpoint.host(), error).text(),
-                        Err(_) => text!("{server} does not answer", server = endpoint.address()),
+                        Err(_) => text!("{server} is not responding", server = endpoint.address()),
                     };
                 }
             }
@@ -225,7 +225,7 @@ where
 
 #[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn failed(error: sqlx::Error) -> Text {
-    text!("the query has failed: {error}", error = error.to_string())
+    text!("the query failed: {error}", error = error.to_string())
 }
 
 #[cfg(test)]

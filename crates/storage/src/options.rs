@@ -198,7 +198,7 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
         .iter()
         .any(|parameter| parameter.starts_with("pooling=") && *parameter != "pooling=session")
     {
-        return Err(bad(&text!("the only value of its parameter pooling is session")));
+        return Err(bad(&text!("the pooling parameter accepts only the value session")));
     }
     // The driver ignores a parameter that it does not know, and logs its value.
     let is_unknown_secret = |parameter: &&str| {
@@ -252,8 +252,8 @@ fn named_database(rest: &str) -> Result<(), StorageError> {
 /// Error for a URL. The text does not contain the URL, which may contain a password.
 fn bad(why: &Text) -> StorageError {
     StorageError::Url(text!(
-        "the database URL cannot be used: {why}; allowed are sqlite:<file>, sqlite::memory:, \
-         postgres://<user>:<password>@<host>:<port>/<database> and mysql://<user>:<password>@<host>:<port>/<database>"
+        "the database URL cannot be used: {why}; use sqlite:<file>, sqlite::memory:, \
+         postgres://<user>:<password>@<host>:<port>/<database> or mysql://<user>:<password>@<host>:<port>/<database>"
     ))
 }
 

@@ -8,27 +8,27 @@ use crate::Network;
 /// Connection limits, for all listeners that share a [`ConnectionLimiter`](crate::ConnectionLimiter).
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ConnectionLimits {
-    /// Connections open at the same time, over all addresses.
+    /// Counts open connections from all addresses together.
     #[property("connections.max", "Maximum number of connections", range = 1..=10_000_000)]
     #[default(100_000)]
     pub connections: usize,
-    /// Connections open at the same time from one IPv4 address or one IPv6 /64. Each session from there allows three
-    /// more, unless it is of a guest or of an account that its user has registered.
+    /// Counts open connections from one IPv4 address or one IPv6 /64. Each session from that address raises the limit
+    /// by three, except sessions of guests and self-registered accounts.
     ///
     /// A whole company may sit behind one address, so [known users](crate::ConnectionPermit::count_known_user) add to it.
-    #[property("connections.max_per_address", "Maximum number of connections of an address", range = 1..=10_000_000)]
+    #[property("connections.max_per_address", "Maximum connections per address", range = 1..=10_000_000)]
     #[default(1_000)]
     pub connections_per_address: usize,
-    /// Networks without a limit of connections per address.
+    /// The limit on connections per address does not apply to these networks.
     #[property("connections.unlimited", "Networks without this limit", list = Network::CHECK)]
     #[default(Network::loopback())]
     pub unlimited: Vec<Network>,
-    /// Networks that cannot connect: neither clients nor other servers. Open connections stay. The console has its own
-    /// list, console.allowed.
+    /// Applies to both clients and other servers. Existing connections stay open. The console has its own list,
+    /// console.allowed.
     #[property("connections.blocked", "Networks that cannot connect", list = Network::CHECK)]
     pub blocked: Vec<Network>,
-    /// Connections accepted per second, over all addresses; further ones wait. One address may use a fifth of them,
-    /// unless it is in connections.unlimited. 0 means no limit.
+    /// Connections accepted per second from all addresses together. Additional connections wait. One address may use a
+    /// fifth of this rate, unless it is in connections.unlimited. 0 means no limit.
     ///
     /// Faster ones wait in the kernel's backlog: a burst of logins must not slow down connected clients. One address may
     /// use a fifth of this rate and of the burst. Its further connections are refused.
@@ -61,8 +61,8 @@ pub struct ListenerSettings {
 /// TLS settings.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct TlsSettings {
-    /// The oldest version of TLS that is accepted.
-    #[property("tls.oldest", "Oldest version of TLS", restart)]
+    /// Connections that use an older version are refused.
+    #[property("tls.oldest", "Minimum TLS version", restart)]
     #[default(TlsVersion::Tls12)]
     pub oldest: TlsVersion,
     /// Timeout for the whole handshake. Range 1 s to 60 s.
@@ -107,7 +107,7 @@ impl TlsVersion {
 impl Network {
     /// Check for properties with networks.
     pub const CHECK: Check = Check {
-        allowed: StaticText("networks or addresses, as \"192.0.2.0/24\" or \"::1\""),
+        allowed: StaticText("networks or addresses, such as \"192.0.2.0/24\" or \"::1\""),
         is_allowed: |text| text.parse::<Network>().is_ok(),
     };
 }

@@ -10,36 +10,35 @@ use crate::BoshSettings;
 /// Settings of all HTTP listeners.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct HttpSettings {
-    /// Facts about this service for providers.xmpp.net, such as its website and legal notice: the JSON from the
-    /// generator of that site. The server adds its real limits for files and archives.
-    #[property("provider.details", "Facts for the list of providers", text = PROVIDER_DETAILS, lines)]
+    /// Details about this service for providers.xmpp.net, such as its website and legal notice. Paste the JSON from
+    /// that site's generator. The server adds its actual limits for files and archives.
+    #[property("provider.details", "Details for the provider list", text = PROVIDER_DETAILS, lines)]
     pub provider_details: String,
     /// BOSH sessions. Changes apply to new ones.
     #[properties]
     pub bosh: BoshSettings,
-    /// Address at which browsers reach this server, for links to uploaded files and invitations, and for
-    /// /.well-known/host-meta. Needed if a proxy is in front of this server. Empty: links have the domain of the host
-    /// and the port of http.tls_listen, and host-meta has the address of the request.
+    /// Used in links to uploaded files and invitations, and in /.well-known/host-meta. Required if this server is
+    /// behind a proxy. Empty: links use the host's domain and the port of http.tls_listen, and host-meta uses the
+    /// address of the request.
     #[property("http.public_url", "Public web address of this server", text = PUBLIC_URL)]
     pub public_url: String,
-    /// Public IP addresses of this server, for clients that read all addresses from host-meta.json (XEP-0487). These
-    /// clients then do not look for SRV records in DNS. Empty: these clients use DNS.
+    /// For clients that read all addresses from host-meta.json (XEP-0487). These clients then skip the SRV lookup in
+    /// DNS. Empty: they use DNS.
     #[property("http.public_addresses", "Public IP addresses of this server", list = ADDRESSES)]
     pub public_addresses: Vec<IpAddr>,
-    /// HTTP proxies in front of this server. Their headers X-Forwarded-For and Forwarded name the client: its address
-    /// is the last one there that is not a proxy. These headers count only from listed proxies. A proxy on this machine
-    /// that sends them is refused until it is listed. Proxies have no limit of connections per address.
+    /// The X-Forwarded-For and Forwarded headers are trusted only from these proxies. The last address in the header
+    /// that is not a proxy counts as the client's address. A proxy on this machine that sends these headers is refused
+    /// until it is listed. The limit on connections per address does not apply to proxies.
     #[property("http.proxies", "HTTP proxies in front of this server", list = Network::CHECK)]
     pub proxies: Vec<Network>,
-    /// Web pages that may connect chat clients by WebSocket and BOSH, by their origin. Empty: all pages. That is safe,
-    /// because clients log in with a password or a token, never with a cookie. The chat page of this server may always
-    /// connect.
+    /// Origins of pages that may connect by WebSocket and BOSH. Empty: all pages. This is safe, because clients log in
+    /// with a password or a token, never with a cookie. This server's chat page can always connect.
     #[property("http.origins", "Web pages that may connect chat clients", list = ORIGINS)]
     pub origins: Vec<String>,
 }
 
 const ORIGINS: Check = Check {
-    allowed: StaticText("origins of web pages, as \"https://chat.example.org\""),
+    allowed: StaticText("origins of web pages, such as \"https://chat.example.org\""),
     is_allowed: is_origin,
 };
 const PROVIDER_DETAILS: Check = Check {
@@ -48,7 +47,7 @@ const PROVIDER_DETAILS: Check = Check {
 };
 const PUBLIC_URL: Check = Check {
     allowed: StaticText(
-        "addresses without a path, as \"https://chat.example.org\" or \"https://chat.example.org:7443\"",
+        "addresses without a path, such as \"https://chat.example.org\" or \"https://chat.example.org:7443\"",
     ),
     is_allowed: |text| text.is_empty() || is_origin(text),
 };

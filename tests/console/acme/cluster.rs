@@ -81,7 +81,7 @@ async fn one_server_orders_another_answers_the_challenge_and_later_members_get_t
     wait_for_certificate(&authority, &late, &print)?;
     let mut there = Browser::new(late.addresses().admin.unwrap());
     there.log_in("owner", PASSWORD).redirects_to("/");
-    there.get("/certificates").says(200, "ordered by ACME");
+    there.get("/certificates").says(200, "ordered through ACME");
     there.get(PAGE).says(200, "acme.listen").says(200, "valid until");
 
     // A server that is stopped while an administrator imports another certificate for all of them.

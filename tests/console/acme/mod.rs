@@ -39,7 +39,7 @@ fn enable_acme(owner: &mut Browser, directory: &str) {
     let fields = [("directory", directory), ("terms", TERMS), ("agreed", "yes")];
     owner.post(PAGE, "/certificates/acme/on", &fields).confirms(
         PAGE,
-        "Certificates are ordered automatically from now on. Their state is shown below.",
+        "Certificates are now ordered automatically. Their status is shown below.",
     );
 }
 
@@ -105,7 +105,7 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
     until(&mut owner, PAGE, "valid until", TIMEOUT)?;
     let print = wait_for_new_certificate(&authority, clients, DOMAIN, &before, TIMEOUT)?;
     let began = Instant::now();
-    while owner.get("/certificates").body.matches("ordered by ACME").count() < 2 {
+    while owner.get("/certificates").body.matches("ordered through ACME").count() < 2 {
         ensure!(began.elapsed() < TIMEOUT, "{}", owner.get("/certificates").body);
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -154,11 +154,11 @@ fn hosts_get_certificates_by_acme_that_are_used_at_once() -> Result<()> {
     // Disabling ACME keeps the certificates, also after a restart.
     owner.post(PAGE, "/certificates/acme/off", &[]).confirms(
         PAGE,
-        "Certificates are not ordered automatically any more. Existing ones stay.",
+        "Certificates are no longer ordered automatically. Existing certificates are kept.",
     );
     owner.get(PAGE).says(200, "Certificates are not ordered automatically");
     let told = owner.post(PAGE, &format!("/certificates/host/{DOMAIN}/order"), &[]);
-    told.says(422, "turn ACME on");
+    told.says(422, "turn on ACME");
     let home = fixture.server.stop()?.0;
     fs::remove_file(secret_key_file)?;
     let server = home.start()?;
@@ -320,7 +320,7 @@ fn a_refused_order_is_reported_and_the_old_certificate_stays() -> Result<()> {
     );
     let mut browser = fixture.logged_in("owner");
     browser.get(PAGE).says(200, "failed").says(200, "next try");
-    until(&mut browser, "/", "by ACME: failed", TIMEOUT)?;
+    until(&mut browser, "/", "ACME certificate for localhost: failed", TIMEOUT)?;
     let told = fixture.hearth(&["certificate", "acme", "status"])?;
     assert!(
         told.contains("BAD: failed") && told.contains("acme.listen is empty"),
@@ -381,7 +381,7 @@ fn the_waiting_time_of_a_rate_limited_authority_is_respected() -> Result<()> {
     assert!(format!("{refused:#}").contains("accepts no new order"), "{refused:#}");
     let off = fixture.hearth(&["certificate", "acme", "order", OTHER]).unwrap_err();
     assert!(
-        format!("{off:#}").contains("no certificate is ordered for it"),
+        format!("{off:#}").contains("no certificates are ordered for this host"),
         "{off:#}"
     );
     // A changed property causes a new check of all hosts.
@@ -427,10 +427,10 @@ fn an_external_account_is_bound_and_configured_certificates_are_not_ordered() ->
     let bound = ["--eab-key-id", "kid-1", "--eab-key-file", eab.to_str().unwrap()];
     fixture.hearth(&[&on[..], &bound].concat())?;
     let mut owner = fixture.logged_in("owner");
-    until(&mut owner, "/certificates", "ordered by ACME", TIMEOUT)?;
+    until(&mut owner, "/certificates", "ordered through ACME", TIMEOUT)?;
     owner
         .get(PAGE)
-        .says(200, "not ordered: the configuration names its certificate");
+        .says(200, "not ordered: the certificate is set in the configuration");
     assert_eq!(pebble.issued()?, 1, "{}", pebble.log()?);
     assert_eq!(
         authority.served_fingerprint(clients, OTHER)?,

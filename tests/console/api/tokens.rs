@@ -14,7 +14,7 @@ fn a_token_created_in_the_console_is_shown_once() -> Result<()> {
     owner.get("/tokens").says(200, "There are no tokens.");
     for (name, days, words) in [
         ("a b", "9", "id=\"name-error\">A token"),
-        ("backup", "0", "id=\"days-error\">Enter a number of days"),
+        ("backup", "0", "id=\"days-error\">Enter 1 to"),
         ("backup", "many", "value=\"many\""),
     ] {
         let fields = [("name", name), ("role", "read-only"), ("days", days)];
@@ -26,7 +26,7 @@ fn a_token_created_in_the_console_is_shown_once() -> Result<()> {
     let token = rest.split('<').next().unwrap().to_owned();
     owner
         .post("/", "/tokens", &fields)
-        .says(422, "There is a token backup already.");
+        .says(422, "The token backup already exists.");
     let list = owner.get("/tokens");
     list.says(200, "backup").says(200, "never");
     assert!(!list.body.contains(&token));
@@ -60,7 +60,7 @@ fn a_token_created_in_the_console_is_shown_once() -> Result<()> {
     fixture
         .logged_in("reader")
         .post("/", "/tokens", &fields)
-        .says(403, "may not do this");
+        .says(403, "does not have permission to do this");
     Ok(())
 }
 

@@ -42,7 +42,7 @@ fn errors_say_what_to_do_and_change_nothing() {
         (
             "embedded-db/openfire.lobs",
             |_| String::new(),
-            "copy the whole directory",
+            "copy the whole embedded-db directory",
         ),
         (
             "conf/security.xml",
@@ -73,7 +73,7 @@ fn errors_say_what_to_do_and_change_nothing() {
             "{:#}",
             import(&home, directory.path(), "office.example", &[]).unwrap_err()
         ),
-        &["Make room there"],
+        &["Free up space there"],
     );
     assert!(!home.hearth(&["host", "list"], "").unwrap().contains("office"));
 }
@@ -123,7 +123,7 @@ fn after_a_full_disk_the_next_import_goes_on() -> anyhow::Result<()> {
         )?;
         assert_has(
             &format!("{:#}", import(&home, &path, host, &[]).unwrap_err()),
-            &["make room there"],
+            &["free up space"],
         );
         mount("remount,size=100m");
         let report = import(&home, &path, host, &[])?;

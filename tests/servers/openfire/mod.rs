@@ -115,7 +115,7 @@ async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, more: &[&
         "sound.volume",
         "invisible",
         "not well-formed",
-        "no account of this host owns",
+        "no account on this host owns",
     ];
     assert_has(&report["notes"].to_string(), &named);
     assert_has(&report["plugins"].to_string(), &["fastpath", "monitoring"]);
@@ -285,7 +285,7 @@ async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statem
     }
     check(&server, theirs.url(), 34, &[]).await;
     let refusal = || format!("{:#}", import(server.home(), own.url(), "x.example", &[]).unwrap_err());
-    assert_has(&refusal(), &["not a whole database of Openfire"]);
+    assert_has(&refusal(), &["this Openfire database is incomplete"]);
     // The connections of this server stand for those of an Openfire.
     own.execute(&statements(&office::tables(34))).await.unwrap();
     assert_has(&refusal(), &["other connections", "Stop it and import again"]);
@@ -349,7 +349,7 @@ async fn the_next_import_applies_the_changes_of_openfire_and_keeps_those_made_he
     fs::write(&path, changed).unwrap();
     assert_has(
         &import(server.home(), &path, host, &[]).unwrap()["notes"].to_string(),
-        &["so it is locked here"],
+        &["so the account is locked here"],
     );
     for (name, password, can) in [
         ("boss", "y", true),

@@ -74,7 +74,7 @@ async fn an_administrator_creates_a_room_and_deletes_it() {
         ]
     };
     let refused = done(&mut chief, &create, &fields("tulip")).await.to_xml();
-    assert!(refused.contains("the two passwords differ"), "{refused}");
+    assert!(refused.contains("the passwords do not match"), "{refused}");
     expect_completed(&done(&mut chief, &create, &fields("rose")).await);
     let expected = "garden@conference.localhost chief@localhost muc#roomconfig_passwordprotectedroom=1 \
                     muc#roomconfig_publicroom=0 muc#roomconfig_roomsecret=rose";

@@ -81,7 +81,7 @@ async fn download(verifier: &Verifier<'_>, url: &Uri, content: &str) -> StepResu
         true => Ok(((), text!("the same content came back"))),
         false => Err(failed(
             text!(
-                "{origin} returns another content than was uploaded",
+                "{origin} returns content that differs from the upload",
                 origin = origin(url)
             ),
             check_the_address(),

@@ -78,7 +78,7 @@ impl CacheDescription {
     /// Description for entries of an unknown format.
     pub const UNKNOWN: Self = Self {
         lifetime: StaticText("unknown"),
-        kept: Some(StaticText("it is not known what its entries are for")),
+        kept: Some(StaticText("the purpose of its entries is unknown")),
         describe: |key, value| {
             let count = |what: &str, bytes: &[u8]| format!("{what} of {} bytes", bytes.len());
             (count("a key", key), count("a value", value))

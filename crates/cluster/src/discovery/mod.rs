@@ -57,41 +57,42 @@ pub enum Method {
 
 impl Choice for Method {
     const ALL: &[(Self, &str, StaticText)] = &[
-        (Self::Database, "database", StaticText("By the database")),
-        (Self::Multicast, "multicast", StaticText("By multicast")),
-        (Self::Static, "static", StaticText("By a list of addresses")),
-        (Self::Dns, "dns", StaticText("By a DNS name")),
+        (Self::Database, "database", StaticText("Shared database")),
+        (Self::Multicast, "multicast", StaticText("Multicast")),
+        (Self::Static, "static", StaticText("List of addresses")),
+        (Self::Dns, "dns", StaticText("DNS name")),
     ];
 }
 
 /// Settings for discovery.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct Settings {
-    /// How servers find each other: by the database that they share, by multicast in the local network, by a list of
-    /// addresses, or by a DNS name. Replaces the choice between multicast and tcp-ip in hazelcast-local-config.xml.
+    /// Servers can find each other through their shared database, multicast on the local network, a list of addresses,
+    /// or a DNS name. Replaces the choice between multicast and tcp-ip in hazelcast-local-config.xml.
     #[property("cluster.discovery", "How servers find each other", restart)]
     pub method: Method,
-    /// Addresses of the other servers, for static discovery: host or host:port; without a port, 5701 to 5703 are tried.
-    /// Replaces Hazelcast's tcp-ip members.
+    /// For static discovery. Enter each server as host or host:port. Without a port, 5701 to 5703 are tried. Replaces
+    /// Hazelcast's tcp-ip members.
     #[property("cluster.discovery.static", "Addresses of the other servers", list = PLACES, restart)]
     pub hosts: Vec<String>,
-    /// The name for discovery by DNS: _service._tcp.domain for SRV records, else host or host:port for addresses, as a
-    /// headless service of Kubernetes has them. Replaces Hazelcast's service-dns.
+    /// For DNS discovery. Use _service._tcp.domain for SRV records, or host or host:port for address records, as with a
+    /// Kubernetes headless service. Replaces Hazelcast's service-dns.
     #[property("cluster.discovery.dns", "DNS name of the servers", text = NAME, restart)]
     pub dns_name: String,
-    /// Group and port of multicast discovery. Replaces Hazelcast's multicast-group and multicast-port.
+    /// Used for multicast discovery. Replaces Hazelcast's multicast-group and multicast-port.
     #[property("cluster.discovery.multicast_address", "Multicast group and port", text = GROUP, restart)]
     #[default(SocketAddrV4::new(Ipv4Addr::new(224, 2, 2, 3), 54_327))]
     pub multicast: SocketAddrV4,
-    /// This machine's address in the network for multicast; 0.0.0.0 leaves the choice to the system. Machines differ:
-    /// set it with --node. Replaces Hazelcast's interfaces.
+    /// Selects the network interface for multicast; 0.0.0.0 lets the system choose. The address differs on each
+    /// machine, so set it with --node. Replaces Hazelcast's interfaces.
     #[property(
         "cluster.discovery.multicast_interface", "This machine’s address for multicast", text = INTERFACE, restart
     )]
     #[default(Ipv4Addr::UNSPECIFIED)]
     pub multicast_interface: Ipv4Addr,
-    /// How many routers multicast may pass; 0 stays on this machine. Replaces Hazelcast's multicast-time-to-live.
-    #[property("cluster.discovery.multicast_hops", "Routers that multicast may pass", range = 0..=255, restart)]
+    /// How many routers multicast packets may cross; 0 keeps them on this machine. Replaces Hazelcast's
+    /// multicast-time-to-live.
+    #[property("cluster.discovery.multicast_hops", "Multicast hop limit", range = 0..=255, restart)]
     // The same as Hazelcast: reaches a site, not the whole Internet.
     #[default(32)]
     pub multicast_hops: u8,
@@ -204,7 +205,7 @@ impl CandidateSender {
 }
 
 const GROUP: Check = Check {
-    allowed: StaticText("IPv4 multicast groups with a port, as \"224.2.2.3:54327\""),
+    allowed: StaticText("IPv4 multicast groups with a port, such as \"224.2.2.3:54327\""),
     is_allowed: |text| {
         let group = text.parse::<SocketAddrV4>();
         group.is_ok_and(|group| group.ip().is_multicast() && group.port() != 0)
@@ -215,11 +216,11 @@ const INTERFACE: Check = Check {
     is_allowed: |text| text.parse::<Ipv4Addr>().is_ok_and(|address| !address.is_multicast()),
 };
 const NAME: Check = Check {
-    allowed: StaticText("DNS names, as \"_hearth._tcp.example.org\" or \"hearth-nodes:5701\""),
+    allowed: StaticText("DNS names, such as \"_hearth._tcp.example.org\" or \"hearth-nodes:5701\""),
     is_allowed: |text| text.is_empty() || text.parse::<HostPorts>().is_ok(),
 };
 const PLACES: Check = Check {
-    allowed: StaticText("hosts, as \"chat2.example\", \"10.0.0.2\" or \"10.0.0.2:5701\""),
+    allowed: StaticText("hosts, such as \"chat2.example\", \"10.0.0.2\" or \"10.0.0.2:5701\""),
     is_allowed: |text| text.parse::<HostPorts>().is_ok(),
 };
 

@@ -106,7 +106,7 @@ pub(crate) const DAY_METRICS: &[Metric<HostDay>] = &[
         value: |it| it.active_accounts,
     },
     Metric {
-        label: Label("Sessions at the same time"),
+        label: Label("Concurrent sessions"),
         unit: Unit::Count,
         is_summed: true,
         value: |it| it.sessions,

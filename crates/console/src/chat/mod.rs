@@ -130,8 +130,8 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
         return error_page::bare(
             StatusCode::NOT_FOUND,
             t(
-                "The chat client (Converse.js) is not installed yet. To fetch it, run in the source code of Hearth: \
-                 cargo xtask web-client",
+                "The chat client (Converse.js) is not installed yet. To download it, run this in Hearth’s source \
+                 directory: cargo xtask web-client",
             ),
         );
     };

@@ -208,7 +208,7 @@ impl InvitePages {
         let page = DonePage {
             brand: Brand::of(self.chat_page(), &invitation.info.host),
             heading: if is_waiting {
-                t("Your account waits for approval")
+                t("Your account is waiting for approval")
             } else {
                 heading
             },

@@ -51,7 +51,12 @@ static LANGUAGES: [Language; 3] = [
         |count| usize::from(count != 1),
         include_str!("../../../../web/locales/de.po"),
     ),
-    Language::new("zh-CN", "简体中文", |_| 0, include_str!("../../../../web/locales/zh-CN.po")),
+    Language::new(
+        "zh-CN",
+        "简体中文",
+        |_| 0,
+        include_str!("../../../../web/locales/zh-CN.po"),
+    ),
 ];
 
 /// A text in a constant. It is translated when it is displayed.

@@ -122,7 +122,11 @@ fn preferred(headers: &HeaderMap, channel: Channel) -> &'static Language {
     let accepted = || {
         let ranges = headers.get(ACCEPT_LANGUAGE)?.to_str().ok()?;
         // Browsers list the preferred language first (RFC 9110 §12.5.4).
-        let spoken = |range| LANGUAGES.iter().find(|it| primary(it.tag).eq_ignore_ascii_case(primary(range)));
+        let spoken = |range| {
+            LANGUAGES
+                .iter()
+                .find(|it| primary(it.tag).eq_ignore_ascii_case(primary(range)))
+        };
         ranges.split(',').find_map(spoken)
     };
     chosen.or_else(accepted).unwrap_or(&LANGUAGES[0])

@@ -105,7 +105,7 @@ async fn set_password(request: PageRequest) -> Answer {
         .await;
     match changed {
         Ok(_) => {
-            let notice = Label("The password was changed; the account’s sessions end.");
+            let notice = Label("The password was changed. The account’s sessions are being closed.");
             new_password::done(&request, jid(&request), &password, notice).await
         }
         Err(error @ OpsError::Password(_)) => {
@@ -137,7 +137,7 @@ async fn lock(request: PageRequest) -> Answer {
         return after(
             &request,
             locked.map(drop),
-            Label("The account is locked; its sessions end."),
+            Label("The account is locked. Its sessions are being closed."),
         )
         .await;
     };
@@ -174,7 +174,9 @@ async fn revoke_device(request: PageRequest) -> Answer {
         Err(_) => Err(OpsError::NoDevice),
     };
     let notice = match revoked {
-        Ok(true) => Label("The device was logged out. It knows the password: set a new one to keep it out."),
+        Ok(true) => {
+            Label("The device was logged out, but it still has the password. Set a new password to keep it out.")
+        }
         _ => Label("The device was logged out."),
     };
     after(&request, revoked.map(drop), notice).await

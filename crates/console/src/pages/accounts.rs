@@ -101,12 +101,9 @@ const VIEWS: [(&str, Label, Label); 4] = [
 
 /// The views that have every word of a search: address and label.
 pub(super) fn views_found(text: &str) -> Vec<(String, Label)> {
-    let text = text.to_lowercase().replace(['?', '？'], "");
-    let words = menu::search_words(&text);
-    let found = VIEWS.into_iter().filter(|(_, label, more)| {
-        let known = format!("{label} {more}").to_lowercase();
-        !words.is_empty() && words.iter().all(|word| known.contains(word))
-    });
+    let found = VIEWS
+        .into_iter()
+        .filter(|(_, label, more)| menu::is_about(text, &format!("{label} {more}")));
     found
         .map(|(only, label, _)| (address("/accounts", &[("only", only)]), label))
         .collect()

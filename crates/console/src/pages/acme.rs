@@ -84,7 +84,7 @@ async fn turn_on(request: PageRequest) -> Answer {
     match request.call(params).await {
         Ok(_) => Ok(request.done(
             PAGE,
-            Label("Certificates are ordered automatically from now on. Their state is shown below."),
+            Label("Certificates are now ordered automatically. Their status is shown below."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
@@ -94,7 +94,7 @@ async fn turn_off(request: PageRequest) -> Answer {
     match request.call(ChangeAcme::default()).await {
         Ok(_) => Ok(request.done(
             PAGE,
-            Label("Certificates are not ordered automatically any more. Existing ones stay."),
+            Label("Certificates are no longer ordered automatically. Existing certificates are kept."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
@@ -186,36 +186,39 @@ fn fields(request: &PageRequest, status: &AcmeOverview, error: impl Fn(&str) -> 
     vec![
         field(
             "directory",
-            Label("Directory URL of the authority"),
-            Label("The authority publishes it."),
+            Label("Directory URL of the certificate authority"),
+            Label("You can find it in the certificate authority’s documentation."),
             "url",
             &status.directory_url,
         ),
         field(
             "contact",
             Label("Contact"),
-            Label("Email address to which the authority reports problems. May be empty."),
+            Label("Optional. The certificate authority reports problems to this email address."),
             "email",
             &status.contact,
         ),
         field(
             "hosts",
             Label("Hosts"),
-            Label("Separated by commas; empty: all hosts."),
+            Label("Separate with commas. Leave empty for all hosts."),
             "text",
             &status.wanted_hosts.join(", "),
         ),
         field(
             "eab_key_id",
             Label("Key ID for external account binding (EAB)"),
-            Label("Only for authorities that give you one. May be empty."),
+            Label("Only needed if your certificate authority gave you a key ID."),
             "text",
             &status.eab_key_id,
         ),
         field(
             "eab_secret",
             Label("Key for external account binding (EAB)"),
-            Label("In base64, as the authority gave it. Empty: no change. It is stored encrypted and never shown."),
+            Label(
+                "In base64, as provided by the certificate authority. Leave empty to keep the current key. The \
+                 key is stored encrypted and never shown.",
+            ),
             "password",
             "",
         ),

@@ -63,7 +63,7 @@ async fn page(request: PageRequest) -> Answer {
 /// Sends the announcement.
 async fn announce(request: PageRequest) -> Answer {
     let Some(audience) = audience(&request) else {
-        let why = t("choose who should receive it").to_owned();
+        let why = t("choose the recipients").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, why))).await;
     };
     let announcement = Announce {

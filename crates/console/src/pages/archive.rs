@@ -67,7 +67,7 @@ pub(super) fn read_limits(request: &PageRequest) -> Result<ArchiveLimits, OpsErr
         text => text
             .parse()
             .map(Some)
-            .map_err(|_| OpsError::Field(text!("a limit is a whole number, or empty"))),
+            .map_err(|_| OpsError::Field(text!("enter a whole number as the limit, or leave it empty"))),
     };
     Ok(ArchiveLimits {
         keep_days: limit("days")?,
@@ -80,7 +80,7 @@ pub(super) fn read_search(request: &PageRequest) -> Result<MessageSearch, OpsErr
     let day = |name: &str, days_later| match request.form.get(name).as_str() {
         "" => Ok(None),
         day => {
-            let wrong = || OpsError::Field(text!("a day is written as 2026-11-28"));
+            let wrong = || OpsError::Field(text!("enter a date like 2026-11-28"));
             format::day_start(day, days_later).ok_or_else(wrong).map(Some)
         }
     };

@@ -65,7 +65,7 @@ async fn unblock(request: PageRequest) -> Answer {
             address: jid.to_owned(),
         })
         .await;
-    after(&request, unblocked, Label("The address is not blocked any more.")).await
+    after(&request, unblocked, Label("The address is no longer blocked.")).await
 }
 
 async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {

@@ -118,7 +118,7 @@ async fn follow(request: PageRequest) -> Answer {
     after(
         &request,
         followed,
-        Label("The server follows the list, and fetches it now."),
+        Label("The server now follows the list and is fetching it."),
     )
     .await
 }
@@ -131,12 +131,7 @@ async fn unfollow(request: PageRequest) -> Answer {
             node: form.raw("node").to_owned(),
         })
         .await;
-    after(
-        &request,
-        unfollowed,
-        Label("The server does not follow the list any more."),
-    )
-    .await
+    after(&request, unfollowed, Label("The server no longer follows the list.")).await
 }
 
 async fn after(request: &PageRequest, result: Result<(), OpsError>, notice: Label) -> Answer {
@@ -202,7 +197,7 @@ pub(super) fn removal(counts: [u64; 5], is_finished: bool) -> Vec<String> {
         n("{0} held message|{0} held messages", held),
         n("{0} contact request|{0} contact requests", requests),
         n("{0} subscription|{0} subscriptions", subscriptions),
-        n("{0} occupant of a room|{0} occupants of rooms", occupants),
+        n("{0} room occupant|{0} room occupants", occupants),
     ];
     let counts: Vec<String> = counts
         .into_iter()
@@ -215,7 +210,7 @@ pub(super) fn removal(counts: [u64; 5], is_finished: bool) -> Vec<String> {
         sentences.push(t1("Removed: {0}.", counts.join(", ")));
     }
     if !is_finished {
-        sentences.push(t("The server removes the rest in the next minutes.").to_owned());
+        sentences.push(t("The rest will be removed in the next few minutes.").to_owned());
     }
     sentences
 }
@@ -223,7 +218,7 @@ pub(super) fn removal(counts: [u64; 5], is_finished: bool) -> Vec<String> {
 fn explain(check: &BlockCheck) -> String {
     match (&check.entry, check.service.as_ref().zip(check.node.as_ref())) {
         (Some(entry), _) if check.is_blocked => t2("{0} is blocked by the entry {1}.", &check.jid, entry),
-        (Some(entry), _) => t2("{0} is exempt by the entry {1}.", &check.jid, entry),
+        (Some(entry), _) => t2("{0} is exempt because of the entry {1}.", &check.jid, entry),
         (None, Some((service, node))) => t3(
             "{0} is blocked by the shared list {1} of {2}.",
             &check.jid,

@@ -68,7 +68,7 @@ async fn clear(request: PageRequest) -> Answer {
         Ok(_) => {
             let node = segment(request.param("node"));
             let path = format!("/cluster/nodes/{node}/caches/{}", segment(cache));
-            Ok(request.done(&path, Label("The cache was cleared, on all servers.")))
+            Ok(request.done(&path, Label("The cache was cleared on all servers.")))
         }
         Err(error) => show(&request, Some((error_page::status(&error), translate_message(&error)))).await,
     }
@@ -108,7 +108,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
     let entries = found.entries.into_iter().map(|info| Entry {
         owner: info
             .owner
-            .map_or_else(|| t("none: all servers share it").to_owned(), name),
+            .map_or_else(|| t("none (shared by all servers)").to_owned(), name),
         info,
     });
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));

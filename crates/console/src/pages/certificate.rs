@@ -57,10 +57,10 @@ struct Part {
 
 const PARTS: [(&str, Label); 5] = [
     ("organization", Label("Organization")),
-    ("unit", Label("Unit of the organization")),
+    ("unit", Label("Organizational unit")),
     ("city", Label("City")),
     ("state", Label("State or province")),
-    ("country", Label("Country, in two capital letters")),
+    ("country", Label("Country code (two capital letters)")),
 ];
 
 async fn page(request: PageRequest) -> Answer {
@@ -71,7 +71,7 @@ async fn page(request: PageRequest) -> Answer {
 async fn self_signed(request: PageRequest) -> Answer {
     let server = ServerChoice::find(&request).await?;
     if !request.form.is_set("sure") {
-        let why = text!("tick the box to confirm that the present certificate should be replaced");
+        let why = text!("tick the box to confirm that the current certificate should be replaced");
         let why = OpsError::Refused(why);
         return show(&request, Some(why)).await;
     }

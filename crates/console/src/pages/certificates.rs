@@ -188,7 +188,7 @@ fn source(info: &HostCertificate) -> String {
         _ if info.chain.is_empty() => t("none##source").to_owned(),
         CertificateSource::Made => t("created by the server").to_owned(),
         CertificateSource::PutIn => t("imported by an operator").to_owned(),
-        CertificateSource::Acme => t("ordered by ACME").to_owned(),
+        CertificateSource::Acme => t("ordered through ACME").to_owned(),
         CertificateSource::Configuration(by) => t1("a file set by {0}", by),
     }
 }

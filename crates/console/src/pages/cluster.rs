@@ -247,6 +247,6 @@ fn node_status(status: &Cluster) -> String {
         (Some(NodeState::Member), _) => t1("one of {0} members", status.members),
         (Some(NodeState::Alone), true) => t("not in the cluster yet").to_owned(),
         (Some(state), _) => translate_message(state),
-        (None, _) => t("unknown: it does not run").to_owned(),
+        (None, _) => t("unknown (not running)").to_owned(),
     }
 }

@@ -70,7 +70,8 @@ async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
         "hold" => {
             if request.call(PlaceLegalHold { host, address, reason }).await?.is_unknown {
                 return Ok(Label(
-                    "The hold was placed, but no account has this address. Check it, unless the account was deleted.",
+                    "The hold was placed, but no account has this address. Unless the account was deleted, check the \
+                     address for mistakes.",
                 ));
             }
         }

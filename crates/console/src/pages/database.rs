@@ -92,7 +92,7 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
         if is_read_only {
             (
                 "bad",
-                t("no: it is a standby, or read-only. Set database.url to the primary").to_owned(),
+                t("no, the database is a standby or read-only. Set database.url to the primary").to_owned(),
             )
         } else {
             let primary = shared.primary.as_ref();
@@ -125,13 +125,13 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
         if apart <= CLOCKS_APART_MILLIS {
             (
                 "good",
-                t1("within {0} of this server’s", format::millis(CLOCKS_APART_MILLIS)),
+                t1("within {0} of this server’s clock", format::millis(CLOCKS_APART_MILLIS)),
             )
         } else if ahead < 0 {
             (
                 "warn",
                 t1(
-                    "{0} behind this server’s: synchronise both with NTP",
+                    "{0} behind this server’s clock: synchronise both with NTP",
                     format::millis(apart),
                 ),
             )
@@ -139,7 +139,7 @@ fn needs(shared: &ops::Shared) -> Vec<Need> {
             (
                 "warn",
                 t1(
-                    "{0} ahead of this server’s: synchronise both with NTP",
+                    "{0} ahead of this server’s clock: synchronise both with NTP",
                     format::millis(apart),
                 ),
             )

@@ -127,7 +127,7 @@ async fn add_members(request: PageRequest) -> Answer {
             Ok(request.done(&path(host(&request), name(&request)), Label("The members were added.")))
         }
         Ok(added) => {
-            let text = t2("Added: {0}; members already: {1}.", added.added, added.already);
+            let text = t2("Added: {0}. Already members: {1}.", added.added, added.already);
             show(&request, Some(FormError::Lines(text, added.refused))).await
         }
         Err(error) => show(&request, Some(FormError::Members(error))).await,

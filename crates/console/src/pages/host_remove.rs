@@ -96,7 +96,7 @@ async fn disable(request: PageRequest) -> Answer {
     {
         Ok(()) => Ok(request.done(
             "/hosts",
-            Label("The host is disabled: every server closes its sessions within seconds."),
+            Label("The host is disabled. Its sessions will be closed on all servers within seconds."),
         )),
         Err(error) => {
             show(
@@ -120,7 +120,7 @@ async fn enable(request: PageRequest) -> Answer {
         .await?;
     Ok(request.done(
         "/hosts",
-        Label("The host is enabled: every server serves it within seconds."),
+        Label("The host is enabled. It will be available on all servers within seconds."),
     ))
 }
 

@@ -58,7 +58,7 @@ async fn add(request: PageRequest) -> Answer {
     {
         Ok(_) => Ok(request.done(
             "/hosts",
-            Label("The host was added. All running servers serve it within seconds."),
+            Label("The host was added. It will be available on all running servers within seconds."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }
@@ -92,11 +92,11 @@ impl Row {
             None if info.disabled_at.is_some() => ("calm", t("not needed").to_owned()),
             None if !info.domain.is_ascii() => (
                 "warn",
-                t("unknown: names with letters beyond ASCII are not checked here").to_owned(),
+                t("unknown: names with non-ASCII letters are not checked here").to_owned(),
             ),
             None => (
                 "bad",
-                t("none for this host: clients refuse the certificate that they get").to_owned(),
+                t("none for this host: clients will reject the certificate they are offered").to_owned(),
             ),
         };
         Self {

@@ -54,8 +54,8 @@ pub(super) const ACTIONS: Options = &[
 
 pub(super) const EFFECTS: Options = &[
     ("refuse", Label("Refuse")),
-    ("mask", Label("Replace the words and links by asterisks")),
-    ("allow", Label("Allow, whatever later rules say")),
+    ("mask", Label("Replace the words and links with asterisks")),
+    ("allow", Label("Allow, overriding later rules")),
 ];
 
 const TYPES: Options = &[
@@ -66,30 +66,30 @@ const TYPES: Options = &[
     ("room.*", Label("Chat rooms and their messages")),
     ("report.*", Label("Reports")),
     ("file.*", Label("Files")),
-    ("operation.*", Label("Operations of administrators")),
-    ("cluster.*", Label("Members of the cluster")),
-    ("server.*", Label("Starts of servers")),
+    ("operation.*", Label("Administrator actions")),
+    ("cluster.*", Label("Cluster members")),
+    ("server.*", Label("Server starts")),
 ];
 
-pub(super) const ADDRESS: &[Field] = &[field("url", Label("Address of the program"), Input::Line)];
+pub(super) const ADDRESS: &[Field] = &[field("url", Label("Program URL"), Input::Line)];
 
 pub(super) const SUBSCRIPTION: &[Field] = &[
     field("types", Label("Events"), Input::Ticks(TYPES)),
     field(
         "addresses",
-        Label("Only those about"),
-        Input::Lines(Label("Accounts, rooms or domains, one on each line. Empty: all.")),
+        Label("Only events about"),
+        Input::Lines(Label("Accounts, rooms or domains, one per line. Leave empty for all.")),
     ),
     field(
         "texts",
-        Label("With the texts of messages (only owners can allow this)"),
+        Label("Include message text (only owners can allow this)"),
         Input::Flag,
     ),
 ];
 
 pub(super) const WEBHOOK: &[Field] = &[
-    field("batch", Label("Most events in one request"), Input::Number),
-    field("paused", Label("Paused: the events wait"), Input::Flag),
+    field("batch", Label("Maximum events per request"), Input::Number),
+    field("paused", Label("Paused (events are queued)"), Input::Flag),
 ];
 
 pub(super) const CONDITIONS: &[Field] = &[
@@ -98,54 +98,53 @@ pub(super) const CONDITIONS: &[Field] = &[
         "from",
         Label("Sender"),
         Input::Lines(Label(
-            "One on each line: an address, a domain, group:NAME@HOST, local or remote. A ! before one makes it an exception. Empty: anybody.",
+            "One per line: an address, a domain, group:NAME@HOST, local or remote. Start a line with ! to exclude \
+             it. Leave empty for anybody.",
         )),
     ),
     field(
         "to",
         Label("Recipient or room"),
-        Input::Lines(Label("In the same form. Empty: any.")),
+        Input::Lines(Label("Same format as for the sender. Leave empty for any.")),
     ),
     field(
         "words",
         Label("Words"),
         Input::Lines(Label(
-            "Words or phrases, one on each line. With * at an end, it may be part of a longer word. Empty: any text.",
+            "Words or phrases, one per line. Add * at the start or end to match part of a longer word. Leave empty \
+             for any text.",
         )),
     ),
-    field("links", Label("Also texts with a link"), Input::Flag),
+    field("links", Label("Also match text that contains a link"), Input::Flag),
     field(
         "allowed_links",
         Label("Allowed links"),
-        Input::Lines(Label("Domains whose links do not count, one on each line.")),
+        Input::Lines(Label("Links to these domains are ignored. One domain per line.")),
     ),
     field(
         "networks",
         Label("Networks"),
         Input::Lines(Label(
-            "Only for logins and registrations. One on each line, such as 10.0.0.0/8 or !10.0.0.0/8. Empty: any.",
+            "Only for logins and registrations. One per line, such as 10.0.0.0/8 or !10.0.0.0/8. Leave empty for any \
+             network.",
         )),
     ),
 ];
 
 pub(super) const HOOK: &[Field] = &[
-    field("timeout_ms", Label("Time for the answer (milliseconds)"), Input::Number),
+    field("timeout_ms", Label("Timeout (milliseconds)"), Input::Number),
     field(
         "on_failure",
-        Label("Without a valid answer in time"),
+        Label("If no valid answer arrives in time"),
         Input::Select(&[("allow", Label("Allow")), ("refuse", Label("Refuse"))]),
     ),
-    field("paused", Label("Paused: the program is not asked"), Input::Flag),
+    field("paused", Label("Paused (the program is not called)"), Input::Flag),
 ];
 
 pub(super) const RULE: &[Field] = &[
     field("effect", Label("Effect"), Input::Select(EFFECTS)),
-    field("text", Label("Explanation for a user who is refused"), Input::Line),
-    field(
-        "order",
-        Label("Place among the rules; the lowest comes first"),
-        Input::Number,
-    ),
+    field("text", Label("Explanation shown to refused users"), Input::Line),
+    field("order", Label("Order (lowest number first)"), Input::Number),
     field("only_count", Label("Only count the hits"), Input::Flag),
 ];
 

@@ -103,21 +103,26 @@ impl Kind {
             Self::Webhook => [
                 Label("Webhooks"),
                 Label(
-                    "A webhook sends events to a program, signed and in order. While the program is away, they wait.",
+                    "A webhook sends events to a program, signed and in order. Events are queued while the program \
+                     is unreachable.",
                 ),
                 Label("There are no webhooks."),
                 Label("Add a webhook"),
             ],
             Self::Feed => [
                 Label("Feeds"),
-                Label("A feed keeps events for a program that fetches them. Its token needs the scope events:NAME."),
+                Label(
+                    "A feed stores events for a program to fetch. The program’s token needs the scope \
+                     events:NAME.",
+                ),
                 Label("There are no feeds."),
                 Label("Add a feed"),
             ],
             Self::Hook => [
                 Label("Hooks"),
                 Label(
-                    "A hook asks a program before something happens. The program allows it, refuses it, or changes the message.",
+                    "A hook asks a program before an action takes place. The program can allow the action, refuse \
+                     it, or change the message.",
                 ),
                 Label("There are no hooks."),
                 Label("Add a hook"),
@@ -160,14 +165,14 @@ async fn page(request: PageRequest) -> Answer {
 async fn change(request: PageRequest) -> Answer {
     let (kind, name) = (Kind::of(&request), request.form.get("name"));
     let (outcome, notice) = match request.form.raw("act") {
-        "remove" => (remove(&request, kind, name).await, Label("It was removed.")),
+        "remove" => (remove(&request, kind, name).await, Label("The entry was removed.")),
         "resend" => (
             resend(&request, kind, name).await,
-            Label("It continues with the events from that time on."),
+            Label("Delivery continues with the events from that time on."),
         ),
         _ => match save(&request, kind).await {
             Ok(SavedIntegration { secret: Some(secret) }) => return show(&request, Some((name, secret)), None).await,
-            saved => (saved.map(drop), Label("It was saved.")),
+            saved => (saved.map(drop), Label("The entry was saved.")),
         },
     };
     match outcome {
@@ -187,7 +192,7 @@ async fn remove(request: &PageRequest, kind: Kind, name: String) -> Result<(), O
 
 async fn resend(request: &PageRequest, kind: Kind, name: String) -> Result<(), OpsError> {
     let typed = request.form.get("since");
-    let wrong = || OpsError::Field(text!("write a time such as 2027-01-31T12:00"));
+    let wrong = || OpsError::Field(text!("enter a time such as 2027-01-31T12:00"));
     let since = (!typed.is_empty()).then(|| format::read_time(&typed).ok_or_else(wrong));
     let since = since.transpose()?;
     match kind {
@@ -308,7 +313,7 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
             rows!(rules, |it| {
                 let effect = forms::label_of(forms::EFFECTS, json!(it.settings.effect).as_str().unwrap_or_default());
                 let (severity, mode) = if it.settings.only_count {
-                    ("warn", t("only counts"))
+                    ("warn", t("counting only"))
                 } else {
                     ("good", t("in force"))
                 };
@@ -316,7 +321,7 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
                 (
                     [
                         cases(&it.settings.conditions),
-                        vec![t1("Effect: {0}", effect), t1("Place: {0}", it.settings.order)],
+                        vec![t1("Effect: {0}", effect), t1("Order: {0}", it.settings.order)],
                     ]
                     .concat(),
                     (severity, state),
@@ -334,7 +339,7 @@ fn some_of(list: &[String]) -> Option<String> {
 
 fn events(subscription: &Subscription) -> Vec<String> {
     let about = some_of(&subscription.addresses).map(|list| t1("About: {0}", list));
-    let texts = subscription.texts.then(|| t("With the texts of messages").to_owned());
+    let texts = subscription.texts.then(|| t("Includes message text").to_owned());
     [Some(t1("Events: {0}", subscription.types.join(", "))), about, texts]
         .into_iter()
         .flatten()
@@ -380,7 +385,7 @@ fn delivery(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<Str
         Some(first),
         state
             .has_lost_events
-            .then(|| t("Events have expired before they arrived.").to_owned()),
+            .then(|| t("Some events expired before they were delivered.").to_owned()),
         (state.failures > 0).then(|| t1("Failures: {0}", state.failures)),
         last_failure(state),
     ];
@@ -399,7 +404,7 @@ fn questions(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<St
         .is_some_and(|at| format::secs_between(at, Timestamp::now()) < 300);
     let lines = [
         is_paused.then(|| t("paused").to_owned()),
-        Some(t1("Questions: {0}", state.hits)),
+        Some(t1("Requests: {0}", state.hits)),
         Some(t1("Failures: {0}", state.failures)),
         last_failure(state),
     ];

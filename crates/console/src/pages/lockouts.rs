@@ -45,7 +45,7 @@ async fn clear(request: PageRequest) -> Answer {
         })
         .await
     {
-        Ok(()) => Ok(request.done("/lockouts", Label("The address can log in again."))),
+        Ok(()) => Ok(request.done("/lockouts", Label("Logins from this address are allowed again."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }

@@ -66,7 +66,7 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Ref
         search.before = before;
         if bytes >= BYTES_MAX || began.elapsed() >= READING_TIME_MAX {
             let size = format::bytes(&(bytes as u64));
-            pages.push(t1("Older lines are left out, because this file has {0} already.", size) + "\n");
+            pages.push(t1("Older lines are left out because this file has reached {0}.", size) + "\n");
             break;
         }
     }

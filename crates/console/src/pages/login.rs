@@ -61,7 +61,7 @@ pub(crate) async fn keep_form(console: &Console, request: Request) -> Response {
         Err(response) => return response,
     };
     let Some(kept) = KeptForm::of(&parts, &form) else {
-        let why = t("You are not logged in any more. Nothing was done.");
+        let why = t("You are no longer logged in. Nothing was changed.");
         return PlainError(StatusCode::UNAUTHORIZED, why).into_response();
     };
     let login = Fields::from(kept.hidden());

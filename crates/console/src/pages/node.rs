@@ -288,7 +288,7 @@ impl CacheRow {
         Self {
             path: format!("{}/caches/{}", server_state::path(node), segment(&info.name)),
             bound: if bounds.is_empty() {
-                t("none: no entry may be removed").to_owned()
+                t("none (entries are never evicted)").to_owned()
             } else {
                 bounds.join(", ")
             },

@@ -57,7 +57,7 @@ async fn page(request: PageRequest) -> Answer {
 async fn test(request: PageRequest) -> Answer {
     let domain = request.form.get("tested");
     let answer = request.call(TestConnection { domain }).await.map(drop);
-    let notice = Label("The server of this domain answers. Messages get through in both directions.");
+    let notice = Label("This domain’s server is reachable. Messages get through in both directions.");
     after(&request, answer, notice).await
 }
 
@@ -118,7 +118,7 @@ fn details(connection: &RemoteConnection) -> Option<&'static str> {
     let proof = connection.proof?;
     Some(match (connection.is_encrypted, proof) {
         (false, _) => t("not encrypted"),
-        (true, DomainProof::Certificate) => t("the certificate proves the domain"),
-        (true, DomainProof::Dialback) => t("DNS proves the domain"),
+        (true, DomainProof::Certificate) => t("verified by certificate"),
+        (true, DomainProof::Dialback) => t("verified by DNS"),
     })
 }

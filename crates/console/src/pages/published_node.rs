@@ -62,7 +62,7 @@ pub(super) fn path(list: &str, node: &str) -> String {
 fn in_words(name: &str) -> &str {
     match name {
         "subscribed" => t("subscribed"),
-        "pending" => t("waits for approval"),
+        "pending" => t("awaiting approval"),
         "owner" => t("owner##a room"),
         "publisher" => t("may publish"),
         "publish-only" => t("may only publish"),

@@ -92,7 +92,7 @@ async fn lift_limits(request: PageRequest) -> Answer {
     match request.call(LiftLimits { jid: jid.to_owned() }).await {
         Ok(()) => Ok(request.done(
             &super::account::path(jid),
-            Label("The account has the usual limits now."),
+            Label("The normal limits now apply to this account."),
         )),
         Err(error) => show(&request, Some(error)).await,
     }

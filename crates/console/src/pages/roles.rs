@@ -20,7 +20,7 @@ pub(super) fn choices(hosts: &[String], selected: Option<&Role>) -> Vec<Choice> 
         is_selected: Some(role) == selected,
     };
     let read_only = t("Read-only: sees everything, changes nothing").to_owned();
-    let owner = t("Owner: may do everything").to_owned();
+    let owner = t("Owner: full access").to_owned();
     let hosts = hosts.iter().map(|host| {
         let label = t1("Administrator of {0}", host);
         choice(&Role::Host(host.clone()), format!("{HOST}{host}"), label)

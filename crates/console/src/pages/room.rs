@@ -120,7 +120,7 @@ async fn kick(request: PageRequest) -> Answer {
             reason: String::new(),
         })
         .await;
-    after(&request, kicked, Label("This person had to leave the room.")).await
+    after(&request, kicked, Label("The occupant was removed from the room.")).await
 }
 
 async fn set_affiliation(request: PageRequest) -> Answer {

@@ -45,7 +45,7 @@ async fn change(request: PageRequest) -> Answer {
         _ => request.call(AddRoomWebhook { room, name }).await.map(|it| Some(it.url)),
     };
     match created {
-        Ok(None) => Ok(request.done(request.path(), Label("It was removed."))),
+        Ok(None) => Ok(request.done(request.path(), Label("The entry was removed."))),
         Ok(url) => show(&request, url, None).await,
         Err(error) => show(&request, None, Some(error)).await,
     }

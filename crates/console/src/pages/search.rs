@@ -134,7 +134,7 @@ async fn rooms(request: &PageRequest, text: &str) -> Result<Section, OpsError> {
         title: Label("Chat rooms"),
         hits: hits.collect(),
         more: next.map(|_| Hit {
-            label: t("All of them").to_owned(),
+            label: t("Show all").to_owned(),
             about: String::new(),
             path: Some(address("/rooms", &[("text", text)])),
         }),

@@ -35,7 +35,7 @@ pub(super) fn describe(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
 fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'static str, String) {
     match info.state {
         NodeState::Member if info.voter.is_some() => ("good", t("live").to_owned()),
-        NodeState::Member => ("warn", t("in no cluster that this server knows").to_owned()),
+        NodeState::Member => ("warn", t("not in any cluster known to this server").to_owned()),
         NodeState::Alone if is_clustered => ("warn", t("not in the cluster").to_owned()),
         NodeState::Alone => ("calm", t("standalone").to_owned()),
         NodeState::Joining => ("warn", t("joining").to_owned()),
@@ -44,7 +44,7 @@ fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
             t("cut off: serves no clients until it has joined again").to_owned(),
         ),
         NodeState::Draining => ("warn", t("draining").to_owned()),
-        NodeState::Unknown => ("warn", t("unknown: its version is newer").to_owned()),
+        NodeState::Unknown => ("warn", t("unknown: runs a newer version").to_owned()),
         NodeState::Silent => ("bad", format::silence(info.silent_secs, now)),
     }
 }

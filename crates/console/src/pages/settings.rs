@@ -65,12 +65,14 @@ async fn page(request: PageRequest) -> Answer {
 }
 
 /// Words that people search for, with those that the texts have instead.
-const SYNONYMS: [(&str, &str); 5] = [
+const SYNONYMS: [(&str, &str); 7] = [
     ("'", "’"),
     ("e-mail", "mail"),
     ("email", "mail"),
     ("limits", "maximum"),
     ("limit", "maximum"),
+    ("limits", "volume"),
+    ("limit", "volume"),
 ];
 
 /// Settings that have every word of this text in their label, help, topic or name, in any case. Those that have the

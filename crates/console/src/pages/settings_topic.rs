@@ -98,7 +98,7 @@ async fn save(request: PageRequest) -> Answer {
 
 fn notice(changed: usize, needs_restart: bool) -> Label {
     match (changed, needs_restart) {
-        (0, _) => Label("Nothing was changed, so there was nothing to save."),
+        (0, _) => Label("No changes to save."),
         (_, true) => Label("The settings were saved. Some take effect after a restart."),
         (_, false) => Label("The settings were saved."),
     }
@@ -140,7 +140,7 @@ async fn show(request: &PageRequest, slug: &str, refused: Option<Refused>) -> An
             (StatusCode::CONFLICT, Some(text.to_owned()))
         }
         Some(Refused::Unconfirmed(_)) => {
-            let text = t("Nothing was saved yet: a change deletes data.");
+            let text = t("Nothing was saved yet: one of your changes would delete data.");
             (StatusCode::CONFLICT, Some(text.to_owned()))
         }
     };
@@ -164,7 +164,7 @@ fn field(info: Property, request: &PageRequest, refused: Option<&Refused>) -> Se
             .info
             .pinned_by
             .as_ref()
-            .map(|by| t1("Locked: it is pinned by {0}. Change it there.", by)),
+            .map(|by| t1("This value is locked by {0}. Change it there.", by)),
         PropertySource::Node => Some(t("This server has its own value. Change it on the setting’s page.").to_owned()),
         PropertySource::Default | PropertySource::Cluster => None,
     };

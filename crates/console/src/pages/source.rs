@@ -152,7 +152,7 @@ impl Edited {
 
     fn positions(&self, chosen: usize) -> Vec<Choice> {
         let after = self.others.iter().map(|other| match other.as_str() {
-            Source::LOCAL => t("After the accounts of this server").to_owned(),
+            Source::LOCAL => t("After this server’s accounts").to_owned(),
             other => t1("After {0}", other),
         });
         let labels = [t("First").to_owned()].into_iter().chain(after);

@@ -66,8 +66,8 @@ async fn compare(request: PageRequest) -> Answer {
         .await?
         .report
     {
-        Some(_) => Label("The comparison has ended. Its result is below."),
-        None => Label("The comparison is running. Open this page again for its result."),
+        Some(_) => Label("The comparison is complete. See the result below."),
+        None => Label("The comparison is running. Reload this page to see the result."),
     };
     Ok(request.done(&next, notice))
 }

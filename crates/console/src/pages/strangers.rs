@@ -80,9 +80,9 @@ pub(super) fn choices(chosen: Option<StrangerPolicy>) -> Vec<Choice> {
 pub(super) fn label(policy: StrangerPolicy) -> &'static str {
     match policy {
         StrangerPolicy::Deliver => t("Deliver all"),
-        StrangerPolicy::HoldRemote => t("Hold those from other servers"),
+        StrangerPolicy::HoldRemote => t("Hold if from other servers"),
         StrangerPolicy::Hold => t("Hold all"),
-        StrangerPolicy::RefuseRemote => t("Refuse those from other servers"),
+        StrangerPolicy::RefuseRemote => t("Refuse if from other servers"),
         StrangerPolicy::Refuse => t("Refuse all"),
     }
 }

@@ -136,7 +136,7 @@ async fn show(request: &PageRequest, outcome: Outcome) -> Answer {
         Outcome::BadDays => {
             status = StatusCode::UNPROCESSABLE_ENTITY;
             page.days_error = Some(t1(
-                "enter a number of days from 1 to {0}, or nothing: then it never expires",
+                "enter 1 to {0} days, or leave the field empty for a token that never expires",
                 DAYS_MAX,
             ));
         }

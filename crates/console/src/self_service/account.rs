@@ -55,11 +55,14 @@ const NOTICES: [(&str, Label); 4] = [
     ("device", Label("The device is logged out.")),
     (
         "known-device",
-        Label("The device is logged out, but it knows your password. Change that to keep it out."),
+        Label(
+            "The device is logged out, but it still has your password. Change your password to keep it from \
+             logging in again.",
+        ),
     ),
     (
         "password",
-        Label("Your password is changed. Log in to your chat apps again with it."),
+        Label("Your password was changed. Use the new password to log in to your chat apps again."),
     ),
     ("mail", Label("The mail address was saved.")),
 ];

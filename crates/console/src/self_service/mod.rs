@@ -129,7 +129,7 @@ fn user_form<F: Future<Output = Answer> + Send + 'static>(handler: fn(Visit, Use
             None => Ok(login::show(
                 &visit,
                 StatusCode::UNAUTHORIZED,
-                Some(t("your login has ended, and nothing was done").to_owned()),
+                Some(t("you are no longer logged in, so nothing was changed").to_owned()),
             )),
         }
     };

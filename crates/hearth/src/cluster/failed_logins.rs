@@ -92,7 +92,7 @@ fn definition() -> Definition {
             bytes: None,
         },
         description: CacheDescription {
-            lifetime: StaticText("until the time for which failed logins count is over"),
+            lifetime: StaticText("until the failed logins no longer count"),
             // Clearing is allowed: it unlocks blocked addresses and starts counting from zero.
             kept: None,
             describe: |key, value| {

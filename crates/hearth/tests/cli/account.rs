@@ -167,13 +167,13 @@ fn errors_have_a_message_and_the_right_exit_status() {
             vec!["account", "add", "alice@localhost", stdin],
             "x\n",
             1,
-            "there is an account alice@localhost already",
+            "the account alice@localhost already exists",
         ),
         (
             vec!["account", "add", "eve@localhost", stdin],
             "Password\n",
             1,
-            "one of the most common ones",
+            "too common and easy to guess",
         ),
         (
             vec!["account", "add", "alice@nowhere", stdin],
@@ -198,7 +198,7 @@ fn errors_have_a_message_and_the_right_exit_status() {
             vec!["account", "add", "alice@localhost"],
             "",
             1,
-            "there is an account alice@localhost already",
+            "the account alice@localhost already exists",
         ),
         (
             vec!["account", "add", "alice@nowhere"],

@@ -88,7 +88,7 @@ fn a_restore_says_where_no_database_answers() {
         "database.url = \"postgres://hearth@127.0.0.1:1/hearth\"\n",
     );
     let restored = home.hearth(&["restore", "backup.tar.gz"]);
-    restored.failed(1, "nothing answers at 127.0.0.1:1");
+    restored.failed(1, "no response from 127.0.0.1:1");
 }
 
 #[test]

@@ -90,7 +90,7 @@ fn ports_are_checked_against_the_running_server_and_other_programs() {
     let other = taken.local_addr().unwrap().to_string();
     let outcome = home.hearth(&["check", "--json", "--c2s-listen", &ours, "--c2s-tls-listen", &other]);
     assert_eq!(
-        level(&outcome, &format!("{ours} (c2s.listen): this server listens there")),
+        level(&outcome, &format!("this server is listening on {ours} (c2s.listen)")),
         "ok"
     );
     assert_eq!(
@@ -133,7 +133,7 @@ fn problems_that_must_be_fixed_are_errors() {
     let outcome = check_database(&home, "sqlite:broken.db");
     assert_eq!(level(&outcome, "sqlite:broken.db: "), "error");
     let outcome = check_database(&home, "postgres://x:hunter2@127.0.0.1:1/x");
-    assert_eq!(level(&outcome, "nothing answers at 127.0.0.1:1"), "error");
+    assert_eq!(level(&outcome, "no response from 127.0.0.1:1"), "error");
     assert!(!outcome.out.contains("hunter2"));
 }
 

@@ -5,8 +5,8 @@ use testkit::databases::{Kind, TestDatabase, fresh};
 
 use crate::home::{Home, Outcome, block_on, create_database};
 
-const ON_SQLITE: &str = "clustering needs a database that several servers can share, and SQLite is for one server \
-                         alone: set database.url to a PostgreSQL or MariaDB database first";
+const ON_SQLITE: &str = "clustering needs a shared database, and SQLite supports only one server. \
+                         Set database.url to a PostgreSQL or MariaDB database first";
 
 pub(crate) fn postgres() -> TestDatabase {
     block_on(fresh(Kind::Postgres)).unwrap()

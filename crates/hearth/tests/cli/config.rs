@@ -108,7 +108,7 @@ fn an_invalid_configuration_ends_every_command_with_its_line_number() {
         outcome.failed(2, "hearth.toml:2: there is no key c2s.lisen; did you mean c2s.listen?");
         outcome.failed(
             2,
-            "hearth.toml:4: log.format = \"xml\" is not allowed: allowed are human, json",
+            "hearth.toml:4: log.format = \"xml\" is not allowed (expected: human, json)",
         );
     }
     let other = home.write("other.toml", "");

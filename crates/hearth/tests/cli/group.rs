@@ -24,7 +24,7 @@ fn check_group_commands(home: &Home) {
     ]);
     assert_eq!(made.done().trim(), "staff at localhost: added");
     home.hearth(&["group", "add", "staff"])
-        .failed(1, "there is a group staff at localhost already");
+        .failed(1, "the group staff at localhost already exists");
     home.hearth(&["group", "add", "boss", "--host", "localhost"]).done();
     home.hearth(&["group", "add", " x"])
         .failed(1, "begin or end with a space");

@@ -134,7 +134,7 @@ fn an_export_of_openfire_is_imported() {
     home.write("openfire.xml", &file);
     // Openfire writes the name if it does not know the password.
     let told = home.hearth(&["account", "import", "openfire.xml"]).done();
-    let left_out = "left out of sally@localhost: the password, because it is the name of the account";
+    let left_out = "left out of sally@localhost: the password, because it is the same as the account name";
     assert!(told.contains("added: 2") && told.contains(left_out), "{told}");
     let records = home.hearth(&["account", "export", "--host", "localhost"]).done();
     let has_keys: Vec<_> = records.lines().map(|line| line.contains("scram-sha-256")).collect();

@@ -157,7 +157,7 @@ fn the_error_says_that_no_database_server_answers() {
     );
     for arguments in [[&["run"], &PORTS[..]].concat(), vec!["account", "list"]] {
         home.hearth(&arguments)
-            .failed(1, "the database cannot be opened: nothing answers at 127.0.0.1:1: ");
+            .failed(1, "the database cannot be opened: no response from 127.0.0.1:1: ");
     }
 }
 

@@ -29,7 +29,7 @@ fn rooms_are_managed_while_a_server_runs_and_listed_at_any_time() {
         "garden@conference.localhost: created"
     );
     home.hearth(&create)
-        .failed(1, "there is a chat room garden@conference.localhost already");
+        .failed(1, "the chat room garden@conference.localhost already exists");
     home.hearth(&["room", "set", ROOM, "membersonly"])
         .failed(2, "write NAME=VALUE");
     home.hearth(&["room", "set", ROOM, "muc#roomconfig_mebersonly=1"])

@@ -77,21 +77,21 @@ macro_rules! settings {
 pub(super) const SETTINGS: &[Setting] = settings! {
     "muc#roomconfig_roomname" StaticText("Name") => Text(title),
     "muc#roomconfig_roomdesc" StaticText("Description") => Text(description),
-    "muc#roomconfig_lang" StaticText("Language of the discussions") => Text(language),
+    "muc#roomconfig_lang" StaticText("Room language") => Text(language),
     "muc#roomconfig_pubsub" StaticText("Address of a pubsub node about the room") => Text(pubsub_node),
     "muc#roomconfig_persistentroom" StaticText("Keep the room when everybody has left") => Flag(is_persistent),
     "muc#roomconfig_publicroom" StaticText("Show the room in the public list") => Flag(is_public),
     "public_list" StaticText("Show the occupants to people outside of the room") => Flag(lists_occupants),
-    "muc#roomconfig_passwordprotectedroom" StaticText("Ask for a password") => Flag(is_password_protected),
+    "muc#roomconfig_passwordprotectedroom" StaticText("Require a password") => Flag(is_password_protected),
     "muc#roomconfig_roomsecret" StaticText("Password") => Password(password),
     "muc#roomconfig_maxusers" StaticText("Maximum number of occupants") => Limit(occupants_max),
     "muc#roomconfig_whois" StaticText("Who sees real addresses") => Audience(addresses_for, ADDRESSES_FOR),
-    "muc#roomconfig_presencebroadcast" StaticText("Roles whose occupants are shown to the others")
+    "muc#roomconfig_presencebroadcast" StaticText("Roles that are visible to other occupants")
         => Roles(visible_roles),
     "muc#roomconfig_getmemberlist" StaticText("Roles that may read the lists of members, administrators and owners")
         => Roles(list_roles),
     "muc#roomconfig_membersonly" StaticText("Only members may enter") => Flag(is_members_only),
-    "muc#roomconfig_allowinvites" StaticText("Members may invite others to a room for members")
+    "muc#roomconfig_allowinvites" StaticText("Members may invite others to a members-only room")
         => Flag(members_may_invite),
     "muc#roomconfig_moderatedroom" StaticText("Only people with voice may speak") => Flag(is_moderated),
     "members_by_default" StaticText("Give voice to everybody who enters") => Flag(has_default_voice),
@@ -102,7 +102,7 @@ pub(super) const SETTINGS: &[Setting] = settings! {
         => Flag(participants_may_change_subject),
     "muc#roomconfig_allowpm" StaticText("Who may send private messages")
         => Audience(private_messages_from, PRIVATE_MESSAGES_FROM),
-    "allow_private_messages_from_visitors" StaticText("To whom visitors may send private messages")
+    "allow_private_messages_from_visitors" StaticText("Who may receive private messages from visitors")
         => Audience(visitors_may_write_to, VISITORS_MAY_WRITE_TO),
     "allow_query_users" StaticText("Occupants may send requests to other clients") => Flag(allows_queries),
     "muc#roomconfig_allowvisitorstatus" StaticText("Show the status texts of visitors") => Flag(shows_visitor_status),
@@ -113,8 +113,8 @@ pub(super) const SETTINGS: &[Setting] = settings! {
     "x-muc#roomconfig_reservednick" StaticText("Registered users must use their own nicknames")
         => Flag(requires_reserved_nickname),
     "x-muc#roomconfig_registration" StaticText("Users may register with the room") => Flag(allows_registration),
-    "muc#maxhistoryfetch" StaticText("Old messages for people who enter") => Number(history_max, HISTORY_MAX),
+    "muc#maxhistoryfetch" StaticText("Recent messages shown on entering") => Number(history_max, HISTORY_MAX),
     "muc#roomconfig_enablelogging" StaticText("Archive the messages") => Flag(is_archived),
-    "muc#roomconfig_slow_mode_duration" StaticText("Seconds between two messages of one person, 0 for none")
+    "muc#roomconfig_slow_mode_duration" StaticText("Seconds each person must wait between messages (0: no wait)")
         => Number(slow_mode_secs, SECS_MAX),
 };

@@ -143,7 +143,7 @@ impl Converter<'_> {
         let jid = Jid::from_parts(Some(name), self.data.addresses.host(), None).map_err(Text::untranslated)?;
         let rows = tables.users.take(name)?;
         for other in rows.iter().skip(1) {
-            let why = text!("its name is the same as another one, once both are normalised");
+            let why = text!("the name duplicates another one after normalisation");
             self.lose(Category::Accounts, why, other.place(other.text("username")));
         }
         let (user, place) = (rows.first(), || name.to_owned());
@@ -166,7 +166,7 @@ impl Converter<'_> {
             Some(Err(why)) => self.lose(Category::Passwords, why, place()),
             None => self.lose(
                 Category::Passwords,
-                text!("Openfire checks it elsewhere: add a source of accounts"),
+                text!("Openfire checks this password in another system: add a source of accounts"),
                 place(),
             ),
         }
@@ -214,7 +214,7 @@ impl Converter<'_> {
             return None;
         }
         if flag.time("starttime").is_some_and(|start| start > now()) {
-            let why = text!("it begins in the future: import again then, or lock the account");
+            let why = text!("the lock begins in the future: import again after it begins, or lock the account");
             self.lose(Category::Locks, why, name.to_owned());
             return None;
         }
@@ -237,7 +237,7 @@ impl Converter<'_> {
         if !email.is_empty() && card.find("EMAIL", ns::VCARD).is_none() {
             card = card.child(new("EMAIL").child(new("INTERNET")).child(new("USERID").text(email)));
         } else if !card.to_xml().contains(email) {
-            let why = text!("the mail address in the vCard counts, and that of the account is left out");
+            let why = text!("the mail address in the vCard is used, and the account's mail address is left out");
             self.differ(Category::Profiles, why, format!("{name}: {email}"));
         }
         (is_stored || !card.nodes.is_empty()).then(|| Part::Vcard { xml: card.to_xml() })

@@ -96,7 +96,8 @@ impl Converter<'_> {
                             .filter_map(|it| addresses.user_or_name(it.text("username"))),
                     );
                 } else {
-                    let why = text!("it is for a group of a directory: give that group an affiliation with the room");
+                    let why =
+                        text!("the bookmark is for a directory group: give that group an affiliation with the room");
                     self.lose(Category::Bookmarks, why, format!("{}: {name}", place()));
                 }
             }

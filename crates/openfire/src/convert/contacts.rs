@@ -68,7 +68,7 @@ impl Converter<'_> {
                 jid = Jid::from_parts(Some(&user), addresses.host(), None).map_err(|_| invalid_address())?;
                 self.differ(
                     Category::Contacts,
-                    text!("its address had no domain, and got that of the host"),
+                    text!("the address had no domain, so the host's domain was added"),
                     place(),
                 );
             } else if !written.contains('.') {
@@ -132,13 +132,13 @@ impl Converter<'_> {
                     });
                     let members: Vec<_> = members.map(|jid| Part::Blocked { jid }).collect();
                     parts.extend(members);
-                    let why = text!("a rule for a group of contacts has become blocks of its present members");
+                    let why = text!("a rule for a contact group was converted to blocks of its current members");
                     self.differ(Category::Blocked, why, place());
                 }
                 // The usual last rule: everything else is allowed.
                 None if rule.get("action") == Some("allow") => {}
                 _ => {
-                    let why = text!("it is a rule of a privacy list that does not always block an address");
+                    let why = text!("this privacy list rule does not always block an address");
                     self.lose(Category::Blocked, why, place());
                 }
             }

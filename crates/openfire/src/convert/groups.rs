@@ -22,7 +22,7 @@ impl Converter<'_> {
                 match user.filter(|user| self.users.contains(user)) {
                     Some(user) => *found.entry(user).or_default() |= row.flag("administrator"),
                     None => {
-                        let why = text!("it is no account of this host");
+                        let why = text!("this is not an account on this host");
                         self.lose(
                             Category::Members,
                             why,

@@ -115,7 +115,7 @@ impl Converter<'_> {
                     return Ok(());
                 }
                 let converted = match category {
-                    _ if at == 0 || at > latest => Err((text!("its time is not valid"), row.place(table))),
+                    _ if at == 0 || at > latest => Err((text!("the timestamp is not valid"), row.place(table))),
                     Category::RoomMessages => self.room_message(&row, rooms.get(row.text("roomid"))),
                     _ => self.archived_message(&row, is_recorded),
                 };
@@ -152,7 +152,7 @@ impl Converter<'_> {
         })?;
         if message.kind == Kind::Message(MessageType::Chat) {
             return Err((
-                text!("it is a private message, which must not be in the history of a room"),
+                text!("private messages must not appear in a room's history"),
                 row.place(&room.name),
             ));
         }
@@ -210,7 +210,8 @@ impl Converter<'_> {
             if message.kind == Kind::Message(MessageType::Groupchat) && private_for.is_none() {
                 if !is_recorded {
                     let why = text!(
-                        "it is the Monitoring plugin's copy of a room's message, which only a compliance archive needs"
+                        "this is the Monitoring plugin's copy of a room message, which only a compliance archive \
+                         needs"
                     );
                     return Err((why, room.to_string()));
                 }
@@ -250,7 +251,8 @@ impl Converter<'_> {
         match copies.is_empty() {
             true => Err((
                 text!(
-                    "neither party is an account of this host; if they have another domain of it, import with --alias"
+                    "neither party is an account on this host; if they use another of its domains, import with \
+                     --alias"
                 ),
                 place(),
             )),
@@ -283,7 +285,7 @@ impl Converter<'_> {
         } else if whole.is_some() {
             self.differ(
                 category,
-                text!("its stanza is not well-formed, so only its text is taken over"),
+                text!("the stanza is not well-formed, so only the text is imported"),
                 place(),
             );
         }

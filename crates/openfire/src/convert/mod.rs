@@ -71,7 +71,7 @@ pub(crate) fn all(
     }
     if data.is_incomplete() && !converter.known.is_empty() {
         converter.remark(text!(
-            "Some rows are damaged or missing. So nothing that seems to be deleted in Openfire is deleted here."
+            "Some rows are damaged or missing, so data that appears to be deleted in Openfire is not deleted here."
         ));
     }
     if data.tables.may_be_cut {
@@ -119,7 +119,7 @@ impl Converter<'_> {
                 bytes += size;
                 record.parts.push(part);
             } else {
-                self.lose(key.0, text!("it is there twice"), record.place(&key.1));
+                self.lose(key.0, text!("this is a duplicate"), record.place(&key.1));
             }
         }
         self.known.remove(&(record.kind, record.name.clone()));

@@ -40,11 +40,21 @@ impl Passwords {
             (Some(value), Some(_), _) => value.as_bytes().to_vec(),
             (_, Some(plain), _) => stored_key(plain, user.text("username").as_bytes(), 4096),
             (_, None, Some(keys)) => keys.salt.as_bytes().to_vec(),
-            (Some(_), None, None) => return Err(text!("it cannot be decrypted: send the user a link for a new one")),
-            (None, None, None) => return Err(text!("Openfire has none: send the user a link for a new one")),
+            (Some(_), None, None) => {
+                return Err(text!(
+                    "the password cannot be decrypted: send the user a password reset link"
+                ));
+            }
+            (None, None, None) => {
+                return Err(text!(
+                    "Openfire has no password for this account: send the user a password reset link"
+                ));
+            }
         };
         match password {
-            Some(password) if password.is_empty() => Err(text!("it is empty: send the user a link for a new one")),
+            Some(password) if password.is_empty() => {
+                Err(text!("the password is empty: send the user a password reset link"))
+            }
             Some(_) => Ok(Part::Password {
                 password,
                 keys: None,

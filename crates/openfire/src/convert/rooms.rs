@@ -115,7 +115,7 @@ impl Converter<'_> {
         if is_locked {
             self.differ(
                 Category::Rooms,
-                text!("it was locked, and is hidden and for members only here"),
+                text!("the room was locked, so it is hidden and members-only here"),
                 place(),
             );
         }
@@ -124,7 +124,7 @@ impl Converter<'_> {
         {
             self.differ(
                 Category::Rooms,
-                text!("it is not linked with rooms of other servers here (XEP-0289)"),
+                text!("the room is no longer linked to rooms on other servers (XEP-0289)"),
                 place(),
             );
         }
@@ -262,8 +262,8 @@ impl Converter<'_> {
         }
         if !has_owner {
             let why = text!(
-                "no account of this host owns it: name an owner in the console. If its owners have another domain of this \
-                 server, import with --alias"
+                "no account on this host owns the room: assign an owner in the console. If its owners use another \
+                 domain of this server, import with --alias"
             );
             self.differ(Category::Rooms, why, room.name.clone());
         }
@@ -281,7 +281,7 @@ impl Converter<'_> {
         match self.data.properties.is_own("group") {
             true => self.differ(
                 Category::Affiliations,
-                text!("the ban of a group has become bans of its members"),
+                text!("a group ban was converted to bans of the group's members"),
                 place,
             ),
             false => self.lose(

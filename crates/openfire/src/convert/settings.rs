@@ -109,8 +109,8 @@ impl Converter<'_> {
         }
         if is_compliance {
             self.remark(text!(
-                "The Monitoring plugin has recorded all messages. The compliance archive goes on with that, and each user gets \
-                 a message that says so. To do without it, import with --no-compliance."
+                "The Monitoring plugin recorded all messages. The compliance archive continues to do so, and each \
+                 user gets a message about it. To opt out, import with --no-compliance."
             ));
         }
         let names: BTreeSet<_> = parts
@@ -146,8 +146,8 @@ impl Converter<'_> {
         if needs.has_only_keys {
             parts.push(entry("sasl.scram_sha_1_hosts", host));
             self.remark(text!(
-                "Of some passwords, Openfire has only keys for SCRAM-SHA-1. So {host} offers that mechanism instead of \
-                 SCRAM-SHA-256: see the property sasl.scram_sha_1_hosts."
+                "For some passwords, Openfire has only SCRAM-SHA-1 keys, so {host} offers that mechanism instead of \
+                 SCRAM-SHA-256. See the property sasl.scram_sha_1_hosts."
             ));
         }
         if needs.contacts >= CONTACTS_DEFAULT {
@@ -166,7 +166,7 @@ impl Converter<'_> {
                 Some(localpart) => parts.push(Part::Administrator { localpart }),
                 None => self.lose(
                     Category::Administrators,
-                    text!("it is no account of this host"),
+                    text!("this is not an account on this host"),
                     name.to_owned(),
                 ),
             }
@@ -312,7 +312,7 @@ impl Converter<'_> {
         }
         if common.is_some() {
             self.remark(text!(
-                "Components that have used Openfire's common secret need their own: add them in the console."
+                "Components that used Openfire's shared secret now each need their own. Add them in the console."
             ));
         }
         Ok(())
@@ -336,7 +336,7 @@ impl<'a> Converter<'a> {
 }
 
 fn not_taken_over() -> Text {
-    text!("it is not taken over: see the table of properties in the manual")
+    text!("the property is not imported: see the table of properties in the manual")
 }
 
 /// Converts `192.168.*.*` to `192.168.0.0/16`. Anything else stays.

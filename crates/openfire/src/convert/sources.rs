@@ -49,7 +49,7 @@ impl Converter<'_> {
                     "",
                     false,
                     Err(text!(
-                        "it has no counterpart: add a source of accounts, or import with --stored-passwords"
+                        "there is no equivalent: add a source of accounts, or import with --stored-passwords"
                     )),
                 ),
             };
@@ -85,7 +85,7 @@ impl Converter<'_> {
                 let (category, why) = match subject {
                     "admin" => (
                         Category::Administrators,
-                        text!("they are not in Openfire's database: use hearth admin grant"),
+                        text!("the administrators are not in Openfire's database: add them with hearth admin grant"),
                     ),
                     _ => (Category::Sources, text!("its data is not in Openfire's database")),
                 };
@@ -113,7 +113,7 @@ impl Converter<'_> {
         if is_unencrypted {
             self.differ(
                 Category::Sources,
-                text!("as in Openfire, it gets passwords without encryption"),
+                text!("passwords are sent to this source unencrypted, as in Openfire"),
                 "ldap".to_owned(),
             );
         }
@@ -129,7 +129,7 @@ impl Converter<'_> {
         for (name, _) in others.into_iter().filter(differs) {
             self.differ(
                 Category::Sources,
-                text!("this setting of it has no counterpart"),
+                text!("this setting has no equivalent"),
                 format!("ldap.{name}"),
             );
         }
@@ -165,8 +165,12 @@ impl Converter<'_> {
         let get = |name: &str| properties.get(name).map(str::to_owned);
         let (url, password) = if properties.is_true("jdbcAuthProvider.useConnectionProvider") {
             let own = |name: &str| get(&format!("database.defaultProvider.{name}"));
-            let unknown =
-                || text!("it uses Openfire's own database, whose address is not known: import Openfire's directory");
+            let unknown = || {
+                text!(
+                    "the source uses Openfire's own database, whose address is unknown: import from Openfire's \
+                     directory"
+                )
+            };
             let address = own("serverURL").ok_or_else(unknown)?;
             jdbc::to_url(
                 &address,

@@ -24,7 +24,7 @@ struct Counted<'a>(File, &'a Progress);
 pub(crate) fn unreadable(path: &Path, error: &io::Error) -> Text {
     let (file, why) = (path.display(), error.to_string());
     match error.kind() {
-        io::ErrorKind::PermissionDenied => text!("{file} may not be read: run hearth import openfire as root"),
+        io::ErrorKind::PermissionDenied => text!("no permission to read {file}: run hearth import openfire as root"),
         io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
             text!("{file} is damaged: {why}. Copy it again, or make a new dump")
         }

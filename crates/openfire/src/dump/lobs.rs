@@ -96,7 +96,8 @@ impl Lobs {
 
 fn incomplete(path: &Path) -> Text {
     text!(
-        "{file} is missing or damaged, and has the bookmarks and keys of users: copy the whole directory embedded-db again",
+        "{file}, which holds users' bookmarks and keys, is missing or damaged: copy the whole embedded-db directory \
+         again",
         file = path.display()
     )
 }

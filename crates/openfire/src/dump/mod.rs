@@ -31,7 +31,7 @@ pub(crate) fn read(path: &Path, tables: &mut Collector, progress: &Progress) -> 
             "{file} is damaged: it ends in the middle of line {line}. Copy it again, or make a new dump"
         )),
         Err(Failure::Syntax) => Err(text!(
-            "{file} is damaged in line {line}, or is no dump of a database. Copy it again, or make a new dump"
+            "{file} is damaged at line {line}, or is not a database dump. Copy it again, or make a new dump"
         )),
         Err(Failure::Io(error)) => Err(unreadable(path, &error)),
         Err(Failure::Other(error)) => Err(error),
@@ -145,8 +145,8 @@ COMMIT
                 b"CREATE MEMORY TABLE OFUSER(A INTEGER)\nINSERT INTO OFUSER VALUES(1",
                 "ends in the middle",
             ),
-            ("a.sql", b"SET a = 1;\n\0\0\0", "damaged in line 2"),
-            ("a.sql", b"Dear reader;", "damaged in line 1"),
+            ("a.sql", b"SET a = 1;\n\0\0\0", "damaged at line 2"),
+            ("a.sql", b"Dear reader;", "damaged at line 1"),
             ("a.sql", b"\x1f\x8b\x08\0\0\0\0\0\0\x03\x0b", "is damaged"),
             ("a.sql", b"PGDMP", "pg_restore"),
             (

@@ -364,7 +364,8 @@ impl Operation for RemoveFromBlocklist {
         };
         if !is_removed && !is_in_property {
             return Err(OpsError::Field(text!(
-                "the block list has no entry that blocks {jid}; if its domain or a shared list blocks it, exempt it"
+                "{jid} is not on the block list; if it is blocked through its domain or a shared list, exempt it \
+                 instead"
             )));
         }
         refresh(cx, None).await.map(drop)
@@ -452,7 +453,7 @@ async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Resu
     require_remote(cx, &jid).await?;
     if jid.local().is_none() && is_public_suffix(jid.domain()) {
         return Err(OpsError::Field(text!(
-            "{jid} is an ending of domains with many different owners; name one domain or address"
+            "{jid} is a domain suffix shared by many different owners; enter a single domain or address"
         )));
     }
     if reason.chars().count() > REASON_CHARS_MAX {
@@ -465,7 +466,7 @@ async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Resu
     let Some(version) = blocklist.put(jid.as_str(), is_exempt, reason, &by, ENTRIES_MAX).await? else {
         ENTRIES.count_refusal();
         return Err(OpsError::Refused(text!(
-            "the block list is full with {max} entries; replace addresses by their domains",
+            "the block list is full ({max} entries); block whole domains instead of single addresses",
             max = ENTRIES_MAX
         )));
     };

@@ -135,7 +135,7 @@ impl Services {
                 subject: text!("abuse"),
                 message,
                 advice: Some(text!(
-                    "look at its counts (hearth sender list), and block or lock it if it sends spam"
+                    "review the sender's activity (hearth sender list), and block or lock the sender if it is spam"
                 )),
             }));
         }
@@ -159,8 +159,8 @@ impl Sender {
             .suspicion()
             .filter(|_| !is_calmed)
             .map(|suspicion| match suspicion {
-                Suspicion::ManyStrangers => text!("{origin} writes to many strangers"),
-                Suspicion::ManyMessages => text!("{origin} sends very many messages to strangers"),
+                Suspicion::ManyStrangers => text!("{origin} is messaging many strangers"),
+                Suspicion::ManyMessages => text!("{origin} is sending a large number of messages to strangers"),
                 Suspicion::Excesses => text!("{origin} keeps hitting limits"),
             });
         Ok(Self {

@@ -182,7 +182,7 @@ impl Operation for UnfollowBlocklist {
 
 impl Command for UnfollowBlocklist {
     fn print(&self, (): &()) -> Printout {
-        "the server does not follow the list any more".into()
+        "the server no longer follows the list".into()
     }
 }
 
@@ -227,7 +227,10 @@ impl From<storage::SharedBlocklist> for SharedBlocklist {
             SharedListState::Incomplete => text!("the service has sent only a part of the list"),
             SharedListState::TooLong => text!("the list is too long, so only a part of it is used"),
             SharedListState::Failed => {
-                text!("the list cannot be fetched ({detail}); its entries stay, and the server tries again")
+                text!(
+                    "the list cannot be fetched ({detail}); existing entries are kept, and the server will try \
+                     again"
+                )
             }
             SharedListState::Deleted => text!("the service has deleted the list"),
         };

@@ -313,7 +313,7 @@ impl RoleName {
         if (self == Self::Host) != host.is_some() {
             return Err(OpsError::invalid(
                 "host",
-                text!("Give a host with the role host, and only with that role."),
+                text!("The host role requires a host. Other roles cannot have one."),
             ));
         }
         Ok(self.on(host))

@@ -154,7 +154,7 @@ impl Operation for CreateToken {
         in_future(self.expires_at, cx.now(), "expires_at")?;
         let scopes = checked_scopes(cx, &self.scopes).await?;
         let role = match (self.role, scopes.is_empty()) {
-            (None, true) => return Err(OpsError::invalid("role", text!("Choose a role, or scopes."))),
+            (None, true) => return Err(OpsError::invalid("role", text!("Choose either a role or scopes."))),
             (Some(RoleName::ReadOnly), false) => {
                 return Err(OpsError::invalid(
                     "role",

@@ -149,7 +149,7 @@ impl ChangeAccounts {
         let is_final = matches!(self.action, BulkAction::Lock | BulkAction::Delete);
         let why = match self.action {
             _ if is_final && cx.is_administrator(account).await? => {
-                text!("it is an administrator's account; change it by itself")
+                text!("it is an administrator's account; change it separately")
             }
             BulkAction::Lock if is_locked => text!("it is locked already"),
             BulkAction::Unlock if !is_locked => text!("it is not locked"),

@@ -402,7 +402,7 @@ impl<'a> Held<'a> {
         let jid = sender.trim().parse::<Jid>().ok();
         let mut senders = self.services.storage.held().senders(self.id).await?.into_iter();
         let found = senders.find(|held| Some(held.peer.as_str()) == jid.as_ref().map(Jid::bare_str));
-        let found = found.ok_or_else(|| OpsError::Field(text!("no message of {sender} is held")))?;
+        let found = found.ok_or_else(|| OpsError::Field(text!("there are no held messages from {sender}")))?;
         Ok(Some(found.peer))
     }
 }

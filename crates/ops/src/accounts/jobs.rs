@@ -19,7 +19,7 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
     let changes = changes.then(|authenticator| async move { authenticator.iterations_changed().await });
     vec![
         Job::new(
-            StaticText("Tell administrators of accounts that wait"),
+            StaticText("Notify administrators of accounts awaiting approval"),
             MINUTE / 2,
             cx(),
             tell_of_waiting,

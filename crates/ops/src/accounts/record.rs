@@ -82,7 +82,9 @@ impl AccountRecord {
     /// If the record has a password and keys.
     pub(crate) fn password(&self) -> Result<Option<&Password>, OpsError> {
         if self.password.is_some() && (self.sha1.is_some() || self.sha256.is_some()) {
-            return Err(OpsError::Record(text!("a password and keys: give only one of them")));
+            return Err(OpsError::Record(text!(
+                "both a password and keys were given: use only one of them"
+            )));
         }
         Ok(self.password.as_ref())
     }
@@ -105,7 +107,7 @@ impl AccountRecord {
             .transpose()
             .map_err(OpsError::Record)?;
         if sha1.is_none() && sha256.is_none() {
-            return Err(OpsError::Record(text!("neither a password nor keys")));
+            return Err(OpsError::Record(text!("no password or keys were given")));
         }
         Ok(Credentials { sha1, sha256 })
     }

@@ -421,5 +421,5 @@ fn parse_network(text: &str) -> Result<Network, OpsError> {
 }
 
 fn not_waiting(found: &FoundAccount) -> OpsError {
-    OpsError::Refused(text!("{account} does not wait for approval", account = &found.jid))
+    OpsError::Refused(text!("{account} is not waiting for approval", account = &found.jid))
 }

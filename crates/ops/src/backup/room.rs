@@ -68,7 +68,7 @@ async fn create(
     let rooms = cx.storage.rooms();
     if !old.config.is_persistent {
         notes.push(text!(
-            "The room was temporary. It is permanent now, or it would end at once."
+            "The room was temporary. It is permanent now, because it would otherwise end at once."
         ));
     }
     // Without a creator, it counts for nobody's quota.

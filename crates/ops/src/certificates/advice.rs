@@ -77,8 +77,8 @@ impl HostCertificate {
             ChainTrust::Incomplete(issuer) => advice.push((
                 Severity::Warn,
                 text!(
-                    "the chain ends at {issuer}, which this machine does not trust: unless it is your own authority, \
-                     import the chain with its intermediate certificates"
+                    "the chain ends at {issuer}, which this machine does not trust. Unless this is your own \
+                     certificate authority, import the chain with its intermediate certificates"
                 ),
             )),
             ChainTrust::Unknown => advice.push((
@@ -98,8 +98,8 @@ impl HostCertificate {
         let names = self.uncovered_services.join(", ");
         Some(match self.source {
             CertificateSource::Acme => text!(
-                "is not valid for {names}, so other servers may refuse to connect: let DNS point these names to this \
-                 server, and order the certificate again"
+                "is not valid for {names}, so other servers may refuse to connect. Point these names to this server \
+                 in DNS, then order the certificate again"
             ),
             _ => text!("is not valid for {names}, so other servers may refuse to connect"),
         })
@@ -115,16 +115,16 @@ impl HostCertificate {
 
     fn validity(&self, now: Timestamp) -> (Severity, Text) {
         let Some(days) = self.days_left(now) else {
-            let why = text!("no certificate for this host: clients refuse the one that they get instead");
+            let why = text!("no certificate for this host: clients are offered a different certificate and refuse it");
             return (Severity::Bad, why);
         };
         let is_early = self.chain.iter().any(|certificate| now < certificate.not_before);
         if is_early {
-            return (Severity::Bad, text!("not valid yet: is this machine's clock right?"));
+            return (Severity::Bad, text!("not valid yet: check this machine's clock"));
         }
         let severity = self.expiry_severity(now);
         let state = match (severity, days) {
-            (_, ..=-1) => text!("has expired: clients refuse it; renew it"),
+            (_, ..=-1) => text!("has expired and clients refuse it: renew it now"),
             (Severity::Good, 0 | 1) => text!("valid for less than two days, and renewed automatically"),
             (Severity::Good, _) => text!("valid for {days} days"),
             (_, 0) => text!("expires today: renew it now"),

@@ -363,13 +363,16 @@ fn check_request(request: &CsrRequest) -> Result<(), OpsError> {
         ("state", &request.state),
     ] {
         if text.chars().count() > 64 {
-            return refuse(field, text!("this has at most 64 letters"));
+            return refuse(field, text!("enter at most 64 characters"));
         }
     }
     let country = request.country.as_bytes();
     let is_country = country.len() == 2 && country.iter().all(u8::is_ascii_uppercase);
     if !country.is_empty() && !is_country {
-        return refuse("country", text!("a country is two capital letters, as in DE; or empty"));
+        return refuse(
+            "country",
+            text!("enter a country code of two capital letters, such as DE, or leave it empty"),
+        );
     }
     Ok(())
 }

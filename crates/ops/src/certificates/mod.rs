@@ -25,7 +25,7 @@ pub(crate) fn declare(table: &mut impl Table) {
 /// Logs twice a day which certificates expire soon.
 pub(crate) fn job(services: &Arc<Services>) -> Job {
     let job = Job::new(
-        StaticText("Warn of certificates that expire"),
+        StaticText("Warn about expiring certificates"),
         12 * HOUR,
         Arc::clone(services),
         |cx| async move {

@@ -248,7 +248,7 @@ impl ClusterLive for NoCluster {
     }
 
     fn drain(&self, _node: u64, _then: AfterDrain) -> NodeReply<'_, Result<(), Text>> {
-        let why = text!("no server runs on this data directory; run this where a server does");
+        let why = text!("no server is running on this data directory; run this command where a server is running");
         Box::pin(std::future::ready(Err(why)))
     }
 }

@@ -75,12 +75,12 @@ impl SlowServer {
     pub(crate) fn advice(&self) -> Text {
         match self.slowness.waits_for {
             SlowCause::Processor => text!(
-                "look at its load; if that is high, add processor cores or servers; if it is low, look for other \
-                 programs or a processor limit on its machine"
+                "check the server's load. If it is high, add processor cores or servers. If it is low, look for \
+                 other programs or a processor limit on that machine"
             ),
             SlowCause::Database => text!(
-                "check the load of the database, and the connection to it; to see slow statements, open the console \
-                 of that server and go to Database"
+                "check the database's load and the connection to it. Slow statements are listed under Database in \
+                 that server's console"
             ),
         }
     }

@@ -178,8 +178,8 @@ impl RefusedServer {
 pub fn unsupported_value(name: &str, value: &Value, database: DatabaseKind) -> Option<StaticText> {
     let is_switched_on = name == CLUSTER_ENABLED && *value == Value::Bool(true);
     (is_switched_on && !database.is_shared()).then_some(StaticText(
-        "clustering needs a database that several servers can share, and SQLite is for one server alone: set \
-         database.url to a PostgreSQL or MariaDB database first. hearth backup and hearth restore move the data",
+        "clustering needs a shared database, and SQLite supports only one server. Set database.url to a PostgreSQL \
+         or MariaDB database first. Use hearth backup and hearth restore to move the data",
     ))
 }
 

@@ -233,7 +233,7 @@ impl Operation for PlaceLegalHold {
         }
         if hosts.legal_holds(host.id).await?.len() >= HOLDS_MAX {
             return Err(OpsError::Refused(text!(
-                "a host can have {max} legal holds",
+                "a host can have at most {max} legal holds",
                 max = HOLDS_MAX
             )));
         }

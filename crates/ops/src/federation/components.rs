@@ -228,7 +228,7 @@ impl Operation for SetPrivileges {
             if !words.iter().any(|word| word.starts_with("host:")) && !cx.domains().await?.iter().any(is_below) {
                 return Err(OpsError::invalid(
                     "privileges",
-                    text!("{domain} is below no host. Add host:DOMAIN or host:*."),
+                    text!("{domain} is not a subdomain of any host. Add host:DOMAIN or host:*."),
                 ));
             }
         }

@@ -461,7 +461,7 @@ fn localpart(text: &str, host: &str) -> Result<String, Text> {
     let jid = jid.map_err(|error| text!("this is not an address: {error}"))?;
     match jid.local() {
         _ if jid.domain() != host => Err(text!("only accounts of {host} can be members")),
-        Some(_) if !jid.is_bare() => Err(text!("an account address has no resource")),
+        Some(_) if !jid.is_bare() => Err(text!("an account address must not include a resource")),
         Some(local) => Ok(local.to_owned()),
         None => Err(text!("this is not an account address")),
     }

@@ -340,7 +340,7 @@ async fn config(
     if !shown_to.has_viewers() && !viewers.is_empty() {
         return Err(OpsError::invalid(
             "sharing.viewers",
-            text!("Give viewers only if shown_to is groups or other-groups."),
+            text!("Specify viewers only if shown_to is groups or other-groups."),
         ));
     }
     let display_name = Some(display_name.trim())

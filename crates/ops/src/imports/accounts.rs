@@ -238,7 +238,7 @@ impl Writer<'_> {
         }
         let has_password = change.parts.iter().any(|part| matches!(part, Part::Password { .. }));
         if has_password && account.has_keys && origin != Some(OriginKind::Import) {
-            let why = text!("the account exists here, and keeps the password that it has");
+            let why = text!("the account already exists here and keeps its current password");
             change.remark(&(Category::Passwords, String::new()), why);
         }
         Ok(())
@@ -253,11 +253,11 @@ impl Writer<'_> {
         if self.cx.storage.administrators().is_last_owner(account.id).await? {
             change.remark(
                 &key,
-                text!("the old server no longer has it, but it is the last owner here"),
+                text!("removed on the old server, but kept because it is the last owner here"),
             );
             return Ok(());
         }
-        change.remark(&key, text!("the old server no longer has it, so it is locked here"));
+        change.remark(&key, text!("removed on the old server, so the account is locked here"));
         match self.is_rehearsal {
             true => Ok(()),
             false => {
@@ -299,7 +299,11 @@ impl Writer<'_> {
                 storage.vcards().set(id, xml.as_bytes(), usize::MAX).await?;
                 storage.vcards().set_names(id, &names_in(xml)).await?;
             }
-            Part::Vcard { .. } => return Err(OpsError::Refused(text!("the account exists here, and has one"))),
+            Part::Vcard { .. } => {
+                return Err(OpsError::Refused(text!(
+                    "the account already exists here and has a vCard"
+                )));
+            }
             _ => {
                 if let Some(item) = roster_item(part) {
                     let jid = item.jid.clone();

@@ -105,7 +105,7 @@ impl Operation for ImportRecords {
 }
 
 fn other_version() -> Text {
-    text!("the running server has another version: use the program hearth of that version")
+    text!("the running server is a different version: use the hearth program of that version")
 }
 
 /// Stores one batch.

@@ -25,7 +25,7 @@ impl Writer<'_> {
             .is_empty()
         {
             return Err(OpsError::Refused(text!(
-                "the property pubsub.service is empty, so there is no such service"
+                "the publish-subscribe service is off, because the property pubsub.service is empty"
             )));
         }
         let owner = NodeOwner {

@@ -22,7 +22,7 @@ impl Writer<'_> {
         let is_destroyed = found.as_ref().is_none_or(|room| room.destroyed.is_some());
         if change.record.parts.is_empty() {
             if !std::mem::take(&mut change.removed).is_empty() && !is_destroyed {
-                let why = text!("the old server no longer has it: destroy it here, if you want that");
+                let why = text!("removed on the old server: destroy the room here if you no longer need it");
                 change.remark(&(Category::Rooms, String::new()), why);
             }
             return Ok(());

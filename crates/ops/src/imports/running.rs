@@ -99,7 +99,8 @@ impl Operation for StopImport {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        cx.import.finish(Err(text!("it was stopped; start it again to go on")));
+        cx.import
+            .finish(Err(text!("the import was stopped; start it again to continue")));
         Ok(())
     }
 }

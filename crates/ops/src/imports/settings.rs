@@ -22,7 +22,7 @@ impl Writer<'_> {
         }
         for key in std::mem::take(&mut change.removed) {
             let why = if key.0 != Category::Administrators {
-                text!("the old server no longer has it, but it stays here")
+                text!("removed on the old server, but kept here")
             } else if let Err(error) = self.revoke(&key.1).await {
                 error.text()
             } else {
@@ -46,7 +46,7 @@ impl Writer<'_> {
             }
             Part::Source { name, settings } => {
                 if !is_update && crate::sources::exists(cx, &host, &name).await? {
-                    return Err(OpsError::Refused(text!("it is set here already")));
+                    return Err(OpsError::Refused(text!("already set here")));
                 }
                 let body = SourceChange {
                     kind: None,
@@ -109,7 +109,7 @@ impl Writer<'_> {
             }
             None if before.value.to_string() == value => return Ok(()),
             None if is_update || before.source == PropertySource::Default => value.to_owned(),
-            None => return Err(OpsError::Refused(text!("it is set here already"))),
+            None => return Err(OpsError::Refused(text!("already set here"))),
         };
         match self.is_rehearsal {
             true => properties.refusal(name, &value).map_or(Ok(()), Err),

@@ -125,7 +125,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     if !is_name(&name) {
         return Err(OpsError::invalid(
             "name",
-            text!("A name has up to 64 letters, digits, and the signs - _ and ."),
+            text!("Use up to 64 characters: letters, digits, hyphens, underscores and dots."),
         ));
     }
     let own_host = match cx.actor.role() {
@@ -166,7 +166,10 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
             cx.storage.api_tokens().list().await?,
         );
         if tokens.iter().any(|token| token.scopes.contains(&scope)) {
-            let why = text!("A token of a former feed has the scope {scope}. Revoke it first, or choose another name.");
+            let why = text!(
+                "A token for a deleted feed still has the scope {scope}. Revoke the token, or choose another \
+                 name."
+            );
             return Err(OpsError::invalid("name", why));
         }
     }
@@ -175,13 +178,15 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     };
     let max = if is_of_owner { S::MAX.0 } else { S::MAX.1 };
     if all.iter().filter(is_peer).count() >= max {
-        return Err(OpsError::Refused(text!("there are {max} of them already; remove one")));
+        return Err(OpsError::Refused(text!(
+            "the limit of {max} has been reached; remove one first"
+        )));
     }
     let json = serde_json::to_string(&settings).unwrap_or_default();
     if json.len() > SETTINGS_BYTES_MAX {
         return Err(OpsError::invalid(
             "",
-            text!("The lists are too long. Divide them, or use a group."),
+            text!("The lists are too long. Split them up, or use a group."),
         ));
     }
     let secret = (settings.url().is_some() && (wants_secret || old.is_none())).then(new_secret);
@@ -258,7 +263,7 @@ async fn find_to_change(cx: Call<'_>, kind: IntegrationKind, name: &str) -> Resu
     let stored = cx.storage.integrations().get(kind, name).await?;
     match stored.filter(|it| is_visible(cx.actor.role(), it)) {
         Some(stored) if may_change(cx.actor.role(), &stored) => Ok(stored),
-        Some(_) => Err(cx.actor.denied(text!("what an owner has set"))),
+        Some(_) => Err(cx.actor.denied(text!("an integration set up by an owner"))),
         None => Err(OpsError::NoIntegration(name.to_owned())),
     }
 }

@@ -152,7 +152,7 @@ impl Reader {
             let cursor = after.parse().ok().filter(|cursor| *cursor <= newest);
             position = feed.start_position.max(cursor.ok_or_else(|| OpsError::Malformed {
                 field: "after",
-                why: text!("This is no cursor. Send that of an event or a page, or none."),
+                why: text!("This cursor is not valid. Use the cursor of an event or a page, or leave it out."),
             })?);
             if position.min(last) > feed.position {
                 cx.storage.integrations().advance(&feed, position.min(last)).await?;

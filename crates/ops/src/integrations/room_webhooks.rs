@@ -111,7 +111,7 @@ impl Operation for AddRoomWebhook {
             .filter(|(other, _)| other != name);
         if others.count() >= WEBHOOKS_MAX {
             return Err(OpsError::Refused(text!(
-                "there are {max} of them already; remove one",
+                "the limit of {max} has been reached; remove one first",
                 max = WEBHOOKS_MAX
             )));
         }

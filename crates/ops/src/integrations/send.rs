@@ -117,7 +117,7 @@ impl Operation for SendMessage {
         if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
             return Err(OpsError::invalid(
                 "idempotency_key",
-                text!("A key has from 1 to 255 bytes."),
+                text!("The key must be 1 to 255 bytes long."),
             ));
         }
         let first = SendAttempt {
@@ -182,7 +182,7 @@ impl SendMessage {
             (None, _) => {
                 return Err(OpsError::invalid(
                     "from",
-                    text!("Name the account that sends the message."),
+                    text!("Specify the account that sends the message."),
                 ));
             }
         };
@@ -201,7 +201,7 @@ impl SendMessage {
     fn message(&self, router: &Router) -> Result<Stanza, OpsError> {
         let to = self.to.trim().parse::<Jid>().ok();
         let to = to.filter(|to| to.local().is_some() || !router.hosts().contains(to.domain()));
-        let to = to.ok_or_else(|| OpsError::invalid("to", text!("This is no address of a user or a room.")))?;
+        let to = to.ok_or_else(|| OpsError::invalid("to", text!("This is not a valid user or room address.")))?;
         let is_for_room = router.is_relay(&to);
         let unfit = [
             ("nickname", !is_for_room && self.nickname.is_some()),
@@ -211,7 +211,7 @@ impl SendMessage {
         if let Some((field, _)) = unfit.into_iter().find(|(_, is_unfit)| *is_unfit) {
             return Err(OpsError::invalid(
                 field,
-                text!("A message to this recipient cannot have that."),
+                text!("This field cannot be used with this kind of recipient."),
             ));
         }
         let kind = match self.kind {
@@ -235,7 +235,7 @@ impl SendMessage {
         if message.children.is_empty() || message.size() > MESSAGE_BYTES_MAX {
             return Err(OpsError::invalid(
                 "text",
-                text!("A message needs a text, and has at most 100 KiB."),
+                text!("A message must contain text and can be at most 100 KiB."),
             ));
         }
         let nickname = self.nickname.as_deref().map(|it| checked("nickname", it)).transpose()?;
@@ -271,7 +271,7 @@ fn parse_elements(xml: &str) -> Result<Children, OpsError> {
     let mut children = parsed.map(|message| message.children).unwrap_or_default();
     match children.pop() {
         Some(last) if last.name().ends_with(&end) => Ok(children),
-        _ => Err(OpsError::invalid("xml", text!("This is no well-formed XML."))),
+        _ => Err(OpsError::invalid("xml", text!("This is not well-formed XML."))),
     }
 }
 

@@ -190,7 +190,9 @@ impl Operation for CreateInvitation {
         };
         let card = new_card(&self.full_name, &self.email)?;
         if (localpart.is_some() || card.is_some()) && uses != 1 {
-            return Err(OpsError::Field(text!("an invitation with a name is for one person")));
+            return Err(OpsError::Field(text!(
+                "an invitation that reserves a name can be used by only one person"
+            )));
         }
         let account = match self.contact.trim() {
             "" => None,
@@ -359,7 +361,7 @@ impl Operation for MailPasswordLink {
         let Self { jid: account, days } = self;
         let address = cx.call(ShowVcard { jid: account.clone() }).await?.fields.email;
         if address.trim().is_empty() {
-            return Err(OpsError::Refused(text!("the vCard of {account} has no mail address")));
+            return Err(OpsError::Refused(text!("the vCard of {account} has no email address")));
         }
         let links = cx
             .call(CreatePasswordLink {
@@ -420,7 +422,7 @@ async fn send_link(
 ) -> Result<(), OpsError> {
     if links.is_local {
         return Err(OpsError::Refused(text!(
-            "only browsers on the server's own machine can open the link: set http.public_url first"
+            "the link would work only on the server's own machine: set the public web address (http.public_url) first"
         )));
     }
     let text = password_text(account, &links.page, period);

@@ -41,11 +41,11 @@ pub struct Invitations {
 /// Settings of the invitations that users make in their chat client.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct InvitationSettings {
-    /// Whether people can create an account here when a user invites them. Otherwise such an invitation is only for
-    /// people who have an account, here or on another server.
+    /// People invited by a user can create an account here. If off, users can invite only people who already have an
+    /// account, here or on another server.
     #[property("invitations.by_users", "Users can invite new people")]
     pub users_may_invite: bool,
-    /// Days until an invitation by a user expires.
+    /// After this many days, the invitation can no longer be used.
     #[property(
         "invitations.valid_days", "Invitations by users expire after", range = 1..=super::INVITATION_DAYS_MAX as i64
     )]

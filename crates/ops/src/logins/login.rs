@@ -158,7 +158,7 @@ impl Logins {
         match (account, role) {
             (Some(account), Some(_)) => match self.storage.administrators().needs_sign_on(account).await {
                 Ok(true) => Err(LoginError::NotNow(text!(
-                    "your role comes from single sign-on, so use that"
+                    "your role comes from single sign-on, so log in with single sign-on"
                 ))),
                 answer => answer.map(|_| account).map_err(unavailable),
             },
@@ -257,5 +257,5 @@ impl Logins {
 #[allow(clippy::needless_pass_by_value)]
 pub(super) fn unavailable(error: storage::StorageError) -> LoginError {
     tracing::error!(%error, "console login failed: the database does not answer");
-    LoginError::NotNow(text!("the database does not answer; try again later"))
+    LoginError::NotNow(text!("the database is not responding; try again later"))
 }

@@ -51,30 +51,28 @@ use sealing::Sealing;
 /// Settings of the console.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct ConsoleSettings {
-    /// Time without a request after which an administrator has to log in again. A login always ends after 12 hours.
+    /// Only time without activity counts. A login always ends after 12 hours.
     #[property("console.idle_timeout_secs", "Administrators are logged out after", range = 60..=43_200)]
     #[default(Duration::from_secs(900))]
     pub idle_timeout: Duration,
-    /// Time for which a password, and a code if there is a second factor, is valid for critical actions, such as
-    /// granting rights or deleting something. After that, the console asks for it again. 0: each time.
+    /// Critical actions include granting rights and deleting. After this time, the console asks again for the password,
+    /// and for a code if a second factor is set up. 0: ask every time.
     #[property("console.proof_lasts_secs", "Critical actions need the password again after", range = 0..=43_200)]
     #[default(Duration::from_secs(600))]
     pub proof_lasts: Duration,
-    /// Whether every administrator needs a second factor at the console. Administrators without one have to set it up
-    /// on the next page.
-    #[property("console.second_factor", "Second factor of administrators")]
+    /// If required, administrators without a second factor must set one up before they can continue in the console.
+    #[property("console.second_factor", "Second factor for administrators")]
     #[default(SecondFactorRule::Optional)]
     pub second_factor: SecondFactorRule,
-    /// Networks that may use the console and the API, besides this machine. Empty: all networks. If there is a proxy in
-    /// front of them, list it in http.proxies.
+    /// Also applies to the API. This machine is always allowed. Empty: all networks. If the console is behind a proxy,
+    /// list the proxy in http.proxies.
     #[property("console.allowed", "Networks that may use the console", list = Network::CHECK)]
     pub allowed: Vec<Network>,
-    /// Additional host names of the console, such as the name of a proxy in front of it. The console's addresses, this
-    /// server's name, its domains and the names in its certificate are always allowed.
-    #[property("console.hosts", "Further host names of the console", list = HOST_NAMES)]
+    /// For example, the name of a proxy in front of the console. The console's addresses, this server's name, its
+    /// domains and the names in its certificate are always allowed.
+    #[property("console.hosts", "Additional host names for the console", list = HOST_NAMES)]
     pub hosts: Vec<String>,
-    /// Whether the server sends a chat message about each serious warning, such as a failed server or backup, to all
-    /// administrators who can see the whole server.
+    /// Serious warnings, such as a failed server or backup, go to all administrators who can see the whole server.
     #[property("console.warning_messages", "Send serious warnings as chat messages")]
     #[default(true)]
     pub sends_warnings: bool,
@@ -309,7 +307,7 @@ fn actor(session: &ConsoleSession, from: IpAddr) -> Option<Actor> {
 }
 
 pub(crate) const HOST_NAMES: Check = Check {
-    allowed: StaticText("host names without a port, as \"console.example.org\""),
+    allowed: StaticText("host names without a port, such as \"console.example.org\""),
     is_allowed: |text| {
         let is_name_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
         (1..=253).contains(&text.len()) && text.bytes().all(is_name_byte)

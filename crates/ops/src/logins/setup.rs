@@ -205,8 +205,8 @@ impl Setup {
             }
             if !leaves_accounts && self.count_accounts().await? > 0 {
                 return Err(OpsError::Refused(text!(
-                    "the new database would not have the accounts of the present one: export them, or confirm that they \
-                     stay behind"
+                    "the accounts in the current database will not be copied to the new database: export them, or \
+                     confirm that you want to leave them behind"
                 )));
             }
         }

@@ -37,28 +37,28 @@ const CALLER: &str = "Openfire API";
 /// Settings of the REST paths of Openfire.
 #[derive(Debug, Clone, Properties)]
 pub struct OpenfireApiSettings {
-    /// Whether programs that were written for Openfire's plugin REST API can use its paths, /plugins/restapi/v1, at the
-    /// address of the console.
-    #[property("openfire_api.enabled", "Offer the REST paths of Openfire")]
+    /// Programs written for Openfire's REST API plugin can use /plugins/restapi/v1 at the console's address.
+    #[property("openfire_api.enabled", "Enable the Openfire REST API")]
     pub is_enabled: bool,
-    /// With secret, a program sends the secret key, and has all rights. With basic, it sends the name and the password of an
-    /// administrator who has no second factor, and has that role.
+    /// With the secret key (secret), a program has all rights. With the name and password of an administrator (basic),
+    /// it has that administrator's role. The administrator must not have a second factor.
     #[property("openfire_api.authentication", "Programs for Openfire log in with")]
     #[default(Authentication::Secret)]
     pub authentication: Authentication,
-    /// The whole value of the header Authorization. Whoever has it can do everything that an owner can.
-    #[property("openfire_api.secret", "Secret key for the REST paths of Openfire", text = LINE)]
+    /// Programs send this key as the entire Authorization header. Anyone who has the key can do everything an owner
+    /// can.
+    #[property("openfire_api.secret", "Secret key for the Openfire REST API", text = LINE)]
     pub secret: String,
-    /// Openfire has one domain, so its paths name none. Empty: the first host.
-    #[property("openfire_api.host", "Host for the REST paths of Openfire", text = LINE)]
+    /// Openfire has only one domain, so its API paths do not include a host. Empty: the first host.
+    #[property("openfire_api.host", "Host for the Openfire REST API", text = LINE)]
     pub host: String,
-    /// Networks that may use these paths. Empty: all that may use the console.
-    #[property("openfire_api.allowed", "Networks that may use the REST paths of Openfire", list = Network::CHECK)]
+    /// Empty: all networks that may use the console.
+    #[property("openfire_api.allowed", "Networks that may use the Openfire REST API", list = Network::CHECK)]
     pub allowed: Vec<Network>,
 }
 
 const LINE: Check = Check {
-    allowed: StaticText("texts of one line, with up to 200 characters"),
+    allowed: StaticText("single lines of up to 200 characters"),
     is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
 };
 

@@ -48,7 +48,7 @@ impl Page {
             limit @ 1..=PAGE_MAX => Ok(limit),
             limit => Err(OpsError::Malformed {
                 field: "limit",
-                why: text!("A page has 1 to {max} entries, not {limit}.", max = PAGE_MAX),
+                why: text!("The page size must be from 1 to {max}, not {limit}.", max = PAGE_MAX),
             }),
         }
     }

@@ -99,7 +99,7 @@ impl From<RequestError> for OpsError {
     fn from(error: RequestError) -> Self {
         Self::Refused(match error {
             RequestError::Refused(error) => Text::untranslated(error_text(&error)),
-            RequestError::Timeout | RequestError::TooMany => text!("the room does not answer: try again later"),
+            RequestError::Timeout | RequestError::TooMany => text!("the room is not responding: try again later"),
         })
     }
 }

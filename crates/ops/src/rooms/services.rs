@@ -165,7 +165,7 @@ impl Operation for RemoveRoomService {
         let (host, rooms) = (cx.host_details(&self.host).await?, cx.storage.rooms());
         let domain = format!("{}.{}", self.subdomain, host.domain);
         if !host.room_services.iter().any(|it| it.subdomain == self.subdomain) {
-            let why = text!("{domain} is not a further service for chat rooms");
+            let why = text!("{domain} is not an additional chat room service");
             return Err(OpsError::invalid("subdomain", why));
         }
         let service = RoomService {
@@ -193,7 +193,9 @@ async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), Ops
     let domain = format!("{subdomain}.{}", host.domain);
     let is_normalised = Jid::from_parts(None, &domain, None).is_ok_and(|jid| jid.as_str() == domain);
     if subdomain.is_empty() || subdomain.len() > 63 || subdomain.contains('.') || !is_normalised {
-        return invalid(text!("a subdomain has up to 63 small letters, digits and hyphens"));
+        return invalid(text!(
+            "a subdomain can have up to 63 lowercase letters, digits and hyphens"
+        ));
     }
     let hosts = cx.storage.hosts().list().await?;
     let has_it = |other: &Host| other.domain == domain || domains_of(cx, other).any(|(known, _)| known == domain);
@@ -210,7 +212,7 @@ async fn check_new(cx: Call<'_>, host: &Host, subdomain: &str) -> Result<(), Ops
     }
     if host.room_services.len() >= SERVICES_MAX {
         return invalid(text!(
-            "a host can have {max} further services for chat rooms",
+            "a host can have at most {max} additional chat room services",
             max = SERVICES_MAX
         ));
     }

@@ -58,8 +58,7 @@ pub struct SelfServiceSettings {
     #[property("http.account_page", "Offer a page for users")]
     #[default(true)]
     pub is_enabled: bool,
-    /// Whether users who have forgotten their password can get a link by mail, at the address in their vCard. It needs a
-    /// mail server, and never applies to administrators.
+    /// Users get a link at the email address in their vCard. Requires a mail server. Never applies to administrators.
     #[property("passwords.reset_by_mail", "Users can reset a forgotten password")]
     #[default(true)]
     pub allows_reset: bool,
@@ -151,7 +150,7 @@ impl SelfService {
         // One text for all names: only some of them depend on the source that is away.
         let account = account.ok_or_else(|| match self.services.sources.has_outage(&host) {
             true => OpsError::Refused(text!(
-                "the address or the password is wrong, or the server of your organisation does not answer now"
+                "the address or the password is wrong, or your organisation's server is not responding"
             )),
             false => OpsError::Refused(text!("the address or the password is wrong")),
         })?;

@@ -96,7 +96,7 @@ impl SelfService {
         from: IpAddr,
     ) -> Result<(), OpsError> {
         if !address.is_empty() && !mail::is_mail_address(address) {
-            return Err(OpsError::Field(text!("this is not a mail address")));
+            return Err(OpsError::Field(text!("this is not an email address")));
         }
         self.confirm(user, password, from).await?;
         let change = |fields| VcardFields {
@@ -166,7 +166,7 @@ impl SelfService {
             return Ok(Some(false));
         };
         let allowed = self.reset_mails.try_spend(&(), MAIL_RATE, Instant::now(), 1);
-        allowed.map_err(|_| OpsError::Refused(text!("too many such mails were sent")))?;
+        allowed.map_err(|_| OpsError::Refused(text!("too many password reset emails have been sent")))?;
         self.services
             .call(&Actor::server(), MailResetLink { found, to })
             .await?;

@@ -39,7 +39,7 @@ impl Operation for ShowDatabase {
 pub struct DatabaseSettings {
     /// Database statements that take at least this many milliseconds, including the wait for a connection, are listed
     /// as slow on the console's database page.
-    #[property("database.slow_statement_ms", "Database statements are slow after", range = 1..=60_000)]
+    #[property("database.slow_statement_ms", "Database statements count as slow after", range = 1..=60_000)]
     #[default(500)]
     pub slow_statement_ms: u32,
 }

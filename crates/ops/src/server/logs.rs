@@ -244,7 +244,7 @@ impl Operation for SetLogLevel {
         }
         if level.is_some() && !(1..=LEVEL_MINUTES_MAX).contains(&minutes) {
             return Err(OpsError::Field(text!(
-                "the time must be a number of minutes from 1 to {max}",
+                "the duration must be from 1 to {max} minutes",
                 max = LEVEL_MINUTES_MAX
             )));
         }

@@ -398,13 +398,16 @@ impl Warning {
             subject: text!("server {name}"),
             message: match server.silent_since {
                 Some(since) => text!("silent since {since}", since = time(since)),
-                None => text!("cut off from the cluster: it serves no clients"),
+                None => text!("cut off from the cluster and not serving clients"),
             },
             advice: Some(match server.silent_since {
                 Some(_) => {
-                    text!("start it again; if it will not come back, remove it from the list (hearth cluster remove)")
+                    text!(
+                        "restart the server; if it is gone for good, remove it from the list (hearth cluster \
+                         remove)"
+                    )
                 }
-                None => text!("check its connections to the database and to the other servers"),
+                None => text!("check the server's connections to the database and to the other servers"),
             }),
         }
     }

@@ -108,7 +108,7 @@ impl Announce {
             _ => {
                 return Err(OpsError::invalid(
                     "",
-                    text!("Name only one of host, node and accounts."),
+                    text!("Specify only one of host, node and accounts."),
                 ));
             }
         };
@@ -169,7 +169,7 @@ fn checked(announcement: Announcement) -> Result<Announcement, OpsError> {
     };
     let body = announcement.body.replace("\r\n", "\n");
     if body.trim().is_empty() {
-        return unusable(text!("the text is empty: write something"));
+        return unusable(text!("the text must not be empty"));
     }
     if body.chars().count() > ANNOUNCEMENT_CHARS_MAX {
         return unusable(text!(
@@ -188,10 +188,13 @@ fn checked(announcement: Announcement) -> Result<Announcement, OpsError> {
     }
     if let Audience::Accounts(accounts) = &announcement.audience {
         if accounts.is_empty() {
-            return unusable(text!("the accounts are missing: name at least one"));
+            return unusable(text!("no accounts were given: enter at least one"));
         }
         if accounts.len() > ANNOUNCED_ACCOUNTS_MAX {
-            return unusable(text!("the accounts are more than {max}", max = ANNOUNCED_ACCOUNTS_MAX));
+            return unusable(text!(
+                "there are more than {max} accounts",
+                max = ANNOUNCED_ACCOUNTS_MAX
+            ));
         }
     }
     Ok(Announcement { body, ..announcement })
@@ -204,7 +207,7 @@ fn bare_jid(account: &str) -> Result<Jid, OpsError> {
         .filter(|jid| jid.is_bare() && jid.local().is_some());
     jid.ok_or_else(|| {
         OpsError::Field(text!(
-            "the accounts contain {account}, which is not an account address: it must look like user@host",
+            "{account} is not an account address: use the form user@host",
             account = quoted(account)
         ))
     })

@@ -101,7 +101,7 @@ impl Operation for InspectSession {
         } = self;
         if minutes == 0 || minutes > INSPECTION_MINUTES_MAX {
             return Err(OpsError::Field(text!(
-                "the time must be a number of minutes from 1 to {max}",
+                "the duration must be from 1 to {max} minutes",
                 max = INSPECTION_MINUTES_MAX
             )));
         }

@@ -130,7 +130,9 @@ impl Operation for TraceMessages {
             None => (now - 24 * HOUR_MICROS, now + HOUR_MICROS / 60),
         };
         if since > now {
-            return Err(OpsError::Field(text!("this time is in the future; give it in UTC")));
+            return Err(OpsError::Field(text!(
+                "this time is in the future; enter the time in UTC"
+            )));
         }
         let query = TraceQuery {
             parties: [address(&self.from)?, address(&self.to)?],
@@ -141,7 +143,7 @@ impl Operation for TraceMessages {
         let found = cx.sessions.find_traces(&query).await?;
         if found.keep_days == 0 {
             return Err(OpsError::Refused(text!(
-                "traces of messages are switched off; set trace.keep_days to record them from now on"
+                "message tracing is off; set trace.keep_days to start recording"
             )));
         }
         let message = |message| MessageTrace::of(message, &query.parties);
@@ -262,13 +264,13 @@ impl TraceOutcome {
     #[must_use]
     pub fn text(self) -> Text {
         match self {
-            Self::Delivered => text!("a device of the recipient has it"),
-            Self::PassedOn => text!("this server has passed it on"),
-            Self::Waiting => text!("it waits on this server"),
-            Self::LeftForLogin => text!("a sleeping device finds it after its next login"),
-            Self::Held => text!("it is held until the recipient accepts the sender"),
-            Self::NotDelivered => text!("it was not delivered"),
-            Self::Unknown => text!("the record does not say where it is"),
+            Self::Delivered => text!("delivered to one of the recipient's devices"),
+            Self::PassedOn => text!("passed on by this server"),
+            Self::Waiting => text!("waiting on this server"),
+            Self::LeftForLogin => text!("a sleeping device will get the message at its next login"),
+            Self::Held => text!("held until the recipient accepts the sender"),
+            Self::NotDelivered => text!("not delivered"),
+            Self::Unknown => text!("the trace does not show where the message is"),
         }
     }
 
@@ -309,44 +311,49 @@ fn describe(found: &FoundStep) -> Text {
         Step::StoredOffline => text!("stored as an offline message, because no device is online"),
         Step::Held => text!("held, because the sender is a stranger to the recipient"),
         Step::Released => text!("released from the held messages"),
-        Step::Waiting => text!("waits for a device that has lost its connection or sleeps"),
+        Step::Waiting => text!("waiting for a device that is disconnected or asleep"),
         Step::Sent => text!("sent to a device"),
         Step::SentAsCarbon if found.is_of_sender => text!("sent as a copy (carbon) to another device of the sender"),
         Step::SentAsCarbon => text!("sent as a copy (carbon) to a device"),
         Step::Acknowledged => text!("acknowledged by the device"),
         Step::Written => text!("written to the connection; this device sends no acknowledgements"),
-        Step::NotAcknowledged => text!("the session has ended or given up waiting, without an acknowledgement"),
+        Step::NotAcknowledged => text!("the session ended or stopped waiting before an acknowledgement arrived"),
         Step::Fetched if found.is_of_sender => text!("fetched from the archive by a device of the sender"),
         Step::Fetched => text!("fetched from the archive by a device"),
         Step::LeftForLogin => text!("left for the next login of the sleeping device, which cannot resume its session"),
-        Step::QueuedForServer => text!("waits for the connection to the recipient's server"),
+        Step::QueuedForServer => text!("waiting for a connection to the recipient's server"),
         Step::SentToServer => text!("sent to the recipient's server"),
         Step::WrittenToServer => text!("sent to the recipient's server, which sends no acknowledgements"),
         Step::AcknowledgedByServer => text!("acknowledged by the recipient's server"),
         Step::SentToComponent => text!("handed to the component"),
-        Step::QueuedForComponent => text!("waits for the connection of the component"),
+        Step::QueuedForComponent => text!("waiting for the component to connect"),
         Step::PassedOnByRoom => {
-            text!("passed on by the room; search for the room and the recipient to see its further way")
+            text!("passed on by the room; search for the room and the recipient to follow it further")
         }
-        Step::Distributed => text!("sent by the room to all who were in it (occupants: {detail})"),
+        Step::Distributed => text!("sent by the room to everyone present (occupants: {detail})"),
         Step::StoredInRoom => text!("stored in the history of the room"),
         Step::Pushed => text!("push notification sent to {detail}"),
         Step::PushAccepted => text!("push notification accepted by {detail}"),
         Step::PushFailed => text!("push notification failed: {detail}"),
-        Step::NoPushService => text!("no push notification: the app has not registered for them"),
+        Step::NoPushService => text!("no push notification: the app has not registered for push"),
         Step::NoPushForKind => text!("no push notification: this kind of message wakes no device"),
-        Step::NoPushAtLimit => text!("no push notification: a limit for notifications is reached"),
+        Step::NoPushAtLimit => text!("no push notification: a notification limit was reached"),
         Step::Refused => text!("refused with the error {detail}"),
-        Step::ErrorReturned => text!("the recipient's side has answered with the error {detail}"),
+        Step::ErrorReturned => text!("the recipient's side returned the error {detail}"),
         Step::BlockedByServer => text!("stopped by the block list of this server"),
         Step::BlockedByRecipient => text!("stopped, because the recipient has blocked the sender"),
         Step::UnknownAccount => text!("stopped, because the recipient's account does not exist"),
-        Step::QuotaFull => text!("stopped, because the recipient's quota for offline messages has no room for it"),
-        Step::InboxFull => text!("not sent to a device, because too much waits for it"),
+        Step::QuotaFull => text!("stopped, because it would exceed the recipient's offline message quota"),
+        Step::InboxFull => text!("not sent to a device, because the device's queue is full"),
         Step::NotStored => {
-            text!("stopped, because no device takes it, and its kind or offline.policy forbids storing it")
+            text!(
+                "stopped, because no device accepts the message, and its type or offline.policy does not allow \
+                 storing it"
+            )
         }
-        Step::RateExceeded => text!("stopped, because the sender or its domain writes too much to strangers"),
+        Step::RateExceeded => {
+            text!("stopped, because the sender or the sender's domain sends too many messages to strangers")
+        }
     }
 }
 
@@ -358,18 +365,15 @@ impl TraceGap {
                 "not-recorded",
                 text!("no server was running, or traces were switched off"),
             ),
-            GapCause::Crash => (
-                "crash",
-                text!("a server has failed before it could store its last steps"),
-            ),
+            GapCause::Crash => ("crash", text!("a server failed before it could store its last steps")),
             GapCause::SilentNode => (
                 "silent-server",
-                text!("a server of the cluster does not answer, or is too old to record steps"),
+                text!("a server in the cluster is not responding, or its version is too old to record steps"),
             ),
-            GapCause::Overflow => ("overflow", text!("the database was too slow for all steps")),
+            GapCause::Overflow => ("overflow", text!("the database was too slow to record all steps")),
             GapCause::OverflowOfStrangers => (
                 "overflow-of-strangers",
-                text!("strangers have sent too much to record; messages of contacts are not affected"),
+                text!("strangers sent too many messages to record; messages from contacts are not affected"),
             ),
             GapCause::OverflowOfRooms => (
                 "overflow-of-rooms",
@@ -377,11 +381,11 @@ impl TraceGap {
             ),
             GapCause::EvictedOfRooms => (
                 "evicted-of-rooms",
-                text!("steps of chat rooms were deleted for lack of space; other messages are not affected"),
+                text!("steps of chat room messages were deleted for lack of space; other messages are not affected"),
             ),
             GapCause::ShareUsed => (
                 "share-used",
-                text!("one of these addresses, or its domain, has caused more steps than are recorded in an hour"),
+                text!("one of these addresses, or its domain, exceeded the hourly limit for recorded steps"),
             ),
             GapCause::Evicted => (
                 "evicted",
@@ -389,7 +393,10 @@ impl TraceGap {
             ),
             GapCause::EvictedOfStrangers => (
                 "evicted-of-strangers",
-                text!("steps of strangers were deleted for lack of space; messages of contacts are not affected"),
+                text!(
+                    "steps of messages from strangers were deleted for lack of space; messages from contacts are \
+                     not affected"
+                ),
             ),
         };
         Self {

@@ -207,7 +207,7 @@ impl SourceChange {
         if self.kind.as_ref().is_some_and(|kind| *kind != source.kind) {
             return Err(OpsError::invalid(
                 "kind",
-                text!("the source {name} has another kind: choose another name"),
+                text!("a source of a different kind is already named {name}: choose another name"),
             ));
         }
         let checked = self
@@ -226,7 +226,7 @@ impl SourceChange {
             return Err(OpsError::invalid(
                 "name",
                 text!(
-                    "the name of a source has up to {max} small letters, digits and hyphens",
+                    "a source name can have up to {max} lowercase letters, digits and hyphens",
                     max = NAME_BYTES_MAX
                 ),
             ));

@@ -410,8 +410,8 @@ async fn imported_rosters_and_block_lists_keep_to_their_quotas() {
     assert_eq!(
         reasons,
         [
-            "the roster, in bytes, is too large: at most 100 are allowed",
-            "the block list, in bytes, is too large: at most 100 are allowed"
+            "the roster, in bytes, is too large: the limit is 100",
+            "the block list, in bytes, is too large: the limit is 100"
         ]
     );
 }

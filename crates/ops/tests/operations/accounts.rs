@@ -49,7 +49,7 @@ async fn account_is_created_once_under_its_prepared_name() {
         )
         .await
         .unwrap_err();
-    assert_eq!(again.to_string(), "there is an account juliet@one.example already");
+    assert_eq!(again.to_string(), "the account juliet@one.example already exists");
     let listed = fixture.call(&local(), page("one.example")).await.unwrap().accounts;
     assert_eq!(
         listed.iter().map(|account| account.jid.as_str()).collect::<Vec<_>>(),

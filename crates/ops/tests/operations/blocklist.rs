@@ -157,9 +157,9 @@ async fn addresses_of_this_server_and_other_texts_are_refused() {
             ("pubsub.example.net", "belongs to this server"),
             ("juliet@localhost", "lock it instead"),
             ("eve@spam.example/phone", "neither an address"),
-            ("COM.", "an ending of domains"),
-            ("co.uk", "an ending of domains"),
-            ("github.io", "an ending of domains"),
+            ("COM.", "a domain suffix"),
+            ("co.uk", "a domain suffix"),
+            ("github.io", "a domain suffix"),
             ("two words", "neither an address"),
             ("", "neither an address"),
         ] {

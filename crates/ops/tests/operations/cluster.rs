@@ -124,7 +124,7 @@ async fn clustering_on_sqlite_is_refused_with_the_reason() {
         .unwrap_err()
         .to_string();
     assert!(
-        refused.contains("SQLite is for one server alone") && refused.contains("set database.url to a PostgreSQL"),
+        refused.contains("SQLite supports only one server") && refused.contains("Set database.url to a PostgreSQL"),
         "{refused}"
     );
     assert_eq!(
@@ -381,9 +381,12 @@ async fn drain_needs_an_unambiguous_server() {
     assert_eq!(drain("2").await.unwrap().name, "chat2");
     assert_eq!(
         drain("1").await.unwrap_err(),
-        "chat1 is not drained: it does not answer"
+        "chat1 cannot be drained: it does not answer"
     );
-    assert_eq!(drain("4").await.unwrap_err(), "twin is not drained: it does not answer");
+    assert_eq!(
+        drain("4").await.unwrap_err(),
+        "twin cannot be drained: it does not answer"
+    );
     assert_eq!(
         fixture
             .call(

@@ -100,19 +100,19 @@ async fn only_a_failed_server_can_be_removed() {
             &without_waiting,
             local(),
             "chat1",
-            "chat1 is not removed: it is this server",
+            "chat1 cannot be removed: it is this server",
         ),
         (
             &without_waiting,
             local(),
             "chat2",
-            "chat2 is not removed: it is a member of the cluster",
+            "chat2 cannot be removed: it is a member of the cluster",
         ),
         (
             &*fixture,
             local(),
             "chat3",
-            "chat3 is not removed: it sent a heartbeat within the last 10 seconds",
+            "chat3 cannot be removed: it sent a heartbeat within the last 10 seconds",
         ),
         (
             &without_waiting,

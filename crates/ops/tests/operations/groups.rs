@@ -447,7 +447,7 @@ async fn audit_entry_shows_a_change_before_the_operation_ends() {
         .collect();
     assert_eq!(
         ends,
-        ["done", "refused: there is a group staff at one.example already", "done"]
+        ["done", "refused: the group staff at one.example already exists", "done"]
     );
     assert!(operations.iter().all(|operation| !operation.is_open()));
 }

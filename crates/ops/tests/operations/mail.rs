@@ -98,7 +98,7 @@ async fn a_link_for_a_new_password_goes_to_the_address_in_the_vcard() {
         )
         .await
         .unwrap_err();
-    assert_eq!(refused.to_string(), "the vCard of a@one.example has no mail address");
+    assert_eq!(refused.to_string(), "the vCard of a@one.example has no email address");
 
     set_address("nobody@home.example").await;
     let refused = fixture
@@ -171,7 +171,7 @@ async fn a_wrong_encryption_is_refused_with_the_name_of_its_setting() {
         });
         let refused = mailer.send(&["a@home.example".to_owned()], "Test", "x").await;
         let refused = refused.unwrap_err().to_string();
-        assert!(refused.contains("see mail.encryption"), "{refused}");
+        assert!(refused.contains("check the encryption and port"), "{refused}");
     }
 }
 

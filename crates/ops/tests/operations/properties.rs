@@ -190,12 +190,12 @@ async fn property_names_and_values_are_checked() {
         (
             "sm.resume_secs",
             "601",
-            "sm.resume_secs = \"601\" is not allowed: allowed are whole numbers from 0 to 600",
+            "sm.resume_secs = \"601\" is not allowed (expected: whole numbers from 0 to 600)",
         ),
         (
             "registration.enabled",
             "yes",
-            "registration.enabled = \"yes\" is not allowed: allowed are true and false",
+            "registration.enabled = \"yes\" is not allowed (expected: true and false)",
         ),
         (
             "sm.resume_sec",

@@ -135,7 +135,7 @@ async fn an_imported_account_has_a_password_or_keys() {
         .unwrap();
     assert_eq!(imported.created, 1);
     let reason = imported.refused[0].reason.to_string();
-    assert_eq!(reason, "a password and keys: give only one of them");
+    assert_eq!(reason, "both a password and keys were given: use only one of them");
 }
 
 #[tokio::test]
@@ -172,7 +172,7 @@ async fn invalid_records_are_reported_and_the_others_imported() {
     let expected = [
         "this server has no host three.example; its hosts are one.example, two.example",
         "\"a\" is not an account address: it must look like user@host",
-        "neither a password nor keys",
+        "no password or keys were given",
         "a key has the wrong length for its mechanism",
         "a key or salt is not base64",
     ];

@@ -241,7 +241,7 @@ async fn a_failed_server_is_a_warning() {
     let found = services.call(&local(), ReadWarnings).await.unwrap().warnings;
     assert_eq!((found.len(), found[0].server()), (1, Some("chat2")));
     let (_, text) = shown(&services, &local()).await.remove(0);
-    assert_eq!(text, "server chat2: cut off from the cluster: it serves no clients");
+    assert_eq!(text, "server chat2: cut off from the cluster and not serving clients");
 }
 
 #[tokio::test]

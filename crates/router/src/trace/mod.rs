@@ -34,14 +34,13 @@ pub(crate) use writer::Writer;
 /// Settings of traces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Properties)]
 pub struct TraceSettings {
-    /// Days for which the way of each message is kept, without its text. 0 records nothing, and deletes what was
-    /// recorded.
-    #[property("trace.keep_days", "Traces of messages are kept for", range = 0..=90)]
+    /// A trace records the path of a message, but not its text. 0 turns tracing off and deletes existing traces.
+    #[property("trace.keep_days", "Keep message traces for", range = 0..=90)]
     #[default(3)]
     pub keep_days: u32,
-    /// Space in the database for the traces of messages, in bytes. A message takes about 300. Above it, the oldest are
-    /// deleted. Strangers and chat rooms have a quarter of it each.
-    #[property("trace.max_bytes", "Space for traces of messages", range = 1 << 24..=1 << 40)]
+    /// Each message takes about 300 bytes in the database. Above this limit, the oldest traces are deleted. Strangers
+    /// and chat rooms each get a quarter of the space.
+    #[property("trace.max_bytes", "Space for message traces", range = 1 << 24..=1 << 40)]
     #[default(512 << 20)]
     pub max_bytes: u64,
 }

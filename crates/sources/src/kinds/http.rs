@@ -29,13 +29,13 @@ pub(super) const KIND: Kind = Kind {
 
 #[derive(Properties)]
 struct Settings {
-    /// Hearth posts its questions to this address, as JSON.
+    /// Hearth posts its requests to this address as JSON.
     #[property("url", "Address of the service", text = URL)]
     url: String,
-    /// Hearth sends it in the header Authorization, after the word Bearer.
+    /// Sent as a Bearer token in the Authorization header.
     #[property("token", "Secret for the service", text = TEXT)]
     token: String,
-    /// Whether the service answers the action list. Without it, people get their accounts with their first login or
+    /// Turn this on if the service supports the list action. Otherwise, accounts are created at the first login or
     /// message.
     #[property("lists_users", "The service lists all people")]
     lists_users: bool,
@@ -95,7 +95,9 @@ impl AccountSource for Http {
         Ok(match user.result {
             Verdict::Accepted => Answer::Accepted(Box::new(user.into_person(name))),
             Verdict::Wrong if password.is_none() => {
-                return Err(text!("the service answers \"wrong\" to a lookup, which has no password").into());
+                return Err(
+                    text!("the service answered \"wrong\" to a lookup request, which contains no password").into(),
+                );
             }
             Verdict::Wrong => Answer::Wrong,
             Verdict::Disabled => Answer::Disabled,

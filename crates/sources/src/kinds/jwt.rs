@@ -14,7 +14,7 @@ use crate::{
 
 pub(super) const KIND: Kind = Kind {
     name: "jwt",
-    label: StaticText("Tokens of an issuer (JWT)"),
+    label: StaticText("Tokens from an issuer (JWT)"),
     checks_passwords: false,
     comes_first: false,
     main_settings: 5,
@@ -25,11 +25,11 @@ pub(super) const KIND: Kind = Kind {
 #[derive(Properties)]
 #[allow(rustdoc::bare_urls, reason = "the comments are texts of a form")]
 struct Settings {
-    /// The claim iss of the tokens, such as https://app.example.org. Its keys are found at this address, by OpenID
-    /// Connect Discovery.
+    /// The iss claim of the tokens, such as https://app.example.org. The issuer's keys are found at this address
+    /// through OpenID Connect Discovery.
     #[property("issuer", "Issuer", text = TEXT)]
     issuer: String,
-    /// The claim aud must have this value, so that tokens for other services do not count.
+    /// The aud claim must have this value, so that tokens for other services are refused.
     #[property("audience", "Audience", text = TEXT)]
     audience: String,
     /// For an issuer without discovery.
@@ -38,12 +38,12 @@ struct Settings {
     /// For an issuer without public keys, which signs with HS256, HS384 or HS512.
     #[property("secret", "Shared secret", text = SECRET)]
     secret: String,
-    /// People must not be able to change its value themselves.
-    #[property("name_claim", "Claim with the name of the account", text = TEXT)]
+    /// Choose a claim that users cannot change themselves.
+    #[property("name_claim", "Account name claim", text = TEXT)]
     #[default("sub".to_owned())]
     name_claim: String,
-    /// Most apps prefer SCRAM, with which a token cannot be the password. Turn this off if yours choose PLAIN or
-    /// OAUTHBEARER themselves.
+    /// Most apps prefer SCRAM, which cannot use a token as the password. Turn this off if your apps choose PLAIN or
+    /// OAUTHBEARER on their own.
     #[property("hide_scram", "Do not offer SCRAM at this host")]
     #[default(true)]
     hides_scram: bool,
@@ -53,7 +53,7 @@ struct Settings {
 
 /// RFC 7518 §3.2. With one token, anybody can try to guess the secret.
 const SECRET: Check = Check {
-    allowed: StaticText("random texts of at least 32 characters"),
+    allowed: StaticText("random strings of at least 32 characters"),
     is_allowed: |text| text.is_empty() || text.len() >= 32,
 };
 

@@ -34,39 +34,40 @@ struct Settings {
     /// The name under which Hearth is registered at the provider.
     #[property("client_id", "Client ID", text = TEXT)]
     client_id: String,
-    /// The provider gives it with the client ID.
+    /// You get this from the provider together with the client ID.
     #[property("client_secret", "Client secret", text = TEXT)]
     client_secret: String,
     /// The login pages say "Log in with" and this name. Empty: the host name of the provider.
     #[property("label", "Name on the button", text = TEXT)]
     label: String,
-    /// People must not be able to change its value themselves.
-    #[property("name_claim", "Claim with the name of the account", text = TEXT)]
+    /// Choose a claim that users cannot change themselves.
+    #[property("name_claim", "Account name claim", text = TEXT)]
     #[default("preferred_username".to_owned())]
     name_claim: String,
     /// Such as groups, or realm_access.roles with Keycloak.
-    #[property("roles_claim", "Claim with the roles", text = TEXT)]
+    #[property("roles_claim", "Roles claim", text = TEXT)]
     #[default("groups".to_owned())]
     roles_claim: String,
-    /// People with one of these values in the claim with the roles may do everything in the console.
-    #[property("owners", "Roles of owners", list = TEXT)]
+    /// People with one of these values in the roles claim can do everything in the console.
+    #[property("owners", "Roles for owners", list = TEXT)]
     owners: Vec<String>,
     /// People with one of these values administer this host.
-    #[property("host_administrators", "Roles of administrators of this host", list = TEXT)]
+    #[property("host_administrators", "Roles for administrators of this host", list = TEXT)]
     host_administrators: Vec<String>,
     /// People with one of these values can see everything in the console, and change nothing.
-    #[property("readers", "Roles of read-only administrators", list = TEXT)]
+    #[property("readers", "Roles for read-only administrators", list = TEXT)]
     readers: Vec<String>,
-    /// With offline_access, Hearth can ask later whether the provider still has a person.
+    /// With offline_access, Hearth can check later whether a person still exists at the provider.
     #[property("scopes", "Scopes", text = TEXT)]
     #[default("openid profile email offline_access".to_owned())]
     scopes: String,
     /// They are added to the address of the provider's login page. Many providers grant offline_access only with
     /// prompt=consent.
-    #[property("parameters", "Further parameters", text = TEXT)]
+    #[property("parameters", "Additional parameters", text = TEXT)]
     #[default("prompt=consent".to_owned())]
     parameters: String,
-    /// Apps can log in with access tokens of this provider whose claim aud has this value (XEP-0493). Empty: they cannot.
+    /// Apps can log in with this provider's access tokens if the aud claim has this value (XEP-0493). Empty: access
+    /// tokens are not accepted.
     #[property("audience", "Audience", text = TEXT)]
     audience: String,
     #[properties]
@@ -150,14 +151,15 @@ impl Provider {
             ("code_verifier", &verifier),
         ];
         let tokens = self.request_tokens(&form).await?;
-        let tokens = tokens.ok_or_else(|| SourceError::Entry(text!("the provider refuses the code of this login")))?;
+        let tokens =
+            tokens.ok_or_else(|| SourceError::Entry(text!("the provider rejected the code for this login")))?;
         let Some(id_token) = &tokens.id_token else {
-            return Err(text!("the provider has sent no ID token: is openid among the scopes?").into());
+            return Err(text!("the provider sent no ID token: check that the scopes include openid").into());
         };
         let claims = self.claims(&tokens).await?;
         if Claims::unverified(id_token).text("nonce") != attempt.derived("nonce") {
             return Err(SourceError::Entry(text!(
-                "the answer of the provider belongs to another login"
+                "the provider's response belongs to a different login"
             )));
         }
         Ok((claims, tokens))
@@ -191,7 +193,7 @@ impl Provider {
         });
         if is_foreign {
             return Err(SourceError::Entry(text!(
-                "the answer of the provider belongs to another login"
+                "the provider's response belongs to a different login"
             )));
         }
         // COMPAT(Keycloak, 26): only the access token has the roles. It needs no check, because it came from the provider.
@@ -243,7 +245,11 @@ impl Provider {
         match refusal.as_ref().map(|refusal| refusal.text("error")) {
             None | Some("") => Ok(Some(reply.success()?)),
             Some("invalid_grant") => Ok(None),
-            Some("invalid_client" | "unauthorized_client") => Err(text!("the provider refuses this server: check client_id and client_secret, and that it may use refresh tokens").into()),
+            Some("invalid_client" | "unauthorized_client") => Err(text!(
+                "the provider rejects this server: check client_id and client_secret, and that the client may \
+                 use refresh tokens"
+            )
+            .into()),
             Some(error) => {
                 let details = refusal.as_ref().map_or("", |refusal| refusal.text("error_description"));
                 let error = crate::vcard::clean(if details.is_empty() { error } else { details });

@@ -29,12 +29,12 @@ struct Settings {
     /// Such as postgres://reader@db.example.org/shop, mysql://reader@db.example.org/shop or sqlite:/srv/shop.db.
     #[property("url", "Address of the database", text = URL)]
     url: String,
-    /// The password of the user in the address. That user needs only the right to read.
+    /// The password of the user named in the address. That user needs only read access.
     #[property("password", "Password for the database", text = TEXT)]
     password: String,
-    /// Returns the stored password of the name ?, as in SELECT password FROM users WHERE name = ?. A further column with
-    /// the name disabled can keep the person out. One with the name login has the name as it is stored; without it, MySQL
-    /// also accepts zoe for zoë.
+    /// Returns the stored password, with ? standing for the name: SELECT password FROM users WHERE name = ?. An
+    /// optional column named disabled can stop the person from logging in. An optional column named login returns the
+    /// name as stored; without this column, MySQL also accepts zoe for zoë.
     #[property("password_query", "Query for the password", text = TEXT, lines)]
     password_query: String,
     /// With auto, the stored hash must name its method: bcrypt, Argon2, PBKDF2 or SHA-crypt. Several types are applied
@@ -42,14 +42,14 @@ struct Settings {
     #[property("password_type", "Type of the stored passwords", list = password_hash::TYPE)]
     #[default(vec!["auto".to_owned()])]
     password_type: Vec<String>,
-    /// Returns all names, as in SELECT name FROM users. Without it, people get their accounts with their first login or
-    /// message.
+    /// For example, SELECT name FROM users. Without this query, accounts are created at the first login or message.
     #[property("users_query", "Query for all names", text = TEXT, lines)]
     users_query: String,
-    /// Returns the full name and the email address of the name ?, in this order.
+    /// Returns the full name and the email address, in this order. Use ? for the account name.
     #[property("profile_query", "Query for the profile", text = TEXT, lines)]
     profile_query: String,
-    /// Returns the groups of the name ?, one in each row. Members of a group see each other in their rosters.
+    /// Returns a person's groups, one per row. Use ? for the account name. Members of a group see each other in their
+    /// rosters.
     #[property("groups_query", "Query for the groups", text = TEXT, lines)]
     groups_query: String,
 }
@@ -81,9 +81,7 @@ fn open(values: &Values, _: Network) -> Opened {
         &settings.groups_query,
     ] {
         if !query.is_empty() && !query.replace("'?'", "").contains('?') {
-            return Err(text!(
-                "this query needs a ? without quotes in the place of the name: {query}"
-            ));
+            return Err(text!("this query needs an unquoted ? in place of the name: {query}"));
         }
     }
     Ok(Box::new(Sql {

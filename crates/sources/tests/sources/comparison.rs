@@ -39,7 +39,7 @@ async fn a_list_that_is_cut_short_ends_only_the_access_of_those_who_have_left() 
     staff.set("cleo", None);
     staff.state.lock().list_max = Some(1);
     let report = world.sources.compare(HOST, "staff").await;
-    assert_eq!(problems(&report), "its list is not complete: size limit");
+    assert_eq!(problems(&report), "the source's list is incomplete: size limit");
     assert_eq!(world.people_of("staff").await, ["ann", "dan"]);
     assert_eq!(world.groups_of("dan").await, ["group of dan"]);
     assert!(world.groups_of("ben").await.is_empty());
@@ -61,7 +61,7 @@ async fn a_source_that_suddenly_has_nobody_logs_nobody_out() {
     names.iter().for_each(|name| staff.remove(name));
     assert_has(
         &problems(&world.sources.compare(HOST, "staff").await),
-        "it has nobody who may log in",
+        "the source lists nobody who may log in",
     );
     assert_eq!(world.people_of("staff").await, names);
     world.check("a", "secret", Err(REFUSED)).await;
@@ -88,7 +88,7 @@ async fn the_report_names_who_was_left_out_and_why() {
     for (name, why) in [
         ("Twin", "several entries would have the address twin@hearth.test"),
         ("twin", "several entries"),
-        ("space", "cannot be a part of a chat address"),
+        ("space", "cannot be used in a chat address"),
         ("gone", "disabled"),
         ("admins", "is not from this source"),
     ] {

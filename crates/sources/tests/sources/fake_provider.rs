@@ -47,7 +47,7 @@ pub(crate) struct Key {
 /// Makes a token from the key of the issuer and from correct claims.
 pub(crate) type Forge = fn(&Key, Value) -> String;
 
-const NO_SIGNATURE: &str = "the token has no signature of its issuer";
+const NO_SIGNATURE: &str = "the token is not signed by its issuer";
 const UNSUPPORTED: &str = "the token is not signed in a supported way";
 
 /// Bad tokens, with their errors.

@@ -47,8 +47,8 @@ pub(crate) const FAULTS: [(Fault, &str); 8] = [
     (Fault::Array, "is not the expected JSON"),
     (Fault::NotHttp, "no complete response"),
     (Fault::Closed, "no complete response"),
-    (Fault::Error, "answers with the status 500"),
-    (Fault::Redirect, "answers with the status 307"),
+    (Fault::Error, "returned status 500"),
+    (Fault::Redirect, "returned status 307"),
 ];
 
 impl FakeWeb {

@@ -69,7 +69,7 @@ async fn a_login_brings_profile_and_groups() {
 #[tokio::test]
 async fn bad_inputs_log_nobody_in() {
     let (world, web) = start(|question| service(&question)).await;
-    let nobody = "has nobody with this name";
+    let nobody = "this name was not found in the source";
     for (name, password, condition, for_operator) in [
         ("juliet", "wrong", REFUSED, "wrong password"),
         ("juliet", "", MALFORMED, "wrong password"),

@@ -57,7 +57,11 @@ async fn bad_inputs_log_nobody_in() {
         }
         careless(request)
     });
-    let (world, config, nobody) = (World::new().await, config(&url.await, &[]), "has nobody with this name");
+    let (world, config, nobody) = (
+        World::new().await,
+        config(&url.await, &[]),
+        "this name was not found in the source",
+    );
     world.configure(&config);
     for (name, password, condition, for_operator) in [
         ("ann", "wrong", REFUSED, "wrong password"),

@@ -119,7 +119,7 @@ async fn no_source_takes_the_account_of_an_administrator() {
         let report = world.compare("shop").await;
         assert_has(
             &left_out(&report, "romeo"),
-            password.map_or("disabled", |_| "an administrator has this name"),
+            password.map_or("disabled", |_| "this name belongs to an administrator"),
         );
         world.check("romeo", "shopping", Err(REFUSED)).await;
         world.check("romeo", PASSWORD, Ok("romeo")).await;
@@ -212,7 +212,7 @@ async fn an_administrator_stays_with_their_source_and_after_its_removal() {
     shop.set("boss", Some("evil"));
     assert_has(
         &left_out(&world.compare("shop").await, "boss"),
-        "an administrator has this name",
+        "this name belongs to an administrator",
     );
     world.check("boss", "evil", Err(REFUSED)).await;
 

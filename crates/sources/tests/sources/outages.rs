@@ -31,7 +31,7 @@ async fn no_answer_never_counts_as_a_wrong_password() {
     let warnings = world.sources.warnings().await;
     assert_has(
         &warnings[0].0.to_string(),
-        "the source staff of hearth.test does not answer: the cable is cut",
+        "the source staff of hearth.test is not responding: the cable is cut",
     );
 
     staff.state.lock().is_away = false;

@@ -11,7 +11,7 @@ use crate::{
     world::{HOST, PASSWORD, World, assert_has, problems},
 };
 
-const OTHER_LOGIN: &str = "belongs to another login";
+const OTHER_LOGIN: &str = "belongs to a different login";
 
 pub(crate) async fn start(settings: &[(&str, &str)]) -> (World, FakeProvider) {
     let (world, provider) = (World::new().await, FakeProvider::start().await);
@@ -109,8 +109,8 @@ async fn a_code_works_once_and_only_for_its_browser() {
         (&own, code.to_owned(), OTHER_LOGIN),
         (&own, format!("{code}&state="), OTHER_LOGIN),
         (&own, format!("{query}&iss=https://evil.example"), OTHER_LOGIN),
-        (&own, format!("{foreign_code}&{state}"), "refuses the code"),
-        (&own, format!("code=x%26code%3Dcode0&{state}"), "refuses the code"),
+        (&own, format!("{foreign_code}&{state}"), "rejected the code"),
+        (&own, format!("code=x%26code%3Dcode0&{state}"), "rejected the code"),
         (
             &own,
             format!("error=access_denied&{state}"),
@@ -155,11 +155,11 @@ async fn nobody_gets_the_account_of_somebody_else() {
     provider.change_person(json!({"groups": ["chat"]}));
     provider.sign_on(&world).await.unwrap();
     for (name, error) in [
-        ("Juliet", "another person has had this name"),
+        ("Juliet", "this name used to belong to someone else"),
         ("romeo", "belongs to the source local"),
         ("romeo@hearth.test", "belongs to the source local"),
-        ("romeo ", "cannot be a part of a chat address"),
-        ("", "has not sent the claim preferred_username"),
+        ("romeo ", "cannot be used in a chat address"),
+        ("", "did not send the account name claim preferred_username"),
     ] {
         provider.change_person(json!({"sub": "id-2", "preferred_username": name}));
         assert_has(&provider.sign_on(&world).await.expect_err(name), error);
@@ -177,7 +177,7 @@ async fn a_provider_can_serve_the_accounts_of_another_source() {
     provider.change_person(json!({"sub": "id-2"}));
     assert_has(
         &provider.sign_on(&world).await.unwrap_err(),
-        "another person has had this name",
+        "this name used to belong to someone else",
     );
 }
 

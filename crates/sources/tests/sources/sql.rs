@@ -118,12 +118,12 @@ async fn people_profiles_and_groups_follow_the_tables(shop: Shop) {
     let wrong = shop.config(&[("password_query", "SELECT hash FROM users WHERE mail = ?")]);
     let report = world.sources.test(&wrong, "sql", "", None).await;
     assert_has(&left_out(&report, "ann"), "password_query does not find");
-    assert_has(&problems(&report), "it has nobody who may log in");
+    assert_has(&problems(&report), "the source lists nobody who may log in");
 
     let wrong = shop.config(&[("password_query", "SELECT name, hash FROM users WHERE name = ?")]);
     assert_has(
         &problems(&world.sources.test(&wrong, "sql", "", None).await),
-        "is it the first column",
+        "it is in the first column",
     );
 
     let token = world.fast_token(&ann).await.unwrap();
@@ -141,7 +141,7 @@ async fn people_profiles_and_groups_follow_the_tables(shop: Shop) {
 }
 
 async fn bad_inputs_log_nobody_in(shop: Shop) {
-    let (world, nobody) = (&shop.world, "has nobody with this name");
+    let (world, nobody) = (&shop.world, "this name was not found in the source");
     for (name, password, condition, for_operator) in [
         ("ann", "wrong", REFUSED, "wrong password"),
         ("ann", "", MALFORMED, "wrong password"),
@@ -154,12 +154,12 @@ async fn bad_inputs_log_nobody_in(shop: Shop) {
         ("a%", SECRET, REFUSED, nobody),
         ("änn", SECRET, REFUSED, nobody),
         ("zoe", SECRET, REFUSED, nobody),
-        ("ann ", SECRET, REFUSED, "cannot be a part of a chat address"),
+        ("ann ", SECRET, REFUSED, "cannot be used in a chat address"),
         ("banned", SECRET, REFUSED, "disabled"),
         ("unset", "null", REFUSED, "wrong password"),
         ("romeo", SECRET, REFUSED, "belongs to the source local"),
         ("twin", SECRET, NO_ANSWER, "several entries"),
-        ("damaged", "secret", NO_ANSWER, "is password_type right?"),
+        ("damaged", "secret", NO_ANSWER, "password_type is correct"),
     ] {
         world.check(name, password, Err(condition)).await;
         let report = world.sources.test(&shop.config(&[]), "sql", name, Some(password)).await;
@@ -187,7 +187,7 @@ async fn bad_queries_log_nobody_in(shop: Shop) {
         (
             "DELETE FROM users WHERE name = ? RETURNING hash".to_owned(),
             "15",
-            "the query has failed",
+            "the query failed",
         ),
         (select(slow), "1", "within 1 s"),
     ] {
@@ -228,8 +228,12 @@ async fn a_server_that_is_no_database_logs_nobody_in() {
 async fn dangerous_settings_are_refused() {
     let world = World::new().await;
     for (url, query, error) in [
-        ("sqlite:shop.db", "SELECT hash FROM users", "needs a ?"),
-        ("sqlite:shop.db", "SELECT hash FROM users WHERE name = '?'", "needs a ?"),
+        ("sqlite:shop.db", "SELECT hash FROM users", "needs an unquoted ?"),
+        (
+            "sqlite:shop.db",
+            "SELECT hash FROM users WHERE name = '?'",
+            "needs an unquoted ?",
+        ),
         ("postgres://me:hush@db/shop", "SELECT ?", "without a password"),
     ] {
         let checked = world

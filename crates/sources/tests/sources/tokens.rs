@@ -58,7 +58,7 @@ async fn bad_tokens_log_nobody_in() {
         (
             "no name",
             |key, claims| key.sign(&with(claims, json!({"sub": ""}))),
-            "has not sent the claim sub",
+            "did not send the account name claim sub",
         ),
         (
             "other scope",
@@ -150,7 +150,7 @@ async fn bad_answers_of_the_issuer_log_nobody_in() {
     issuer.web.set_fault("", None);
     let other_name = issuer.jwt(&[("issuer", &format!("{}/", issuer.web.url))]);
     let report = world.sources.test(&[other_name], "jwt", "", None).await;
-    assert_has(&problems(&report), "the issuer calls itself");
+    assert_has(&problems(&report), "the issuer identifies itself");
     assert!(world.people_of("jwt").await.is_empty());
 }
 
@@ -166,7 +166,7 @@ async fn a_new_key_works_at_once_and_a_withdrawn_one_ends() {
 
     issuer.state.lock().keys = vec![next.public()];
     world.compare("jwt").await;
-    world.check("juliet", &old, Err("no signature of its issuer")).await;
+    world.check("juliet", &old, Err("not signed by its issuer")).await;
 
     issuer.web.set_fault(DISCOVERY, Some(Fault::Closed));
     assert_has(
@@ -182,9 +182,9 @@ async fn a_shared_secret_needs_no_server() {
     let (world, issuer) = start(&[("secret", SECRET)]).await;
     let claims = issuer.claims("juliet");
     for (case, token, expected) in [
-        ("other secret", hmac_token(&[b'x'; 32], &claims), Err("no signature")),
-        ("empty secret", hmac_token(b"", &claims), Err("no signature")),
-        ("key pair", issuer.key.sign(&claims), Err("no signature")),
+        ("other secret", hmac_token(&[b'x'; 32], &claims), Err("not signed")),
+        ("empty secret", hmac_token(b"", &claims), Err("not signed")),
+        ("key pair", issuer.key.sign(&claims), Err("not signed")),
         ("correct", hmac_token(SECRET.as_bytes(), &claims), Ok("juliet")),
     ] {
         check(&world, "juliet", &token, expected, case).await;
@@ -204,7 +204,7 @@ async fn an_email_address_is_a_name_only_if_it_is_verified_and_stays_with_its_pe
             "kim@corp.example",
             true,
             "kim",
-            Err("another person has had this name"),
+            Err("this name used to belong to someone else"),
         ),
         (
             "2",
@@ -225,6 +225,13 @@ async fn two_subjects_never_share_an_account() {
     check(&world, "kim", &provider.token("kim", json!({})), Ok("kim"), "first").await;
     for subject in ["KIM", "ｋｉｍ", "kim@hearth.test"] {
         let token = provider.token(subject, json!({}));
-        check(&world, "kim", &token, Err("another person has had this name"), subject).await;
+        check(
+            &world,
+            "kim",
+            &token,
+            Err("this name used to belong to someone else"),
+            subject,
+        )
+        .await;
     }
 }

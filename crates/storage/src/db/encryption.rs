@@ -86,8 +86,9 @@ pub(crate) fn explain(url: &str, host: &str, error: sqlx::Error) -> StorageError
     let added = |parameter: &str| format!("{separator}{parameter}");
     let message = match &error {
         sqlx::Error::Tls(why) if why.to_string().contains("does not support TLS") => text!(
-            "the database server {host} offers no encryption (TLS), so others could read passwords and messages on the \
-             way: turn on TLS there; or, if nobody can read that network, add {parameter} to the end of the URL",
+            "the database server {host} does not offer encryption (TLS), so others could read passwords and messages \
+             in transit. Turn on TLS on the database server. If nobody can read that network, you can add \
+             {parameter} to the end of the URL instead",
             parameter = added(parameters.no_encryption)
         ),
         sqlx::Error::Tls(why) => text!(

@@ -81,7 +81,7 @@ impl ForeignDatabase {
                 "SELECT 1 FROM information_schema.processlist WHERE db = DATABASE() AND id <> CONNECTION_ID()",
                 "`"
             ),
-            Connection::Sqlite(_) => Err(text!("name a database of PostgreSQL or MySQL")),
+            Connection::Sqlite(_) => Err(text!("specify a PostgreSQL or MySQL database")),
         }
     }
 }

@@ -54,14 +54,14 @@ impl Translatable for SchemaError {
                  program would be incomplete. Make the backup on a server with the newer version"
             ),
             Self::Edited { version } => text!(
-                "migration {version} of this program has another checksum than the one that the database got: one of \
-                 them comes from changed source code. Run the program that made the database, or restore a backup into \
-                 an empty database"
+                "the checksum of migration {version} differs between this program and the database, so one of them \
+                 comes from modified source code. Run the program that created the database, or restore a backup \
+                 into an empty database"
             ),
             Self::Unreleased { table } => text!(
-                "a development version from before Hearth 0.1.0 made this database, and it cannot be upgraded: the \
-                 table {table} differs. Export the accounts with that version (hearth account export), and import them \
-                 into an empty database"
+                "this database was created by a development version older than Hearth 0.1.0 and cannot be upgraded: \
+                 the table {table} differs. Export the accounts with that version (hearth account export), and \
+                 import them into an empty database"
             ),
             Self::Foreign { table } => text!(
                 "the database has a table {table} that Hearth did not make. Set database.url to an empty database"

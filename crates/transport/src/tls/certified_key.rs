@@ -98,7 +98,7 @@ impl Translatable for CertificateError {
             Self::Write(file, why) => text!("cannot write {file}: {why}", file = file.display()),
             Self::TooLong(file) => {
                 text!(
-                    "{file} is longer than 1 MiB: that is no certificate chain or key",
+                    "{file} is larger than 1 MiB, so it cannot be a certificate chain or key",
                     file = file.display()
                 )
             }
@@ -115,7 +115,7 @@ impl Translatable for CertificateError {
             }
             Self::Unreadable(file, why) => {
                 text!(
-                    "the certificate in {file} cannot be understood: {why}",
+                    "the certificate in {file} cannot be parsed: {why}",
                     file = file.display()
                 )
             }
@@ -131,7 +131,7 @@ impl Translatable for CertificateError {
                 file = file.display()
             ),
             Self::UnusableKey(file, why) => text!(
-                "the key in {file} cannot be used: {why}; make it ECDSA (P-256, P-384), RSA (2048 bits or more) or \
+                "the key in {file} cannot be used: {why}; use ECDSA (P-256, P-384), RSA (2048 bits or more) or \
                  Ed25519",
                 file = file.display()
             ),
@@ -318,7 +318,7 @@ fn is_encrypted(text: &[u8]) -> bool {
 fn instead_of_key(text: &[u8]) -> Option<StaticText> {
     if is_encrypted(text) {
         return Some(StaticText(
-            "an encrypted one: decrypt it first (openssl pkey -in … -out …)",
+            "an encrypted key: decrypt it first (openssl pkey -in … -out …)",
         ));
     }
     let has_certificate = pem::SliceIter::<(SectionKind, Vec<u8>)>::new(text)

@@ -49,11 +49,11 @@ impl Translatable for ChainError {
     fn text(&self) -> Text {
         match self {
             Self::Order { place, issuer, next } => text!(
-                "certificate {place} of the chain is signed by {issuer}, and after it comes {next}: put the server's \
-                 certificate first, and after each the one that signed it"
+                "certificate {place} of the chain is signed by {issuer} but is followed by {next}: put the server's \
+                 certificate first, and follow each certificate with its issuer's certificate"
             ),
             Self::Signatures(why) => text!("the signatures in the certificate chain are not valid: {why}"),
-            Self::Unreadable(place, why) => text!("certificate {place} of the chain cannot be understood: {why}"),
+            Self::Unreadable(place, why) => text!("certificate {place} of the chain cannot be parsed: {why}"),
         }
     }
 }

@@ -8,13 +8,13 @@ use setting::Properties;
 /// Settings of BOSH sessions.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct BoshSettings {
-    /// Time that a BOSH request may wait for its response at most. Proxies must wait longer than that. Clients may ask
-    /// for less.
-    #[property("bosh.max_wait_secs", "Longest wait of a BOSH request", range = 1..=600)]
+    /// How long a request may wait for its response. Proxy timeouts must be longer than this. Clients may ask for a
+    /// shorter time.
+    #[property("bosh.max_wait_secs", "Maximum wait for a BOSH request", range = 1..=600)]
     #[default(60)]
     pub max_wait_secs: u64,
-    /// Time without a request after which a BOSH session ends. Always shorter than c2s.write_timeout_secs.
-    #[property("bosh.inactivity_secs", "BOSH sessions end without a request after", range = 5..=600)]
+    /// A session ends if its client sends no request for this long. Always shorter than c2s.write_timeout_secs.
+    #[property("bosh.inactivity_secs", "Inactive BOSH sessions end after", range = 5..=600)]
     #[default(30)]
     pub inactivity_secs: u64,
     /// Maximum pause without requests that a BOSH client may ask for, for example while a page loads. Always shorter

@@ -219,7 +219,7 @@ fn the_console_shows_why_a_webhook_fails_and_sends_again() -> Result<()> {
         json!(names)
     );
     let again = browser.post("/", "/integrations", &[("act", "resend"), ("name", "audit")]);
-    again.confirms("/integrations", "It continues with the events from that time on.");
+    again.confirms("/integrations", "Delivery continues with the events from that time on.");
     eventually(|| receiver.events() == [first.clone(), first.clone()].concat())
 }
 
@@ -230,7 +230,7 @@ fn a_new_feed_does_not_inherit_the_tokens_of_a_removed_one() -> Result<()> {
     owner.put("/feeds/old", &all).is(200);
     fixture.bot("events:old");
     owner.delete("/feeds/old").is(204);
-    owner.put("/feeds/old", &all).says(422, "Revoke it first");
+    owner.put("/feeds/old", &all).says(422, "Revoke the token");
     Ok(())
 }
 
@@ -244,7 +244,12 @@ async fn a_warning_comes_before_events_expire_and_the_reader_learns_of_the_gap()
     let (bot, mut alice) = (fixture.bot("events:slow"), fixture.online("alice@localhost").await);
     let long = chat("alice@localhost", &"x".repeat(30_000));
     alice.send(&long).await;
-    eventually(|| owner.get("/warnings").body.contains("half of their time or space"))?;
+    eventually(|| {
+        owner
+            .get("/warnings")
+            .body
+            .contains("half of their retention time or space")
+    })?;
     assert_eq!(read_until(&bot, "slow", "message.sent")?.len(), 1);
     alice.send(&long).await;
     eventually(|| listed(&owner, "feeds", "slow")["state"]["waiting_bytes"].as_u64() > Some(100_000))?;

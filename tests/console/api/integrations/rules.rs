@@ -79,7 +79,7 @@ async fn words_are_masked_links_refused_and_hits_counted() -> Result<()> {
     ];
     browser
         .post("/", "/integrations/rules", &form)
-        .confirms("/integrations/rules", "It was saved.");
+        .confirms("/integrations/rules", "The entry was saved.");
     owner
         .put(
             "/rules/links",

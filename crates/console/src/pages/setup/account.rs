@@ -107,8 +107,8 @@ fn form_error(error: &OpsError) -> FormError {
     let text = translate_message(error);
     match error {
         OpsError::Exists(jid) => FormError::Name(t2(
-            "{0}: choose another name, or make that account an administrator, on the server: hearth admin grant {1} \
-             --role owner",
+            "{0}. Choose another name, or make that account an administrator by running this on the server: hearth \
+             admin grant {1} --role owner",
             text,
             jid,
         )),

@@ -130,13 +130,11 @@ fn url(form: &Fields) -> Result<Option<String>, &'static str> {
         return if is_same_kind {
             Ok(Some(server))
         } else {
-            Err(t("this URL is for another kind of database than the one chosen above"))
+            Err(t("this URL does not match the database type selected above"))
         };
     }
     if server.is_empty() || server.contains(['/', '?', '#', '@', ' ']) {
-        return Err(t(
-            "enter the server of the database, such as db.example.org or 192.0.2.7:5432",
-        ));
+        return Err(t("enter the database server, such as db.example.org or 192.0.2.7:5432"));
     }
     if name.is_empty() || user.is_empty() {
         return Err(t("enter the name of the database, and its user"));

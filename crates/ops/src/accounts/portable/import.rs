@@ -137,7 +137,8 @@ impl Creator<'_> {
         let is_in_source = self.is_in_source(&jid, &data).await?;
         if data.has_name_as_password && !is_in_source {
             data.left_out.add(text!(
-                "the password, because it is the name of the account: give it a new one, or send its user a link for that"
+                "the password, because it is the same as the account name: set a new one, or send the user a \
+                 password reset link"
             ));
         }
         // COMPAT(Openfire, 5.1): after its change to PBKDF2, it exports old passwords as random characters.
@@ -149,7 +150,7 @@ impl Creator<'_> {
         }
         if data.contacts.len() > quotas.usual_contacts {
             data.left_out.add(text!(
-                "the room for new contacts, because it has more than roster.max_items allows"
+                "space for new contacts, because the account already has more than roster.max_items allows"
             ));
         }
         let credentials = match &data.password {
@@ -184,7 +185,7 @@ impl Creator<'_> {
         match self.cx.authenticator.is_in_source(jid).await {
             Some(true) => Ok(true),
             Some(false) => Err(OpsError::Record(text!(
-                "neither a password nor keys, and no source of {host} has the name"
+                "no password or keys were given, and no source of {host} has this name"
             ))),
             None => Err(OpsError::Record(text!("a source of accounts did not answer"))),
         }

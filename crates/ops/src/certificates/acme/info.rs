@@ -100,7 +100,7 @@ impl OrderedHost {
             (AcmeState::Off, ..) => (Severity::Good, text!("off")),
             (AcmeState::Configured, ..) => (
                 Severity::Good,
-                text!("not ordered: the configuration names its certificate"),
+                text!("not ordered: the certificate is set in the configuration"),
             ),
             (AcmeState::NoConsent, ..) => (
                 Severity::Warn,
@@ -131,10 +131,10 @@ impl OrderedHost {
 fn describe_failure(at: &str, why: &str, next: Option<String>, until: Option<String>) -> Text {
     match (next, until) {
         (Some(next), Some(until)) => {
-            text!("failed {at}: {why}; next try {next}; the previous one is valid until {until}")
+            text!("failed {at}: {why}; next try {next}; the previous certificate is valid until {until}")
         }
         (Some(next), None) => text!("failed {at}: {why}; next try {next}"),
-        (None, Some(until)) => text!("failed {at}: {why}; the previous one is valid until {until}"),
+        (None, Some(until)) => text!("failed {at}: {why}; the previous certificate is valid until {until}"),
         (None, None) => text!("failed {at}: {why}"),
     }
 }

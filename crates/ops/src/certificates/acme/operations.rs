@@ -166,8 +166,8 @@ impl Operation for OrderCertificate {
             ));
         };
         let why = match cx.acme.host(&found, known, now).state {
-            AcmeState::Off => text!("no certificate is ordered for it: turn ACME on for it first"),
-            AcmeState::Configured => text!("the configuration names its certificate: change it there"),
+            AcmeState::Off => text!("no certificates are ordered for this host: turn on ACME for it first"),
+            AcmeState::Configured => text!("this host's certificate is set in the configuration: change it there"),
             AcmeState::NoConsent => text!("nobody has agreed to the authority's terms yet"),
             AcmeState::Ordering => text!("a certificate is already being ordered"),
             _ if found.order(known).is_some_and(|order| order.held_until > now) => {
@@ -206,7 +206,7 @@ impl Services {
             return Ok(());
         }
         if !terms.is_empty() && agreed.map(str::trim) != Some(terms) {
-            let why = text!("the authority's terms are at {terms}: read them and agree to them");
+            let why = text!("read and agree to the authority's terms at {terms}");
             return Err(refusal("agreed", why));
         }
         let entry = Entry::of(directory).after(terms.to_owned());

@@ -13,28 +13,27 @@ pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt
 /// Properties `acme.…`.
 #[derive(Clone, PartialEq, Eq, Properties)]
 pub struct AcmeSettings {
-    /// Whether certificates are ordered at an authority (RFC 8555) and renewed when a third of their time is left. Turn
-    /// it on from the certificates page or by hearth certificate acme on: nothing is ordered before somebody has agreed
-    /// to the authority's terms.
+    /// Certificates are ordered from a certificate authority (RFC 8555) and renewed when a third of their lifetime is
+    /// left. Nothing is ordered until somebody agrees to the authority's terms, so turn this on from the Certificates
+    /// page or with hearth certificate acme on.
     #[property("acme.enabled", "Order and renew certificates")]
     pub is_enabled: bool,
-    /// The address of the authority's directory. The system's root certificates, or those of tls.trust, must include
-    /// one for the authority's own web server.
+    /// The URL of the authority's ACME directory. Its web server must be trusted by the system's root certificates or
+    /// by those in tls.trust.
     #[property("acme.directory_url", "Address of the certificate authority", text = DIRECTORY)]
     #[default(LETS_ENCRYPT.to_owned())]
     pub directory: String,
-    /// Mail address for messages from the authority about problems. Empty: none.
+    /// Optional. The authority reports problems to this address.
     #[property("acme.contact", "Mail address for the authority", text = MAIL)]
     pub contact: String,
-    /// Hosts that certificates are ordered for. Empty: all hosts. Hosts with a certificate from the configuration are
-    /// skipped.
+    /// Leave empty for all hosts. Hosts whose certificate is set in the configuration are skipped.
     #[property("acme.hosts", "Hosts that get certificates", list = crate::logins::HOST_NAMES)]
     pub hosts: Vec<String>,
-    /// ID of the key that binds the ACME account to an existing account at the authority (external account binding).
-    /// Empty: no binding.
+    /// Links the ACME account to your existing account with the authority (external account binding). Leave empty for
+    /// no binding.
     #[property("acme.eab_key_id", "ID of the account binding key (EAB)", text = SHORT)]
     pub binding_id: String,
-    /// Key for external account binding, from the authority, in base64.
+    /// Provided by the authority, in base64.
     #[property("acme.eab_secret", "Account binding key (EAB)", text = BASE64)]
     pub binding_secret: String,
 }
@@ -64,7 +63,7 @@ const BASE64: Check = Check {
     is_allowed: |text| text.is_empty() || text.len() <= 1000 && binding_key(text).is_some(),
 };
 const DIRECTORY: Check = Check {
-    allowed: StaticText("an https address, as \"https://ca.example.org/directory\""),
+    allowed: StaticText("an https address, such as \"https://ca.example.org/directory\""),
     is_allowed: |text| {
         let place = text.strip_prefix("https://");
         text.len() <= 1000
@@ -73,7 +72,7 @@ const DIRECTORY: Check = Check {
     },
 };
 const MAIL: Check = Check {
-    allowed: StaticText("one mail address, as \"admin@example.org\", or nothing"),
+    allowed: StaticText("one mail address, such as \"admin@example.org\", or nothing"),
     is_allowed: |text| {
         let is_address = |(local, host): (&str, &str)| !local.is_empty() && !host.is_empty() && !host.contains('@');
         let is_plain = text

@@ -64,7 +64,7 @@ impl Directory {
                     return Ok(connection);
                 }
                 Ok(Err(why)) => why,
-                Err(_) => text!("{server} does not answer"),
+                Err(_) => text!("{server} is not responding"),
             };
         }
         Err(failure)
@@ -72,7 +72,7 @@ impl Directory {
 
     async fn log_in_at(&self, server: &Url) -> Result<Connection, Text> {
         let connection = self.connect_to(server).await;
-        let mut connection = connection.map_err(|why| text!("there is no connection to {server}: {why}"))?;
+        let mut connection = connection.map_err(|why| text!("cannot connect to {server}: {why}"))?;
         let dn = &self.settings.bind_dn;
         let bound = connection
             .bind(
@@ -171,7 +171,7 @@ impl Connection {
         };
         let result = search.await;
         let result = self.explained(result).await;
-        result.map_err(|error| text!("the search below {base} has failed: {error}"))
+        result.map_err(|error| text!("the search under {base} failed: {error}"))
     }
 
     /// If the connection has broken, the library only says that a channel is closed. The task has the reason.
@@ -188,7 +188,7 @@ impl Connection {
         let why = match self.task.take_if(|_| is_broken) {
             Some(task) => match tokio::time::timeout(CONNECT_TIMEOUT, task).await {
                 // The library panics at some answers.
-                Ok(Err(_)) => return Err(text!("its answer cannot be read")),
+                Ok(Err(_)) => return Err(text!("the response cannot be read")),
                 ended => ended.ok().and_then(Result::ok),
             },
             None => None,

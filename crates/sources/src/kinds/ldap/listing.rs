@@ -40,7 +40,7 @@ impl Directory {
             match self.names(&entry).first() {
                 None => {
                     let why = text!(
-                        "it has no attribute {attribute}",
+                        "the entry has no attribute {attribute}",
                         attribute = settings.name_attribute.join(" / ")
                     );
                     listing.left_out.push(LeftOut::new(&entry.dn, why));
@@ -207,5 +207,5 @@ fn complete((entries, is_complete): Found) -> Result<BTreeMap<String, SearchEntr
 }
 
 fn cut_short() -> SourceError {
-    text!("the directory does not return all entries: raise its size limit for the account that searches").into()
+    text!("the directory does not return all entries: raise its size limit for the search account").into()
 }

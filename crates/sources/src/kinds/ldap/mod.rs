@@ -29,43 +29,43 @@ pub(super) const KIND: Kind = Kind {
 
 #[derive(Properties)]
 struct Settings {
-    /// Such as ldaps://ldap.example.org. If the first one does not answer, the next one is used.
+    /// For example, ldaps://ldap.example.org. If a server does not respond, the next one is used.
     #[property("url", "Addresses of the LDAP servers", list = URL)]
     urls: Vec<Url>,
     /// Such as ou=people,dc=example,dc=org.
-    #[property("base_dn", "People: DN of the entry above them", text = TEXT)]
+    #[property("base_dn", "People: base DN", text = TEXT)]
     base_dn: String,
-    /// An account that may only read. Empty: anonymous.
-    #[property("bind_dn", "Search as: DN of an account", text = TEXT)]
+    /// Use a read-only account. Empty: search anonymously.
+    #[property("bind_dn", "Search account: bind DN", text = TEXT)]
     bind_dn: String,
     /// It is stored encrypted.
-    #[property("bind_password", "Search as: password of the account", text = TEXT)]
+    #[property("bind_password", "Search account: password", text = TEXT)]
     bind_password: String,
-    /// Members of a group see each other in their rosters. Empty: groups are not taken over.
-    #[property("group_base_dn", "Groups: DN of the entry above them", text = TEXT)]
+    /// Members of a group see each other in their rosters. Empty: groups are not imported.
+    #[property("group_base_dn", "Groups: base DN", text = TEXT)]
     group_base_dn: String,
-    /// Only groups that match it are taken over. They also get the members of the groups inside them.
+    /// Only matching groups are imported. They include the members of nested groups.
     #[property("group_filter", "Groups: filter", text = FILTER)]
     #[default(groups::ANY_GROUP.to_owned())]
     group_filter: String,
-    /// Only people who match it have an account.
+    /// Only people who match this filter get an account.
     #[property("user_filter", "People: filter", text = FILTER)]
     #[default("(objectClass=person)".to_owned())]
     user_filter: String,
     /// The first of these attributes that an entry has is used.
-    #[property("name_attribute", "People: attribute with the name of the account", list = ATTRIBUTE)]
+    #[property("name_attribute", "People: account name attribute", list = ATTRIBUTE)]
     #[default(vec!["sAMAccountName".to_owned(), "uid".to_owned()])]
     name_attribute: Vec<String>,
     /// For rosters and the vCard. Empty: people choose it themselves.
-    #[property("display_name_attribute", "People: attribute with the full name", list = ATTRIBUTE)]
+    #[property("display_name_attribute", "People: full name attribute", list = ATTRIBUTE)]
     #[default(vec!["displayName".to_owned(), "cn".to_owned()])]
     display_name_attribute: Vec<String>,
     /// For the vCard. Empty: people choose it themselves.
-    #[property("email_attribute", "People: attribute with the email address", list = ATTRIBUTE)]
+    #[property("email_attribute", "People: email attribute", list = ATTRIBUTE)]
     #[default(vec!["mail".to_owned()])]
     email_attribute: Vec<String>,
     /// For the vCard. Empty: people choose it themselves.
-    #[property("photo_attribute", "People: attribute with the photo", list = ATTRIBUTE)]
+    #[property("photo_attribute", "People: photo attribute", list = ATTRIBUTE)]
     #[default(vec!["thumbnailPhoto".to_owned(), "jpegPhoto".to_owned()])]
     photo_attribute: Vec<String>,
     #[properties]
