@@ -128,11 +128,12 @@ impl FailedLogins {
             "SELECT CAST(COALESCE(SUM(failures), 0) AS bigint) FROM failed_logins WHERE slot > ?",
             "SELECT CAST(COALESCE(SUM(failures), 0) AS SIGNED) FROM failed_logins WHERE slot > ?",
         );
+        // Without `+ 0`, SQLite would begin with all accounts of the host.
         const OF_HOST: Sql = Sql::differing(
             "SELECT CAST(COALESCE(SUM(f.failures), 0) AS bigint) FROM failed_logins f \
-             JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id = ?",
+             JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id + 0 = ?",
             "SELECT CAST(COALESCE(SUM(f.failures), 0) AS SIGNED) FROM failed_logins f \
-             JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id = ?",
+             JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id + 0 = ?",
         );
         let since = SLOTS.number_at(now) - LAST_HOUR;
         let row = match host {

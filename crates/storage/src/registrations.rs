@@ -154,9 +154,10 @@ impl Accounts {
         filter: &RegistrationFilter,
         limit: u32,
     ) -> Result<Vec<Registration>, StorageError> {
+        // Without `+ 0`, SQLite would begin with all accounts of the host.
         macro_rules! page {
             () => {
-                "a.host_id BETWEEN ? AND ? AND r.address BETWEEN ? AND ? AND r.account_id < ? \
+                "a.host_id + 0 BETWEEN ? AND ? AND r.address BETWEEN ? AND ? AND r.account_id < ? \
                  ORDER BY r.account_id DESC LIMIT ?"
             };
         }

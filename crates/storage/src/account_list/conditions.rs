@@ -116,7 +116,8 @@ fn member(group: GroupNumber) -> Condition {
 fn unused(kind: DatabaseKind, host: HostId, login: LoginFilter) -> Condition {
     let by_index = match (login, kind) {
         (LoginFilter::Never, DatabaseKind::Mysql) => Part::new("last_login IS NULL", []),
-        (LoginFilter::Never, _) => Part::new(format!("{LAST_LOGIN} = 0"), []),
+        // With `= 0`, SQLite would sort them all for the order by last login.
+        (LoginFilter::Never, _) => Part::new(format!("{LAST_LOGIN} < 1"), []),
         (LoginFilter::NotSince(time), DatabaseKind::Mysql) => {
             Part::new("(last_login IS NULL OR last_login < ?)", [time.into()])
         }

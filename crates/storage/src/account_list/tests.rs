@@ -108,6 +108,12 @@ async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &At
     }
     storage.files().usage(host).await.unwrap();
     note("space of files".to_owned());
+    storage
+        .files()
+        .list(host, &crate::FileFilter::default(), 51)
+        .await
+        .unwrap();
+    note("files".to_owned());
     found
 }
 

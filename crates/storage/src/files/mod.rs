@@ -245,9 +245,10 @@ impl Files {
     /// Reads a page of a host's files, the largest first.
     #[crate::boxed]
     pub async fn list(&self, host: HostId, filter: &FileFilter, limit: u32) -> Result<Vec<StoredFile>, StorageError> {
+        // Without `+ 0`, SQLite would begin with all accounts of the host.
         const ALL: &str = select!(
-            "WHERE a.host_id = ? AND f.is_complete = 1 AND f.expires_at > ? AND (f.bytes < ? OR (f.bytes = ? AND f.id \
-             > ?)) ORDER BY f.bytes DESC, f.id LIMIT ?"
+            "WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ? AND (f.bytes < ? OR (f.bytes = ? AND \
+             f.id > ?)) ORDER BY f.bytes DESC, f.id LIMIT ?"
         );
         const OF_ACCOUNT: &str = select!(
             "WHERE a.host_id = ? AND f.is_complete = 1 AND f.expires_at > ? AND (f.bytes < ? OR (f.bytes = ? AND f.id \

@@ -93,11 +93,12 @@ impl Files {
     /// Number and size of a host's files.
     #[crate::boxed]
     pub async fn usage(&self, host: HostId) -> Result<FileUsage, StorageError> {
+        // Without `+ 0`, SQLite would begin with all accounts of the host.
         const USAGE: Sql = Sql::differing(
             "SELECT COUNT(*), CAST(COALESCE(SUM(f.bytes), 0) AS bigint) FROM files f \
-             JOIN accounts a ON a.id = f.account_id WHERE a.host_id = ? AND f.is_complete = 1 AND f.expires_at > ?",
+             JOIN accounts a ON a.id = f.account_id WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ?",
             "SELECT COUNT(*), CAST(COALESCE(SUM(f.bytes), 0) AS SIGNED) FROM files f \
-             JOIN accounts a ON a.id = f.account_id WHERE a.host_id = ? AND f.is_complete = 1 AND f.expires_at > ?",
+             JOIN accounts a ON a.id = f.account_id WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ?",
         );
         let values = args![host.get(), self.clock.now()];
         let Some(row) = self.db.row(USAGE, values).await? else {
