@@ -79,14 +79,14 @@ impl Accounts {
     }
 
     /// Ends the access that has come from a provider: logins in browsers, and its device passwords with their push
-    /// registrations. Devices with another password keep theirs.
+    /// registrations. So do chat logins that the console has handed over. Devices with another password keep theirs.
     #[crate::boxed]
     pub async fn end_sign_on(&self, account: AccountId, source: &str) -> Result<(), StorageError> {
         const END_PUSH: &str = "DELETE FROM push_services WHERE account_id = ? AND client IN \
-                                (SELECT client FROM devices WHERE account_id = ? AND password_source = ?)";
+                                (SELECT client FROM devices WHERE account_id = ? AND password_source IN (?, ''))";
         const END: [&str; 3] = [
-            "DELETE FROM devices WHERE account_id = ? AND password_source = ?",
-            "DELETE FROM user_sessions WHERE account_id = ? AND source_name = ?",
+            "DELETE FROM devices WHERE account_id = ? AND password_source IN (?, '')",
+            "DELETE FROM user_sessions WHERE account_id = ? AND source_name IN (?, '')",
             "DELETE FROM sign_ons WHERE account_id = ? AND source_name = ?",
         ];
         let change = async {

@@ -29,7 +29,7 @@ use auth::Authenticator;
 use jiff::Timestamp;
 use limits::KeyedRate;
 use setting::{Check, Choice, Properties, StaticText};
-use storage::{ConsoleLogin, ConsoleSession, SessionLimits, Storage};
+use storage::{ConsoleLogin, ConsoleSession, DevicePassword, SessionLimits, Storage};
 use text::{Text, Translatable, text};
 use transport::Network;
 
@@ -244,7 +244,7 @@ impl Logins {
         Ok(logins.into_iter().map(info).collect())
     }
 
-    /// Ends all logins of the administrator, including this one.
+    /// Ends all logins of the administrator, including this one, and the chat passwords that they have handed over.
     ///
     /// # Errors
     /// If the database fails.
@@ -253,7 +253,10 @@ impl Logins {
         let work = async {
             let sessions = self.storage.console_sessions();
             if let Some(session) = sessions.find(&token.hash(), self.limits()).await? {
-                sessions.remove_all(session.account).await?;
+                let accounts = self.storage.accounts();
+                accounts
+                    .end_sign_on(session.account, DevicePassword::OWN_SOURCE)
+                    .await?;
             }
             Ok(())
         };
