@@ -6,6 +6,7 @@ use arc_swap::ArcSwap;
 use auth::{Applicant, Authenticator, InvitationToken, LoginKind, RegistrationError};
 use protocol::{
     Element, Jid, ns,
+    stream::tree,
     xep::pre_auth::{register_uri, roster_uri},
 };
 use setting::Properties;
@@ -191,7 +192,17 @@ impl Invitations {
         self.sessions.forget(jid);
         // The name comes first, because the inviter's client asks for it as soon as it has the contact.
         if !full_name.is_empty() {
-            let card = Element::new("vCard", ns::VCARD).child(Element::new("FN", ns::VCARD).text(full_name));
+            // The invitation may have brought a card, with the address for a forgotten password.
+            let invited = self.storage.vcards().get(id).await.ok().flatten();
+            let invited = invited.and_then(|card| tree::parse(&card, "").ok());
+            let kept = invited
+                .iter()
+                .flat_map(Element::elements)
+                .filter(|it| !it.is("FN", ns::VCARD));
+            let name = Element::new("FN", ns::VCARD).text(full_name);
+            let card = Element::new("vCard", ns::VCARD)
+                .child(name)
+                .children_from(kept.cloned());
             if let Err(error) = self.sessions.change(jid, id, card).await {
                 tracing::warn!(account = %jid, %error, "could not store the name of a new account");
             }
