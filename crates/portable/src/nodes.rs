@@ -39,6 +39,26 @@ pub struct NodeData {
     items: Vec<PubsubItem>,
 }
 
+impl NodeData {
+    /// The bare JIDs that have an affiliation or a subscription.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        let affiliated = self.affiliations.iter().map(|entry| entry.jid.as_str());
+        let subscribed = self.subscriptions.iter().map(|entry| bare(&entry.jid));
+        affiliated.chain(subscribed).map(str::to_owned).collect()
+    }
+
+    /// Removes the affiliation and the subscriptions of a bare JID.
+    pub fn forget(&mut self, address: &str) {
+        self.affiliations.retain(|entry| entry.jid != address);
+        self.subscriptions.retain(|entry| bare(&entry.jid) != address);
+    }
+}
+
+fn bare(jid: &str) -> &str {
+    jid.split('/').next().unwrap_or_default()
+}
+
 /// Reads all nodes of an account. `bytes` grows by the size of their items.
 ///
 /// # Errors
@@ -109,8 +129,7 @@ pub async fn store_node(storage: &Storage, id: AccountId, jid: &Jid, node: &Node
         change.affiliate(&stored, &entry.jid, Some(&entry.affiliation)).await?;
     }
     for subscription in &node.subscriptions {
-        let subscriber = subscription.jid.split('/').next().unwrap_or_default();
-        change.subscribe(&stored, subscriber, subscription).await?;
+        change.subscribe(&stored, bare(&subscription.jid), subscription).await?;
     }
     change.commit().await
 }

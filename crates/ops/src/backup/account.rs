@@ -1,7 +1,8 @@
 //! The data of an account that comes back from a backup.
 //!
 //! The deletion of an account ends its ties to others: subscriptions, groups and rooms. They come back only for an account
-//! that was deleted since. If it has existed all the time, somebody has ended them on purpose.
+//! that was deleted since. If it has existed all the time, somebody has ended them on purpose. If it is a newer one, it may
+//! belong to somebody else.
 
 use backup::Extracted;
 use files::StoreError;
@@ -65,7 +66,7 @@ pub(super) async fn restore(
         return Ok(None);
     };
     let (id, was_deleted) = match cx.storage.accounts().find(host, localpart).await? {
-        Some(present) => (present.id, present.created_at != old.created_at),
+        Some(present) => (present.id, false),
         None => (create(cx, backup, jid, &old, host).await?, true),
     };
     let mut restoring = Restoring {
@@ -285,7 +286,12 @@ impl Restoring<'_> {
                 .notes
                 .push(text!("The published data was left out: it is too large.")),
             nodes => {
-                for node in nodes? {
+                for mut node in nodes? {
+                    for address in node.addresses() {
+                        if room::is_deleted_account(&cx.storage, backup, &address).await? {
+                            node.forget(&address);
+                        }
+                    }
                     portable::store_node(&cx.storage, self.id, self.jid, &node).await?;
                 }
             }

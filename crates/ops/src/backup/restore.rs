@@ -1,7 +1,6 @@
 //! The restore of one account or room from a backup, while the servers run.
 //!
-//! It only adds what is missing, and changes nothing that exists. So it loses nothing, and a restore that was interrupted
-//! is completed by the next one.
+//! It only adds what is missing, and changes nothing that exists. So it loses nothing, and can be repeated.
 
 use backup::{BackupList, Extracted, State, busy_until, while_renewing};
 use protocol::Jid;

@@ -150,7 +150,11 @@ async fn affiliations(
 }
 
 /// Whether an address had an account here that was deleted since. Whoever gets its name must not get its rights.
-async fn is_deleted_account(storage: &Storage, backup: &Storage, address: &str) -> Result<bool, StorageError> {
+pub(super) async fn is_deleted_account(
+    storage: &Storage,
+    backup: &Storage,
+    address: &str,
+) -> Result<bool, StorageError> {
     let Some(jid) = address.parse::<Jid>().ok().filter(|jid| jid.local().is_some()) else {
         return Ok(false);
     };
@@ -177,7 +181,7 @@ async fn groups(
                     .storage
                     .rooms()
                     .set_group(room, group.number, Some(&entry.affiliation))
-                    .await?
+                    .await?;
             }
             None => notes.push(text!("The group {group} no longer exists.", group = entry.name)),
         }

@@ -20,7 +20,7 @@ pub(super) const ACCOUNT_TABLES: [&str; 7] = [
 ];
 
 impl Backups {
-    /// Gives a new account the creation time and the preferences that the account `old` has in an
+    /// Gives a new account the times of creation and last login, and the preferences that the account `old` has in an
     /// [extract](super::Extract): for its archive and for strangers, with the messages that it holds.
     #[crate::boxed]
     pub async fn put_back_preferences(
@@ -33,8 +33,13 @@ impl Backups {
         tables.retain(|table| ACCOUNT_TABLES.contains(&table.table.name));
         let mut source = LongTransaction::begin(&extract.db, &extract.options, Access::Read).await?;
         let mut target = LongTransaction::begin(&self.db, &self.options, Access::Write).await?;
-        let date = "UPDATE accounts SET created_at = ? WHERE id = ?";
-        target.execute(date.to_owned(), args![old.created_at, account]).await?;
+        let date = "UPDATE accounts SET created_at = ?, last_login = ?, last_logout = ? WHERE id = ?";
+        target
+            .execute(
+                date.to_owned(),
+                args![old.created_at, old.last_login, old.last_logout, account],
+            )
+            .await?;
         for table in &tables {
             let (names, name, id) = (&table.names, table.table.name, old.id.get());
             let mut rows = source.stream(format!("SELECT {names} FROM {name} WHERE account_id = {id}"));
