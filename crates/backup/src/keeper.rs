@@ -141,8 +141,19 @@ impl Keeper {
     /// # Errors
     /// If the result cannot be stored. A damaged backup is no error.
     #[crate::boxed]
-    pub async fn check(&self, record: BackupRecord, parts: Result<Parts, Text>) -> Result<BackupRecord, StorageError> {
+    pub async fn check(
+        &self,
+        mut record: BackupRecord,
+        parts: Result<Parts, Text>,
+    ) -> Result<BackupRecord, StorageError> {
         let storage = &self.parts.storage;
+        // A server or bucket that does not answer says nothing about the backup.
+        if let Some(why) = parts.as_ref().err().filter(|why| **why != missing()) {
+            tracing::warn!(backup = record.name, "could not check a backup: {why}");
+            record.busy_until = None;
+            storage.backups().update(&record).await?;
+            return Ok(record);
+        }
         let work = async { read_to_end(parts?).await };
         let checked = while_renewing(work, || storage.backups().renew(&record.name, busy_until(storage))).await;
         self.end(record, checked).await

@@ -119,6 +119,7 @@ impl Operation for UnsetProperty {
         }
         let definition = cx.properties.changeable(&self.name)?;
         let (name, scope) = (definition.name, cx.properties.scope(self.scope));
+        super::require_person_for_bucket(cx.actor, name)?;
         require_no_service_at(cx, name, &definition.default.to_string()).await?;
         cx.storage
             .properties()

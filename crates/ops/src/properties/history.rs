@@ -108,6 +108,7 @@ impl Operation for UndoPropertyChange {
         if stored.get(&change.scope, name).await? != change.after {
             return Err(OpsError::ChangedSince(name));
         }
+        super::require_person_for_bucket(cx.actor, name)?;
         let who = cx.actor.to_string();
         match &change.before {
             Some(text) => {

@@ -277,10 +277,7 @@ impl Properties {
         if definition.name == CERTIFICATE_ACCOUNTS || sources::Settings::PROPERTIES.contains(&definition.name) {
             actor.require_lasting()?;
         }
-        // A token cannot download a backup, so it must not have one sent to it either.
-        if definition.name.starts_with(backup::BucketSettings::PREFIX) && matches!(actor, Actor::Token { .. }) {
-            return Err(actor.denied(text!("the place of backups")));
-        }
+        require_person_for_bucket(actor, definition.name)?;
         match address_blocked(actor, definition.name, &value) {
             Some(address) => Err(OpsError::WouldLockOut(address)),
             None => Ok((definition, value)),
@@ -431,4 +428,12 @@ pub fn beginning(value: &str) -> String {
     let text: String = characters.by_ref().take(VALUE_CHARS_MAX).collect();
     let end = if characters.next().is_some() { "…" } else { "" };
     text + end
+}
+
+/// A token cannot download a backup, so it must not change where backups are sent either.
+fn require_person_for_bucket(actor: &Actor, name: &str) -> Result<(), OpsError> {
+    if name.starts_with(backup::BucketSettings::PREFIX) && matches!(actor, Actor::Token { .. }) {
+        return Err(actor.denied(text!("the place of backups")));
+    }
+    Ok(())
 }
