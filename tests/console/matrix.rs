@@ -223,7 +223,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("POST", "/backups/restore", OWNER),
     ("GET", "/jobs", SERVER),
     ("GET", "/self-test", SERVER),
-    ("POST", "/self-test", SERVER),
+    ("POST", "/self-test", OWNER),
     ("GET", "/logs", SERVER),
     ("GET", "/logs/events", SERVER),
     ("GET", "/logs/download", SERVER),

@@ -237,7 +237,7 @@ impl HealthMonitor {
     pub fn last_self_test(&self) -> Option<(Timestamp, bool)> {
         let results = self.results.lock();
         let test = results.self_test.as_ref()?;
-        Some((test.tested_at?, test.failure.is_some()))
+        Some((test.tested_at?, test.has_serious_failure()))
     }
 
     /// Runs the checks regularly, on request, and when hosts, certificates, their orders or the state of backups

@@ -71,8 +71,7 @@ impl Report {
             (!self.server.not_ready.is_empty()).then_some("the server is not ready"),
             has_serious_warning.then_some("there are serious warnings: see hearth warning list"),
             self.self_test
-                .failure
-                .is_some()
+                .has_serious_failure()
                 .then_some("the self-test has failed: see hearth self-test show"),
         ];
         problems.into_iter().flatten().collect()

@@ -174,7 +174,7 @@ const EXPECTED: &[(&str, &str, Access)] = &[
     ("GET", "/audit", SERVER),
     ("GET", "/jobs", SERVER),
     ("GET", "/self-test", SERVER),
-    ("POST", "/self-test", SERVER),
+    ("POST", "/self-test", OWNER),
     ("GET", "/logs", SERVER),
     ("GET", "/components", SERVER),
     ("PUT", "/components/{domain}", OWNER),

@@ -180,7 +180,8 @@ fn self_test_tile(test: &SelfTest) -> Tile {
     let (severity, value) = match (test.tested_at, test.outcome) {
         (None, _) => ("calm", t("Not run yet")),
         (_, TestOutcome::Passed) => ("good", t("Passed##the self-test")),
-        (_, TestOutcome::Failed) => ("bad", t("Failed##the self-test")),
+        (_, TestOutcome::Failed) if test.has_serious_failure() => ("bad", t("Failed##the self-test")),
+        (_, TestOutcome::Failed) => ("warn", t("Failed##the self-test")),
         (_, TestOutcome::Skipped) => ("calm", t("Skipped##the self-test")),
     };
     Tile {

@@ -143,11 +143,12 @@ impl Command for ReadSelfTest {
 impl Operation for RunSelfTest {
     const NAME: &str = "self-test.run";
     const ROUTE: Route = Route::post("/self-test");
-    const NEEDS: Needs = Needs::Server;
+    // It replaces the last result, which may be the only sign of an interception.
+    const NEEDS: Needs = Needs::Owner;
     type Output = SelfTest;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        None
+        Some(Entry::of("all hosts"))
     }
 
     async fn run(self, cx: Call<'_>) -> Result<SelfTest, OpsError> {
@@ -192,6 +193,13 @@ impl SelfTest {
             failure: failed.map(|step| step.message.clone()),
             hosts,
         }
+    }
+
+    /// Whether a step has failed that users notice. Behind NAT, a server may not reach itself although they do.
+    #[must_use]
+    pub fn has_serious_failure(&self) -> bool {
+        let mut steps = self.hosts.iter().flat_map(|host| &host.steps);
+        steps.any(|step| step.has_failed() && step.is_serious)
     }
 
     /// A warning for each step that has failed.
