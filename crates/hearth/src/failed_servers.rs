@@ -10,7 +10,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Logs and records failed servers until `stop`.
 pub(crate) async fn watch_failed_servers(clustering: Clustering, history: History, stop: CancellationToken) {
-    let (mut known, mut recorded) = (Vec::new(), Vec::new());
+    let (mut earlier, mut known, mut recorded) = (Vec::new(), Vec::new(), Vec::new());
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
@@ -22,14 +22,17 @@ pub(crate) async fn watch_failed_servers(clustering: Clustering, history: Histor
                 "a failed server is back, or was removed from the list"
             );
         }
-        if failed != recorded {
-            match stop.run_until_cancelled(history.record_outages(&failed)).await {
-                Some(Ok(())) => recorded.clone_from(&failed),
+        // After a stall of the database, all servers look silent until their next heartbeat.
+        let is_lasting = |server: &&FailedServer| earlier.iter().any(|it: &FailedServer| it.node == server.node);
+        let lasting: Vec<FailedServer> = failed.iter().filter(is_lasting).cloned().collect();
+        if lasting != recorded {
+            match stop.run_until_cancelled(history.record_outages(&lasting)).await {
+                Some(Ok(())) => recorded = lasting,
                 Some(Err(error)) => tracing::debug!(%error, "could not record an outage; retrying in 2 s"),
                 None => {}
             }
         }
-        known = failed;
+        earlier = std::mem::replace(&mut known, failed);
     }
 }
 
