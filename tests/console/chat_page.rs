@@ -148,6 +148,16 @@ fn a_ticket_from_the_console_opens_the_chat_once_and_only_after_a_recent_passwor
         .redirects_to("/account");
     assert_eq!(chat_password(&mut browser), None);
 
+    browser.post_raw("/account/ticket", &[("ticket", &ticket_of(&mut console))]);
+    assert!(chat_password(&mut browser).is_some());
+    console.post("/me", "/me/logout-everywhere", &[]);
+    assert_eq!(
+        chat_password(&mut browser),
+        None,
+        "it ends with the logins of the console"
+    );
+
+    let mut console = fixture.logged_in("reader");
     fixture.hearth(&["property", "set", "console.proof_lasts_secs", "0"])?;
     eventually(|| ticket_of(&mut console).is_empty())
 }

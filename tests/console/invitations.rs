@@ -4,7 +4,10 @@ use anyhow::{Context as _, Result};
 use serde_json::json;
 use tests::support::process::DOMAIN;
 
-use crate::{browser::Answer, fixture::Fixture};
+use crate::{
+    browser::Answer,
+    fixture::{Fixture, PASSWORD},
+};
 
 /// The token in the link that a page shows.
 #[track_caller]
@@ -13,6 +16,23 @@ fn shown_token(page: &Answer) -> String {
     let token = behind.split('"').next().unwrap();
     assert_eq!(token.len(), 32, "{token}");
     token.to_owned()
+}
+
+#[test]
+fn an_invited_person_can_change_the_name_and_keeps_the_mail_address() -> Result<()> {
+    let fixture = Fixture::start()?;
+    let mut owner = fixture.logged_in("owner");
+    let person = [
+        ("host", DOMAIN),
+        ("full_name", "E. Adams"),
+        ("email", "eve@home.example"),
+    ];
+    let path = format!("/invite/{}", shown_token(&owner.post("/", "/invitations", &person)));
+    let fields = [("name", "eve"), ("password", PASSWORD), ("full_name", "Eve Adams")];
+    fixture.guest()?.post_raw(&path, &fields);
+    let account = owner.get(&format!("/accounts/eve@{DOMAIN}"));
+    account.says(200, "Eve Adams").says(200, "eve@home.example");
+    Ok(())
 }
 
 #[test]

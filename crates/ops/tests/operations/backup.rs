@@ -339,6 +339,12 @@ async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes
     assert_eq!(world.archived(a.into()).await[..2], ["retracted", "hers"]);
     assert!(storage.groups().of_account(a).await.unwrap().is_empty());
     assert!(report(&world.restore("c@one.example", false).await).contains("does not have c@one.example"));
+
+    world.delete("a@one.example").await;
+    world.fixture.add("a@one.example").await;
+    assert!(report(&world.restore("a@one.example", true).await).contains("messages: 251"));
+    let namesake = storage.groups().of_account(world.id("a").await).await.unwrap();
+    assert!(namesake.is_empty(), "somebody else may have the address now");
 }
 
 #[tokio::test]

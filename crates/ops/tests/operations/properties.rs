@@ -42,6 +42,12 @@ async fn a_token_cannot_have_backups_sent_to_a_bucket() {
         Err(OpsError::Denied { .. })
     ));
     fixture.call(&local(), set()).await.unwrap();
+    let unset = ops::properties::UnsetProperty {
+        name: "backup.s3_bucket".into(),
+        ..Default::default()
+    };
+    let unset = fixture.call(&token, unset).await;
+    assert!(matches!(unset, Err(OpsError::Denied { .. })), "{unset:?}");
 }
 
 #[tokio::test]
