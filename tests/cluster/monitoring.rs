@@ -1,6 +1,6 @@
 //! Every member shows the warnings of the whole cluster, and its metrics follow what happens.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use testkit::databases::Kind;
 use tests::support::monitoring::{FAILING_BACKUP, certificate_settings, scrape, until, until_metric, until_warning};
 use tokio::task::block_in_place;
@@ -59,7 +59,12 @@ async fn a_failed_backup_an_expiring_certificate_and_a_killed_server_show_on_eve
     // The self-test of n3 accepts the certificate that only n2 has, and n1 shows its result.
     let n2 = format!(
         "https://localhost:{}",
-        fleet.server(2)?.addresses().http_tls.unwrap().port()
+        fleet
+            .server(2)?
+            .addresses()
+            .http_tls
+            .context("n2 listens with TLS")?
+            .port()
     );
     fleet.run(3, &["property", "set", "http.public_url", &n2])?;
     block_in_place(|| {

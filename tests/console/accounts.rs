@@ -208,7 +208,7 @@ fn accounts_are_found_by_any_part_of_their_address_or_name_on_all_hosts() -> Res
         page.says(200, &count);
     }
     for path in ["/accounts?host=localhost", "/accounts?text=roe"] {
-        let person = "<bdi>Robert &#60;Roe&#62;</bdi></a><small>bob<wbr>@localhost</small>";
+        let person = "<bdi>Robert &#60;Roe&#62;</bdi></a><small>bob@localhost</small>";
         owner.get(path).says(200, person);
     }
     owner

@@ -237,7 +237,7 @@ fn a_signed_request_is_imported_without_a_key() -> Result<()> {
     owner
         .post(&page, &request_path, &[("names", "good.test, not_a_name")])
         .says(422, "id=\"names-error\">")
-        .says(422, "is not a domain");
+        .says(422, "is not a valid domain");
     owner
         .post(&page, &request_path, &[("country", "Germany")])
         .says(422, "id=\"country-error\">");

@@ -427,7 +427,7 @@ async fn a_group_administrator_can_only_change_the_members_of_the_group() -> Res
         for group in ["staff", "others"] {
             fixture.hearth(&["group", "add", group, "--host", DOMAIN])?;
         }
-        fixture.hearth(&["group", "add", "staff", "--host", OTHER, "--host", DOMAIN])?;
+        fixture.hearth(&["group", "add", "staff", "--host", OTHER])?;
         fixture.hearth(&[
             "group", "member", "add", "staff", "alice", "chief", "--admin", "--host", DOMAIN,
         ])?;

@@ -283,7 +283,7 @@ fn markup_in_groups_contacts_and_vcards_stays_text() -> Result<()> {
         let group = format!("/groups/{DOMAIN}/{}", percent(name));
         let lines = format!("alice\n{payload}");
         let refused = owner.post("/", &format!("{group}/members"), &[("lines", &lines)]);
-        refused.says(422, "Added: 1;");
+        refused.says(422, "Added: 1.");
         assert_escaped(&refused, payload, "lines that name nobody");
         let viewers = [("viewers", name), ("shown_to", "groups"), ("display_name", payload)];
         owner

@@ -194,7 +194,7 @@ async fn english_pages_fit_every_screen() -> Result<()> {
     check_local_time(&browser, console).await?;
     check_inspector(&browser, console, &mut server.juliet).await?;
     browser.open(&format!("{console}/cluster")).await?;
-    browser.until("SQLite supports only a single server").await?;
+    browser.until("SQLite supports only one server").await?;
     // In a single call: a live update may replace the element at any moment.
     let ask = "return document.getElementById('switch').disabled";
     let is_off = browser.page.execute(ask, Vec::new()).await?;

@@ -77,7 +77,7 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
     );
     // Other parts of the page name the host too, so only the warnings are searched.
     let shown = until_warnings(&mut owner, |shown| shown.contains("chat.example.org"))?;
-    ensure!(shown.contains("Show the DNS records"), "{shown}");
+    ensure!(shown.matches("Get a certificate").count() > 2, "{shown}");
     Ok(())
 }
 

@@ -234,7 +234,7 @@ async fn a_host_disabled_at_one_server_is_disabled_at_the_others() -> Result<()>
 fn the_use_of_a_host_is_shown_and_exported() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut reader = fixture.logged_in("reader");
-    reader.get("/statistics?days=90").says(200, "Active people");
+    reader.get("/statistics?days=90").says(200, "value=\"90\" selected");
     let file = reader.get("/statistics/export?days=90");
     file.says(200, "day,active_accounts,new_accounts,messages,sessions\r\n");
     assert_eq!(file.header("content-type"), "text/csv; charset=utf-8");

@@ -65,12 +65,13 @@ fn an_invitation_creates_one_account() -> Result<()> {
     ] {
         guest.post_raw(&path, &fields).says(422, words);
     }
-    let in_two_lines = [
+    let long_name = "J".repeat(101);
+    let too_long = [
         ("name", "juliet"),
-        ("full_name", "Juliet\nCapulet"),
+        ("full_name", long_name.as_str()),
         ("password", PASSWORD),
     ];
-    guest.post_raw(&path, &in_two_lines).says(422, "in one line");
+    guest.post_raw(&path, &too_long).says(422, "in one line");
     let foreign = [
         ("Origin", "https://evil.test"),
         ("Content-Type", "application/x-www-form-urlencoded"),

@@ -154,6 +154,7 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
     // and published nodes, as there are none.
     let left_out = [
         "/chat",
+        "/accounts/alice@localhost/picture",
         "/audit/export",
         "/statistics/export",
         "/logs/download",

@@ -254,7 +254,7 @@ async fn the_log_and_the_backups_of_another_server_can_be_used() -> Result<()> {
         first
             .post("/", "/logs/level", &fields)
             .confirms(&format!("/logs?node={node}"), "The log level was changed.");
-        third.get("/logs").says(200, "<code>router</code> from debug on");
+        third.get("/logs").says(200, "<code>router</code>: debug and above");
         let own = first.get("/logs?node=n1");
         own.says(200, "No temporary levels are set");
         first

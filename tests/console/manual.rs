@@ -21,10 +21,10 @@ fn links<'page>(page: &'page str, start: &'page str) -> impl Iterator<Item = &'p
 fn every_page_links_to_a_chapter_that_exists() -> Result<()> {
     let fixture = Fixture::start()?;
     let (mut owner, mut stranger) = (fixture.logged_in("owner"), fixture.stranger());
-    // A page about something that does not exist has its link, too. Downloads and live updates are no pages.
+    // A page about something that does not exist has its link, too. Downloads, redirects and live updates are no pages.
     let routes = console::table().into_iter().filter(|route| route.method == "GET");
     let routes = routes.filter(|route| {
-        !["/events", "/export", "/download"]
+        !["/events", "/export", "/download", "/picture", "/chat"]
             .iter()
             .any(|end| route.path.ends_with(end))
     });

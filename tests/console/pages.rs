@@ -60,7 +60,7 @@ fn the_overview_shows_the_state_of_the_server() -> Result<()> {
         "SQLite",
         "XMPP with direct TLS",
         "Self-signed",
-        "<span>Accounts</span> <strong>5</strong>",
+        "<span>Accounts</span> <strong>7</strong>",
         "1 of 1 up",
         "Not run yet",
         "None yet",

@@ -56,7 +56,7 @@ async fn one_box_finds_what_the_role_may_see() -> Result<()> {
                 .says(200, &expected);
         }
         // The list of accounts says who is connected.
-        for (name, online) in [("alice", "</span>now</td>"), ("bob", ">no</td>")] {
+        for (name, online) in [("alice", "</span>online</span>"), ("bob", "<small>offline</small>")] {
             owner.get(&format!("/accounts?text={name}")).says(200, online);
         }
         let mut of_one_host = fixture.logged_in("chief");

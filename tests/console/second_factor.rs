@@ -168,7 +168,7 @@ fn logging_out_everywhere_ends_all_logins_of_the_user() -> Result<()> {
         fixture.logged_in("owner"),
         fixture.logged_in("chief"),
     );
-    assert_eq!(one.get("/me").body.matches("another one").count(), 1);
+    assert_eq!(one.get("/me").body.matches(">other</td>").count(), 1);
     one.post("/me", "/me/logout-everywhere", &[]).redirects_to("/login");
     other.get("/").redirects_to("/login");
     foreign.get("/").says(200, "Overview");

@@ -192,7 +192,7 @@ async fn an_announcement_reaches_available_sessions() -> Result<()> {
             .redirects_to("/sessions/announce?reached=2&silent=0");
         say(&mut owner, "accounts", &format!("bob@{DOMAIN}"), "three")
             .redirects_to("/sessions/announce?reached=1&silent=0");
-        say(&mut owner, "accounts", "nobody here", "four").says(422, "it must look like user@host");
+        say(&mut owner, "accounts", "nobody here", "four").says(422, "use the form user@host");
         say(&mut owner, "everybody", "", " ").says(422, "the text must not be empty");
         say(&mut owner, "", "", "five").says(422, "choose the recipients");
         for to in ["everybody", "host other.test", "server 1"] {
@@ -270,7 +270,7 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
             .get(&node)
             .says(200, "failed logins by address")
             .says(200, "as long as the session")
-            .says(200, "The last 24 hours");
+            .says(200, "?range=24h");
         let failures = format!("{node}/caches/failed%20logins%20by%20address");
         let began = Instant::now();
         while !owner.get(&failures).body.contains("127.0.0.1") {

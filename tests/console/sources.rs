@@ -80,7 +80,7 @@ fn an_owner_tests_saves_and_removes_a_source() -> Result<()> {
     owner.get(&list).says(200, "2. shop").says(200, "1 person");
     owner
         .get("/accounts?text=brien")
-        .says(200, "<span class=\"chip calm\">shop</span>");
+        .says(200, "<span class=\"chip calm optional\">shop</span>");
 
     fixture.hearth(&["source", "set", DOMAIN, "shop", "url=sqlite:/nowhere/shop.db"])?;
     eventually(|| {

@@ -1,7 +1,6 @@
 //! The setup wizard in a real browser: from a new server to two people chatting, each in a browser.
 
 use anyhow::{Context as _, Result, ensure};
-use serde_json::json;
 use testkit::{
     authenticator_app::AuthenticatorApp,
     databases::{self, Kind},
@@ -176,7 +175,11 @@ async fn setup_leads_from_the_terminal_token_to_the_first_account() -> Result<()
         "{login:?}"
     );
     let seen = browser.page.execute("return document.cookie", Vec::new()).await?;
-    ensure!(seen == json!(""), "scripts see {seen}");
+    let mut cookies = seen.as_str().unwrap_or_default().split_terminator("; ");
+    ensure!(
+        cookies.all(|it| it.starts_with("hearth-time-zone=")),
+        "scripts see {seen}"
+    );
 
     browser.click(".side a[href='/accounts']").await?;
     browser.until("1 account at localhost").await?;

@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn each_setting_that_fails_a_test_is_named_in_its_cure() {
         assert_eq!(missed(|_, _| {}, true), [""; 0]);
-        assert!(missed(|_, _| {}, false)[0].contains("add _xmpps-client._tcp.example.org. SRV 0 5 5223"));
+        assert!(missed(|_, _| {}, false)[0].contains("record _xmpps-client._tcp.example.org. SRV 0 5 5223"));
         let table: [(Change, &[&str], &str); 16] = [
             (|c, _| c.proxy65.listen.clear(), &["0065"], "proxy65.listen"),
             (|c, _| c.c2s.tls_listen.clear(), &["0368"], "c2s.tls_listen"),

@@ -69,7 +69,7 @@ fn expect_slow(owner: &mut Browser, n1: &Server, waits_for: &str) -> Result<()> 
     until(owner, "/", "href=\"/cluster/nodes/n2\">Show the server</a>", TIMEOUT)?;
     until(owner, "/", &format!("it waits for the {waits_for}"), TIMEOUT)?;
     let state = format!("<span class=\"dot warn\"></span>slow: waits for the {waits_for}");
-    until(owner, "/cluster/nodes/n2", &state, TIMEOUT)?;
+    until(owner, "/cluster/nodes/n2", &state.replace("slow", "Slow"), TIMEOUT)?;
     eventually(|| {
         let list = owner.get("/cluster").body;
         let rows = list.split("<tr").filter(|row| row.contains(&state));

@@ -169,7 +169,7 @@ fn a_server_that_waits_for_its_database_is_not_healthy_and_can_be_stopped() {
     let hearth = env!("CARGO_BIN_EXE_hearth");
     let script = format!(
         "{hearth} run {} 2> log &
-         until grep -qs 'waiting for the database: nothing answers' log; do kill -0 $! || exit; sleep 0.1; done
+         until grep -qs 'waiting for the database: no response' log; do kill -0 $! || exit; sleep 0.1; done
          {hearth} health; echo $?
          kill $!; wait $!",
         PORTS.join(" ")

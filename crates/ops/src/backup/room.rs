@@ -177,8 +177,7 @@ async fn groups(
         let group = cx.storage.groups().get(host, &entry.name).await?;
         match group.filter(|group| old.is_some_and(|old| old.created_at == group.created_at)) {
             Some(group) => {
-                _ = cx
-                    .storage
+                cx.storage
                     .rooms()
                     .set_group(room, group.number, Some(&entry.affiliation))
                     .await?;

@@ -42,7 +42,7 @@ async fn a_token_cannot_have_backups_sent_to_a_bucket() {
         Err(OpsError::Denied { .. })
     ));
     fixture.call(&local(), set()).await.unwrap();
-    let unset = ops::properties::UnsetProperty {
+    let unset = UnsetProperty {
         name: "backup.s3_bucket".into(),
         ..Default::default()
     };
