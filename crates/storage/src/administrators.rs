@@ -70,10 +70,11 @@ impl Administrators {
     /// Reads all administrators, sorted by address.
     #[crate::boxed]
     pub async fn list(&self) -> Result<Vec<Administrator>, StorageError> {
+        // With CROSS JOIN, SQLite begins with the administrators. Otherwise it would read all accounts.
         const LIST: &str = "SELECT d.account_id, a.localpart, h.domain, d.role, d.host_id, d.granted_at, d.granted_by, \
-                            f.confirmed_at FROM administrators d JOIN accounts a ON a.id = d.account_id \
-                            JOIN hosts h ON h.id = a.host_id LEFT JOIN second_factors f ON f.account_id = d.account_id \
-                            ORDER BY h.domain, a.localpart LIMIT ?";
+                            f.confirmed_at FROM administrators d CROSS JOIN accounts a CROSS JOIN hosts h \
+                            LEFT JOIN second_factors f ON f.account_id = d.account_id \
+                            WHERE a.id = d.account_id AND h.id = a.host_id ORDER BY h.domain, a.localpart LIMIT ?";
         let rows = self.db.rows(LIST, args![Self::LIST_MAX]).await?;
         rows.iter().map(Administrator::read).collect()
     }

@@ -134,7 +134,14 @@ impl Accounts {
         let candidates = self.candidates(&conditions).await?;
         let max = u64::from(Self::COUNTED_MAX);
         let is_cut = candidates.as_ref().is_some_and(|found| found.is_cut);
-        let query = Part::new("SELECT 1 AS found", []).then(matching(host, candidates, "", conditions));
+        // By their last login, SQLite would first read all new accounts that have never logged in.
+        let is_inactive = matches!(filter.login, Some(LoginFilter::NotSince(_)));
+        let index = if is_inactive {
+            AccountOrder::Made.index(self.db.kind()).0
+        } else {
+            ""
+        };
+        let query = Part::new("SELECT 1 AS found", []).then(matching(host, candidates, index, conditions));
         let count = self.count_some(query).await?;
         Ok(AccountCount {
             count: count.min(max),
