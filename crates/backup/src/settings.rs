@@ -43,20 +43,20 @@ pub struct BackupSettings {
 pub struct BucketSettings {
     /// Bucket for backups, in place of the directory. It must exist. Whoever can read it can read all messages, and
     /// imitate this server. Empty: backups go to the directory.
-    #[property("backup.s3_bucket", "S3 bucket", text = SHORT)]
+    #[property("backup.s3_bucket", "S3 bucket for backups", text = SHORT)]
     pub name: String,
     /// Address of the server that has the bucket. Empty: Amazon.
-    #[property("backup.s3_endpoint", "Address of the S3 server", text = ENDPOINT)]
+    #[property("backup.s3_endpoint", "S3 server for backups", text = ENDPOINT)]
     pub endpoint: String,
     /// Region of the bucket. Most servers other than Amazon ignore it.
-    #[property("backup.s3_region", "S3 region", text = SHORT)]
+    #[property("backup.s3_region", "S3 region for backups", text = SHORT)]
     #[default("us-east-1".to_owned())]
     pub region: String,
     /// ID of the access key for the bucket.
-    #[property("backup.s3_access_key", "S3 access key", text = SHORT)]
+    #[property("backup.s3_access_key", "S3 access key for backups", text = SHORT)]
     pub access_key: String,
     /// The secret that belongs to the access key.
-    #[property("backup.s3_secret", "S3 secret", text = SHORT)]
+    #[property("backup.s3_secret", "S3 secret for backups", text = SHORT)]
     pub secret: String,
 }
 

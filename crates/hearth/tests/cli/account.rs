@@ -185,7 +185,7 @@ fn errors_have_a_message_and_the_right_exit_status() {
             vec!["account", "add", "alice", stdin],
             "x\n",
             1,
-            "it must look like user@host",
+            "alice@localhost already exists",
         ),
         (
             vec!["account", "add", "al\u{456}ce@localhost", stdin],

@@ -18,7 +18,7 @@ fn the_status_is_good_only_while_a_server_runs() {
     }
     assert_eq!(home.hearth(&["status", "--json"]).json()["problems"], json!([]));
     server.stop();
-    home.hearth(&["status"]).failed(1, "running");
+    home.hearth(&["status"]).failed(1, "no server runs");
 }
 
 #[test]

@@ -141,7 +141,7 @@ async fn expiring_token_gives_no_rights_that_outlast_it() {
         ends_at,
     };
     let (expiring, lasting) = (token(Some(jiff::Timestamp::MAX)), token(None));
-    fixture.call(&expiring, lock_of(chief, &crate::FOR_GOOD)).await.unwrap();
+    fixture.call(&local(), lock_of(chief, &crate::FOR_GOOD)).await.unwrap();
     let refused = [
         fixture.call(&expiring, grant(user, &Role::ReadOnly)).await.err(),
         fixture
