@@ -24,6 +24,8 @@ fn an_invited_person_can_change_the_name_and_keeps_the_mail_address() -> Result<
     let mut owner = fixture.logged_in("owner");
     let person = [
         ("host", DOMAIN),
+        ("uses", "1"),
+        ("days", "1"),
         ("full_name", "E. Adams"),
         ("email", "eve@home.example"),
     ];

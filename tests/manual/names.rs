@@ -78,7 +78,8 @@ fn is_known_command(command: &str, commands: &Entries) -> bool {
         name = format!("{name} {word}");
     }
     let needs_verb = commands.keys().any(|other| other.starts_with(&format!("{name} ")));
-    let is_verb = |word: &&str| word.starts_with(|sign: char| sign.is_ascii_lowercase());
+    // `hearth backup` takes a verb or a file.
+    let is_verb = |word: &&str| word.starts_with(|sign: char| sign.is_ascii_lowercase()) && !word.contains('.');
     let options = || {
         commands[&name]
             .iter()

@@ -206,7 +206,10 @@ async fn a_name_that_looks_like_another_is_refused_unless_configured_otherwise()
     let error = answer.find("error", ns::CLIENT).expect("an error");
     assert!(error.find("conflict", ns::STANZA_ERRORS).is_some());
     let reason = error.to_xml();
-    assert!(reason.contains("looks like") && !reason.contains("bill"), "{reason}");
+    assert!(
+        reason.contains("looks too much like") && !reason.contains("bill"),
+        "{reason}"
+    );
     // The connection has not created an account yet, so another name is accepted.
     wire.send(format!("<iq type='set' id='s'>{}</iq>", FORM.replace("Bill", "Ben")))
         .await;

@@ -55,7 +55,12 @@ fn describe(words: &[&str], common: &[&str], page: &mut String) -> Result<()> {
         page.push_str("| argument or option | meaning |\n|---|---|\n");
         for option in &options {
             let lines: Vec<String> = option.description.trim().lines().map(prose).collect();
-            writeln!(page, "| `{}` | {} |", option.name, lines.join("<br>"))?;
+            writeln!(
+                page,
+                "| `{}` | {} |",
+                option.name.replace('|', "\\|"),
+                lines.join("<br>")
+            )?;
         }
         page.push('\n');
     }
