@@ -296,7 +296,7 @@ async fn every_page_loads_while_a_server_is_suspended_and_logins_are_valid_on_al
             println!("{path} took {took:.1?} while a server was silent");
         }
         println!("the slowest page was {slowest:.1?}");
-        let node = second.get(&page);
+        let node = second.get(&format!("{page}?range=live"));
         node.says(200, "Could not load this server’s caches")
             .says(200, "No metrics: ");
         until(&mut second, "/cluster", " is down", within)?;

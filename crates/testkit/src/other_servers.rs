@@ -10,7 +10,7 @@ use crate::test_router::{element, matches_element};
 
 /// Address of the push service (XEP-0357).
 const PUSH_SERVICE: &str = "push.example";
-/// Turns that the tasks get to send a notification. They do not wait for the database or a clock.
+/// Turns that the tasks get to send a notification. They do not wait for a clock.
 const TURNS: usize = 20;
 
 /// Request that registers a device with the push service, for [`OtherServers::woken`].
@@ -74,8 +74,9 @@ impl OtherServers {
     /// Accepts the notifications for the push service, and returns their nodes. Other stanzas stay.
     pub async fn woken(&self, router: &Arc<Router>) -> Vec<String> {
         let mut nodes = Vec::new();
-        router.settled().await;
         for _ in 0..TURNS {
+            // The next notification of a device waits until the last answer is stored.
+            router.settled().await;
             tokio::task::yield_now().await;
             let is_push = |stanza: &Stanza| stanza.to.as_ref().is_some_and(|to| to.as_str() == PUSH_SERVICE);
             let (notifications, others): (Vec<_>, Vec<_>) = self.take().into_iter().partition(is_push);

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use protocol::{
     Condition, ErrorType, IqType, Jid, Stanza, StanzaError, ns, stream::tree, xep::push_notifications::Summary,
 };
-use router::{Account, Context, RequestError, Step, Trace};
+use router::{Account, Context, RequestError, Step, Trace, WorkGuard};
 use storage::{PushService, PushServiceId};
 use tokio::time::{Instant, timeout};
 
@@ -47,7 +47,8 @@ impl Notifier {
             if let Some(result) = self.send(&summary, || jobs.has_next(account, &id)).await {
                 traces.drain(..).for_each(|trace| self.trace(trace, &result));
                 // The answer is stored even if this task goes on.
-                let _ = timeout(WAIT_MAX, tokio::spawn(self.clone().record(result))).await;
+                let recording = self.clone().record(result, self.cx.begin_work());
+                let _ = timeout(WAIT_MAX, tokio::spawn(recording)).await;
             }
             next = jobs.next(account, &id);
         }
@@ -95,7 +96,7 @@ impl Notifier {
     }
 
     /// Counts the answer of the service, and stores it for administrators.
-    async fn record(self, result: Result<(), RequestError>) {
+    async fn record(self, result: Result<(), RequestError>, _work: WorkGuard) {
         let Self {
             cx,
             account,
