@@ -88,6 +88,9 @@ async fn an_owner_sees_the_way_of_each_message_also_after_a_restart() -> Result<
         page.says(200, "Delivered to one of the recipient’s devices")
             .says(200, "&#60;b&#62;");
         ensure!(!page.body.contains("Top secret"));
+        owner
+            .post("/trace", "/trace/search", &[("from", "alice"), ("to", " Bob")])
+            .says(200, &format!("From {alice} to {bob}"));
         let long_ago = [fields[0], fields[1], ("day", "2020-01-01"), ("time", "12:00")];
         let page = owner.post("/trace", "/trace/search", &long_ago);
         page.says(200, "No messages between").says(200, "not kept that long");

@@ -289,6 +289,19 @@ impl Page {
     }
 }
 
+/// What the error of a push notification means, and what helps. The error is a stanza error condition, or a sentence.
+fn push_advice(error: &str) -> &'static str {
+    match error {
+        "remote-server-not-found" | "remote-server-timeout" => {
+            t("This server cannot reach the app’s push service. Test its domain under Domains → Other domains.")
+        }
+        "item-not-found" | "forbidden" | "not-allowed" | "not-authorized" | "not-acceptable" | "bad-request" => t(
+            "The push service no longer accepts this device. Ask the user to open the app, so that it registers again.",
+        ),
+        _ => t("The push service has a problem. The server tries again with the next message."),
+    }
+}
+
 async fn show_delete(request: &PageRequest, error: Option<String>, status: StatusCode) -> Answer {
     let account = request
         .call(ShowAccount {

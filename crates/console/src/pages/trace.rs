@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use ops::{
     Operation as _, OpsError,
     certificates::Severity,
-    sessions::{MessageTraces, TraceMessages, TraceOutcome},
+    sessions::{MessageTrace, MessageTraces, TraceMessages, TraceOutcome},
 };
 use text::text;
 
@@ -92,6 +92,10 @@ async fn show(request: &PageRequest, fields: &Fields, found: Option<Result<Messa
         error: wrong.as_ref().map(translate_message),
     };
     Ok(rendered_with(&page, wrong.as_ref()))
+}
+
+fn has_failed_push(message: &MessageTrace) -> bool {
+    message.steps.iter().any(|step| step.step == "push-failed")
 }
 
 /// Class of the dot before an outcome.

@@ -3,7 +3,11 @@
 use protocol::Jid;
 use router::{FoundMessage, FoundStep, GapCause, Step, TraceQuery};
 
-use crate::{certificates::Severity, lookup::logged_address, operation::prelude::*};
+use crate::{
+    certificates::Severity,
+    lookup::{find_account, logged_address},
+    operation::prelude::*,
+};
 
 const HOUR_MICROS: i64 = 3600 * 1_000_000;
 
@@ -135,7 +139,7 @@ impl Operation for TraceMessages {
             )));
         }
         let query = TraceQuery {
-            parties: [address(&self.from)?, address(&self.to)?],
+            parties: [party(cx, &self.from).await?, party(cx, &self.to).await?],
             since,
             until,
             near: at.unwrap_or(now),
@@ -206,9 +210,29 @@ fn moment(time: Timestamp) -> String {
     time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string()
 }
 
-fn address(text: &str) -> Result<Jid, OpsError> {
-    let jid = text.trim().parse::<Jid>().map(|jid| jid.to_bare());
-    jid.map_err(|error| OpsError::Field(text!("this is not an address: {error}")))
+/// The bare JID that a text means. A name without a domain means an account if exactly one host has it.
+async fn party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
+    let (text, mut accounts) = (text.trim(), Vec::new());
+    if !text.contains(['@', '/']) {
+        for domain in cx.domains().await? {
+            if let Ok(jid) = format!("{text}@{domain}").parse::<Jid>()
+                && find_account(&cx.storage, &jid).await?.is_some()
+            {
+                accounts.push(jid);
+            }
+        }
+    }
+    if accounts.len() > 1 {
+        let why = text!("several hosts have an account {text}; enter its whole address");
+        return Err(OpsError::Field(why));
+    }
+    let jid = accounts.pop().map_or_else(|| text.parse::<Jid>(), Ok);
+    let wrong = |_| {
+        OpsError::Field(text!(
+            "\"{text}\" is not an address; enter one such as alice@example.org"
+        ))
+    };
+    Ok(jid.map_err(wrong)?.to_bare())
 }
 
 impl MessageTrace {
