@@ -43,6 +43,8 @@ struct OutagesPage {
     outages: Vec<Outage>,
 }
 
+/// Longest stop that is called a restart.
+const RESTART_SECS_MAX: u64 = 600;
 /// Interval between two updates of the charts, as between two samples.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
@@ -90,11 +92,12 @@ pub(super) fn severity(outage: &OutageTime) -> &'static str {
 
 /// What has happened to the server, as a sentence without its full stop.
 pub(super) fn headline(outage: &OutageTime) -> String {
-    match (outage.cause, outage.ended_at) {
-        (OutageCause::Stopped, None) => t1("{0} was stopped", &outage.server),
-        (OutageCause::Stopped, Some(_)) => t1("{0} was restarted", &outage.server),
-        (OutageCause::Failed, _) => t1("{0} failed", &outage.server),
-        (OutageCause::CutOff, _) => t1("{0} was cut off from the cluster", &outage.server),
+    let is_brief = |end| format::secs_between(outage.began_at, end) <= RESTART_SECS_MAX;
+    match outage.cause {
+        OutageCause::Stopped if outage.ended_at.is_some_and(is_brief) => t1("{0} was restarted", &outage.server),
+        OutageCause::Stopped => t1("{0} was stopped", &outage.server),
+        OutageCause::Failed => t1("{0} failed", &outage.server),
+        OutageCause::CutOff => t1("{0} was cut off from the cluster", &outage.server),
     }
 }
 

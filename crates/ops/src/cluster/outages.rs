@@ -56,6 +56,8 @@ pub struct Outage {
     pub all_sessions_before: u64,
     /// Sessions of all servers four minutes later. None until then, and if no server ran.
     pub all_sessions_after: Option<u64>,
+    /// Whether no server ran four minutes later.
+    pub is_total: bool,
 }
 
 /// Cause of an outage.
@@ -119,11 +121,13 @@ impl Outage {
         };
         let (before, after) = (sessions_at(outage.began_at), sessions_at(outage.began_at + AFTER));
         let sessions = before.get(outage.server_key.as_str()).copied();
+        let is_past = outage.began_at + AFTER <= now;
         Self {
             sessions,
+            is_total: is_past && after.is_empty(),
             other_servers: before.len() - usize::from(sessions.is_some()),
             all_sessions_before: before.values().sum(),
-            all_sessions_after: (outage.began_at + AFTER <= now && !after.is_empty()).then(|| after.values().sum()),
+            all_sessions_after: (is_past && !after.is_empty()).then(|| after.values().sum()),
             time: outage.into(),
         }
     }
@@ -137,15 +141,28 @@ impl Outage {
         let is_alone = self.other_servers == 0;
         let lost = match (count, self.time.cause) {
             (0, _) => text!("nobody was connected to it"),
-            (_, OutageCause::Stopped) if !is_alone => text!("sessions that had to move to another server: {count}"),
+            (_, OutageCause::Stopped) if !is_alone && !self.is_total => {
+                text!("sessions that had to move to another server: {count}")
+            }
             _ => text!("sessions that lost their connection: {count}"),
         };
-        let down = is_alone.then_some(text!("no other server was running, so nobody could chat"));
+        let down = match (is_alone, self.is_total) {
+            (true, _) => Some(text!("no other server was running, so nobody could chat")),
+            (false, true) => Some(text!("the other servers went down too, so nobody could chat")),
+            (false, false) => None,
+        };
         let before = self.all_sessions_before;
-        let recovery = self
-            .all_sessions_after
-            .filter(|_| count > 0)
-            .map(|after| text!("sessions on all servers: {before} before, {after} four minutes later"));
+        let recovery = match self.all_sessions_after {
+            _ if count == 0 || self.is_total => None,
+            None => Some(text!("whether they come back is known after four minutes")),
+            // Nine of ten count as all, because people come and go anyway.
+            Some(after) if before.saturating_sub(after) * 10 <= count => Some(text!(
+                "they came back: all servers had {before} sessions before, and {after} four minutes later"
+            )),
+            Some(after) => Some(text!(
+                "not all came back: all servers had {before} sessions before, and {after} four minutes later"
+            )),
+        };
         [Some(lost), down, recovery].into_iter().flatten().collect()
     }
 }
@@ -218,11 +235,17 @@ mod tests {
         ];
         assert_eq!(
             effect(Failed, 2_000, &pair),
-            "sessions that lost their connection: 30; sessions on all servers: 50 before, 48 four minutes later"
+            "sessions that lost their connection: 30; \
+             they came back: all servers had 50 sessions before, and 48 four minutes later"
+        );
+        assert!(effect(Failed, 2_000, &[pair[1], pair[2], ("b", 1_190, 46)]).contains("not all came back"));
+        assert_eq!(
+            effect(Stopped, 2_000, &pair[..3]),
+            "sessions that lost their connection: 30; the other servers went down too, so nobody could chat"
         );
         assert_eq!(
             effect(Stopped, 1_200, &pair),
-            "sessions that had to move to another server: 30"
+            "sessions that had to move to another server: 30; whether they come back is known after four minutes"
         );
         assert_eq!(
             effect(Stopped, 2_000, &[("a", 980, 3)]),
