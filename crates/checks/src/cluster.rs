@@ -66,6 +66,8 @@ mod tests {
             node: Some(1),
             group: None,
             senior: None,
+            name: None,
+            senior_name: None,
             members: 2,
             servers: Some(2),
             database: "postgres".to_owned(),

@@ -59,6 +59,7 @@ impl Handmade for Status {
             self_test: client.call(&ReadSelfTest {}).await?,
             backup: client.call(&ReadLastBackup {}).await?,
         };
+        report.nodes.sort_by(|a, b| a.name.cmp(&b.name));
         report.problems = report.problems();
         client.output.print(&report, report.printout())
     }
@@ -141,7 +142,7 @@ fn self_test(test: &SelfTest) -> Option<String> {
 
 fn backup(last: &LastBackup) -> Vec<String> {
     let good = match &last.good {
-        Some(good) => format!("made at {} by {}", time_text(good.started_at), good.server),
+        Some(good) => format!("good, made at {} by {}", time_text(good.started_at), good.server),
         None => "none yet".to_owned(),
     };
     let remarks = [

@@ -161,18 +161,29 @@ fn servers_tile(snapshot: &ClusterSnapshot) -> Tile {
     let summary = &snapshot.summary;
     // Alone, this server is no member, but works.
     let working = summary.members.max(1);
-    let (severity, detail) = match (summary.failed.len(), summary.slow.len(), working) {
-        (0, 0, 1) => ("good", t("one server, no failover").to_owned()),
-        (0, 0, _) => ("good", t("all are working").to_owned()),
-        (0, slow, _) => ("warn", n("{0} is slow|{0} are slow##number of servers", slow as u64)),
-        (failed, ..) => ("bad", n("{0} is down|{0} are down##number of servers", failed as u64)),
-    };
+    let known = working + summary.failed.len();
+    let all = snapshot.status.servers.unwrap_or(0).max(known);
+    let (severity, detail) = servers_state(summary.failed.len(), all - known, summary.slow.len(), working);
     Tile {
         label: Label("Servers"),
         path: "/cluster",
-        value: t2("{0} of {1} up##servers", working, working + summary.failed.len()),
+        value: t2("{0} of {1} up##servers", working, all),
         detail,
         severity: Some(severity),
+    }
+}
+
+/// Severity and text for these numbers of servers. Those `outside` share the database, but are no members.
+fn servers_state(failed: usize, outside: usize, slow: usize, working: usize) -> (&'static str, String) {
+    match (failed as u64, outside as u64, slow as u64, working) {
+        (0, 0, 0, 1) => ("good", t("one server, no failover").to_owned()),
+        (0, 0, 0, _) => ("good", t("all are working").to_owned()),
+        (0, 0, slow, _) => ("warn", n("{0} is slow|{0} are slow##number of servers", slow)),
+        (0, outside, ..) => (
+            "warn",
+            n("{0} is not in the cluster|{0} are not in the cluster", outside),
+        ),
+        (failed, ..) => ("bad", n("{0} is down|{0} are down##number of servers", failed)),
     }
 }
 
@@ -380,6 +391,19 @@ mod tests {
         };
         let row = CertificateRow::of(&info, time(100 * DAY));
         assert_eq!((row.severity, row.text.as_str()), expected);
+    }
+
+    #[test]
+    fn the_worst_state_of_the_servers_is_named() {
+        for ((failed, outside, slow), expected) in [
+            ((0, 0, 0), ("good", "all are working")),
+            ((0, 0, 2), ("warn", "2 are slow")),
+            ((0, 1, 2), ("warn", "1 is not in the cluster")),
+            ((1, 1, 2), ("bad", "1 is down")),
+        ] {
+            let (severity, text) = servers_state(failed, outside, slow, 2);
+            assert_eq!((severity, text.as_str()), expected);
+        }
     }
 
     #[test]

@@ -154,10 +154,14 @@ impl Clustering {
         self.live.here().is_running().then_some(()).ok_or(OpsError::NoServer)
     }
 
-    async fn status_of(&self, here: &LocalClusterState, servers: Result<usize, StorageError>) -> Cluster {
+    async fn status_of(&self, here: &LocalClusterState, servers: &Result<Vec<Server>, StorageError>) -> Cluster {
+        let name_of = |node| {
+            let server = servers.iter().flatten().find(|server| Some(server.id) == node);
+            server.map(|server| server.name.clone())
+        };
         let stored = match servers {
-            Ok(servers) => self.is_enabled().await.map(|is_enabled| (is_enabled, servers)),
-            Err(error) => Err(error.into()),
+            Ok(servers) => self.is_enabled().await.map(|is_enabled| (is_enabled, servers.len())),
+            Err(error) => Err(error.clone().into()),
         };
         let reason = self.properties.refusal(CLUSTER_ENABLED, "true").map(|why| why.text());
         Cluster {
@@ -169,6 +173,8 @@ impl Clustering {
             node: here.node,
             group: here.group.clone(),
             senior: here.senior,
+            name: name_of(here.node),
+            senior_name: name_of(here.senior),
             members: here.members.len(),
             servers: stored.as_ref().ok().map(|(_, servers)| *servers),
             database: self.storage.kind().name().to_owned(),

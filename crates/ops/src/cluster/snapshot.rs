@@ -123,9 +123,7 @@ impl Clustering {
     async fn take_snapshot(&self, reports: BTreeMap<u64, Result<NodeReport, Text>>) -> ClusterSnapshot {
         let here = self.live.here();
         let servers = self.storage.cluster().servers().await;
-        let status = self
-            .status_of(&here, servers.as_ref().map(Vec::len).map_err(Clone::clone))
-            .await;
+        let status = self.status_of(&here, &servers).await;
         let summary = self.summary_of(here.clone(), servers.as_ref().ok().cloned());
         let nodes = servers.map(|servers| {
             let nodes = servers.iter().map(|server| Node::of(server, &here, &servers));

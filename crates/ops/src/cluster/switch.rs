@@ -33,6 +33,10 @@ pub struct Cluster {
     pub group: Option<String>,
     /// Node number of the senior member, which does the work that only one server may do.
     pub senior: Option<u64>,
+    /// Name of this server. None while the database does not answer.
+    pub name: Option<String>,
+    /// Name of the senior member. None while the database does not answer.
+    pub senior_name: Option<String>,
     /// Number of members.
     pub members: usize,
     /// Number of servers that share the database. None while the database does not answer.
@@ -63,10 +67,7 @@ impl Operation for ShowCluster {
     async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
         // This works without the database.
         let (here, servers) = (cx.clustering.live.here(), cx.storage.cluster().servers().await);
-        Ok(cx
-            .clustering
-            .status_of(&here, servers.map(|servers| servers.len()))
-            .await)
+        Ok(cx.clustering.status_of(&here, &servers).await)
     }
 }
 
@@ -136,18 +137,25 @@ impl Cluster {
             Some(servers) => format!("{servers} servers that share the database"),
             None => "an unknown number of servers: the database does not answer".to_owned(),
         };
+        let server = |name: Option<&str>, node: u64| match name {
+            Some(name) => format!("{name} (node {node})"),
+            None => format!("node {node}"),
+        };
         let state = self.state.map_or_else(
             || "does not run".to_owned(),
             |state| {
-                let node = self.node.map(|node| format!(", node {node}")).unwrap_or_default();
+                let node = self
+                    .node
+                    .map(|node| format!(", {}", server(self.name.as_deref(), node)));
                 let group = self.group.as_ref().map(|group| format!(", group {group}"));
-                format!("{state}{node}{}", group.unwrap_or_default())
+                format!("{state}{}{}", node.unwrap_or_default(), group.unwrap_or_default())
             },
         );
         let lines = [
             Some(format!("clustering   {}", if self.enabled { "on" } else { "off" })),
             Some(format!("this server  {state}")),
-            self.senior.map(|senior| format!("senior       node {senior}")),
+            self.senior
+                .map(|senior| format!("senior       {}", server(self.senior_name.as_deref(), senior))),
             Some(format!("members      {} of {servers}", self.members)),
             Some(format!("database     {}", self.database)),
             self.reason.as_ref().map(|why| format!("cannot be enabled: {why}")),
