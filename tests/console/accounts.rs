@@ -343,9 +343,13 @@ fn accounts_that_have_never_logged_in_are_found_and_deleted_together() -> Result
     };
     delete("yes").says(422, &format!("type {count} to confirm"));
     delete(&count)
-        .says(200, "3 accounts were changed.")
+        .says(200, "3 accounts were deleted.")
         .says(200, "It is an administrator");
     let left = accounts(&owner.get("/accounts?host=localhost"));
     assert_eq!(left, ["chief", "late", "owner", "reader"]);
+    owner
+        .post("/", "/accounts/bulk", &[("action", "lock")])
+        .says(422, "no account is selected")
+        .says(422, "Back to the list");
     Ok(())
 }

@@ -62,10 +62,8 @@ async fn ask(request: PageRequest) -> Answer {
         false => request.form.all("jid").into_iter().map(str::to_owned).collect(),
     };
     if accounts.is_empty() {
-        return Err(Refusal::new(
-            StatusCode::UNPROCESSABLE_ENTITY,
-            t("No account is selected. Go back, and tick some."),
-        ));
+        let error = OpsError::Field(text!("no account is selected; tick some in the list"));
+        return show(&request, read_change(&request, accounts)?, Some(Err(error))).await;
     }
     show(&request, read_change(&request, accounts)?, None).await
 }
@@ -80,10 +78,7 @@ async fn run(request: PageRequest) -> Answer {
     }
     match request.call(change.clone()).await {
         Ok(result) if result.skipped.is_empty() && result.remaining.is_empty() => {
-            let notice = n(
-                "{0} account was changed.|{0} accounts were changed.",
-                result.changed as u64,
-            );
+            let notice = outcome(change.action, result.changed as u64);
             Ok(request.done_saying(&ListQuery::of(&request.form).url(&[]), &notice))
         }
         Ok(result) => {
@@ -91,6 +86,27 @@ async fn run(request: PageRequest) -> Answer {
             show(&request, ChangeAccounts { accounts, ..change }, Some(Ok(result))).await
         }
         Err(error) => show(&request, change, Some(Err(error))).await,
+    }
+}
+
+/// What was done to this number of accounts.
+fn outcome(action: BulkAction, count: u64) -> String {
+    match action {
+        BulkAction::AddToGroup => n(
+            "{0} account was added to the group.|{0} accounts were added to the group.",
+            count,
+        ),
+        BulkAction::RemoveFromGroup => n(
+            "{0} account was removed from the group.|{0} accounts were removed from the group.",
+            count,
+        ),
+        BulkAction::EndSessions => n(
+            "The sessions of {0} account were ended.|The sessions of {0} accounts were ended.",
+            count,
+        ),
+        BulkAction::Lock => n("{0} account was locked.|{0} accounts were locked.", count),
+        BulkAction::Unlock => n("{0} account was unlocked.|{0} accounts were unlocked.", count),
+        BulkAction::Delete => n("{0} account was deleted.|{0} accounts were deleted.", count),
     }
 }
 
@@ -153,6 +169,10 @@ async fn show(
 }
 
 impl Page {
+    fn outcome(&self, result: &ChangedAccounts) -> String {
+        outcome(self.change.action, result.changed as u64)
+    }
+
     fn list_url(&self) -> String {
         self.params.url(&[])
     }
