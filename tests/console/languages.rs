@@ -214,7 +214,7 @@ fn visible_texts(page: &str) -> BTreeSet<String> {
 }
 
 /// Technical names, which are not translated.
-const NAMES: [&str; 3] = ["failed logins by address", "Cache sessions", "ECDSA with SHA-256"];
+const NAMES: [&str; 3] = ["failed logins by address", "Cache: sessions", "ECDSA with SHA-256"];
 
 /// Removes the part of a page from `begin` to `end`.
 fn without(page: &str, begin: &str, end: &str) -> String {

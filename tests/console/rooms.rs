@@ -57,7 +57,7 @@ async fn an_operator_runs_a_room_with_people_in_it() -> Result<()> {
     block_in_place(|| {
         owner
             .get("/rooms?text=GARD&order=people")
-            .says(200, "<td data-label=\"People\">1</td>");
+            .says(200, "<td data-label=\"Occupants\">1</td>");
         owner.get(&path).says(200, "<td data-label=\"Nickname\">alice</td>");
         let settings = format!("{path}/settings");
         let rename = [

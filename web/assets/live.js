@@ -52,6 +52,11 @@ document.cookie = `hearth-time-zone=${Intl.DateTimeFormat().resolvedOptions().ti
   });
   // On a low screen, the entry of this page can be below the fold.
   document.querySelector(".side [aria-current]")?.scrollIntoView({ block: "nearest" });
+  // On a phone, its tab can be beyond the edge. scrollIntoView would also move the page, and the start of the Tab key.
+  for (const link of document.querySelectorAll(":is(.tabs, .parts, .ranges, .views) > [aria-current]")) {
+    const [row, place] = [link.parentElement, link.getBoundingClientRect()];
+    row.scrollLeft = place.left + place.width / 2 - innerWidth / 2;
+  }
 })();
 
 // Buttons that copy the text of the element with this ID. Some browsers do not allow it, and do not show them.

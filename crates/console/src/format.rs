@@ -120,6 +120,17 @@ pub(crate) fn database(kind: &str) -> &'static str {
     }
 }
 
+/// The availability of a session in words. `show` is the element of its presence (RFC 6121 §4.7.2.1).
+pub(crate) fn availability(show: Option<&str>) -> &'static str {
+    match show {
+        Some("away") => t("away"),
+        Some("xa") => t("away for long"),
+        Some("dnd") => t("do not disturb"),
+        Some("chat") => t("free to chat"),
+        _ => t("available"),
+    }
+}
+
 /// A duration in seconds, shown in its two largest units. The second one is left out if it is 0.
 pub(crate) fn span(secs: u64) -> String {
     let (days, hours, minutes) = (secs / 86_400, secs / 3_600 % 24, secs / 60 % 60);

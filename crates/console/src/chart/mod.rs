@@ -34,6 +34,8 @@ struct Chart {
     label: Label,
     /// The latest value: the sum of all lines, or their maximum.
     now: String,
+    /// Which of the two it is. `None` for a single line.
+    now_is: Option<Label>,
     /// Text alternative for screen readers.
     description: String,
     /// Labels of the scale, from the top.
@@ -210,6 +212,10 @@ impl Chart {
             label: metric.label,
             description: t3("{0}: now {1}, peak {2}", metric.label, &now, metric.unit.text(peak)),
             now,
+            now_is: (lines.len() > 1).then_some(match metric.is_summed {
+                true => Label("total##of all servers"),
+                false => Label("highest##of all servers"),
+            }),
             scale: [top, half, 0].map(|value| metric.unit.text(value)),
             lines: lines.iter().map(|line| path(line, top, axis)).collect(),
             values: values(series.iter().map(|(name, _)| *name), &lines, metric, axis),

@@ -27,7 +27,7 @@ struct Page {
 
 async fn page(request: PageRequest) -> Answer {
     let list = request.call(ListSenders {}).await?;
-    let frame = request.frame(t("Abuse")).await;
+    let frame = request.frame(t("Spam and abuse")).await;
     Ok(rendered(&Page { frame, list }))
 }
 

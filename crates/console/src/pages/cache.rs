@@ -113,7 +113,7 @@ async fn show(request: &PageRequest, wrong: Option<(StatusCode, String)>) -> Ans
     });
     let (status, error) = wrong.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
     let page = Page {
-        frame: request.frame(&t1("Cache {0}", cache)).await,
+        frame: request.frame(&t1("Cache: {0}", cache)).await,
         node_path: server_state::path(&node),
         node_name: node.name,
         entries: entries.collect(),

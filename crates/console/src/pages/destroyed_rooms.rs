@@ -80,7 +80,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     }
     let url = |after: &str| address(PATH, &[("host", host.as_str()), ("after", after)]);
     let page = Page {
-        frame: request.frame(t("Destroyed chat rooms")).await,
+        frame: request.frame(t("Destroyed rooms")).await,
         rooms,
         past,
         paging: request.paging("after", PAGE, next, url),

@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::{
     fields::{Choice, Fields},
-    language::Label,
+    language::{Label, t},
 };
 
 /// A field of a form.
@@ -209,8 +209,9 @@ fn choices(options: Options, chosen: &[String]) -> Vec<Choice> {
         value,
         label,
     };
+    let label = |value: &str| if value == "*" { t("All events") } else { value }.to_owned();
     offered
-        .chain(others.map(|value| (value.clone(), value.clone())))
+        .chain(others.map(|value| (value.clone(), label(value))))
         .map(choice)
         .collect()
 }

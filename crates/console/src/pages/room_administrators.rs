@@ -62,7 +62,7 @@ async fn show(request: &PageRequest, wrong: Option<OpsError>) -> Answer {
     let (hosts, host) = request.hosts().await?;
     let (groups, offered) = find(request, &host).await?;
     let page = Page {
-        frame: request.frame(t("Administrators of chat rooms")).await,
+        frame: request.frame(t("Room administrators")).await,
         hosts,
         host,
         groups,

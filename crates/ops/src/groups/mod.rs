@@ -453,6 +453,9 @@ impl Sharing {
             Shown::OtherGroups => format!("the members of {}", self.viewers.join(", ")),
             Shown::Groups => format!("its members and to {}", self.viewers.join(", ")),
         };
-        format!("shown to {shown}, as {display_name:?}")
+        match display_name {
+            "" => format!("shown to {shown}"),
+            name => format!("shown to {shown}, as {name:?}"),
+        }
     }
 }
