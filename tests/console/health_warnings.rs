@@ -76,7 +76,8 @@ fn the_overview_lists_warnings_without_waiting_for_the_checks() -> Result<()> {
         began.elapsed()
     );
     // Other parts of the page name the host too, so only the warnings are searched.
-    let shown = until_warnings(&mut owner, |shown| shown.contains("chat.example.org"))?;
+    let shown = until_warnings(&mut owner, |shown| shown.contains(">Show the DNS records</a>"))?;
+    ensure!(shown.contains("chat.example.org"), "{shown}");
     ensure!(shown.matches("Get a certificate").count() > 2, "{shown}");
     Ok(())
 }

@@ -2,13 +2,13 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 use protocol::{Jid, ns};
 use serde_json::json;
 use testkit::client::{Client, Connect};
-use testkit::databases::Kind;
+use testkit::databases::{self, Kind};
 use tests::support::process::DOMAIN;
 use tokio::task::block_in_place;
 
@@ -16,7 +16,7 @@ use crate::{
     api::program::Program,
     browser::Browser,
     cluster::{Fleet, until},
-    fixture::{Fixture, OTHER, PASSWORD, POLL_INTERVAL, TIMEOUT},
+    fixture::{Fixture, OTHER, PASSWORD, POLL_INTERVAL, TIMEOUT, home},
 };
 
 async fn client(address: SocketAddr, jid: &str) -> Client {
@@ -230,13 +230,20 @@ async fn a_host_disabled_at_one_server_is_disabled_at_the_others() -> Result<()>
     Ok(())
 }
 
-#[test]
-fn the_use_of_a_host_is_shown_and_exported() -> Result<()> {
-    let fixture = Fixture::start()?;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_use_of_a_host_is_shown_and_exported() -> Result<()> {
+    let database = databases::fresh(Kind::Sqlite).await?;
+    let fixture = Fixture::over(home()?.with("HEARTH_DATABASE__URL", database.url()), None)?;
+    let day = UNIX_EPOCH.elapsed()?.as_secs() / 86_400 - 60;
+    let two_months_ago = format!("INSERT INTO host_statistics SELECT id, {day}, 431, 7, 912, 55 FROM hosts");
+    database.execute(&two_months_ago).await?;
     let mut reader = fixture.logged_in("reader");
-    reader.get("/statistics?days=90").says(200, "value=\"90\" selected");
+    let page = reader.get("/statistics?days=90");
+    page.says(200, "Active people").says(200, "\t431");
+    ensure!(!reader.get("/statistics?days=30").body.contains("\t431"));
     let file = reader.get("/statistics/export?days=90");
-    file.says(200, "day,active_accounts,new_accounts,messages,sessions\r\n");
+    file.says(200, "day,active_accounts,new_accounts,messages,sessions\r\n")
+        .says(200, ",431,7,912,55\r\n");
     assert_eq!(file.header("content-type"), "text/csv; charset=utf-8");
     Ok(())
 }

@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use ops::server::{SelfTest, SelfTestStep, TestOutcome};
 use tests::support::{
     child,
+    monitoring::until,
     namespaces::in_own_network,
     process::{DOMAIN, Home, Server},
 };
@@ -52,17 +53,20 @@ fn a_wrong_address_for_files_becomes_a_warning_until_it_is_mended() -> Result<()
     let hearth = |arguments: &[&str]| server.home().hearth(arguments, "");
     let elsewhere = format!("http://{}", server.addresses().admin.unwrap());
     hearth(&["property", "set", "http.public_url", &elsewhere])?;
-    let test = until(|| Ok(Some(self_test(&server)?).filter(|test| test.failure.is_some())))?;
+    let test = until_failure(&server, true)?;
     assert_eq!(outcomes(&test), "PPPPPFSSS", "{test:#?}");
     let message = failed(&test).message.to_string();
     assert!(message.starts_with(&format!("{elsewhere} answers PUT")), "{message}");
-    until(|| Ok(hearth(&["warning", "list"])?.contains(&message).then_some(())))?;
+    until(|| hearth(&["warning", "list"])?.find(&message).context("no warning"))?;
     let status = hearth(&["status"]).unwrap_err().to_string();
     assert!(status.contains("FAILED") && status.contains(&message), "{status}");
 
     hearth(&["property", "unset", "http.public_url"])?;
-    until(|| Ok(self_test(&server)?.failure.is_none().then_some(())))?;
-    until(|| Ok((!hearth(&["warning", "list"])?.contains("self-test")).then_some(())))
+    until_failure(&server, false)?;
+    until(|| {
+        ensure!(!hearth(&["warning", "list"])?.contains("self-test"));
+        Ok(())
+    })
 }
 
 /// The proxy has a certificate that the server trusts, as an attacker has who can answer the challenges of an authority.
@@ -97,7 +101,7 @@ fn an_interception_is_found_and_gets_no_login_that_it_could_use() -> Result<()> 
         server
             .home()
             .hearth(&["property", "set", "self_test.expects_proxy", "true"], "")?;
-        let test = until(|| Ok(Some(self_test(&server)?).filter(|test| test.failure.is_none())))?;
+        let test = until_failure(&server, false)?;
         assert_eq!(outcomes(&test), "PPPPPPPSS", "{test:#?}");
 
         let overheard = proxy.overheard.lock().unwrap().clone();
@@ -162,15 +166,13 @@ fn failed(test: &SelfTest) -> &SelfTestStep {
     steps.find(|step| step.has_failed()).unwrap()
 }
 
-/// Waits for what follows a change a little later.
-fn until<T>(look: impl Fn() -> Result<Option<T>>) -> Result<T> {
-    for _ in 0..300 {
-        if let Some(found) = look()? {
-            return Ok(found);
-        }
-        std::thread::sleep(Duration::from_millis(200));
-    }
-    anyhow::bail!("it has not happened")
+/// Repeats the self-test until it fails, or until it passes. A change takes effect a little later.
+fn until_failure(server: &Server, is_failure: bool) -> Result<SelfTest> {
+    until(|| {
+        let test = self_test(server)?;
+        ensure!(test.failure.is_some() == is_failure, "{test:#?}");
+        Ok(test)
+    })
 }
 
 fn shell(script: &str) -> Result<String> {
