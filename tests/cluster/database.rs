@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use protocol::{Element, Jid};
 use testkit::databases::{Durability, Kind, Server};
 use tests::support::process::DOMAIN;
@@ -97,6 +97,8 @@ async fn without_database(fault: DatabaseFault) -> Result<()> {
         let is_it = |it: &Element| body(it).as_deref() == Some(text);
         tybalt.expect(text, TIMEOUT, is_it).await?;
     }
+    let outages = block_in_place(|| fleet.server(1)?.home().hearth(&["cluster", "outages"], ""))?;
+    ensure!(!outages.contains("failed"), "no server has failed: {outages}");
     println!(
         "the database, for {away:?}: {fault:?}; {rounds} rounds of messages, the longest took {longest:.1?}, a \
          first word to a stranger {first:.1?}; afterwards a login took \

@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use ops::server::{SelfTest, SelfTestStep, TestOutcome};
 use tests::support::{
     child,
-    monitoring::until,
+    monitoring::{until, until_metric, until_warning},
     namespaces::in_own_network,
     process::{DOMAIN, Home, Server},
 };
@@ -58,6 +58,7 @@ fn a_wrong_address_for_files_becomes_a_warning_until_it_is_mended() -> Result<()
     let message = failed(&test).message.to_string();
     assert!(message.starts_with(&format!("{elsewhere} answers PUT")), "{message}");
     until(|| hearth(&["warning", "list"])?.find(&message).context("no warning"))?;
+    until_metric(&server, "hearth_self_test_failed", 1)?;
     let status = hearth(&["status"]).unwrap_err().to_string();
     assert!(status.contains("FAILED") && status.contains(&message), "{status}");
 
@@ -134,6 +135,9 @@ fn a_machine_that_cannot_reach_its_public_address_is_told_about_nat() -> Result<
         let test = self_test(&server)?;
         assert_eq!(outcomes(&test), "PPPPPPPSSFSSSSSSSS", "{test:#?}");
         assert!(!failed(&test).is_serious && failed(&test).message.to_string().contains("behind NAT"));
+        until_warning(&server, "self-test", "behind NAT")?;
+        until_metric(&server, "hearth_self_test_failed", 0)?;
+        server.home().hearth(&["status"], "")?;
         Ok(())
     })
 }

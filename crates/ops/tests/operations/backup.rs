@@ -15,8 +15,8 @@ use ops::{
     },
 };
 use storage::{
-    AccountId, ArchiveFilter, FileBegun, FilePlace, FileQuota, GroupConfig, LogOwner, NewFile, Options, PageEnd,
-    RoomAffiliation, RoomConfig, RosterItem, Storage, StoredMessage, Subscription,
+    AccountId, ArchiveFilter, FileBegun, FilePlace, FileQuota, GroupConfig, LogOwner, NewFile, NodeOwner, NodeOwnerId,
+    Options, PageEnd, RoomAffiliation, RoomConfig, RosterItem, Storage, StoredMessage, Subscription,
 };
 use tempfile::{NamedTempFile, TempDir};
 use testkit::{
@@ -215,16 +215,12 @@ async fn a_backup_is_good_only_while_it_can_be_read_back() {
     assert_eq!(second.bytes, Some(bytes.len() as u64));
     bytes.truncate(bytes.len() / 2);
     std::fs::write(path(&second), bytes).unwrap();
-    let checking = world
-        .fixture
-        .call(
-            &local(),
-            CheckBackup {
-                backup: second.name.clone(),
-            },
-        )
-        .await;
-    world.ended(checking.unwrap()).await;
+    let check = async |backup: &Backup| {
+        let backup = backup.name.clone();
+        let checking = world.fixture.call(&local(), CheckBackup { backup }).await;
+        world.ended(checking.unwrap()).await.state
+    };
+    assert_eq!(check(&second).await, BackupState::Damaged);
     let last = world.fixture.call(&local(), ReadLastBackup {}).await.unwrap();
     assert_eq!(
         (last.good.unwrap().name, last.failed.unwrap().name),
@@ -233,6 +229,8 @@ async fn a_backup_is_good_only_while_it_can_be_read_back() {
 
     let aside = world.data_dir.path().join("aside");
     std::fs::rename(path(&first), &aside).unwrap();
+    // It may be on a server that is down. Only the job of the server that has made it knows that it is gone.
+    assert_eq!(check(&first).await, BackupState::Good);
     world.run_job().await;
     assert_eq!(world.states().await, [BackupState::Damaged; 2]);
     std::fs::rename(&aside, path(&first)).unwrap();
@@ -345,6 +343,36 @@ async fn a_deleted_account_comes_back_with_its_ties_and_a_second_restore_changes
     assert!(report(&world.restore("a@one.example", true).await).contains("messages: 251"));
     let namesake = storage.groups().of_account(world.id("a").await).await.unwrap();
     assert!(namesake.is_empty(), "somebody else may have the address now");
+}
+
+#[tokio::test]
+async fn restored_published_data_gives_no_rights_to_a_new_account_with_an_old_name() {
+    let world = world().await;
+    let pubsub = world.fixture.storage.pubsub();
+    for name in ["a", "b", "c"] {
+        world.fixture.add(&format!("{name}@one.example")).await;
+    }
+    let owner = NodeOwner {
+        jid: "a@one.example".to_owned(),
+        id: NodeOwnerId::Account(world.id("a").await),
+    };
+    let mut change = pubsub.change(&owner).await.unwrap();
+    let config = "<x xmlns='jabber:x:data' type='submit'/>";
+    let node = change.create("diary", &owner.jid, config, None).await.unwrap().unwrap();
+    for reader in ["b@one.example", "c@one.example"] {
+        change.affiliate(&node, reader, Some("member")).await.unwrap();
+    }
+    change.commit().await.unwrap();
+    world.back_up_now().await;
+    world.delete("a@one.example").await;
+    world.delete("b@one.example").await;
+    world.fixture.add("b@one.example").await;
+
+    assert_eq!(world.restore("a@one.example", false).await.failure, None);
+    let (node, _) = pubsub.node(&owner.jid, "diary", &owner.jid).await.unwrap().unwrap();
+    let readers = pubsub.affiliations(&node).await.unwrap();
+    let readers: Vec<&str> = readers.iter().map(|it| it.jid.as_str()).collect();
+    assert_eq!(readers, ["c@one.example"]);
 }
 
 #[tokio::test]
