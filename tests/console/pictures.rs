@@ -42,7 +42,8 @@ async fn make_the_pictures_of_the_manual() -> Result<()> {
     let (home, issued) = (fleet.servers[0].home(), Authority::new()?.issue(&[DOMAIN])?);
     home.hearth(&["cluster", "enable"], "")?;
     for person in PEOPLE {
-        let add = ["account", "add", &name_of(person), "--name", person, "--password-stdin"];
+        let name = name_of(person);
+        let add = ["account", "add", &name, "--full-name", person, "--password-stdin"];
         home.hearth(&add, PASSWORD)?;
     }
     let certificate = [
@@ -107,6 +108,9 @@ async fn chat(clients: &mut [Vec<Client>], minutes: usize) {
 
 async fn save(browser: &Chromium, url: &str, name: &str) -> Result<()> {
     browser.open(url).await?;
+    // The console takes the font of the desktop. A build machine has none that looks like one.
+    let font = "document.documentElement.style.fontFamily = 'Inter'";
+    browser.page.execute(font, Vec::new()).await?;
     let path = repository(CHAPTERS).join(format!("images/{name}.png"));
     Ok(fs::write(path, browser.page.screenshot().await?)?)
 }

@@ -21,6 +21,7 @@ use self::databases::Databases;
 pub(crate) use self::fuzz::fuzz;
 use self::report::Report;
 use crate::command::{self, cargo};
+use crate::install;
 use crate::metadata::{Crate, Metadata};
 
 /// Path of the report of all runs, below the target directory.
@@ -124,6 +125,7 @@ pub(crate) fn soak(earlier: Option<&str>, filters: &[&str]) -> Result<bool> {
 
 /// Makes the pictures of the manual, with a test that no other run includes; true if it passes.
 pub(crate) fn pictures() -> Result<bool> {
+    install::apt(&[("/usr/share/fonts/opentype/inter", "fonts-inter")]);
     let Some(setup) = Setup::prepare("debug")? else {
         return Ok(false);
     };
