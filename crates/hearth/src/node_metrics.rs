@@ -1,5 +1,5 @@
-//! Resource usage and traffic of this server, sampled every 2 s. One record per minute is stored in the database for a
-//! day.
+//! Resource usage and traffic of this server, sampled every 2 s. One record per minute is stored in the database for
+//! 30 days.
 
 use std::{
     collections::{HashMap, VecDeque},
