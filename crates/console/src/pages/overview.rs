@@ -167,7 +167,7 @@ fn servers_tile(snapshot: &ClusterSnapshot) -> Tile {
     Tile {
         label: Label("Servers"),
         path: "/cluster",
-        value: t2("{0} of {1} up##servers", working, all),
+        value: t2("{0} of {1} up##servers", all - summary.failed.len(), all),
         detail,
         severity: Some(severity),
     }
