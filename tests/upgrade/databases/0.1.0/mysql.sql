@@ -1,0 +1,1235 @@
+SET foreign_key_checks = 0;
+CREATE TABLE `account_counts` (
+  `host_id` bigint(20) NOT NULL,
+  `accounts` bigint(20) NOT NULL,
+  PRIMARY KEY (`host_id`),
+  CONSTRAINT `account_counts_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `account_origins` (
+  `account_id` bigint(20) NOT NULL,
+  `source` varbinary(32) NOT NULL,
+  `invited_by` mediumblob DEFAULT NULL,
+  `young_until` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`account_id`),
+  CONSTRAINT `account_origins_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `account_origins` VALUES
+(1,0x61646D696E6973747261746F72,NULL,NULL),
+(2,0x61646D696E6973747261746F72,NULL,NULL),
+(3,0x61646D696E6973747261746F72,NULL,NULL);
+CREATE TABLE `account_stranger_policies` (
+  `account_id` bigint(20) NOT NULL,
+  `policy` varbinary(255) NOT NULL,
+  PRIMARY KEY (`account_id`),
+  CONSTRAINT `account_stranger_policies_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `account_values` (
+  `account_id` bigint(20) NOT NULL,
+  `name` varbinary(2600) NOT NULL,
+  `value` mediumblob NOT NULL,
+  PRIMARY KEY (`account_id`,`name`),
+  CONSTRAINT `account_values_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `accounts` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `host_id` bigint(20) NOT NULL,
+  `localpart` varbinary(1023) NOT NULL,
+  `skeleton` varbinary(1023) DEFAULT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `locked` bigint(20) NOT NULL DEFAULT 0,
+  `lock_reason` mediumblob DEFAULT NULL,
+  `locked_until` bigint(20) DEFAULT NULL,
+  `last_login` bigint(20) DEFAULT NULL,
+  `last_logout` bigint(20) DEFAULT NULL,
+  `last_status` mediumblob DEFAULT NULL,
+  `greeting` bigint(20) NOT NULL DEFAULT 0,
+  `welcomed` bigint(20) NOT NULL DEFAULT 0,
+  `sha1_salt` mediumblob DEFAULT NULL,
+  `sha1_iterations` bigint(20) DEFAULT NULL,
+  `sha1_stored_key` mediumblob DEFAULT NULL,
+  `sha1_server_key` mediumblob DEFAULT NULL,
+  `sha256_salt` mediumblob DEFAULT NULL,
+  `sha256_iterations` bigint(20) DEFAULT NULL,
+  `sha256_stored_key` mediumblob DEFAULT NULL,
+  `sha256_server_key` mediumblob DEFAULT NULL,
+  `credentials_version` bigint(20) NOT NULL DEFAULT 0,
+  `in_directory` bigint(20) NOT NULL DEFAULT 0,
+  `source_name` varbinary(255) NOT NULL DEFAULT 'ldap',
+  `source_data` mediumblob DEFAULT NULL,
+  `left_source_at` bigint(20) DEFAULT NULL,
+  `display_name` mediumblob DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  UNIQUE KEY `accounts_by_name` (`host_id`,`localpart`),
+  KEY `accounts_by_skeleton` (`host_id`,`skeleton`),
+  KEY `accounts_by_creation` (`host_id`,`created_at`,`id`),
+  KEY `accounts_by_login` (`host_id`,`last_login`,`id`),
+  KEY `accounts_by_lock` (`host_id`,`locked`,`localpart`),
+  KEY `accounts_by_source` (`host_id`,`in_directory`,`source_name`),
+  CONSTRAINT `accounts_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`)
+) ENGINE=InnoDB AUTO_INCREMENT=4 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `accounts` VALUES
+(1,1,0x6A756C696574,0x6A756C696574,1798566645732585,0,NULL,NULL,1798566647742950,1798566647857237,'',0,0,0xA7ACE170D5446904A072025CB1F1B2F3,4096,0xEAE0A846927AFC2DC3373818339FC251C2A19B41,0x31D9C96BF57C5EECDFB14B0F27900DB4690E0AC8,0x8FAF2C57071A1D591ED52D91B170A1F2,4096,0xDE08374675C448A3FD17E22C4AC111F7E5B60EF5C2202DB1DBDE385506AD3BC5,0x3265817408043C4EF42BE80052F4D12A0B50906468CF65C013B7CC59203080A9,0,0,0x6C646170,NULL,NULL,NULL),
+(2,1,0x726F6D656F,0x726F726E656F,1798566645856319,0,NULL,NULL,1798566647762583,1798566647857956,'',0,0,0xD496968AEDE29CF5F94016E81EFB635E,4096,0xC564AF4B863975DBCF893D10CB85C571BFBF1496,0x7D5227F40A9A1E67A582F89E459DB59F0407807A,0x09F3E7593B264067D132D88EEAEC502C,4096,0x86CBA94BFA22CD6BC0F80B31939A3E4997AD877AAE4E4B2F37C68DBE54181508,0x932EBEE49D985A29D11C764C9D828906FBF0C107198BF4B3F1A5B96E79F13656,0,0,0x6C646170,NULL,NULL,NULL),
+(3,1,0x747962616C74,0x747962616C74,1798566645971821,1,0x6475656C73,NULL,NULL,NULL,NULL,0,0,0xB26D0FE658C7A4B80D5CE306CDD50901,4096,0xB95126004CB33AEA9609D5F481EFF41CE78573A4,0x2A7AC7F3007BD58AA747C387814243B15987BA48,0xF3BC1EB073389A81C81C862ACF76796E,4096,0x859E100908CC8E6AC90F83D8735A0043A6A2C1C21C3546158A30F3239B76E873,0x71AAA59A22BA3F114C70D5391CD460CBEC7B8FC305BFBD92876A3152E1F8C088,0,0,0x6C646170,NULL,NULL,NULL);
+CREATE TABLE `acme_accounts` (
+  `directory` varbinary(1023) NOT NULL,
+  `terms` mediumblob NOT NULL,
+  `agreed_by` mediumblob NOT NULL,
+  `agreed_at` bigint(20) NOT NULL,
+  `sealed_credentials` mediumblob DEFAULT NULL,
+  PRIMARY KEY (`directory`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `acme_challenges` (
+  `token` varbinary(255) NOT NULL,
+  `answer` mediumblob NOT NULL,
+  `expires_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`token`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `acme_orders` (
+  `host_id` bigint(20) NOT NULL,
+  `failures` bigint(20) NOT NULL,
+  `failed_at` bigint(20) DEFAULT NULL,
+  `error` mediumblob DEFAULT NULL,
+  `next_at` bigint(20) NOT NULL,
+  `held_until` bigint(20) NOT NULL,
+  `requested_at` bigint(20) DEFAULT NULL,
+  `claim` varbinary(64) NOT NULL,
+  `claimed_until` bigint(20) NOT NULL,
+  PRIMARY KEY (`host_id`),
+  CONSTRAINT `acme_orders_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `administrators` (
+  `account_id` bigint(20) NOT NULL,
+  `role` varbinary(16) NOT NULL,
+  `host_id` bigint(20) DEFAULT NULL,
+  `granted_at` bigint(20) NOT NULL,
+  `granted_by` varbinary(2600) NOT NULL,
+  PRIMARY KEY (`account_id`),
+  KEY `host_id` (`host_id`),
+  CONSTRAINT `administrators_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `administrators_ibfk_2` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `administrators` VALUES
+(1,0x6F776E6572,NULL,1798566646939286,0x6C6F63616C3A726F6F74);
+CREATE TABLE `api_token_scopes` (
+  `token_name` varbinary(64) NOT NULL,
+  `scopes` mediumblob NOT NULL,
+  PRIMARY KEY (`token_name`),
+  CONSTRAINT `api_token_scopes_ibfk_1` FOREIGN KEY (`token_name`) REFERENCES `api_tokens` (`name`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `api_tokens` (
+  `name` varbinary(64) NOT NULL,
+  `token_hash` varbinary(32) NOT NULL,
+  `account_id` bigint(20) NOT NULL,
+  `role` varbinary(16) NOT NULL,
+  `host_id` bigint(20) DEFAULT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `expires_at` bigint(20) DEFAULT NULL,
+  `used_at` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`name`),
+  UNIQUE KEY `token_hash` (`token_hash`),
+  KEY `api_tokens_by_account` (`account_id`),
+  KEY `host_id` (`host_id`),
+  CONSTRAINT `api_tokens_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `api_tokens_ibfk_2` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `api_tokens` VALUES
+(0x6D6F6E69746F72,0xC29DDBBC16A653E89076598715CBB37478CA8A8DD0312F973A1C24DA0DE2827A,1,0x726561642D6F6E6C79,NULL,1798566647722895,NULL,NULL);
+CREATE TABLE `archive_account_limits` (
+  `account_id` bigint(20) NOT NULL,
+  `max_days` bigint(20) DEFAULT NULL,
+  `max_messages` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`account_id`),
+  CONSTRAINT `archive_account_limits_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `archive_host_limits` (
+  `host_id` bigint(20) NOT NULL,
+  `max_days` bigint(20) DEFAULT NULL,
+  `max_messages` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`host_id`),
+  CONSTRAINT `archive_host_limits_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `archive_rules` (
+  `account_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `rule` varbinary(255) NOT NULL,
+  PRIMARY KEY (`account_id`,`jid`),
+  CONSTRAINT `archive_rules_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `archived_strangers` (
+  `id` bigint(20) NOT NULL,
+  `owner_kind` bigint(20) NOT NULL,
+  `owner_id` bigint(20) NOT NULL,
+  `origin` varbinary(2600) NOT NULL,
+  `bytes` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `archived_strangers_by_origin` (`owner_kind`,`owner_id`,`origin`,`id`,`bytes`),
+  CONSTRAINT `archived_strangers_ibfk_1` FOREIGN KEY (`id`) REFERENCES `message_log` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `audit_log` (
+  `id` bigint(20) NOT NULL,
+  `done_at` bigint(20) NOT NULL,
+  `actor` mediumblob NOT NULL,
+  `address` varbinary(64) DEFAULT NULL,
+  `node` varbinary(1023) NOT NULL,
+  `action` varbinary(64) NOT NULL,
+  `target` mediumblob NOT NULL,
+  `value_before` mediumblob DEFAULT NULL,
+  `value_after` mediumblob DEFAULT NULL,
+  `outcome` mediumblob DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  KEY `audit_log_by_time` (`done_at`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `audit_log` VALUES
+(257544379300528129,1798566645727674,0x6C6F63616C3A726F6F74,NULL,0x766D,0x6163636F756E742E616464,0x6A756C696574406C6F63616C686F7374,NULL,NULL,0x646F6E65),
+(257544379798970369,1798566645849366,0x6C6F63616C3A726F6F74,NULL,0x766D,0x6163636F756E742E616464,0x726F6D656F406C6F63616C686F7374,NULL,NULL,0x646F6E65),
+(257544380278157313,1798566645966353,0x6C6F63616C3A726F6F74,NULL,0x766D,0x6163636F756E742E616464,0x747962616C74406C6F63616C686F7374,NULL,NULL,0x646F6E65),
+(257544380718297089,1798566646073810,0x6C6F63616C3A726F6F74,NULL,0x766D,0x70726F70657274792E736574,0x617263686976652E6B6565705F64617973,0x6E6F7420736574,0x30,0x646F6E65),
+(257544381195980801,1798566646190430,0x6C6F63616C3A726F6F74,NULL,0x766D,0x70726F70657274792E736574,0x6D75632E617263686976655F64617973,0x6E6F7420736574,0x30,0x646F6E65),
+(257544381525139457,1798566646270792,0x6C6F63616C3A726F6F74,NULL,0x766D,0x70726F70657274792E736574,0x61756469742E6B6565705F64617973,0x6E6F7420736574,0x3336353030,0x646F6E65),
+(257544381931151361,1798566646369916,0x6C6F63616C3A726F6F74,NULL,0x766D,0x70726F70657274792E736574,0x66696C65732E6B6565705F64617973,0x6E6F7420736574,0x3336353030,0x646F6E65),
+(257544382326960129,1798566646466549,0x6C6F63616C3A726F6F74,NULL,0x766D,0x70726F70657274792E736574,0x66696C65732E73746F7265,0x6E6F7420736574,0x6461746162617365,0x646F6E65),
+(257544382779490305,1798566646577031,0x6C6F63616C3A726F6F74,NULL,0x766D,0x70726F70657274792E736574,0x65787465726E616C5F73657276696365732E73657276657273,0x6E6F7420736574,0x7475726E3A7475726E2E6578616D706C652E6F7267,0x646F6E65),
+(257544383226990593,1798566646686283,0x6C6F63616C3A726F6F74,NULL,0x766D,0x70726F70657274792E736574,0x65787465726E616C5F73657276696365732E736563726574,0x6E6F7420736574,0xE280A2E280A2E280A2E280A2E280A2E280A2,0x646F6E65),
+(257544383757463553,1798566646815795,0x6C6F63616C3A726F6F74,NULL,0x766D,0x686F73742E616464,0x636170756C65742E6578616D706C65,NULL,NULL,0x646F6E65),
+(257544384254259201,1798566646937081,0x6C6F63616C3A726F6F74,NULL,0x766D,0x61646D696E2E6772616E74,0x6A756C696574406C6F63616C686F7374,0x6E6F20726F6C65,0x6F776E6572,0x646F6E65),
+(257544384657141761,1798566647035444,0x6C6F63616C3A726F6F74,NULL,0x766D,0x6163636F756E742E6C6F636B,0x747962616C74406C6F63616C686F7374,NULL,0x6C6F636B65643A206475656C73,0x646F6E65),
+(257544385045598209,1798566647130280,0x6C6F63616C3A726F6F74,NULL,0x766D,0x67726F75702E637265617465,0x686F757365686F6C64206174206C6F63616C686F7374,NULL,0x73686F776E20746F206E6F626F64792C2061732022486F757365686F6C6422,0x646F6E65),
+(257544385414197249,1798566647220271,0x6C6F63616C3A726F6F74,NULL,0x766D,0x67726F75702E6D656D626572732E616464,0x686F757365686F6C64206174206C6F63616C686F7374,NULL,0x3220616464726573736573,0x646F6E65),
+(257544385879613441,1798566647333895,0x6C6F63616C3A726F6F74,NULL,0x766D,0x67726F75702E6368616E6765,0x686F757365686F6C64206174206C6F63616C686F7374,0x73686F776E20746F206E6F626F64792C2061732022486F757365686F6C6422,0x73686F776E20746F20697473206D656D626572732C2061732022486F757365686F6C6422,0x646F6E65),
+(257544386262622209,1798566647427407,0x6C6F63616C3A726F6F74,NULL,0x766D,0x726F6F6D2E637265617465,0x67617264656E40636F6E666572656E63652E6C6F63616C686F7374,NULL,0x6F776E6572206A756C696574406C6F63616C686F7374206D756323726F6F6D636F6E6669675F726F6F6D6E616D65203D204F726368617264,0x646F6E65),
+(257544386667778049,1798566647526321,0x6C6F63616C3A726F6F74,NULL,0x766D,0x726F6F6D2E616666696C696174696F6E,0x67617264656E40636F6E666572656E63652E6C6F63616C686F7374,NULL,0x7061726973407665726F6E612E6578616D706C653A206F757463617374,0x646F6E65),
+(257544387002306561,1798566647607993,0x6C6F63616C3A726F6F74,NULL,0x766D,0x636F6D706F6E656E742E616464,0x676174657761792E6C6F63616C686F7374,NULL,NULL,0x646F6E65),
+(257544387024732161,1798566647613465,0x6C6F63616C3A726F6F74,NULL,0x766D,0x70726F70657274792E736574,0x636F6D706F6E656E74732E73656372657473,0x6E6F7420736574,0xE280A2E280A2E280A2E280A2E280A2E280A2,0x646F6E65),
+(257544387455541249,1798566647718647,0x6C6F63616C3A726F6F74,NULL,0x766D,0x746F6B656E2E616464,0x6D6F6E69746F72,NULL,0x726561642D6F6E6C79,0x646F6E65);
+CREATE TABLE `backup_restores` (
+  `started_at` bigint(20) NOT NULL,
+  `backup_name` blob NOT NULL,
+  `address` blob NOT NULL,
+  `outcome` mediumblob DEFAULT NULL,
+  `busy_until` bigint(20) NOT NULL,
+  PRIMARY KEY (`started_at`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `backups` (
+  `name` varbinary(64) NOT NULL,
+  `started_at` bigint(20) NOT NULL,
+  `server` blob NOT NULL,
+  `place` blob NOT NULL,
+  `is_scheduled` bigint(20) NOT NULL,
+  `has_files` bigint(20) NOT NULL,
+  `bytes` bigint(20) DEFAULT NULL,
+  `checked_at` bigint(20) DEFAULT NULL,
+  `failure` mediumblob DEFAULT NULL,
+  `busy_until` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`name`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `blocked` (
+  `account_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  PRIMARY KEY (`account_id`,`jid`),
+  CONSTRAINT `blocked_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `blocked` VALUES
+(1,0x7061726973407665726F6E612E6578616D706C65);
+CREATE TABLE `blocklist` (
+  `jid` varbinary(2600) NOT NULL,
+  `is_exempt` bigint(20) NOT NULL,
+  `reason` mediumblob NOT NULL,
+  `added_by` mediumblob NOT NULL,
+  `added_at` bigint(20) NOT NULL,
+  `hits` bigint(20) NOT NULL,
+  PRIMARY KEY (`jid`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `certificates` (
+  `host_id` bigint(20) NOT NULL,
+  `chain` mediumblob NOT NULL,
+  `sealed_key` mediumblob NOT NULL,
+  `source` varbinary(16) NOT NULL,
+  `stored_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`host_id`),
+  CONSTRAINT `certificates_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `cluster` (
+  `id` bigint(20) NOT NULL,
+  `epoch` bigint(20) NOT NULL,
+  `group_id` varbinary(16) NOT NULL,
+  `lease_seq` bigint(20) NOT NULL,
+  `lease_until` bigint(20) NOT NULL,
+  `members` mediumblob NOT NULL,
+  `next_node_id` bigint(20) NOT NULL,
+  `version` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `cluster` VALUES
+(1,0,0x00000000000000000000000000000000,0,0,'',2,2);
+CREATE TABLE `cluster_node` (
+  `id` bigint(20) NOT NULL,
+  `server_key` varbinary(255) NOT NULL,
+  `name` varbinary(1023) NOT NULL,
+  `addresses` mediumblob NOT NULL,
+  `version` varbinary(255) NOT NULL,
+  `protocol_min` bigint(20) NOT NULL,
+  `protocol_max` bigint(20) NOT NULL,
+  `link_key` varbinary(32) NOT NULL,
+  `status` bigint(20) NOT NULL,
+  `registered_at` bigint(20) NOT NULL,
+  `heartbeat_at` bigint(20) NOT NULL,
+  `slow_cause` bigint(20) NOT NULL DEFAULT 0,
+  `slow_since` bigint(20) NOT NULL DEFAULT 0,
+  PRIMARY KEY (`id`),
+  KEY `cluster_node_by_server` (`server_key`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `cluster_outages` (
+  `server_key` varbinary(255) NOT NULL,
+  `began_at` bigint(20) NOT NULL,
+  `ended_at` bigint(20) DEFAULT NULL,
+  `name` mediumblob NOT NULL,
+  `cause` bigint(20) NOT NULL,
+  PRIMARY KEY (`server_key`,`began_at`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `cluster_outages` VALUES
+(0x3963663463316264353934666434393366323134303538306166653031326630,1798566647566,NULL,0x766D,0);
+CREATE TABLE `compliance_archives` (
+  `host_id` bigint(20) NOT NULL,
+  `since` bigint(20) DEFAULT NULL,
+  `keep_days` bigint(20) NOT NULL,
+  `notice` mediumblob NOT NULL,
+  `copy_after` bigint(20) NOT NULL,
+  `copy_before` bigint(20) NOT NULL,
+  PRIMARY KEY (`host_id`),
+  CONSTRAINT `compliance_archives_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `compliance_notices` (
+  `account_id` bigint(20) NOT NULL,
+  `since` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`),
+  CONSTRAINT `compliance_notices_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `console_pending_logins` (
+  `token_hash` varbinary(32) NOT NULL,
+  `account_id` bigint(20) NOT NULL,
+  `address` varbinary(64) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`token_hash`),
+  KEY `console_pending_logins_by_account` (`account_id`),
+  CONSTRAINT `console_pending_logins_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `console_sessions` (
+  `token_hash` varbinary(32) NOT NULL,
+  `account_id` bigint(20) NOT NULL,
+  `address` varbinary(64) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `used_at` bigint(20) NOT NULL,
+  `verified_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`token_hash`),
+  KEY `console_sessions_by_account` (`account_id`),
+  CONSTRAINT `console_sessions_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `correspondents` (
+  `account_id` bigint(20) NOT NULL,
+  `jid` varbinary(512) NOT NULL,
+  `written` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`,`jid`),
+  CONSTRAINT `correspondents_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `correspondents` VALUES
+(1,0x67617264656E40636F6E666572656E63652E6C6F63616C686F7374,257544387962044417);
+CREATE TABLE `counters` (
+  `name` varbinary(255) NOT NULL,
+  `value` bigint(20) NOT NULL,
+  PRIMARY KEY (`name`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `counters` VALUES
+(0x61646D696E6973747261746F7273,1),
+(0x636572746966696361746573,0),
+(0x6576656E745F6279746573,0),
+(0x6576656E7473,0),
+(0x67726F757073,3),
+(0x6C6F6F6B616C696B6573,180000),
+(0x6C6F73745F636F6D6D697473,0),
+(0x6D6573736167655F776F726473,0),
+(0x70726F70657274696573,9);
+CREATE TABLE `deleted_accounts` (
+  `host_id` bigint(20) NOT NULL,
+  `localpart` varbinary(1023) NOT NULL,
+  `skeleton` varbinary(1023) NOT NULL,
+  `deleted_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`host_id`,`localpart`),
+  KEY `deleted_accounts_by_skeleton` (`host_id`,`skeleton`),
+  KEY `deleted_accounts_by_time` (`deleted_at`),
+  CONSTRAINT `deleted_accounts_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `devices` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `account_id` bigint(20) NOT NULL,
+  `client` varbinary(1023) NOT NULL,
+  `resource` varbinary(1023) NOT NULL,
+  `software` mediumblob DEFAULT NULL,
+  `name` mediumblob DEFAULT NULL,
+  `credentials_version` bigint(20) DEFAULT NULL,
+  `first_seen` bigint(20) NOT NULL,
+  `last_seen` bigint(20) NOT NULL,
+  `password_hash` mediumblob DEFAULT NULL,
+  `password_keys` mediumblob DEFAULT NULL,
+  `password_source` varbinary(255) DEFAULT NULL,
+  `password_expires_at` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  UNIQUE KEY `devices_by_client` (`account_id`,`client`),
+  KEY `devices_by_time` (`last_seen`),
+  CONSTRAINT `devices_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB AUTO_INCREMENT=4 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `devices` VALUES
+(1,1,0x62616C636F6E79,0x62616C636F6E79,NULL,NULL,0,1798566647752557,1798566647752557,NULL,NULL,NULL,NULL);
+CREATE TABLE `dismissed_warnings` (
+  `account_id` bigint(20) NOT NULL,
+  `warning` varbinary(64) NOT NULL,
+  `dismissed_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`,`warning`),
+  CONSTRAINT `dismissed_warnings_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `event_blocks` (
+  `last_position` bigint(20) NOT NULL,
+  `first_position` bigint(20) NOT NULL,
+  `after_position` bigint(20) NOT NULL,
+  `bytes_before` bigint(20) NOT NULL,
+  `bytes` bigint(20) NOT NULL,
+  `events` longblob NOT NULL,
+  PRIMARY KEY (`last_position`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `failed_logins` (
+  `account_id` bigint(20) NOT NULL,
+  `slot` bigint(20) NOT NULL,
+  `failures` bigint(20) NOT NULL,
+  `failed_at` bigint(20) NOT NULL,
+  `reason` varbinary(64) NOT NULL,
+  `address` varbinary(64) NOT NULL,
+  `client` varbinary(1023) DEFAULT NULL,
+  PRIMARY KEY (`account_id`,`slot`),
+  KEY `failed_logins_by_slot` (`slot`),
+  CONSTRAINT `failed_logins_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `file_pieces` (
+  `file_id` varbinary(64) NOT NULL,
+  `number` bigint(20) NOT NULL,
+  `content` mediumblob NOT NULL,
+  PRIMARY KEY (`file_id`,`number`),
+  CONSTRAINT `file_pieces_ibfk_1` FOREIGN KEY (`file_id`) REFERENCES `files` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `file_pieces` VALUES
+(0x3431323331383638313535336336653732653539643339383466333766356236,0,0x4772C3BCC39F652C20E7BD97E5AF86E6ACA720F09F8CB9);
+CREATE TABLE `files` (
+  `id` varbinary(64) NOT NULL,
+  `account_id` bigint(20) DEFAULT NULL,
+  `name` varbinary(1023) NOT NULL,
+  `media_type` varbinary(255) NOT NULL,
+  `bytes` bigint(20) NOT NULL,
+  `place` varbinary(32) NOT NULL,
+  `is_complete` bigint(20) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `expires_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `files_by_account` (`account_id`,`created_at`),
+  KEY `files_by_expiry` (`expires_at`),
+  KEY `files_by_size` (`bytes`),
+  CONSTRAINT `files_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE SET NULL
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `files` VALUES
+(0x3431323331383638313535336336653732653539643339383466333766356236,1,0x6C65747465722E747874,0x6170706C69636174696F6E2F6F637465742D73747265616D,23,0x6461746162617365,1,1798566647794365,4952166647794344);
+CREATE TABLE `group_bookmarks` (
+  `account_id` bigint(20) NOT NULL,
+  `room_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `title` mediumblob DEFAULT NULL,
+  `is_users` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`,`room_id`),
+  CONSTRAINT `group_bookmarks_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `held_messages` (
+  `id` bigint(20) NOT NULL,
+  `account_id` bigint(20) NOT NULL,
+  `peer` varbinary(2600) NOT NULL,
+  `origin` varbinary(2600) NOT NULL,
+  `is_remote` bigint(20) NOT NULL,
+  `cost` bigint(20) NOT NULL,
+  `claim` bigint(20) NOT NULL,
+  `noticed_at` bigint(20) NOT NULL,
+  `stanza` mediumblob NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `held_messages_by_account` (`account_id`),
+  CONSTRAINT `held_messages_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `host_statistics` (
+  `host_id` bigint(20) NOT NULL,
+  `day` bigint(20) NOT NULL,
+  `active_accounts` bigint(20) NOT NULL,
+  `new_accounts` bigint(20) NOT NULL,
+  `messages` bigint(20) NOT NULL,
+  `sessions` bigint(20) NOT NULL,
+  PRIMARY KEY (`host_id`,`day`),
+  CONSTRAINT `host_statistics_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `host_statistics` VALUES
+(1,20816,2,3,2,0),
+(2,20816,0,0,0,0);
+CREATE TABLE `host_stranger_policies` (
+  `host_id` bigint(20) NOT NULL,
+  `policy` varbinary(255) NOT NULL,
+  PRIMARY KEY (`host_id`),
+  CONSTRAINT `host_stranger_policies_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `host_values` (
+  `host_id` bigint(20) NOT NULL,
+  `name` varbinary(2600) NOT NULL,
+  `value` mediumblob NOT NULL,
+  PRIMARY KEY (`host_id`,`name`),
+  CONSTRAINT `host_values_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `hosts` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `domain` varbinary(1023) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `disabled_at` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  UNIQUE KEY `domain` (`domain`)
+) ENGINE=InnoDB AUTO_INCREMENT=3 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `hosts` VALUES
+(1,0x6C6F63616C686F7374,1798566645464198,NULL),
+(2,0x636170756C65742E6578616D706C65,1798566646823398,NULL);
+CREATE TABLE `idempotency_keys` (
+  `key_hash` varbinary(32) NOT NULL,
+  `request_hash` varbinary(32) NOT NULL,
+  `message_id` varbinary(64) NOT NULL,
+  `claimed_at` bigint(20) NOT NULL,
+  `is_sent` bigint(20) NOT NULL,
+  PRIMARY KEY (`key_hash`),
+  KEY `idempotency_keys_by_time` (`claimed_at`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `imported_records` (
+  `host_id` bigint(20) NOT NULL,
+  `name` varbinary(2600) NOT NULL,
+  `items` longblob NOT NULL,
+  PRIMARY KEY (`host_id`,`name`),
+  CONSTRAINT `imported_records_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `integrations` (
+  `kind` varbinary(16) NOT NULL,
+  `name` varbinary(64) NOT NULL,
+  `host_id` bigint(20) DEFAULT NULL,
+  `is_of_owner` bigint(20) NOT NULL,
+  `settings` mediumblob NOT NULL,
+  `secret` longblob DEFAULT NULL,
+  `version` bigint(20) NOT NULL,
+  `start_position` bigint(20) NOT NULL,
+  `done_position` bigint(20) NOT NULL,
+  `hits` bigint(20) NOT NULL,
+  `failures` bigint(20) NOT NULL,
+  `failed_at` bigint(20) DEFAULT NULL,
+  `failure` mediumblob DEFAULT NULL,
+  `lost_at` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`kind`,`name`),
+  KEY `host_id` (`host_id`),
+  CONSTRAINT `integrations_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `invitation_groups` (
+  `invitation_id` bigint(20) NOT NULL,
+  `group_id` bigint(20) NOT NULL,
+  PRIMARY KEY (`invitation_id`,`group_id`),
+  KEY `invitation_groups_by_group` (`group_id`),
+  CONSTRAINT `invitation_groups_ibfk_1` FOREIGN KEY (`invitation_id`) REFERENCES `invitations` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `invitation_groups_ibfk_2` FOREIGN KEY (`group_id`) REFERENCES `roster_groups` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `invitations` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `token_hash` varbinary(32) NOT NULL,
+  `host_id` bigint(20) NOT NULL,
+  `made_by` mediumblob NOT NULL,
+  `purpose` varbinary(32) NOT NULL,
+  `localpart` varbinary(1023) DEFAULT NULL,
+  `account_id` bigint(20) DEFAULT NULL,
+  `uses` bigint(20) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `expires_at` bigint(20) NOT NULL,
+  `card` mediumblob DEFAULT NULL,
+  `full_name` mediumblob DEFAULT NULL,
+  `email` mediumblob DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  UNIQUE KEY `token_hash` (`token_hash`),
+  KEY `invitations_by_name` (`host_id`,`localpart`),
+  KEY `invitations_by_account` (`account_id`),
+  KEY `invitations_by_expiry` (`expires_at`),
+  CONSTRAINT `invitations_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `invitations_ibfk_2` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `legal_holds` (
+  `host_id` bigint(20) NOT NULL,
+  `address` varbinary(2600) NOT NULL,
+  `reason` mediumblob NOT NULL,
+  `created_by` mediumblob NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`host_id`,`address`),
+  CONSTRAINT `legal_holds_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `login_changes` (
+  `account_id` bigint(20) NOT NULL,
+  `changed_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`),
+  KEY `login_changes_by_time` (`changed_at`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `login_changes` VALUES
+(3,1798566647042);
+CREATE TABLE `message_log` (
+  `id` bigint(20) NOT NULL,
+  `owner_kind` bigint(20) NOT NULL,
+  `owner_id` bigint(20) NOT NULL,
+  `peer` varbinary(2600) NOT NULL,
+  `peer_resource` varbinary(1023) NOT NULL,
+  `direction` bigint(20) NOT NULL,
+  `stanza` mediumblob NOT NULL,
+  `archived` bigint(20) NOT NULL,
+  `delivered` bigint(20) NOT NULL,
+  `expires_at` bigint(20) DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  KEY `message_log_undelivered` (`owner_kind`,`owner_id`,`delivered`),
+  KEY `message_log_archive` (`owner_kind`,`owner_id`,`archived`),
+  KEY `message_log_by_peer` (`owner_kind`,`owner_id`,`archived`,`peer`),
+  KEY `message_log_by_expiry` (`expires_at`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `message_log` VALUES
+(257544387716739073,0,2,0x6A756C696574406C6F63616C686F7374,'',1,0x3C6D65737361676520786D6C6E733D276A61626265723A636C69656E74272066726F6D3D27726F6D656F406C6F63616C686F73742F62616C636F6E792720746F3D276A756C696574406C6F63616C686F73742720747970653D2763686174273E3C626F64793E4772C3BCC39F652C20E7BD97E5AF86E6ACA720F09F8CB93C2F626F64793E3C2F6D6573736167653E,1,1,NULL),
+(257544387718029313,0,1,0x726F6D656F406C6F63616C686F7374,0x62616C636F6E79,0,0x3C6D65737361676520786D6C6E733D276A61626265723A636C69656E74272066726F6D3D27726F6D656F406C6F63616C686F73742F62616C636F6E792720746F3D276A756C696574406C6F63616C686F73742720747970653D2763686174273E3C626F64793E4772C3BCC39F652C20E7BD97E5AF86E6ACA720F09F8CB93C2F626F64793E3C2F6D6573736167653E,1,0,NULL),
+(257544387979161601,1,1,0x6A756C696574406C6F63616C686F7374,0x62616C636F6E79,0,0x3C6D65737361676520786D6C6E733D276A61626265723A636C69656E74272066726F6D3D2767617264656E40636F6E666572656E63652E6C6F63616C686F73742F6A756C6965742720747970653D2767726F757063686174273E3C7375626A6563743E526F7365733C2F7375626A6563743E3C6F63637570616E742D696420786D6C6E733D2775726E3A786D70703A6F63637570616E742D69643A30272069643D2737313034373638633336333630313363623961303664626163373465623461363836303436643333272F3E3C6F726967696E20786D6C6E733D2775726E3A6865617274683A726F6F6D272070726F636573733D27313636383935383234373731353333323130333527206E756D6265723D27323537353434333837393738343933393533272F3E3C2F6D6573736167653E,1,1,NULL),
+(257544388004655105,1,1,0x6A756C696574406C6F63616C686F7374,0x62616C636F6E79,0,0x3C6D65737361676520786D6C6E733D276A61626265723A636C69656E74272066726F6D3D2767617264656E40636F6E666572656E63652E6C6F63616C686F73742F6A756C6965742720747970653D2767726F757063686174273E3C626F64793E427920616E79206F74686572206E616D653C2F626F64793E3C6F63637570616E742D696420786D6C6E733D2775726E3A786D70703A6F63637570616E742D69643A30272069643D2737313034373638633336333630313363623961303664626163373465623461363836303436643333272F3E3C6F726967696E20786D6C6E733D2775726E3A6865617274683A726F6F6D272070726F636573733D27313636383935383234373731353333323130333527206E756D6265723D27323537353434333838303033373439383839272F3E3C2F6D6573736167653E,1,1,NULL);
+CREATE TABLE `message_names` (
+  `id` bigint(20) NOT NULL,
+  `conversation` bigint(20) NOT NULL,
+  `name` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `message_names_by_conversation` (`conversation`,`id`),
+  KEY `message_names_by_name` (`name`,`id`),
+  CONSTRAINT `message_names_ibfk_1` FOREIGN KEY (`id`) REFERENCES `message_log` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `message_words` (
+  `id` bigint(20) NOT NULL,
+  `words` mediumtext CHARACTER SET latin1 COLLATE latin1_general_ci NOT NULL,
+  PRIMARY KEY (`id`),
+  FULLTEXT KEY `message_words_index` (`words`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `new_events` (
+  `id` bigint(20) NOT NULL,
+  `last_id` bigint(20) NOT NULL,
+  `bytes` bigint(20) NOT NULL,
+  `events` longblob NOT NULL,
+  PRIMARY KEY (`id`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `node_history` (
+  `server_key` varbinary(255) NOT NULL,
+  `at` bigint(20) NOT NULL,
+  `memory_bytes` bigint(20) NOT NULL,
+  `cpu_permille` bigint(20) NOT NULL,
+  `tasks` bigint(20) NOT NULL,
+  `threads` bigint(20) NOT NULL,
+  `descriptors` bigint(20) NOT NULL,
+  `connections` bigint(20) NOT NULL,
+  `sessions` bigint(20) NOT NULL,
+  `stanzas_in` bigint(20) NOT NULL,
+  `stanzas_out` bigint(20) NOT NULL,
+  `processor_wait_micros` bigint(20) NOT NULL,
+  `database_wait_micros` bigint(20) NOT NULL,
+  PRIMARY KEY (`server_key`,`at`),
+  KEY `node_history_by_time` (`at`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `past_room_visits` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `host_id` bigint(20) NOT NULL,
+  `room_name` varbinary(1023) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `nick` varbinary(1023) NOT NULL,
+  `entered_at` bigint(20) NOT NULL,
+  `left_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `past_room_visits_by_room` (`host_id`,`room_name`,`id`,`left_at`),
+  KEY `past_room_visits_by_time` (`left_at`),
+  CONSTRAINT `past_room_visits_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `private_xml` (
+  `account_id` bigint(20) NOT NULL,
+  `namespace` varbinary(1023) NOT NULL,
+  `name` varbinary(1023) NOT NULL,
+  `xml` mediumblob NOT NULL,
+  PRIMARY KEY (`account_id`,`namespace`,`name`),
+  CONSTRAINT `private_xml_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `private_xml` VALUES
+(1,0x6E6F746573,0x6E6F746573,0x3C6E6F74657320786D6C6E733D276E6F7465732720746F6B656E3D276865617274685F30464762346E3635696872327A5F6B4B3742765F6F38477A54595478364C5556764A63484930726864684D272066696C653D272F75706C6F61642F34313233313836383135353363366537326535396433393834663337663562362F6C65747465722E747874272F3E);
+CREATE TABLE `properties` (
+  `scope` varbinary(255) NOT NULL,
+  `name` varbinary(255) NOT NULL,
+  `value` mediumblob NOT NULL,
+  `is_sealed` bigint(20) NOT NULL DEFAULT 0,
+  PRIMARY KEY (`scope`,`name`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `properties` VALUES
+('',0x617263686976652E6B6565705F64617973,0x30,0),
+('',0x61756469742E6B6565705F64617973,0x3336353030,0),
+('',0x636F6D706F6E656E74732E73656372657473,0x4158577446497A58324579695239634E63447876656C444333316E5471497A30372B4B686D54616E68716D6F593942717A5A3071736E3133437068596155734839435A49697A437332484837727869314E4D47326365573276795557316D6D492F67373733777A45554D4179534554314B4150797A6D673657513D3D,1),
+('',0x65787465726E616C5F73657276696365732E736563726574,0x4158577446497A6E314443565244515676485967654932646C484261706E67652B6C314C6E7043622B6645557151635264674155677752375434573345507535624D3650304B6B56,1),
+('',0x65787465726E616C5F73657276696365732E73657276657273,0x7475726E3A7475726E2E6578616D706C652E6F7267,0),
+('',0x66696C65732E6B6565705F64617973,0x3336353030,0),
+('',0x66696C65732E73746F7265,0x6461746162617365,0),
+('',0x6D75632E617263686976655F64617973,0x30,0);
+CREATE TABLE `property_changes` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `changed_at` bigint(20) NOT NULL,
+  `actor` varbinary(3071) NOT NULL,
+  `scope` varbinary(255) NOT NULL,
+  `name` varbinary(255) NOT NULL,
+  `value_before` mediumblob DEFAULT NULL,
+  `value_after` mediumblob DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  KEY `property_changes_by_time` (`changed_at`),
+  KEY `property_changes_by_name` (`name`,`id`)
+) ENGINE=InnoDB AUTO_INCREMENT=9 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `property_changes` VALUES
+(1,1798566646077011,0x6C6F63616C3A726F6F74,'',0x617263686976652E6B6565705F64617973,NULL,0x30),
+(2,1798566646192691,0x6C6F63616C3A726F6F74,'',0x6D75632E617263686976655F64617973,NULL,0x30),
+(3,1798566646273215,0x6C6F63616C3A726F6F74,'',0x61756469742E6B6565705F64617973,NULL,0x3336353030),
+(4,1798566646372561,0x6C6F63616C3A726F6F74,'',0x66696C65732E6B6565705F64617973,NULL,0x3336353030),
+(5,1798566646469397,0x6C6F63616C3A726F6F74,'',0x66696C65732E73746F7265,NULL,0x6461746162617365),
+(6,1798566646580183,0x6C6F63616C3A726F6F74,'',0x65787465726E616C5F73657276696365732E73657276657273,NULL,0x7475726E3A7475726E2E6578616D706C652E6F7267),
+(7,1798566646690536,0x6C6F63616C3A726F6F74,'',0x65787465726E616C5F73657276696365732E736563726574,NULL,0xE280A2E280A2E280A2E280A2E280A2E280A2),
+(8,1798566647615736,0x6C6F63616C3A726F6F74,'',0x636F6D706F6E656E74732E73656372657473,NULL,0xE280A2E280A2E280A2E280A2E280A2E280A2);
+CREATE TABLE `pubsub_affiliations` (
+  `node_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `affiliation` varbinary(16) NOT NULL,
+  PRIMARY KEY (`node_id`,`jid`),
+  KEY `pubsub_affiliations_by_jid` (`jid`),
+  CONSTRAINT `pubsub_affiliations_ibfk_1` FOREIGN KEY (`node_id`) REFERENCES `pubsub_nodes` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `pubsub_items` (
+  `ordinal` bigint(20) NOT NULL AUTO_INCREMENT,
+  `node_id` bigint(20) NOT NULL,
+  `item_id` varbinary(2600) NOT NULL,
+  `publisher` varbinary(3071) NOT NULL,
+  `published_at` bigint(20) NOT NULL,
+  `expires_at` bigint(20) DEFAULT NULL,
+  `size` bigint(20) NOT NULL,
+  `payload` mediumblob NOT NULL,
+  PRIMARY KEY (`ordinal`),
+  UNIQUE KEY `pubsub_items_by_id` (`node_id`,`item_id`),
+  KEY `pubsub_items_by_ordinal` (`node_id`,`ordinal`),
+  KEY `pubsub_items_by_expiry` (`expires_at`),
+  CONSTRAINT `pubsub_items_ibfk_1` FOREIGN KEY (`node_id`) REFERENCES `pubsub_nodes` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB AUTO_INCREMENT=3 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `pubsub_items` VALUES
+(1,1,0x63757272656E74,0x6A756C696574406C6F63616C686F7374,1798566647809781,NULL,92,0x3C766361726420786D6C6E733D2775726E3A696574663A706172616D733A786D6C3A6E733A76636172642D342E30273E3C666E3E3C746578743E4A756C69657420436170756C65743C2F746578743E3C2F666E3E3C2F76636172643E),
+(2,2,0x3734616163383664626433353562666165663937636431333235356234643861,0x6A756C696574406C6F63616C686F7374,1798566647834509,NULL,27,0x3C6B657920786D6C6E733D276B273E6330666665653C2F6B65793E);
+CREATE TABLE `pubsub_nodes` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `owner` varbinary(1600) NOT NULL,
+  `name` varbinary(1023) NOT NULL,
+  `account_id` bigint(20) DEFAULT NULL,
+  `host_id` bigint(20) DEFAULT NULL,
+  `creator` varbinary(2600) NOT NULL,
+  `parent_id` bigint(20) DEFAULT NULL,
+  `config` mediumblob NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `version` bigint(20) NOT NULL,
+  `item_count` bigint(20) NOT NULL,
+  `item_bytes` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`),
+  UNIQUE KEY `pubsub_nodes_by_name` (`owner`,`name`),
+  KEY `pubsub_nodes_by_account` (`account_id`),
+  KEY `pubsub_nodes_by_host` (`host_id`),
+  KEY `pubsub_nodes_by_creator` (`creator`),
+  KEY `pubsub_nodes_by_parent` (`parent_id`),
+  CONSTRAINT `pubsub_nodes_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `pubsub_nodes_ibfk_2` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `pubsub_nodes_ibfk_3` FOREIGN KEY (`parent_id`) REFERENCES `pubsub_nodes` (`id`) ON DELETE SET NULL
+) ENGINE=InnoDB AUTO_INCREMENT=3 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `pubsub_nodes` VALUES
+(1,0x6A756C696574406C6F63616C686F7374,0x75726E3A786D70703A766361726434,1,NULL,0x6A756C696574406C6F63616C686F7374,NULL,0x3C7820786D6C6E733D276A61626265723A783A646174612720747970653D277375626D6974273E3C6669656C64207661723D27707562737562236163636573735F6D6F64656C273E3C76616C75653E6F70656E3C2F76616C75653E3C2F6669656C643E3C2F783E,1798566647809781,1,1,92),
+(2,0x6A756C696574406C6F63616C686F7374,0x6B657973,1,NULL,0x6A756C696574406C6F63616C686F7374,NULL,0x3C7820786D6C6E733D276A61626265723A783A646174612720747970653D277375626D6974272F3E,1798566647834509,1,1,27);
+CREATE TABLE `pubsub_subscriptions` (
+  `node_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `subscriber` varbinary(2600) NOT NULL,
+  `state` varbinary(16) NOT NULL,
+  `options` varbinary(255) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`node_id`,`jid`),
+  KEY `pubsub_subscriptions_by_subscriber` (`subscriber`,`node_id`),
+  CONSTRAINT `pubsub_subscriptions_ibfk_1` FOREIGN KEY (`node_id`) REFERENCES `pubsub_nodes` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `push_services` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `account_id` bigint(20) NOT NULL,
+  `service` varbinary(2600) NOT NULL,
+  `node` varbinary(1023) NOT NULL,
+  `resource` varbinary(1023) NOT NULL,
+  `options` mediumblob DEFAULT NULL,
+  `failing_since` bigint(20) DEFAULT NULL,
+  `client` varbinary(1023) NOT NULL DEFAULT '',
+  `failures` bigint(20) NOT NULL DEFAULT 0,
+  `refusals` bigint(20) NOT NULL DEFAULT 0,
+  `notified_at` bigint(20) DEFAULT NULL,
+  `last_error` mediumblob DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  KEY `push_services_by_account` (`account_id`),
+  CONSTRAINT `push_services_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `recovery_codes` (
+  `account_id` bigint(20) NOT NULL,
+  `code_hash` varbinary(32) NOT NULL,
+  PRIMARY KEY (`account_id`,`code_hash`),
+  CONSTRAINT `recovery_codes_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `registrations` (
+  `account_id` bigint(20) NOT NULL,
+  `address` varbinary(16) NOT NULL,
+  `registered_at` bigint(20) NOT NULL,
+  `counted` bigint(20) NOT NULL,
+  `waiting` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`),
+  KEY `registrations_by_address` (`address`),
+  KEY `registrations_by_time` (`registered_at`),
+  KEY `registrations_by_waiting` (`waiting`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `reported_warnings` (
+  `warning` varbinary(64) NOT NULL,
+  `seen_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`warning`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `reports` (
+  `id` bigint(20) NOT NULL,
+  `account_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `reason` varbinary(255) NOT NULL,
+  `report_text` mediumblob NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `reports_by_account` (`account_id`),
+  CONSTRAINT `reports_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `room_administrators` (
+  `group_id` bigint(20) NOT NULL,
+  PRIMARY KEY (`group_id`),
+  CONSTRAINT `room_administrators_ibfk_1` FOREIGN KEY (`group_id`) REFERENCES `roster_groups` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `room_affiliations` (
+  `room_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `affiliation` varbinary(16) NOT NULL,
+  `nick` mediumblob DEFAULT NULL,
+  `reason` mediumblob DEFAULT NULL,
+  `is_granted` bigint(20) DEFAULT NULL,
+  `gets_messages` bigint(20) NOT NULL DEFAULT 0,
+  PRIMARY KEY (`room_id`,`jid`),
+  KEY `room_affiliations_by_jid` (`jid`,`affiliation`),
+  CONSTRAINT `room_affiliations_ibfk_1` FOREIGN KEY (`room_id`) REFERENCES `rooms` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `room_affiliations` VALUES
+(1,0x6A756C696574406C6F63616C686F7374,0x6F776E6572,NULL,NULL,NULL,0),
+(1,0x7061726973407665726F6E612E6578616D706C65,0x6F757463617374,NULL,NULL,1,0);
+CREATE TABLE `room_groups` (
+  `room_id` bigint(20) NOT NULL,
+  `group_id` bigint(20) NOT NULL,
+  `affiliation` varbinary(16) NOT NULL,
+  PRIMARY KEY (`room_id`,`group_id`),
+  KEY `room_groups_by_group` (`group_id`),
+  CONSTRAINT `room_groups_ibfk_1` FOREIGN KEY (`room_id`) REFERENCES `rooms` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `room_groups_ibfk_2` FOREIGN KEY (`group_id`) REFERENCES `roster_groups` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `room_hats` (
+  `room_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `number` bigint(20) NOT NULL,
+  `uri` mediumblob NOT NULL,
+  `title` mediumblob NOT NULL,
+  PRIMARY KEY (`room_id`,`jid`,`number`),
+  KEY `room_hats_by_jid` (`jid`),
+  CONSTRAINT `room_hats_ibfk_1` FOREIGN KEY (`room_id`) REFERENCES `rooms` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `room_occupants` (
+  `room_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `bare_jid` varbinary(2600) NOT NULL,
+  `nick` varbinary(1023) NOT NULL,
+  `role` varbinary(16) NOT NULL,
+  `affiliation` varbinary(16) NOT NULL,
+  `version` bigint(20) NOT NULL,
+  `presence` mediumblob NOT NULL,
+  PRIMARY KEY (`room_id`,`jid`),
+  KEY `room_occupants_by_user` (`bare_jid`),
+  CONSTRAINT `room_occupants_ibfk_1` FOREIGN KEY (`room_id`) REFERENCES `rooms` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `room_registrations` (
+  `account_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `nick` mediumblob NOT NULL,
+  PRIMARY KEY (`account_id`,`jid`),
+  CONSTRAINT `room_registrations_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `room_services` (
+  `host_id` bigint(20) NOT NULL,
+  `subdomain` varbinary(255) NOT NULL,
+  `title` mediumblob NOT NULL,
+  `is_hidden` bigint(20) NOT NULL,
+  `is_restricted` bigint(20) NOT NULL,
+  PRIMARY KEY (`host_id`,`subdomain`),
+  CONSTRAINT `room_services_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `room_visits` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `room_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `nick` varbinary(1023) NOT NULL,
+  `entered_at` bigint(20) NOT NULL,
+  `seen_at` bigint(20) NOT NULL,
+  `is_present` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `room_visits_by_room` (`room_id`,`id`),
+  KEY `room_visits_by_presence` (`room_id`,`is_present`,`jid`),
+  KEY `room_visits_by_time` (`seen_at`),
+  CONSTRAINT `room_visits_ibfk_1` FOREIGN KEY (`room_id`) REFERENCES `rooms` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB AUTO_INCREMENT=2 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `room_visits` VALUES
+(1,1,0x6A756C696574406C6F63616C686F7374,0x6A756C696574,1798566647844031,1798566647859283,0);
+CREATE TABLE `room_webhooks` (
+  `room_id` bigint(20) NOT NULL,
+  `name` varbinary(255) NOT NULL,
+  `secret_hash` varbinary(32) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`room_id`,`name`),
+  UNIQUE KEY `secret_hash` (`secret_hash`),
+  CONSTRAINT `room_webhooks_ibfk_1` FOREIGN KEY (`room_id`) REFERENCES `rooms` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `rooms` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `host_id` bigint(20) NOT NULL,
+  `name` varbinary(1023) NOT NULL,
+  `title` mediumblob NOT NULL,
+  `title_folded` mediumblob NOT NULL,
+  `settings` mediumblob NOT NULL,
+  `creator` varbinary(2600) NOT NULL,
+  `is_public` bigint(20) NOT NULL,
+  `is_persistent` bigint(20) NOT NULL,
+  `is_locked` bigint(20) NOT NULL,
+  `subject` mediumblob DEFAULT NULL,
+  `avatar` mediumblob DEFAULT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `destroyed_at` bigint(20) DEFAULT NULL,
+  `alternate` mediumblob DEFAULT NULL,
+  PRIMARY KEY (`id`),
+  UNIQUE KEY `rooms_by_name` (`host_id`,`name`),
+  KEY `rooms_by_publicity` (`host_id`,`is_public`,`name`),
+  KEY `rooms_by_destruction` (`destroyed_at`),
+  KEY `rooms_by_creator` (`creator`),
+  CONSTRAINT `rooms_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB AUTO_INCREMENT=2 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `rooms` VALUES
+(1,1,0x67617264656E,0x4F726368617264,0x6F726368617264,0x3C7820786D6C6E733D276A61626265723A783A646174612720747970653D277375626D6974273E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F726F6F6D6E616D65273E3C76616C75653E4F7263686172643C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F726F6F6D64657363273E3C76616C75653E3C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F6C616E67273E3C76616C75653E3C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F707562737562273E3C76616C75653E3C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F70657273697374656E74726F6F6D273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F7075626C6963726F6F6D273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D277075626C69635F6C697374273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F70617373776F726470726F746563746564726F6F6D273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F726F6F6D736563726574273E3C76616C75653E3C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F6D61787573657273273E3C76616C75653E6E6F6E653C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F77686F6973273E3C76616C75653E6D6F64657261746F72733C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F70726573656E636562726F616463617374273E3C76616C75653E76697369746F723C2F76616C75653E3C76616C75653E7061727469636970616E743C2F76616C75653E3C76616C75653E6D6F64657261746F723C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F6765746D656D6265726C697374273E3C76616C75653E76697369746F723C2F76616C75653E3C76616C75653E7061727469636970616E743C2F76616C75653E3C76616C75653E6D6F64657261746F723C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F6D656D626572736F6E6C79273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F616C6C6F77696E7669746573273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F6D6F64657261746564726F6F6D273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D656D626572735F62795F64656661756C74273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F616C6C6F77766F6963657265717565737473273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F766F696365726571756573746D696E696E74657276616C273E3C76616C75653E313830303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F6368616E67657375626A656374273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F616C6C6F77706D273E3C76616C75653E616E796F6E653C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D27616C6C6F775F707269766174655F6D657373616765735F66726F6D5F76697369746F7273273E3C76616C75653E616E796F6E653C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D27616C6C6F775F71756572795F7573657273273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F616C6C6F7776697369746F72737461747573273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F616C6C6F7776697369746F726E69636B6368616E6765273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D27782D6D756323726F6F6D636F6E6669675F63616E6368616E67656E69636B273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D27782D6D756323726F6F6D636F6E6669675F72657365727665646E69636B273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D27782D6D756323726F6F6D636F6E6669675F726567697374726174696F6E273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D7563236D6178686973746F72796665746368273E3C76616C75653E32353C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F656E61626C656C6F6767696E67273E3C76616C75653E313C2F76616C75653E3C2F6669656C643E3C6669656C64207661723D276D756323726F6F6D636F6E6669675F736C6F775F6D6F64655F6475726174696F6E273E3C76616C75653E303C2F76616C75653E3C2F6669656C643E3C2F783E,0x6A756C696574406C6F63616C686F7374,1,1,0,0x3C6D65737361676520786D6C6E733D276A61626265723A636C69656E74272066726F6D3D2767617264656E40636F6E666572656E63652E6C6F63616C686F73742F6A756C6965742720747970653D2767726F757063686174273E3C7375626A6563743E526F7365733C2F7375626A6563743E3C6F63637570616E742D696420786D6C6E733D2775726E3A786D70703A6F63637570616E742D69643A30272069643D2737313034373638633336333630313363623961303664626163373465623461363836303436643333272F3E3C7374616E7A612D696420786D6C6E733D2775726E3A786D70703A7369643A30272069643D2730373471763836667039633031272062793D2767617264656E40636F6E666572656E63652E6C6F63616C686F7374272F3E3C2F6D6573736167653E,NULL,1798566647438422,NULL,NULL);
+CREATE TABLE `roster_group_members` (
+  `group_id` bigint(20) NOT NULL,
+  `account_id` bigint(20) NOT NULL,
+  `is_admin` bigint(20) NOT NULL,
+  PRIMARY KEY (`group_id`,`account_id`),
+  KEY `roster_group_members_by_account` (`account_id`),
+  CONSTRAINT `roster_group_members_ibfk_1` FOREIGN KEY (`group_id`) REFERENCES `roster_groups` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `roster_group_members_ibfk_2` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `roster_group_members` VALUES
+(1,1,0),
+(1,3,0);
+CREATE TABLE `roster_group_viewers` (
+  `group_id` bigint(20) NOT NULL,
+  `viewer_id` bigint(20) NOT NULL,
+  PRIMARY KEY (`group_id`,`viewer_id`),
+  KEY `roster_group_viewers_by_viewer` (`viewer_id`),
+  CONSTRAINT `roster_group_viewers_ibfk_1` FOREIGN KEY (`group_id`) REFERENCES `roster_groups` (`id`) ON DELETE CASCADE,
+  CONSTRAINT `roster_group_viewers_ibfk_2` FOREIGN KEY (`viewer_id`) REFERENCES `roster_groups` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `roster_groups` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `host_id` bigint(20) NOT NULL,
+  `name` varbinary(1023) NOT NULL,
+  `display_name` mediumblob NOT NULL,
+  `description` mediumblob NOT NULL,
+  `shown_to` varbinary(16) NOT NULL,
+  `version` bigint(20) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  `in_directory` bigint(20) NOT NULL DEFAULT 0,
+  `source_name` varbinary(255) NOT NULL DEFAULT 'ldap',
+  PRIMARY KEY (`id`),
+  UNIQUE KEY `roster_groups_by_name` (`host_id`,`name`),
+  CONSTRAINT `roster_groups_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`)
+) ENGINE=InnoDB AUTO_INCREMENT=2 DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `roster_groups` VALUES
+(1,1,0x686F757365686F6C64,0x486F757365686F6C64,'',0x6D656D62657273,3,1798566647135632,0,0x6C646170);
+CREATE TABLE `roster_items` (
+  `account_id` bigint(20) NOT NULL,
+  `jid` varbinary(2600) NOT NULL,
+  `name` mediumblob NOT NULL,
+  `subscription` bigint(20) NOT NULL,
+  `ask` bigint(20) NOT NULL,
+  `pending_in` mediumblob DEFAULT NULL,
+  `approved` bigint(20) NOT NULL,
+  `groups_text` mediumblob NOT NULL,
+  `listed` bigint(20) NOT NULL,
+  `version` bigint(20) NOT NULL,
+  `removed` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`,`jid`),
+  KEY `roster_items_by_contact` (`jid`,`account_id`),
+  CONSTRAINT `roster_items_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `roster_items` VALUES
+(1,0x726F6D656F406C6F63616C686F7374,0x4D7920526F6D656F,1,0,NULL,0,'',1,4294967299,0),
+(2,0x6A756C696574406C6F63616C686F7374,'',2,0,NULL,0,'',1,8589934594,0);
+CREATE TABLE `rosters` (
+  `account_id` bigint(20) NOT NULL,
+  `version` bigint(20) NOT NULL,
+  `floor_version` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`),
+  CONSTRAINT `rosters_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `rosters` VALUES
+(1,4294967299,4294967296),
+(2,8589934594,8589934592);
+CREATE TABLE `schema_checksums` (
+  `version` bigint(20) NOT NULL,
+  `checksum` varchar(64) NOT NULL,
+  `needs_schema_version` bigint(20) NOT NULL,
+  `needs_release` varchar(64) NOT NULL,
+  PRIMARY KEY (`version`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci;
+INSERT INTO `schema_checksums` VALUES
+(1,'3771cb40e823423c3adc86096f017214aa3ecedff0b719009e330b185a28eb6a',1,'0.1.0'),
+(2,'5e5c4bc8fabb43675f94358e3b4eec2e27b5372acabdde37a9f08ae52861b3fc',1,'0.1.0'),
+(3,'e65de0a735aa4d87947419df565facc66d5e69a8bae1da2dccb3e95220328327',1,'0.1.0'),
+(4,'5169411834406c275aa03ea9f27ab943622716d32a8e0654f564e94c3d9272ea',1,'0.1.0'),
+(5,'555c71c79a3999513baf144198db265d753c8fa56139769d563116526a96c2c6',1,'0.1.0'),
+(6,'4a481a3d93503bcf3eb1ba97e372a2eb801ccd4563e97d15a6288b603625b7f9',1,'0.1.0'),
+(7,'0dfa7613d7ced02d451a63ad78058a1ff3ad82575da9c516f4ea05a4f998402b',1,'0.1.0'),
+(8,'b8bfae183cb0184f719b6e3287154126e27e1fec328a544a5a95b063a561e35b',1,'0.1.0'),
+(9,'e7fa46aa8d0b8cd3b4e3519b057657706eee5c32cc91829492123cca0fd7da0e',1,'0.1.0'),
+(10,'d43801145df223bb3b2f4fc7e247bc78d7af0b88a3218b63e74d276e15b49deb',1,'0.1.0'),
+(11,'3e6d5230bb7ed2421ffb0593fbc74fa4af9a147189d8fe90b1991ef1ac980bb7',1,'0.1.0'),
+(12,'1ea6aee0e7c7a74d1ea31e3dbde7f90bab19dcb780e3fb1df38045e620b5d251',1,'0.1.0'),
+(13,'c03503ab386f929d615bd840dc0c31e9d3a2ad6af5e9d7d3aa5acac7ad6058c2',1,'0.1.0'),
+(14,'3f3e23c4d9b9132930d1e24a3f52983ea1057e4d8e2f21be30c51d4e4bf7411f',1,'0.1.0'),
+(15,'671baaa061107c49112c1dea9f9ab95b6409efb248e56f1f5319cd7f7af8a404',1,'0.1.0'),
+(16,'51990b47118b5de5d30a833deed717ee5d4dd100fe707f52474c8826e2916c39',1,'0.1.0'),
+(17,'a0fcc1343f798c390e615e54b714953f55a335fdb0fabf60fea8ef8617507010',1,'0.1.0'),
+(18,'f65ffd43f22b25356b5349d285b34dd936a03089878ef9546fa871b44c21f82d',1,'0.1.0'),
+(19,'fc769c12439320b0b39941f921ccc22514ad31c65396f5ef844a6a4d0c2a205a',1,'0.1.0'),
+(20,'b584ac3d2981702e2373aeec8c3f5ebaf18ce8dbf2ec9e5de72242f3dbce3809',1,'0.1.0'),
+(21,'12e46334656fa9cf4517daf61e897d868cfde5f79e3fa1c4001c28496edf1f5a',1,'0.1.0'),
+(22,'ed0a22d3759bee2540921a0ff84e9625c45cbfca1f0b17bbc32f42b6eb2b1304',1,'0.1.0');
+CREATE TABLE `schema_versions` (
+  `version` bigint(20) NOT NULL,
+  `applied_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`version`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci;
+INSERT INTO `schema_versions` VALUES
+(1,1798566644763817),
+(2,1798566644763817),
+(3,1798566644763817),
+(4,1798566644763817),
+(5,1798566644763817),
+(6,1798566644763817),
+(7,1798566644763817),
+(8,1798566644763817),
+(9,1798566644763817),
+(10,1798566644763817),
+(11,1798566644763817),
+(12,1798566644763817),
+(13,1798566644763817),
+(14,1798566644763817),
+(15,1798566644763817),
+(16,1798566644763817),
+(17,1798566644763817),
+(18,1798566644763817),
+(19,1798566644763817),
+(20,1798566644763817),
+(21,1798566644763817),
+(22,1798566644763817);
+CREATE TABLE `second_factors` (
+  `account_id` bigint(20) NOT NULL,
+  `secret` varbinary(64) NOT NULL,
+  `made_at` bigint(20) NOT NULL,
+  `confirmed_at` bigint(20) DEFAULT NULL,
+  `last_step` bigint(20) NOT NULL,
+  `attempts` bigint(20) NOT NULL,
+  `retry_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`),
+  CONSTRAINT `second_factors_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `secrets` (
+  `name` varbinary(1023) NOT NULL,
+  `value` mediumblob NOT NULL,
+  PRIMARY KEY (`name`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `secrets` VALUES
+(0x617574682E6465636F7973,0xFD8B00AD3A356DBBBDE2F7BA93441629BD95E86A8EF055C7F4A8B0F15E66130F),
+(0x617574682E746F6B656E73,0x34090CAE5066051C5D40E1F7E9BEE51189CF0853DC667B8C1A90198ABB151C69),
+(0x6D75632D6F63637570616E742D696473,0xAE9AD5A1BC6B5A9463BA3E01BD0C559E1180C826ECF9F181665704E55F67FDEF),
+(0x7365616C696E672E6B65795F6964,0x75AD148C);
+CREATE TABLE `self_tests` (
+  `host_id` bigint(20) NOT NULL,
+  `tested_at` bigint(20) NOT NULL,
+  `steps` longblob NOT NULL,
+  PRIMARY KEY (`host_id`),
+  CONSTRAINT `self_tests_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `server_ids` (
+  `id` bigint(20) NOT NULL,
+  `server_key` varbinary(255) NOT NULL,
+  PRIMARY KEY (`id`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `server_ids` VALUES
+(1,0x3963663463316264353934666434393366323134303538306166653031326630);
+CREATE TABLE `shared_blocklist_entries` (
+  `list_id` bigint(20) NOT NULL,
+  `hash` varbinary(32) NOT NULL,
+  PRIMARY KEY (`list_id`,`hash`),
+  CONSTRAINT `shared_blocklist_entries_ibfk_1` FOREIGN KEY (`list_id`) REFERENCES `shared_blocklists` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `shared_blocklists` (
+  `id` bigint(20) NOT NULL,
+  `service` varbinary(2600) NOT NULL,
+  `node` mediumblob NOT NULL,
+  `host` mediumblob NOT NULL,
+  `version` bigint(20) NOT NULL,
+  `entries` bigint(20) NOT NULL,
+  `hits` bigint(20) NOT NULL,
+  `state` mediumblob NOT NULL,
+  `detail` mediumblob NOT NULL,
+  `fetched_at` bigint(20) DEFAULT NULL,
+  `due_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `sign_on_codes` (
+  `code_hash` varbinary(32) NOT NULL,
+  `used_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`code_hash`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `sign_ons` (
+  `account_id` bigint(20) NOT NULL,
+  `source_name` varbinary(255) NOT NULL,
+  `refresh_token` mediumblob DEFAULT NULL,
+  `confirmed_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`account_id`,`source_name`),
+  CONSTRAINT `sign_ons_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `sleeping_messages` (
+  `account_id` bigint(20) NOT NULL,
+  `id` bigint(20) NOT NULL,
+  `resource` varbinary(1023) NOT NULL,
+  `stanza` mediumblob NOT NULL,
+  PRIMARY KEY (`account_id`,`id`),
+  CONSTRAINT `sleeping_messages_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `sleeping_progress` (
+  `server_key` varbinary(255) NOT NULL,
+  `woken_until` bigint(20) NOT NULL,
+  `recent` mediumblob NOT NULL,
+  PRIMARY KEY (`server_key`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `sleeping_sessions` (
+  `account_id` bigint(20) NOT NULL,
+  `resource` varbinary(1023) NOT NULL,
+  `jid` varbinary(3071) NOT NULL,
+  `stream_id` varbinary(255) NOT NULL,
+  `server_key` varbinary(255) NOT NULL,
+  `record` mediumblob NOT NULL,
+  PRIMARY KEY (`account_id`,`resource`),
+  KEY `sleeping_sessions_by_server` (`server_key`),
+  CONSTRAINT `sleeping_sessions_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `source_comparisons` (
+  `host_id` bigint(20) NOT NULL,
+  `source_name` varbinary(255) NOT NULL,
+  `requests` bigint(20) NOT NULL,
+  `report` mediumblob DEFAULT NULL,
+  PRIMARY KEY (`host_id`,`source_name`),
+  CONSTRAINT `source_comparisons_ibfk_1` FOREIGN KEY (`host_id`) REFERENCES `hosts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `tokens` (
+  `id` bigint(20) NOT NULL AUTO_INCREMENT,
+  `account_id` bigint(20) NOT NULL,
+  `client` varbinary(1023) NOT NULL,
+  `mechanism` varbinary(255) NOT NULL,
+  `secret` mediumblob NOT NULL,
+  `expires_at` bigint(20) NOT NULL,
+  `counter` bigint(20) NOT NULL,
+  `created_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `tokens_by_client` (`account_id`,`client`),
+  KEY `tokens_by_expiry` (`expires_at`),
+  CONSTRAINT `tokens_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `trace_blocks` (
+  `id` bigint(20) NOT NULL,
+  `part` bigint(20) NOT NULL,
+  `bucket` bigint(20) NOT NULL,
+  `bytes` bigint(20) NOT NULL,
+  `steps` mediumblob NOT NULL,
+  PRIMARY KEY (`id`),
+  KEY `trace_blocks_by_bucket` (`bucket`,`id`),
+  KEY `trace_blocks_by_part` (`part`,`id`,`bytes`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `trace_blocks` VALUES
+(257544388508594177,0,32,400,0x78620A1A95B203C6788043F97B228E76175B256EC9630600000000000107000062616C636F6E7978620A1A95B203C6788043F97B228E763F5C256EC9630600000000000A00000078620A1A95B203C6788043F97B228E76735D256EC9630600000000000B00000078620A1A95B203C6788043F97B228E767C5D256EC9630600000000000D00000078620A1A95B203C6788043F97B228E76E15D256EC96306000000000035000000788043F97B228E76938F960D17F43371176B266EC9630600000000000107000062616C636F6E79788043F97B228E76938F960D17F433716A77266EC96306000000000029000000788043F97B228E76938F960D17F433718377266EC9630600000000002800000131938F960D17F43371938F960D17F433718577266EC9630600000000002800000131);
+CREATE TABLE `trace_notes` (
+  `kind` bigint(20) NOT NULL,
+  `subject` bigint(20) NOT NULL,
+  `first_at` bigint(20) NOT NULL,
+  `last_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`kind`,`subject`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `trace_notes` VALUES
+(1,-3937378154086379260,1798566645536018,1798566647975724),
+(2,-3937378154086379260,1798566645536018,1798566647975724);
+CREATE TABLE `user_sessions` (
+  `token_hash` varbinary(32) NOT NULL,
+  `account_id` bigint(20) NOT NULL,
+  `source_name` varbinary(255) DEFAULT NULL,
+  `expires_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`token_hash`),
+  KEY `user_sessions_by_account` (`account_id`),
+  CONSTRAINT `user_sessions_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+CREATE TABLE `vcard_names` (
+  `account_id` bigint(20) NOT NULL,
+  `first_name` varbinary(255) NOT NULL,
+  `last_name` varbinary(255) NOT NULL,
+  `nickname` varbinary(255) NOT NULL,
+  `email` varbinary(255) NOT NULL,
+  `first_name_folded` varbinary(255) NOT NULL,
+  `last_name_folded` varbinary(255) NOT NULL,
+  `nickname_folded` varbinary(255) NOT NULL,
+  `email_folded` varbinary(255) NOT NULL,
+  PRIMARY KEY (`account_id`),
+  KEY `vcard_names_by_first_name` (`first_name_folded`),
+  KEY `vcard_names_by_last_name` (`last_name_folded`),
+  KEY `vcard_names_by_email` (`email_folded`),
+  CONSTRAINT `vcard_names_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `vcards` (`account_id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `vcard_names` VALUES
+(1,0x4A756C69657420436170756C6574,'','','',0x6A756C69657420636170756C6574,'','','');
+CREATE TABLE `vcards` (
+  `account_id` bigint(20) NOT NULL,
+  `xml` mediumblob NOT NULL,
+  `edited` bigint(20) NOT NULL DEFAULT 0,
+  PRIMARY KEY (`account_id`),
+  CONSTRAINT `vcards_ibfk_1` FOREIGN KEY (`account_id`) REFERENCES `accounts` (`id`) ON DELETE CASCADE
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
+INSERT INTO `vcards` VALUES
+(1,0x3C764361726420786D6C6E733D2776636172642D74656D70273E3C464E3E4A756C69657420436170756C65743C2F464E3E3C2F76436172643E,0);
+CREATE TABLE `young_uses` (
+  `quota` varbinary(32) NOT NULL,
+  `target` varbinary(32) NOT NULL,
+  `amount` bigint(20) NOT NULL,
+  `used_at` bigint(20) NOT NULL,
+  PRIMARY KEY (`quota`,`target`),
+  KEY `young_uses_by_time` (`used_at`)
+) ENGINE=InnoDB DEFAULT CHARSET=latin1 COLLATE=latin1_swedish_ci ROW_FORMAT=DYNAMIC;
