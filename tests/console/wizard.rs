@@ -90,11 +90,11 @@ async fn a_domain_and_database_chosen_in_the_wizard_apply_after_a_restart() -> R
         browser.type_into(field, "hearth").await?;
     }
     browser.click("button[value=go]").await?;
-    browser.until("no response from 127.0.0.1:1").await?;
+    browser.until("No response from 127.0.0.1:1").await?;
     browser.check_layout(&[DESKTOP], "setup-database-silent").await?;
     browser.type_into("#server", database.url()).await?;
     browser.click("button[value=check]").await?;
-    browser.until("the first start will create its tables").await?;
+    browser.until("first start will create its tables").await?;
     browser.click("button[value=go]").await?;
     let made = create_administrator(&browser).await;
     made.with_context(|| server.home().log())?;
