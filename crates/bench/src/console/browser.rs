@@ -48,12 +48,7 @@ impl Browser {
 
     /// Number of sessions, read from the console's page.
     pub(super) fn sessions(&mut self) -> anyhow::Result<usize> {
-        let page = self.get("/sessions")?;
-        let count = page.split(" session").find_map(|before| {
-            let number = before.rsplit(|c: char| !c.is_ascii_digit()).next()?;
-            number.parse().ok()
-        });
-        count.context("the page does not show the number of sessions")
+        session_count(&self.get("/sessions")?).context("the page does not show the number of sessions")
     }
 
     fn send(&mut self, method: &str, path: &str, body: &str) -> anyhow::Result<String> {
@@ -86,4 +81,28 @@ impl Browser {
 
 fn between<'a>(text: &'a str, before: &str, after: &str) -> Option<&'a str> {
     Some(text.split_once(before)?.1.split_once(after)?.0)
+}
+
+/// The first number of sessions on an English page.
+fn session_count(page: &str) -> Option<usize> {
+    page.split(" session").find_map(|before| {
+        let number = before.rsplit(|c: char| !c.is_ascii_digit() && c != ',').next()?;
+        number.replace(',', "").parse().ok()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::session_count;
+
+    #[test]
+    fn the_number_of_sessions_may_have_separators() {
+        for (page, expected) in [
+            ("all sessions<p>1 session</p>", Some(1)),
+            ("<p>10,000 sessions</p>", Some(10_000)),
+            ("no sessions", None),
+        ] {
+            assert_eq!(session_count(page), expected, "{page}");
+        }
+    }
 }
