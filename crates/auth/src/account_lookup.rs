@@ -142,10 +142,12 @@ impl Exchange {
             is_self_test: false,
         })
     }
+}
 
+impl Authenticated {
     /// Result for a guest, who has no account.
-    pub(crate) fn guest(&self, jid: Jid) -> Authenticated {
-        Authenticated {
+    pub(crate) fn guest(jid: Jid) -> Self {
+        Self {
             account_id: None,
             jid,
             credentials_version: 0,

@@ -11,6 +11,8 @@ impl Exchange {
         anonymous::check(message)?;
         let localpart = anonymous::guest_name(&random::bytes(&*self.inner.random));
         let jid = Jid::from_parts(Some(&localpart), &self.connection.host, None);
-        Ok(self.guest(jid.expect("hexadecimal digits are a localpart, and the host is prepared")))
+        Ok(Authenticated::guest(jid.expect(
+            "hexadecimal digits are a localpart, and the host is prepared",
+        )))
     }
 }

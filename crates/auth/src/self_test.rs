@@ -5,7 +5,7 @@
 //! never offered.
 
 use protocol::Jid;
-use protocol::sasl::{Failure, Mechanism, anonymous, scram::Hash};
+use protocol::sasl::{Failure, anonymous, scram::Hash};
 use subtle::ConstantTimeEq as _;
 
 use crate::{Authenticated, Authenticator, random};
@@ -44,18 +44,10 @@ impl Authenticator {
             return Err(Failure::not_authorized());
         }
         let localpart = anonymous::guest_name(&random::bytes(&*self.inner.random));
+        let jid = Jid::from_parts(Some(&localpart), host, None).map_err(|_| Failure::not_authorized())?;
         Ok(Authenticated {
-            account_id: None,
             is_self_test: true,
-            jid: Jid::from_parts(Some(&localpart), host, None).map_err(|_| Failure::not_authorized())?,
-            credentials_version: 0,
-            young_until: None,
-            mechanism: Mechanism::Anonymous,
-            device: None,
-            additional_data: None,
-            upgrades: Vec::new(),
-            proven: None,
-            used_token: None,
+            ..Authenticated::guest(jid)
         })
     }
 }
