@@ -147,6 +147,40 @@ async fn a_server_dies_while_the_database_is_away() -> Result<()> {
     fleet.finish()
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_survives_stopping_the_senior_while_the_database_is_down() -> Result<()> {
+    stop_during_outage(DatabaseFault::Away, Fleet::senior).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_survives_stopping_a_junior_while_the_database_hangs() -> Result<()> {
+    stop_during_outage(DatabaseFault::Hangs, Fleet::junior).await
+}
+
+/// Only the database can revive an expired lease, so any chat after the stop proves that the lease never lapsed.
+async fn stop_during_outage(fault: DatabaseFault, choose: fn(&Fleet) -> Result<usize>) -> Result<()> {
+    /// Longer than both the group lease and a grant.
+    const LEASE_EXPIRY: Duration = Duration::from_secs(6);
+    let mut database = block_in_place(|| Server::start(Kind::Postgres, Durability::Relaxed))?;
+    let (mut fleet, mut people) = start_with_three_users(&database, &["romeo", "juliet", "nurse"]).await?;
+    let stopped = choose(&fleet)?;
+
+    fault.begin(&mut database)?;
+    talk_until(&mut people, Instant::now() + LEASE_EXPIRY).await?;
+    fleet.terminate(stopped)?;
+    people.remove(stopped - 1);
+    talk_until(&mut people, Instant::now() + LEASE_EXPIRY).await?;
+
+    fault.end(&mut database)?;
+    // A thawed database first works through its connection backlog.
+    let survivor = fleet.active().next().context("two survive")?;
+    fleet.go_online_with_retries(survivor, "tybalt").await?;
+    fleet.restart(stopped)?;
+    fleet.wait_members(3, TIMEOUT).await?;
+    all_exchange_messages(&mut people).await?;
+    fleet.finish()
+}
+
 /// A cluster of three servers, with one of these users on each.
 async fn start_with_three_users(database: &Server, names: &[&str]) -> Result<(Fleet, Vec<Person>)> {
     let mut fleet = Fleet::prepare_on(&database.url(), 3)?;

@@ -157,6 +157,16 @@ impl Fleet {
         };
     }
 
+    /// Stops a server with SIGTERM and waits for it to exit, whatever its exit status.
+    pub(crate) fn terminate(&mut self, number: usize) -> Result<()> {
+        let node = &mut self.nodes[number - 1];
+        node.state = match std::mem::replace(&mut node.state, ServerState::Changing) {
+            ServerState::Running(server) => ServerState::Stopped(block_in_place(|| server.stop())?.0),
+            other => other,
+        };
+        Ok(())
+    }
+
     /// Drains server `number` with a command at server `at`. Returns when it has ended.
     pub(crate) fn drain(&mut self, at: usize, number: usize) -> Result<()> {
         self.run(at, &["cluster", "drain", &name(number)])?;

@@ -362,6 +362,8 @@ impl Driver {
     }
 
     async fn finish(self) {
+        // Refused connections tell the other nodes that this one is gone, even if the database is unreachable.
+        drop(self.port);
         let number = self.registered.borrow().number;
         // Ends the heartbeat task. While it runs, it could register this server again.
         drop(self.registered);

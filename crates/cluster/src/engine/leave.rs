@@ -1,9 +1,14 @@
 //! Leaving the cluster: when clustering is switched off, or when this process ends.
+//!
+//! Between its removal from the group and the closing of its port, a node must not wait for the database. During an
+//! outage, the remaining members keep their lease only while every registered server either confirms grants or refuses
+//! connections (lease rule 4).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use storage::GroupId;
 use tokio::time::sleep;
 
 use super::driver::Driver;
@@ -50,16 +55,30 @@ impl Driver {
                 services.handler.on_left(fence).await;
                 events.left();
             }
-            if let Some((consensus, links)) = group_member {
-                leave_group(&consensus, &links, &registry, timeout).await;
-            }
+            let listed_in = match group_member {
+                Some((consensus, links)) => leave_group(&consensus, &links, &registry, timeout).await,
+                None => None,
+            };
             // If the driver has ended, it has left already.
             let _ = inbox.send(Input::Left(me)).await;
+
+            // An unlisted member does not delay a later takeover. The leader's next renewal also unlists it.
+            if let Some(group) = listed_in
+                && let Err(error) = registry.unlist(group, me.0).await
+            {
+                tracing::debug!(target: "cluster", %error, "could not remove this node from the member list");
+            }
         });
     }
 }
 
-async fn leave_group(consensus: &Consensus, links: &Links, registry: &storage::Cluster, timeout: Duration) {
+/// Leaves the group, or releases it as its last member. Returns the group if its leader has removed this node.
+async fn leave_group(
+    consensus: &Consensus,
+    links: &Links,
+    registry: &storage::Cluster,
+    timeout: Duration,
+) -> Option<GroupId> {
     let (me, group) = (links.node(), group_id(consensus.group()));
     let deadline = Instant::now() + timeout;
     while consensus.leader() == Some(me) && !is_last(consensus) && Instant::now() < deadline {
@@ -74,21 +93,16 @@ async fn leave_group(consensus: &Consensus, links: &Links, registry: &storage::C
             }
             registry.release(group, me.0).await
         };
-        return match released.await {
-            Ok(_) => {}
-            Err(error) => {
-                tracing::warn!(target: "cluster", %error, "could not release the group lease; it will expire");
-            }
-        };
-    }
-    if notify_leader(consensus, links).await {
-        // A member that is not listed does not delay a later takeover.
-        if let Err(error) = registry.unlist(group, me.0).await {
-            tracing::debug!(target: "cluster", %error, "could not remove this node from the member list");
+        if let Err(error) = released.await {
+            tracing::warn!(target: "cluster", %error, "could not release the group lease; it will expire");
         }
-    } else {
-        tracing::warn!(target: "cluster", "could not tell the leader that this node leaves");
+        return None;
     }
+    if !notify_leader(consensus, links).await {
+        tracing::warn!(target: "cluster", "could not tell the leader that this node leaves");
+        return None;
+    }
+    Some(group)
 }
 
 /// Returns `true` if all other members have left.
